@@ -25,6 +25,8 @@ pub enum Setback {
     Draining,
     /// The name, route or service does not exist, as between two instances of the peer.
     Missing,
+    /// The caller itself reaches neither a relay nor a peer.
+    CutOff,
     /// Waiting does not help, as after a denial.
     Final,
 }

@@ -45,15 +45,16 @@ impl Dialer {
     #[boxed]
     pub async fn ping(&self, name: &str, limit: CallLimit) -> Result<Answer, ApiError> {
         let clock = self.agent.clock;
+        let callee = Callee::as_written(name);
         let mut attempt = Call::new(limit).attempt(clock.mono());
         loop {
             let timeout = attempt.period(clock.mono());
             let ping = Command::Ping { peer: peer_ref(name)?, timeout };
-            let failed = match self.ask_core(Callee::as_written(name), ping, &attempt).await {
+            let failed = match self.ask_core(callee, ping, &attempt).await {
                 Ok(answer) => return Ok(answer),
                 Err(failed) => failed,
             };
-            sleep(attempt.on_setback(clock.mono(), failed.setback).ok_or(failed.error)?).await;
+            self.pause_after(callee, failed, &mut attempt).await.map_err(|failed| failed.error)?;
         }
     }
 
@@ -74,7 +75,7 @@ impl Dialer {
             if attempt.first_bytes().is_some_and(FirstBytes::may_have_arrived) {
                 return Err(failed);
             }
-            self.pause_after(failed, &mut attempt).await?;
+            self.pause_after(callee, failed, &mut attempt).await?;
         }
     }
 
@@ -121,7 +122,7 @@ impl Dialer {
             };
             is_first_period = false;
             first_id = self.streams.next_id();
-            self.pause_after(failed, attempt).await?;
+            self.pause_after(callee, failed, attempt).await?;
         }
     }
 
@@ -136,7 +137,7 @@ impl Dialer {
         loop {
             match self.ask_for_link(callee, service, attempt).await {
                 Ok(answer) => return Ok(answer),
-                Err(failed) => self.pause_after(failed, attempt).await?,
+                Err(failed) => self.pause_after(callee, failed, attempt).await?,
             }
         }
     }
@@ -154,7 +155,16 @@ impl Dialer {
     }
 
     /// Returns when the attempt goes on, or returns the failure if it does not.
-    async fn pause_after(&self, failed: Failed, attempt: &mut Attempt) -> Result<(), Failed> {
+    async fn pause_after(
+        &self,
+        callee: Callee<'_>,
+        mut failed: Failed,
+        attempt: &mut Attempt,
+    ) -> Result<(), Failed> {
+        if matches!(failed.setback, Setback::Busy | Setback::Silent) && self.transport.is_cut_off()
+        {
+            failed = Box::pin(self.of_cut_off(callee, failed)).await;
+        }
         let Some(pause) = attempt.on_setback(self.agent.clock.mono(), failed.setback) else {
             return Err(failed);
         };
@@ -185,6 +195,19 @@ impl Dialer {
             return Err(attesting(callee.label));
         }
         Err(if matches!(failure, Failure::Busy { .. }) { busy(error) } else { error.into() })
+    }
+
+    /// Puts a delay down to this agent's network, unless the core still expects an answer on a link.
+    async fn of_cut_off(&self, callee: Callee<'_>, failed: Failed) -> Failed {
+        let relays = self.transport.relays();
+        let error = match self.agent.view(callee.peer).await {
+            Some(view) if !view.links.is_empty() => return failed,
+            // The error for silence names the relays already.
+            _ if failed.setback == Setback::Silent => failed.error,
+            Some(_) => problem::cut_off(callee.label, &relays),
+            None => problem::blame_relays(failed.error, &relays),
+        };
+        Failed { setback: Setback::CutOff, error }
     }
 
     /// Finds out why a linked peer has neither accepted nor refused a stream.

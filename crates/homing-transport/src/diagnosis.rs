@@ -2,6 +2,7 @@
 
 use homing_base::RelayRef;
 use homing_core::message::Network;
+use homing_system::clock;
 
 use crate::health::NetworkState;
 use crate::{Transport, limits, network_watch};
@@ -40,6 +41,13 @@ impl Transport {
     #[doc(hidden)]
     pub fn connected_relays(&self) -> Vec<RelayRef> {
         self.shared.relays.connected()
+    }
+
+    /// Returns whether this node reaches no relay and hears no peer, which overload does not explain.
+    #[doc(hidden)]
+    pub fn is_cut_off(&self) -> bool {
+        let is_long_ago = |at| clock::since_boot().since(at) >= limits::CUT_OFF_AFTER;
+        self.shared.relays.are_unreachable() && self.shared.links.heard_at().is_none_or(is_long_ago)
     }
 
     /// Returns the MTU towards the relay if UDP fails and that MTU is too small for QUIC.

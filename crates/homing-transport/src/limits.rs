@@ -128,6 +128,9 @@ pub(crate) const UPLINK_CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) const UPLINK_SLOW: Duration = Duration::from_secs(3);
 /// How long the only relay counts as busy while it is silent, but its port accepts connections.
 pub(crate) const UPLINK_BUSY_MAX: Duration = Duration::from_secs(15);
+/// How long no relay must have accepted a connection, and no peer have spoken, before calls stop
+/// waiting for them. A relay restarts sooner.
+pub(crate) const CUT_OFF_AFTER: Duration = Duration::from_millis(2_500);
 /// How long a relay may be silent before it is pinged. It pings an idle client every 16 to 20 s.
 pub(crate) const UPLINK_SILENCE_MAX: Duration = Duration::from_secs(25);
 /// How long a connection to another node's relay outlasts its last packet.

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_util::{FutureExt, StreamExt};
-use homing_base::InstanceId;
 use homing_base::limits::MESSAGE_BYTES_MAX;
+use homing_base::{InstanceId, Mono};
 use homing_core::io::{DialId, Door, Input, LinkId, LinkUp};
 use homing_core::message::{ByeReason, Message};
 use homing_system::task;
@@ -164,6 +164,11 @@ impl Links {
             Some(address) => self.direct.lock().insert(link, address),
             None => self.direct.lock().remove(&link),
         };
+    }
+
+    /// Returns when the latest message arrived on any open link.
+    pub(crate) fn heard_at(&self) -> Option<Mono> {
+        self.table().values().map(|link| link.handle.heard_at()).max()
     }
 
     /// Ends every link with an endpoint at once.

@@ -207,6 +207,11 @@ pub fn blame_relays(error: ApiError, relays: &[RelayHealth]) -> ApiError {
     error.why(before + &no_relay_answers(relays)).hint(check_relays())
 }
 
+/// Reports a known peer that this agent cannot ask, because it reaches nobody.
+pub fn cut_off(what: &str, relays: &[RelayHealth]) -> ApiError {
+    not_answering(what, no_relay_answers(relays)).hint(check_relays())
+}
+
 /// Lists the relays of an agent that is connected to none, each with its failure.
 pub fn no_relay_answers(relays: &[RelayHealth]) -> String {
     let describe =

@@ -71,7 +71,7 @@ impl Dialer {
         loop {
             let mut attempt = call.attempt(clock.mono());
             while let Err(error) = self.refresh(&set, attempt.period(clock.mono())).await {
-                let is_slow = error.code == Code::Timeout;
+                let is_slow = error.code == Code::Timeout && !self.transport.is_cut_off();
                 let setback = if is_slow { Setback::Busy } else { Setback::Final };
                 sleep(attempt.on_setback(clock.mono(), setback).ok_or(error)?).await;
             }

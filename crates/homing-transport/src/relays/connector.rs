@@ -20,7 +20,8 @@ use super::diagnosis;
 use super::uplink::State;
 use crate::choice::uplink::{Segments, Setback};
 use crate::limits::{
-    PROBE_TIMEOUT, RELAY_TCP_TIMEOUT, RELAY_TCP_TIMEOUT_BRIEF, UPLINK_BUSY_MAX, UPLINK_SLOW,
+    CUT_OFF_AFTER, PROBE_TIMEOUT, RELAY_TCP_TIMEOUT, RELAY_TCP_TIMEOUT_BRIEF, UPLINK_BUSY_MAX,
+    UPLINK_SLOW,
 };
 
 /// How often the same failure is repeated before its cause is looked for again.
@@ -147,11 +148,21 @@ impl<'a> Connector<'a> {
             round: Some(round),
         };
         let took_before = attempts.accepted.lock().map(|(_, took)| took);
-        let socket = server.connect(dial, took_before).await.map_err(Failure::Unreachable)?;
+        let socket = server.connect(dial, took_before).await;
+        self.task.uplink.set_unreachable(socket.is_err() && self.has_outlasted_restart());
+        let socket = socket.map_err(Failure::Unreachable)?;
         *attempts.accepted.lock() = Some((clock::since_boot(), socket.took));
         let allowed = segments.handshake_timeout(socket.took);
         let handshake = client::handshake(server, socket, &switch.key.secret, pass);
         timeout(allowed, handshake).await.unwrap_or(Err(Failure::Stalled))
+    }
+
+    /// Returns whether the port has accepted nothing for longer than a restart explains. One that
+    /// has never accepted does not count, because the network may come up after the daemon.
+    fn has_outlasted_restart(&self) -> bool {
+        let accepted = *self.task.attempts.accepted.lock();
+        accepted
+            .is_some_and(|(at, _)| clock::since_boot().since(at.max(self.began)) >= CUT_OFF_AFTER)
     }
 
     fn segments_after(&self, failure: &Failure, tried: Segments) -> Segments {

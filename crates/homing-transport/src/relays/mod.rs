@@ -165,6 +165,14 @@ impl Relays {
         faults
     }
 
+    /// Returns whether there are relays in use, and not even TCP reaches any of them.
+    pub(crate) fn are_unreachable(&self) -> bool {
+        let relays = self.book.in_use();
+        let is_unreachable =
+            |relay: &RelayRef| self.uplinks_to(relay).iter().any(|it| it.is_unreachable());
+        !relays.is_empty() && relays.iter().all(is_unreachable)
+    }
+
     /// Returns the relays in use that are not down, or all of them if all are.
     pub(crate) fn usable(&self) -> Vec<RelayRef> {
         let mut relays = self.book.in_use();

@@ -57,6 +57,8 @@ struct Status {
     opened: Option<Mono>,
     /// Whether the latest attempt since the last connection was denied.
     is_denied: bool,
+    /// Whether the relay's port has stopped accepting connections. A busy relay's still does.
+    is_unreachable: bool,
     /// When a packet last passed in either direction.
     used: Mono,
     /// The size that the path is known to need.
@@ -71,6 +73,7 @@ impl Uplink {
             state: State::Connecting,
             opened: None,
             is_denied: false,
+            is_unreachable: false,
             used: now,
             segments: Segments::Full,
             judge: Judge::default(),
@@ -168,7 +171,9 @@ impl Uplink {
 
     /// Changes the state and returns the previous one.
     pub(super) fn replace_state(&self, state: State) -> State {
-        std::mem::replace(&mut self.status.lock().state, state)
+        let mut status = self.status.lock();
+        status.is_unreachable &= !state.is_connected();
+        std::mem::replace(&mut status.state, state)
     }
 
     /// Takes over the other door's reason for being down, unless this one is connected.
@@ -196,6 +201,14 @@ impl Uplink {
 
     pub(super) fn set_denied(&self, is_denied: bool) {
         self.status.lock().is_denied = is_denied;
+    }
+
+    pub(super) fn is_unreachable(&self) -> bool {
+        self.status.lock().is_unreachable
+    }
+
+    pub(super) fn set_unreachable(&self, is_unreachable: bool) {
+        self.status.lock().is_unreachable = is_unreachable;
     }
 
     pub(super) fn rtt(&self) -> Option<Duration> {

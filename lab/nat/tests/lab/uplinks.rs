@@ -20,7 +20,16 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     Scenario { name: "uplinks_outlast_a_new_black_hole", needs_binary: true, run: late_hole },
     Scenario { name: "timed::uplinks_leave_a_bad_relay", needs_binary: true, run: bad_relay },
     Scenario { name: "uplinks_spare_a_relay_that_is_out", needs_binary: true, run: outage },
+    Scenario {
+        name: "timed::uplinks_tell_a_caller_that_is_cut_off",
+        needs_binary: true,
+        run: cut_off,
+    },
 ];
+
+/// The time in which a call fails before and after the caller has found its relay unreachable.
+const NEW_OUTAGE_LIMIT: Duration = Duration::from_secs(9);
+const KNOWN_OUTAGE_LIMIT: Duration = Duration::from_secs(3);
 
 const COUNT_SYNS: &str = "table ip watch {
     counter syns {}
@@ -112,6 +121,22 @@ fn outage(notes: &mut Notes) -> Result<()> {
         machine.agent.wait_online()?;
         notes.add(format!("{effect:?}: {rate:.1} SYNs a second, back in {}", ms(healed.elapsed())));
     }
+    Ok(())
+}
+
+fn cut_off(notes: &mut Notes) -> Result<()> {
+    let world = World::with_relays(1)?;
+    let (a, _b) = relayed_pair(&world)?;
+    let route = [&a.routers[0].site(), &world.relay_hosts[0].site()];
+    impairments(&world).add(&[route], Packets::All, Effect::Drop)?;
+    let mut blames_relay_within = |limit| {
+        let (error, _, took) = a.agent.failure(&["connect", "agent-b", "echo"])?;
+        ensure!(took < limit, "took {}: {error}", ms(took));
+        notes.add(format!("failed after {}", ms(took)));
+        anyhow::Ok(error.to_string().contains("no relay answers"))
+    };
+    until("a call names the relay", || blames_relay_within(NEW_OUTAGE_LIMIT))?;
+    ensure!(blames_relay_within(KNOWN_OUTAGE_LIMIT)?, "the next call does not name the relay");
     Ok(())
 }
 
