@@ -73,8 +73,7 @@ pub(crate) async fn run(shared: Arc<Shared>, mut changes: watch::Receiver<Option
 
 /// Returns the first working relay that has not been silent on UDP, or else the first working one.
 fn choose(shared: &Shared, silent: &mut Vec<RelayRef>) -> Option<RelayRef> {
-    let working = shared.relays.health().into_iter().filter(|health| health.error.is_none());
-    let mut working: Vec<_> = working.map(|health| health.relay).collect();
+    let mut working = shared.relays.working();
     // Address discovery needs TLS.
     working.retain(|relay| relay.url.starts_with("https://"));
     silent.retain(|relay| working.contains(relay));

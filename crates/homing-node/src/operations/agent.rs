@@ -107,7 +107,9 @@ impl Node {
         let mut links: Vec<_> = relays
             .map(|health| RelayLink {
                 label: health.relay.authority().to_owned(),
-                connected: facts.online && connected.contains(&health.relay),
+                connected: facts.online
+                    && health.error.is_none()
+                    && connected.contains(&health.relay),
                 home: home == Some(&health.relay),
                 latency_ms: latency(&health.relay).map(super::millis),
                 error: health.error,

@@ -264,6 +264,13 @@ async fn the_only_relay_is_kept_while_it_is_slow_and_turns_new_connections_away(
         a.transport.send(at_a.link, &Message::Ping(7));
         // Each attempt tries the relay's name and then its alias.
         refused.wait_for(|count| *count >= 4).await.unwrap();
+        let error = a
+            .until("the report", |event| match event {
+                TransportEvent::RelayDown { error, .. } => Some(error),
+                _ => None,
+            })
+            .await;
+        assert!(error.contains("overloaded"), "{error}");
         assert!(a.transport.facts().online);
     };
     tokio::select! {

@@ -205,7 +205,12 @@ impl<'a> Connector<'a> {
         let Connection { uplink, server, .. } = self.task;
         let after = if self.is_first || self.may_be_busy() { UPLINK_SLOW } else { PROBE_TIMEOUT };
         sleep(after + uplink.rtt().unwrap_or_default().min(PROBE_TIMEOUT) * 5).await;
-        sleep(self.time_to_catch_up()).await;
+        let grace = self.time_to_catch_up();
+        if !grace.is_zero() {
+            uplink.mark_overdue();
+            self.task.relays.changed.send_replace(());
+            sleep(grace).await;
+        }
         if uplink.state().error().is_none() {
             let known = self.task.relays.error(&uplink.relay);
             self.task.set(State::Down(known.unwrap_or_else(|| server.silence())));

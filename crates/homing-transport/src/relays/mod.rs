@@ -53,6 +53,8 @@ use crate::relay_server::RelayServer;
 use crate::tasks::Tasks;
 use crate::types::Change;
 
+const OVERDUE: &str = "no answer, although its port is open; it may be overloaded or frozen";
+
 /// The relays of one node.
 pub(crate) struct Relays {
     book: Arc<RelayBook>,
@@ -147,9 +149,14 @@ impl Relays {
         self.changed.send_replace(());
     }
 
-    /// Returns the state of the relays in use, most preferred first.
+    /// Returns the state of the relays in use, most preferred first. Users learn of a silent one
+    /// before it counts as down.
     pub(crate) fn health(&self) -> Vec<RelayHealth> {
-        let health = |relay| RelayHealth { error: self.error(&relay), relay };
+        let health = |relay| {
+            let is_overdue = self.uplinks_to(&relay).iter().any(|it| it.is_overdue());
+            let error = self.error(&relay).or_else(|| is_overdue.then(|| OVERDUE.to_owned()));
+            RelayHealth { relay, error }
+        };
         self.book.in_use().into_iter().map(health).collect()
     }
 
@@ -173,13 +180,17 @@ impl Relays {
         !relays.is_empty() && relays.iter().all(is_unreachable)
     }
 
-    /// Returns the relays in use that are not down, or all of them if all are.
-    pub(crate) fn usable(&self) -> Vec<RelayRef> {
+    /// Returns the relays in use that are not down.
+    pub(crate) fn working(&self) -> Vec<RelayRef> {
         let mut relays = self.book.in_use();
-        if relays.iter().any(|relay| self.error(relay).is_none()) {
-            relays.retain(|relay| self.error(relay).is_none());
-        }
+        relays.retain(|relay| self.error(relay).is_none());
         relays
+    }
+
+    /// Returns the same, or all relays in use if all are down.
+    pub(crate) fn usable(&self) -> Vec<RelayRef> {
+        let working = self.working();
+        if working.is_empty() { self.book.in_use() } else { working }
     }
 
     /// Returns the relays in use to which both doors are connected.

@@ -59,6 +59,8 @@ struct Status {
     is_denied: bool,
     /// Whether the relay's port has stopped accepting connections. A busy relay's still does.
     is_unreachable: bool,
+    /// Whether the relay is kept in use although it has been silent for seconds.
+    is_overdue: bool,
     /// When a packet last passed in either direction.
     used: Mono,
     /// The size that the path is known to need.
@@ -74,6 +76,7 @@ impl Uplink {
             opened: None,
             is_denied: false,
             is_unreachable: false,
+            is_overdue: false,
             used: now,
             segments: Segments::Full,
             judge: Judge::default(),
@@ -173,6 +176,7 @@ impl Uplink {
     pub(super) fn replace_state(&self, state: State) -> State {
         let mut status = self.status.lock();
         status.is_unreachable &= !state.is_connected();
+        status.is_overdue &= state == State::Doubted;
         std::mem::replace(&mut status.state, state)
     }
 
@@ -209,6 +213,14 @@ impl Uplink {
 
     pub(super) fn set_unreachable(&self, is_unreachable: bool) {
         self.status.lock().is_unreachable = is_unreachable;
+    }
+
+    pub(super) fn is_overdue(&self) -> bool {
+        self.status.lock().is_overdue
+    }
+
+    pub(super) fn mark_overdue(&self) {
+        self.status.lock().is_overdue = true;
     }
 
     pub(super) fn rtt(&self) -> Option<Duration> {
