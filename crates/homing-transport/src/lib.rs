@@ -222,6 +222,11 @@ impl Transport {
     /// [`limits::LINK_QUEUE_MESSAGES_MAX`] closes the link as overloaded.
     pub fn send(&self, link: LinkId, message: &Message) {
         self.shared.links.send(link, message);
+        // These lead to the main door, whose idle connection a NAT may have forgotten.
+        let invites = matches!(message, Message::Introduction(_) | Message::Candidates(_));
+        if invites && !self.shared.doors.single() {
+            self.shared.relays.expect_caller();
+        }
     }
 
     /// Closes a link after flushing it for up to a second. If a superseded instance still responds,

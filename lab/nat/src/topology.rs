@@ -279,6 +279,14 @@ impl Router {
         self.uplink.replace_address(self.wan())
     }
 
+    /// Makes the router forget a TCP connection that has been idle for this many seconds.
+    pub fn forget_tcp_after(&self, seconds: u64) -> Result<()> {
+        let setting = "/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_established";
+        let mut tee = self.uplink.namespace.command("tee");
+        tee.arg(setting);
+        crate::exec::must(tee, &seconds.to_string()).map(drop)
+    }
+
     /// Changes the external address and drops all mappings, without notifying the hosts inside.
     pub fn rebind(&mut self) -> Result<()> {
         self.uplink.readdress()

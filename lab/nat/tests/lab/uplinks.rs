@@ -4,13 +4,15 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use homing_lab::agent::Agent;
+use homing_lab::agent::{Agent, Lines};
 use homing_lab::impair::{Effect, Impairments, Packets};
 use homing_lab::ipv6::Families;
 use homing_lab::nat::Nat::Symmetric;
 use homing_lab::topology::Place::{Behind, Public};
+use serde_json::Value;
 
 use crate::harness::{Notes, Scenario};
+use crate::members::invite;
 use crate::workload::{PAUSE_LIMIT, Workload};
 use crate::world::{Machine, World, introduce, ms, status, until};
 
@@ -25,11 +27,15 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         needs_binary: true,
         run: cut_off,
     },
+    Scenario { name: "timed::uplinks_outlast_a_forgetful_nat", needs_binary: true, run: forgetful },
 ];
 
 /// The time in which a call fails before and after the caller has found its relay unreachable.
 const NEW_OUTAGE_LIMIT: Duration = Duration::from_secs(9);
 const KNOWN_OUTAGE_LIMIT: Duration = Duration::from_secs(3);
+
+/// Longer than the pause between keep-alives, so that only the idle main door is forgotten.
+const NAT_MEMORY_SECONDS: u64 = 7;
 
 const COUNT_SYNS: &str = "table ip watch {
     counter syns {}
@@ -137,6 +143,27 @@ fn cut_off(notes: &mut Notes) -> Result<()> {
     };
     until("a call names the relay", || blames_relay_within(NEW_OUTAGE_LIMIT))?;
     ensure!(blames_relay_within(KNOWN_OUTAGE_LIMIT)?, "the next call does not name the relay");
+    Ok(())
+}
+
+fn forgetful(notes: &mut Notes) -> Result<()> {
+    let world = World::with_relays(1)?;
+    let a = world.running(Behind(Symmetric), "agent-a")?;
+    a.agent.json(&["fleet", "create", "lab"])?;
+    let mut b = world.machine(Behind(Symmetric), "agent-b")?;
+    b.routers[0].forget_tcp_after(NAT_MEMORY_SECONDS)?;
+    b.agent.start(&[], &["--join", &invite(&a.agent, "host")?])?;
+    let _service = Lines::listen(&b.agent, &["cat", "--exec", "cat"])?;
+    let is_idle = |seen: Value| seen["presence"] == "idle";
+    for caller in ["new", "returning"] {
+        until("there is no link", || Ok(status(&a.agent, "agent-b").is_ok_and(is_idle)))?;
+        // The connection for streams outlasts the link by some seconds.
+        thread::sleep(Duration::from_secs(NAT_MEMORY_SECONDS + 8));
+        let call = a.agent.run(&["connect", "agent-b", "cat"])?;
+        let took = ms(call.elapsed);
+        ensure!(call.ok() && call.elapsed < PAUSE_LIMIT, "{caller}: {took}, {}", call.stderr);
+        notes.add(format!("a {caller} caller waited {took}"));
+    }
     Ok(())
 }
 
