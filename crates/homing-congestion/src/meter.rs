@@ -55,6 +55,9 @@ struct Readings {
     is_held: bool,
     /// What the window has on top until the next acknowledgement.
     probe_bytes: u64,
+    /// The least window until then. A controller may shrink its own below what is in flight.
+    window_min: u64,
+    in_flight: u64,
     bell: Option<Waker>,
 }
 
@@ -97,7 +100,12 @@ impl Meter {
     /// Makes room for one more packet on a silent path, unless it is held. QUIC's own probes pass a
     /// full window too, but they are 15 s apart after a minute.
     pub fn allow_probe(&self) {
-        self.update(|readings| readings.probe_bytes += PACKET_BYTES * u64::from(!readings.is_held));
+        self.update(|readings| {
+            if !readings.is_held {
+                readings.probe_bytes += PACKET_BYTES;
+                readings.window_min = readings.in_flight + PACKET_BYTES;
+            }
+        });
     }
 
     fn update(&self, change: impl FnOnce(&mut Readings)) {
@@ -139,6 +147,7 @@ impl Controller for Metered {
     fn on_packet_sent(&mut self, now: Instant, bytes: u16, number: u64) {
         self.meter.update(|readings| {
             readings.full_packets.on_sent(bytes.into(), number);
+            readings.in_flight += u64::from(bytes);
             let first = *readings.first_unanswered.get_or_insert(now);
             let unanswered = now.saturating_duration_since(first);
             // Ten vain challenges would fill a new path's window, and leave no room to answer the peer's.
@@ -164,6 +173,7 @@ impl Controller for Metered {
             readings.first_unanswered = None;
             readings.is_held = false;
             readings.probe_bytes = 0;
+            readings.window_min = 0;
             readings.round_trip = rtt.get();
             readings.traffic.unanswered = Duration::ZERO;
             readings.traffic.delivered += bytes;
@@ -180,6 +190,7 @@ impl Controller for Metered {
         self.meter.update(|readings| {
             readings.full_packets.on_lost(bytes.into(), number);
             readings.traffic.lost += u64::from(bytes);
+            readings.in_flight = readings.in_flight.saturating_sub(bytes.into());
         });
         self.inner.on_packet_lost(bytes, number, now);
     }
@@ -199,6 +210,7 @@ impl Controller for Metered {
         app_limited: bool,
         largest: Option<u64>,
     ) {
+        self.meter.0.lock().in_flight = in_flight;
         self.inner.on_end_acks(now, in_flight, app_limited, largest);
     }
 
@@ -233,7 +245,7 @@ impl Controller for Metered {
             return 0;
         }
         let window = if readings.is_held { PACKET_BYTES } else { self.inner.window() };
-        window.saturating_add(readings.probe_bytes)
+        window.saturating_add(readings.probe_bytes).max(readings.window_min)
     }
 
     fn metrics(&self) -> ControllerMetrics {
@@ -257,6 +269,17 @@ impl Controller for Metered {
 mod tests {
     use super::*;
     use crate::Congestion;
+
+    #[test]
+    fn a_probe_has_room_although_more_than_a_window_is_in_flight() {
+        let now = Instant::now();
+        let mut controller = Congestion::Auto.factory().build(now, 1_200);
+        for number in 0..60 {
+            controller.on_packet_sent(now, 1_200, number);
+        }
+        Meter::of(controller.clone_box()).unwrap().allow_probe();
+        assert_eq!(controller.window() / 1_200, 61);
+    }
 
     #[test]
     fn slow_retries_do_not_use_up_a_window_but_a_burst_does() {
