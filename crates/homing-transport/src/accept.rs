@@ -84,13 +84,15 @@ async fn handle_incoming(
         return incoming.refuse();
     }
     let mut promise = None;
-    let accepted = if door == Door::Front || quic::is_for_link(&incoming) {
-        incoming.accept()
-    } else {
-        promise = Some(shared.streams.promises.on_handshake());
-        incoming.accept_with(shared.doors.stream_server.clone())
+    let start = async {
+        if door == Door::Front || quic::is_for_link(&incoming) {
+            incoming.accept()
+        } else {
+            promise = Some(shared.streams.promises.on_handshake());
+            incoming.accept_with(shared.doors.stream_server.clone())
+        }
     };
-    let handshake = match accepted {
+    let handshake = match shared.crowd.place(shared.links.count(), start).await {
         Ok(handshake) => handshake,
         Err(error) => return debug!(?door, %error, "an incoming handshake is invalid"),
     };

@@ -100,7 +100,8 @@ pub(crate) async fn reach(
     if alpn != ALPN_MESH {
         options = options.with_transport_config(shared.doors.stream_client.clone());
     }
-    let started = ours.connect_with_opts(EndpointAddr::from_parts(id, addrs), alpn, options).await;
+    let start = ours.connect_with_opts(EndpointAddr::from_parts(id, addrs), alpn, options);
+    let started = shared.crowd.place(shared.links.count(), start).await;
     let handshake = started.map_err(|e| DialError::Unreachable(format!("{e:#}")))?;
     let connection = handshake.await.map_err(|e| DialError::Unreachable(format!("{e:#}")))?;
     if door == Door::Main {

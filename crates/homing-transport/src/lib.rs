@@ -19,6 +19,7 @@ mod admission;
 mod batch_socket;
 mod choice;
 mod compat;
+mod crowd;
 mod detour;
 mod diagnosis;
 mod dial;
@@ -156,6 +157,7 @@ impl Transport {
             book,
             admission: Admission::default(),
             greetings: (!config.public).then(greetings::Greetings::new),
+            crowd: Arc::default(),
             detours,
             lanes: lanes::table::Lanes::default(),
             links: Links::default(),

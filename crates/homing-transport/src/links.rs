@@ -218,6 +218,10 @@ impl Links {
         self.table().values().map(|l| l.handle.connection.clone()).collect()
     }
 
+    pub(crate) fn count(&self) -> usize {
+        self.table().len()
+    }
+
     /// Returns the links with an endpoint.
     pub(crate) fn ids_with(&self, endpoint: InstanceId) -> Vec<LinkId> {
         let theirs = (endpoint, LinkId(0))..=(endpoint, LinkId(u64::MAX));

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
 
 use crate::admission::Admission;
+use crate::crowd::Crowd;
 use crate::detour::table::Detours;
 use crate::doors::Doors;
 use crate::greetings::Greetings;
@@ -35,6 +36,7 @@ pub(crate) struct State {
     pub(crate) admission: Admission,
     /// The turns for greeting new peers. A public node greets all at once.
     pub(crate) greetings: Option<Greetings>,
+    pub(crate) crowd: Arc<Crowd>,
     pub(crate) detours: Detours,
     pub(crate) lanes: Lanes,
     pub(crate) links: Links,

@@ -201,7 +201,13 @@ impl Choice {
     pub(crate) fn due(&self) -> Option<Mono> {
         let stay = self.stay.as_ref().map(|stay| stay.until);
         let next_step = stay.or(self.search.as_ref().map(Search::due));
-        next_step.into_iter().chain(self.gauge.due()).chain(self.saving_until).min()
+        // While neither way answers, samples between two questions show nothing new.
+        let unanswered = self.doubt.as_ref().filter(|it| it.answer.is_none());
+        let sample = match unanswered.filter(|_| self.gauge.is_long_silent()) {
+            Some(doubt) => self.gauge.due().max(Some(doubt.next_ask.min(doubt.next_search))),
+            None => self.gauge.due(),
+        };
+        next_step.into_iter().chain(sample).chain(self.saving_until).min()
     }
 
     fn enter(&mut self, now: Mono, route: Route) {

@@ -69,6 +69,11 @@ impl Gauge {
         self.silent_since.map_or(Duration::ZERO, |since| now.since(since))
     }
 
+    /// Returns whether the latest sample found over a second of silence.
+    pub(crate) fn is_long_silent(&self) -> bool {
+        self.silence(self.sampled) >= Duration::from_secs(1)
+    }
+
     /// Returns the bytes per second to which the path has lately held its sender.
     pub(crate) fn limit(&self) -> Option<u64> {
         // Such a loss is known before a span has measured it.
@@ -78,9 +83,7 @@ impl Gauge {
     /// Returns when the next sample is due, unless the path is at rest.
     pub(crate) fn due(&self) -> Option<Mono> {
         match self.silent_since {
-            Some(since) if self.sampled.since(since) < Duration::from_secs(1) => {
-                Some(self.sampled.after(SAMPLE_PERIOD_SILENT))
-            }
+            Some(_) if !self.is_long_silent() => Some(self.sampled.after(SAMPLE_PERIOD_SILENT)),
             None if self.loses_full_packets && self.fault.is_none() => {
                 Some(self.sampled.after(SAMPLE_PERIOD_SILENT))
             }

@@ -72,11 +72,14 @@ fn receive(shared: &Shared, from: EndpointId, frame: Frame<'_>) {
             }
         }
         Frame::Signal(_) if !shared.admission.holds(instance_of(from)) => {}
+        // The answer would overtake acknowledgements that are only waiting here.
+        Frame::Signal(Signal::Ask(_)) if shared.crowd.behind_for().is_some() => {}
         Frame::Signal(Signal::Ask(number)) => {
             send(shared, from, Frame::Signal(Signal::Answer(number)))
         }
         Frame::Signal(Signal::Answer(number)) => {
             peer.choice.lock().on_answer(clock::since_boot(), Mono(number));
+            peer.changed.notify_one();
         }
         Frame::Signal(Signal::Stay(fault, length)) => {
             peer.choice.lock().on_told(clock::since_boot(), fault, length);

@@ -14,7 +14,7 @@ use homing_system::clock;
 use iroh::endpoint::{Connection, Path, WeakConnectionHandle};
 use iroh::{EndpointId, TransportAddr};
 use tokio::sync::Notify;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tracing::{debug, info};
 
 use super::entry::{self, Entry, is_direct};
@@ -78,6 +78,12 @@ pub(super) async fn run(shared: Arc<Shared>, endpoint: EndpointId, peer: Arc<Pee
             if watcher.shared.detours.forget(endpoint) {
                 return;
             }
+            continue;
+        }
+        // A move that has begun is seen through.
+        let is_moving = peer.choice.lock().prefers_detour() || !watcher.being_left.is_empty();
+        if let Some(rest) = watcher.shared.crowd.behind_for().filter(|_| !is_moving) {
+            timeout(rest, peer.changed.notified()).await.ok();
             continue;
         }
         watcher.review(&connections);

@@ -12,6 +12,7 @@ use tokio::sync::Notify;
 use tokio::time::sleep;
 
 use super::table::Punches;
+use crate::crowd;
 use crate::shared::Shared;
 
 /// The port of the addresses that are shown: discard (RFC 863).
@@ -20,7 +21,9 @@ const PORT: u16 = 9;
 const SHOWN_FOR: Duration = Duration::from_millis(300);
 /// The further pause for each peer, before a punch that is known to help.
 const MOVE_PAUSE_PER_PEER: Duration = Duration::from_millis(5);
-/// The same before one that may.
+/// What each peer of a crowd adds to that, so that one bad path cannot keep a hub busy.
+const MOVE_PAUSE_IN_CROWD: Duration = Duration::from_millis(45);
+/// The further pause for each peer, before a punch that may help.
 const SEARCH_PAUSE_PER_PEER: Duration = Duration::from_millis(150);
 
 /// Returns whether an address is one of those that are shown.
@@ -35,9 +38,15 @@ pub(super) async fn run(shared: Arc<Shared>) {
     // An address of the previous punch would not count as new.
     for host in (2..=u8::MAX).cycle() {
         let peers = shared.detours.peers.lock().len() as u32;
+        let crowded = peers.saturating_sub(crowd::LINKS_MIN as u32);
+        let move_pause = MOVE_PAUSE_PER_PEER * peers + MOVE_PAUSE_IN_CROWD * crowded;
         tokio::select! {
-            () = request_after(MOVE_PAUSE_PER_PEER * peers, moves) => {}
+            () = request_after(move_pause, moves) => {}
             () = request_after(SEARCH_PAUSE_PER_PEER * peers, searches) => {}
+        }
+        // A path that is still bad afterwards asks again.
+        if shared.crowd.behind_for().is_some() {
+            continue;
         }
         let address = SocketAddr::from(([127, 0, 0, host], PORT));
         main.add_external_addr(address).await;
