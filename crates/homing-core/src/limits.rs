@@ -49,6 +49,8 @@ pub const CROSSING: Duration = Duration::from_secs(2);
 pub const SILENCE_SUSPECT: Duration = Duration::from_millis(200);
 /// Liveness probes per second, across all links in use.
 pub const PROBES_PER_SECOND_MAX: u64 = 64;
+/// The links from which a burst of a relay's members can delay it by a second.
+pub const RELAY_CROWD_MIN: usize = 100;
 /// The longest pause between probes that a peer can ask for.
 pub const PACE_MAX: Duration = Duration::from_secs(10);
 /// How long such a request holds. The next probe renews it.

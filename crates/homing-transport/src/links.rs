@@ -287,6 +287,9 @@ async fn read(
                     let is_unprompted =
                         matches!(message, Message::Hello(_) | Message::Candidates(_));
                     greeting.take_if(|_| !is_unprompted);
+                    if tells_of_crowd(&message) {
+                        shared.relays.on_crowd_at(up.remote);
+                    }
                     let count = bytes.len() as u64;
                     *shared.links.counted().received.entry(message.kind()).or_default() += count;
                     Input::Message { link, message: Box::new(message) }
@@ -319,6 +322,13 @@ async fn read(
     drop(recv);
     shared.emit(TransportEvent::Input(Input::LinkDown { link, reason: end })).await;
     handle.release(&shared.admission, &shared.streams).await;
+}
+
+fn tells_of_crowd(message: &Message) -> bool {
+    match message {
+        Message::Hello(hello) => hello.pace.is_some(),
+        other => matches!(other, Message::Pace(_)),
+    }
 }
 
 /// Tells the core whenever the peer is late with an answer, although it is there.

@@ -22,6 +22,11 @@ const LARGE_PACKET_BYTES: usize = 400;
 const PING_PERIOD: Duration = Duration::from_millis(400);
 /// How long a ping may go unanswered although other frames arrive.
 const ONE_WAY_AFTER: Duration = Duration::from_secs(10);
+/// The least time that a relay with a crowd has for its answer. A burst delays it for all members
+/// at once, and their new handshakes would delay it further.
+const PATIENCE_IN_CROWD: Duration = Duration::from_secs(3);
+/// How long a crowd is remembered. The relay's node tells of it about once a minute.
+const CROWD_MEMORY: Duration = Duration::from_secs(300);
 /// The delay, beyond the fastest answer and half of it again, from which an answer is late.
 const LATE: Duration = Duration::from_millis(50);
 /// The time over which delay and rate are measured.
@@ -61,6 +66,8 @@ pub(crate) struct Judge {
     rtt: Option<Duration>,
     rtt_min: Option<Duration>,
     span: Option<Span>,
+    /// Until when the relay is known to serve hundreds.
+    crowded_until: Mono,
     respite: Duration,
     respite_ends: Mono,
 }
@@ -101,6 +108,10 @@ impl Judge {
         let span = self.span.get_or_insert(Span { began: now, ..Span::default() });
         span.bytes = span.bytes.saturating_add(bytes);
         !std::mem::replace(&mut self.needs_ping, true)
+    }
+
+    pub(crate) fn on_crowd(&mut self, now: Mono) {
+        self.crowded_until = now.after(CROWD_MEMORY);
     }
 
     pub(crate) fn on_frame(&mut self, now: Mono) {
@@ -168,7 +179,8 @@ impl Judge {
         let pinged = self.pinged?;
         // A busy relay is not helped by new handshakes.
         let slow = self.rtt.unwrap_or_default() * 3;
-        let patience = slow.clamp(PROBE_TIMEOUT, UPLINK_CONNECT_TIMEOUT);
+        let least = if pinged < self.crowded_until { PATIENCE_IN_CROWD } else { PROBE_TIMEOUT };
+        let patience = slow.clamp(least, UPLINK_CONNECT_TIMEOUT);
         Some(pinged.max(self.heard).after(patience).min(pinged.after(ONE_WAY_AFTER + slow)))
     }
 

@@ -9,7 +9,7 @@ use super::Connections;
 use crate::agent::context::Context;
 use crate::agent::state::State;
 use crate::io::LinkId;
-use crate::limits::{PACE_MAX, PROBER_MEMORY, SILENCE_PROBE};
+use crate::limits::{PACE_MAX, PROBER_MEMORY, RELAY_CROWD_MIN, SILENCE_PROBE};
 use crate::links::Link;
 use crate::links::liveness::probe_after;
 use crate::message::Message;
@@ -21,10 +21,14 @@ fn own_pace(state: &State) -> Duration {
     probe_after(linked + state.introductions.queued()).min(PACE_MAX)
 }
 
-/// Returns that in milliseconds, unless the fast rate will do.
+/// Returns that in milliseconds, unless the fast rate will do. A large relay then announces zero, so
+/// that its members know of the crowd before their first burst.
 pub(super) fn to_announce(state: &State) -> Option<u32> {
     let pace = own_pace(state);
-    (pace > SILENCE_PROBE).then_some(pace.as_millis() as u32)
+    if pace > SILENCE_PROBE {
+        return Some(pace.as_millis() as u32);
+    }
+    (state.settings.public && state.connections.links.len() >= RELAY_CROWD_MIN).then_some(0)
 }
 
 /// Returns how much later an answer may come because of a crowd at either end of a link.

@@ -81,3 +81,14 @@ fn a_refusing_relay_gets_under_two_attempts_a_second_and_is_soon_tried_again() {
         assert!(setback.pause(u32::MAX, false, 0) < Duration::from_secs(2));
     }
 }
+
+#[test]
+fn a_relay_with_a_crowd_has_longer_to_answer_until_that_is_forgotten() {
+    for (asked, patience) in [(5_000, 3_000), (400_000, 1_000)] {
+        let mut judge = connected();
+        judge.on_crowd(at(10));
+        judge.ask(at(asked));
+        assert_eq!(judge.poll(at(asked)), Verdict::Ping);
+        assert_eq!(judge.poll(at(asked)), Verdict::Wait(Some(at(asked + patience))));
+    }
+}
