@@ -62,6 +62,11 @@ impl Lookups {
         Some((RequestId(self.next_query), lookup))
     }
 
+    /// Returns whether a query is or was one of these lookups.
+    pub(super) fn has_issued(&self, query: RequestId) -> bool {
+        (FIRST_QUERY..=self.next_query).contains(&query.0)
+    }
+
     /// Ends a lookup, and returns the requests that have waited for it.
     pub(super) fn finish(&mut self, query: RequestId) -> Vec<RequestId> {
         let lookup = self.running.remove(&query);

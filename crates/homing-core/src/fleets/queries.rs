@@ -13,7 +13,7 @@ use homing_base::{Mono, Name, NodeId, Now, Record, UnverifiedRecord};
 use super::directory::{Directory, Member};
 use super::limits::{
     EPHEMERAL_GRACE, FIND_PATIENCE, FIND_REPEAT_BUSY, FIND_REPEAT_FIRST, FIND_TIMEOUT, HANDOVER,
-    PAGE_MEMBERS_MAX, ROSTER_TIMEOUT, SOURCES_MAX, WATCHES_MAX, WATCHES_OLD_MAX,
+    PAGE_MEMBERS_MAX, ROSTER_TIMEOUT, SOURCES_MAX,
 };
 use super::lookups::Lookup;
 use super::wire::{Exchange, Listing};
@@ -328,11 +328,10 @@ impl Fleets {
         listings: Vec<Listing>,
     ) {
         let Some(mut query) = self.queries.remove(&request) else {
-            // This is a reply to `confirm_claim`, or a late reply that may help the next attempt.
-            return listings
-                .iter()
-                .take(1)
-                .for_each(|listing| self.on_holder(now, from, id, listing));
+            if let Some(listing) = listings.first() {
+                self.on_unawaited(now, from, id, request, listing);
+            }
+            return;
         };
         let was_asked = query.open.remove(&(id, from));
         if was_asked && self.is_seed(id, from) {
@@ -351,19 +350,30 @@ impl Fleets {
                     query.open.retain(|(other, _)| *other != id);
                     query.unanswered.remove(&id);
                     query.need = Need::Refresh;
-                    let max = if self.knows_checks(from) { WATCHES_MAX } else { WATCHES_OLD_MAX };
-                    let watched = &mut self.fleet_mut(id).watched;
-                    if watched.len() >= max {
-                        // The source has dropped its oldest watch, whichever that was.
-                        watched.clear();
-                    }
-                    let name = found.name.clone().filter(|_| listings[0].holds_name);
-                    watched.extend(name.map(|name| (name, from)));
+                    self.note_watch(from, id, &found, &listings[0]);
                 }
             }
         }
         self.advance(now, request, query);
         self.start_lookups(now);
+    }
+
+    /// Takes a reply to `confirm_claim`, or to a lookup that has stopped waiting.
+    fn on_unawaited(
+        &mut self,
+        now: Now,
+        from: NodeId,
+        id: FleetId,
+        request: RequestId,
+        listing: &Listing,
+    ) {
+        if !self.lookups.has_issued(request) || !self.is_seed(id, from) {
+            return self.on_holder(now, from, id, listing);
+        }
+        // Otherwise a relay that lags would be asked again in every period of every call.
+        if let Some(found) = self.accept_found(now, from, id, listing) {
+            self.note_watch(from, id, &found, listing);
+        }
     }
 
     /// Returns a listing's membership, which is correctly signed but may not be valid.

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use homing_base::fleet::FleetId;
+use homing_base::fleet::{FleetId, Membership};
 use homing_base::{Name, NodeId, Now};
 
-use super::limits::{REPEATS_MAX, WATCHES_MAX};
+use super::limits::{REPEATS_MAX, WATCHES_MAX, WATCHES_OLD_MAX};
 use super::wire::{Exchange, Listing};
 use super::{Fleet, Fleets};
 use crate::message::LookupKey;
@@ -107,6 +107,24 @@ impl Fleets {
             && (watched.contains_key(name)
                 || directory.is_named_as_caller(name)
                 || claimants.any(|node| !self.is_unrelated(node)))
+    }
+
+    /// Notes that the source of an answer will announce the next holder of the name.
+    pub(super) fn note_watch(
+        &mut self,
+        from: NodeId,
+        id: FleetId,
+        found: &Membership,
+        listing: &Listing,
+    ) {
+        let max = if self.knows_checks(from) { WATCHES_MAX } else { WATCHES_OLD_MAX };
+        let watched = &mut self.fleet_mut(id).watched;
+        if watched.len() >= max {
+            // The source has dropped its oldest watch, whichever that was.
+            watched.clear();
+        }
+        let name = found.name.clone().filter(|_| listing.holds_name);
+        watched.extend(name.map(|name| (name, from)));
     }
 
     /// Asks seeds who holds a name, which also makes them announce its changes.

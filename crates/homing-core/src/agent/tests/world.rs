@@ -45,6 +45,8 @@ pub(super) struct World {
     pub dark: BTreeSet<u8>,
     /// Links that drop everything sent over them.
     pub stuck: BTreeSet<LinkId>,
+    /// What every message takes on top of the usual delay.
+    pub lag: Duration,
     /// Kill this node right after its n-th output from now.
     pub crash_after: Option<(u8, usize)>,
     queue: BTreeMap<(Mono, u64), (u8, u64, EventKind)>,
@@ -120,6 +122,7 @@ impl World {
             replies: BTreeMap::new(),
             dark: BTreeSet::new(),
             stuck: BTreeSet::new(),
+            lag: Duration::ZERO,
             crash_after: None,
             queue: BTreeMap::new(),
             links: BTreeMap::new(),
@@ -276,7 +279,12 @@ impl World {
                 }
                 let message = Message::decode(&message.encode()).expect("own messages decode");
                 let input = Input::Message { link: theirs, message: Box::new(message) };
-                self.push(self.now.after(DELAY), to, run, EventKind::Input(Box::new(input)));
+                self.push(
+                    self.now.after(DELAY + self.lag),
+                    to,
+                    run,
+                    EventKind::Input(Box::new(input)),
+                );
             }
             Output::Close { link, .. } => self.cut(link),
             Output::Heard { .. } | Output::Audit { .. } | Output::AuditLog(_) => {}

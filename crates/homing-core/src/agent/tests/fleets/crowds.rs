@@ -1,7 +1,7 @@
 //! Many members at once, and many that come and go.
 
 use super::*;
-use crate::fleets::limits::{CONTACTS_MAX, FINDS_RUNNING_MAX, TWINS_GONE_MAX};
+use crate::fleets::limits::{CONTACTS_MAX, FIND_TIMEOUT, FINDS_RUNNING_MAX, TWINS_GONE_MAX};
 use crate::fleets::wire::{Exchange, FleetHello, FleetMessage, REVISION, Summary};
 use crate::message::Message;
 use crate::work;
@@ -219,6 +219,28 @@ fn a_burst_of_lookups_is_merged_and_queued_and_outlasts_their_loss() {
     fleet.world.run_for(secs(4));
     assert!(requests.iter().all(|request| fleet.world.replies[request].is_ok()));
     assert_eq!(fleet.count(WORKER, is_find), FINDS_RUNNING_MAX + 100);
+}
+
+#[test]
+fn a_late_answer_settles_a_name_as_a_timely_one_does() {
+    let (mut fleet, _) = Fleet::for_jobs();
+    fleet.connect(WORKER, "postgres.research", "5432").unwrap();
+    // Watches end when ledgers are compared.
+    let is_settled = |fleet: &Fleet| {
+        let key = crate::message::LookupKey::Name("postgres".parse().unwrap());
+        let machine = &fleet.world.agent(WORKER).state.fleets.machine;
+        machine.is_settled(fleet.world.clock(WORKER), None, &key)
+    };
+    for _ in 0..60 {
+        if is_settled(&fleet) {
+            fleet.world.run_for(secs(60));
+        }
+    }
+    assert!(!is_settled(&fleet));
+    fleet.world.lag = FIND_TIMEOUT * 2 / 3;
+    fleet.begin_resolving(WORKER, "postgres.research");
+    fleet.world.run_for(2 * FIND_TIMEOUT);
+    assert!(is_settled(&fleet));
 }
 
 #[test]
