@@ -234,9 +234,12 @@ impl Context<'_, IntroductionState> {
         let links = links.clone();
         let waited = now.since(*at);
         let is_held_up = overload::is_congested(self, now, *at);
-        let is_running =
-            fleets::is_vouched_for(self, host) || fleets::has_just_restarted(self, now, host);
         let is_crowded = overload::spares_relay(self, now, *at);
+        // The news that a hub is back waits behind its callers' requests.
+        let may_be_back = is_crowded && self.introductions.may_be_back(host);
+        let is_running = may_be_back
+            || fleets::is_vouched_for(self, host)
+            || fleets::has_just_restarted(self, now, host);
         // While both hold, only the call's own deadline ends the wait.
         let has_time = waited < BUSY_MAX || (is_running && is_crowded);
         let is_hopeful = !links.is_empty() && has_time && (is_held_up || is_running);
