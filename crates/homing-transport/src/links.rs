@@ -425,6 +425,7 @@ async fn follow_path(
         if door == Door::Main && !has_direct_path(&connection) {
             shared.main_used.notify_one();
         }
+        // A handle that outlasted the link would keep a shared connection open for ever.
         drop(connection);
         if events.next().await.is_none() {
             return;

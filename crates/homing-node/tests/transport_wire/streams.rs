@@ -289,3 +289,14 @@ async fn a_connection_without_a_link_lasts_only_as_long_as_its_streams() {
     kept.recv.read_exact(&mut [0]).await.unwrap();
     open_pair(&leaving, &mut host).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_shared_connection_closes_after_its_link_and_its_streams() {
+    let mut a = Peer::private(&[]).await;
+    let mut b = Peer::private(&[]).await;
+    let link = shared_link(&mut a, &mut b).await;
+    let (opened, accepted) = open_pair(&a, &mut b).await;
+    drop(opened);
+    a.transport.close_link(link, ByeReason::Idle);
+    timeout(Duration::from_secs(60), accepted.connection.closed()).await.unwrap();
+}
