@@ -29,6 +29,10 @@ use crate::shared::Shared;
 use crate::tasks::Tasks;
 use crate::{activity, in_use};
 
+/// How long an entry outlasts its last path. QUIC would repeat the packets that are still on their way
+/// through the relay only after three timeouts.
+const ENTRY_LINGER: Duration = Duration::from_secs(2);
+
 /// Fires when the meter of a path in use rings.
 #[derive(Default)]
 struct Bell(Notify);
@@ -50,6 +54,8 @@ struct Watcher {
     being_left: Vec<Meter>,
     /// The task behind the entry.
     forwarder: Option<Tasks>,
+    /// When the entry closes, once it is unused.
+    entry_until: Option<Mono>,
 }
 
 /// Runs until the peer's last connection has closed.
@@ -63,6 +69,7 @@ pub(super) async fn run(shared: Arc<Shared>, endpoint: EndpointId, peer: Arc<Pee
         ranks: Vec::new(),
         being_left: Vec::new(),
         forwarder: None,
+        entry_until: None,
     };
     // Weak, because a connection closes when its users have dropped it.
     let mut connections: Vec<WeakConnectionHandle> = Vec::new();
@@ -87,7 +94,7 @@ pub(super) async fn run(shared: Arc<Shared>, endpoint: EndpointId, peer: Arc<Pee
             continue;
         }
         watcher.review(&connections);
-        let due = peer.choice.lock().due();
+        let due = peer.choice.lock().due().into_iter().chain(watcher.entry_until).min();
         let is_watching = peer.choice.lock().is_watching();
         let timer = OptionFuture::from(due.map(|due| sleep(due.since(clock::since_boot()))));
         tokio::select! {
@@ -110,7 +117,7 @@ impl Watcher {
         let (traffic, rtt) = self.read_meters(&open);
         let actions = self.peer.choice.lock().sample(now, route, traffic, rtt);
         self.log_change(route);
-        self.arrange_paths(&open);
+        self.arrange_paths(now, &open);
         self.save_data(&open);
         // A stranger's link carries no stream, and is simply dialled again.
         if self.shared.admission.holds(instance_of(self.endpoint)) {
@@ -153,14 +160,17 @@ impl Watcher {
     }
 
     /// Keeps the entry while it is wanted or used, and ranks the paths as the choice does.
-    fn arrange_paths(&mut self, open: &[Connection]) {
+    fn arrange_paths(&mut self, now: Mono, open: &[Connection]) {
         let address = entry::address(self.endpoint);
         let is_preferred = self.peer.choice.lock().prefers_detour();
         let leads_there = |path: Path<'_>| *path.remote_addr() == TransportAddr::Ip(address);
-        if !is_preferred && !open.iter().any(|it| it.paths().iter().any(leads_there)) {
+        let is_needed = is_preferred || open.iter().any(|it| it.paths().iter().any(leads_there));
+        let until = self.entry_until.unwrap_or(now.after(ENTRY_LINGER));
+        self.entry_until = (!is_needed && self.forwarder.is_some()).then_some(until);
+        if self.entry_until.take_if(|until| now >= *until).is_some() {
             self.forwarder = None;
             *self.peer.entry.lock() = None;
-        } else if self.forwarder.is_none() {
+        } else if is_needed && self.forwarder.is_none() {
             match self.open_entry(address) {
                 Ok(forwarder) => self.forwarder = Some(forwarder),
                 Err(error) => debug!(%address, %error, "cannot open the entry of a detour"),
