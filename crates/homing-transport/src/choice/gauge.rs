@@ -25,6 +25,8 @@ const FAST_ENOUGH: u64 = 1_500_000;
 #[derive(Debug, Default)]
 pub(crate) struct Gauge {
     sampled: Mono,
+    /// The sample after which the latest acknowledgement came.
+    answered: Mono,
     silent_since: Option<Mono>,
     loses_full_packets: bool,
     /// When the running span began, and its sum so far.
@@ -44,12 +46,15 @@ impl Gauge {
         rtt: Duration,
     ) -> Option<PathFault> {
         let is_unanswered = traffic.unanswered > rtt;
+        if traffic.delivered > 0 {
+            self.answered = self.sampled;
+        }
         if traffic.delivered > 0 || !is_unanswered {
             self.silent_since = None;
         }
         if is_unanswered {
             let first_packet = Mono(now.0.saturating_sub(traffic.unanswered.as_micros() as u64));
-            self.silent_since.get_or_insert(first_packet.max(self.sampled));
+            self.silent_since.get_or_insert(first_packet.max(self.answered));
         }
         self.measure(now, traffic, rtt);
         self.sampled = now;
