@@ -10,7 +10,9 @@ use super::dialer::{self, Seed, SeedTarget};
 use super::protocols::fleets;
 use super::state::State;
 use crate::io::Failure;
-use crate::limits::{BUSY_MEMORY, DIAL_CHANCE, IN_FLIGHT_MAX, LAG_MIN, SILENCE_PROBE};
+use crate::limits::{
+    BUSY_MAX, BUSY_MEMORY, DIAL_CHANCE, IN_FLIGHT_MAX, LAG_MIN, SILENCE_PROBE, SUCCESSOR_WAIT,
+};
 use crate::links::Link;
 use crate::links::liveness::Lag;
 use crate::links::redial::{Goal, Redial};
@@ -53,6 +55,17 @@ pub(super) fn spares_relay(state: &State, now: Mono, since: Mono) -> bool {
 /// Returns whether such a relay will tell of a member's stop or move without being asked.
 pub(super) fn leaves_to_relay(state: &State, now: Mono, peer: NodeId) -> bool {
     fleets::is_vouched_for(state, peer) && spares_relay(state, now, now)
+}
+
+/// Returns whether to do nothing about a hub that has just stopped, until the relay sends its next
+/// record. The dials and questions of all its callers would keep the successor from that relay.
+pub(super) fn awaits_hub(state: &State, now: Mono, peer: NodeId) -> bool {
+    let door = state.connections.doors.get(&peer).filter(|door| door.had_crowd);
+    let Some(stopped) = door.and_then(|door| door.stopped_at) else { return false };
+    let limit = if is_congested(state, now, stopped) { BUSY_MAX } else { SUCCESSOR_WAIT };
+    now.since(stopped) < limit
+        && !state.connections.links.is_connected(peer)
+        && state.dialer.seed_peers().any(|seed| state.connections.is_public(seed))
 }
 
 /// Returns whether no seed is linked, but one is about to be.
@@ -131,7 +144,10 @@ pub(super) fn is_busy(state: &State, now: Mono, peer: NodeId, since: Mono) -> bo
                     || is_delayed(state, now, link, since)
             });
     }
-    is_congested(state, now, since) || awaits_seed(state) || is_dialling(state, now, peer, since)
+    is_congested(state, now, since)
+        || awaits_seed(state)
+        || awaits_hub(state, now, peer)
+        || is_dialling(state, now, peer, since)
 }
 
 /// Returns whether a linked peer has had no probe to answer during a long wait, or still has time

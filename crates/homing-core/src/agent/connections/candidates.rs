@@ -154,6 +154,7 @@ impl Context<'_, Connections> {
             port_prediction,
             since,
             had_crowd: false,
+            stopped_at: None,
         };
         self.own().doors.insert(peer, door);
         self.emit(Change::PeerChanged(peer));

@@ -72,6 +72,8 @@ pub(crate) struct MainDoor {
     pub since: Mono,
     /// Whether the peer was asking for a slower pace when its latest link ended.
     pub had_crowd: bool,
+    /// When the peer said that it was stopping.
+    pub stopped_at: Option<Mono>,
 }
 
 impl MainDoor {
@@ -261,6 +263,7 @@ impl Context<'_, Connections> {
         }
         if let Some(door) = self.own().doors.get_mut(&peer) {
             door.had_crowd = !link.liveness.pace.is_zero();
+            door.stopped_at = (bye == Some(ByeReason::Stopping)).then_some(now.mono);
         }
         let was_stable =
             now.mono.since(proven.at) >= LINK_STABLE && bye != Some(ByeReason::Stopping);

@@ -144,6 +144,9 @@ impl Context<'_, Dialer> {
         if !self.dialer.goals[&goal].is_due(now) {
             return;
         }
+        if goal.peer().is_some_and(|peer| overload::awaits_hub(self, now, peer)) {
+            return self.with_goal(goal, |redial| redial.put_off(now.after(LAG_GRACE)));
+        }
         let has_work = self.host_to_ask(goal).is_some() || !self.new_routes(goal).is_empty();
         if !has_work && self.awaits_introduction(goal) {
             // Its end brings the next attempt forward. Lookups would only keep the relay from it.

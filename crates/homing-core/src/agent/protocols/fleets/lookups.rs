@@ -116,6 +116,17 @@ fn is_located(state: &State, reference: &PeerRef) -> bool {
     })
 }
 
+/// Returns whether a peer is being waited for while the relay has a crowd. The relay tells of its
+/// stop or move, so a question in each period of the call would only add to the load.
+fn is_waiting_in_crowd(state: &State, reference: &PeerRef) -> bool {
+    let now = state.now.mono;
+    naming::resolve(state, state.now, reference, 0).is_ok_and(|found| {
+        overload::awaits_hub(state, now, found.peer)
+            || (state.introductions.is_under_way(found.peer)
+                && overload::spares_relay(state, now, now))
+    })
+}
+
 impl Context<'_, FleetState> {
     pub(super) fn track_command(
         &mut self,
@@ -198,7 +209,10 @@ impl Context<'_, FleetState> {
             }
         }
         let is_located = is_located(self, reference);
-        if is_located && machine.is_settled(now, fleet.as_ref(), &key) {
+        if is_located
+            && (machine.is_settled(now, fleet.as_ref(), &key)
+                || is_waiting_in_crowd(self, reference))
+        {
             return self.resume_command(request);
         }
         let FleetState { machine, commands, .. } = self.own();

@@ -94,6 +94,7 @@ impl Context<'_, FleetState> {
         let now = self.now;
         if self.fleets.is_called(peer)
             && is_vouched_for(self, peer)
+            && !overload::awaits_hub(self, now.mono, peer)
             && !availability::expects_successor(self, now, &PeerRef::NodeId(peer))
         {
             self.own().machine.suspect(now, peer, false);
@@ -196,7 +197,7 @@ impl Context<'_, FleetState> {
     fn wait_for(&self, peer: NodeId) -> Option<Wait> {
         let fleets = &self.fleets;
         let before = fleets.silence.waits.get(&peer).copied();
-        if !fleets.is_contact(peer) {
+        if !fleets.is_contact(peer) || overload::awaits_hub(self, self.now.mono, peer) {
             return None;
         }
         if self.connections.links.is_connected(peer) {

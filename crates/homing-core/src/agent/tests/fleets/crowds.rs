@@ -333,3 +333,34 @@ fn a_job_that_calls_before_it_has_the_whole_ledger_needs_no_front_link() {
     fleet.world.run_for(millis(100));
     assert_eq!(fleet.world.agent(DB).counters().links_proven, before + 1);
 }
+
+#[test]
+fn a_hub_that_has_stopped_is_left_alone_until_it_is_back_or_overdue() {
+    for is_back in [true, false] {
+        let (mut fleet, _) = Fleet::for_jobs();
+        fleet.connect(WORKER, "postgres.research", "5432").unwrap();
+        fleet.world.run_for(secs(4));
+        let link = fleet.world.view(WORKER, DB).unwrap().links[0].link;
+        fleet.world.inject(WORKER, link, Message::Pace(5_000));
+        fleet.world.log.clear();
+        fleet.world.inject(WORKER, link, Message::Bye(crate::message::ByeReason::Stopping));
+        fleet.world.kill(DB);
+        let early = fleet.connect(WORKER, "postgres.research", "5432");
+        assert!(matches!(early, Err(Failure::Busy { .. })), "{early:?}");
+        let asks_relay = |output: &Output| {
+            matches!(
+                output,
+                Output::Send { message: Message::Fleet(_) | Message::Introduction(_), .. }
+            )
+        };
+        assert_eq!(fleet.dials(WORKER) + fleet.count(WORKER, asks_relay), 0);
+        if is_back {
+            fleet.start(DB, "postgres");
+            fleet.connect(WORKER, "postgres.research", "5432").unwrap();
+        } else {
+            fleet.world.run_for(crate::limits::SUCCESSOR_WAIT);
+            let late = fleet.connect(WORKER, "postgres.research", "5432");
+            assert!(matches!(late, Err(Failure::Offline { .. })), "{late:?}");
+        }
+    }
+}
