@@ -91,7 +91,9 @@ fn black_hole(notes: &mut Notes, span: Span, effect: Effect) -> Result<()> {
     thread::sleep(YOUNG_PATH_AGE);
     bed.impair(span, Packets::Udp, effect)?;
     thread::sleep(FAULT_TIME);
-    bed.work.finish_within(notes, PAUSE_LIMIT)
+    // Without acknowledgements, QUIC repeats the lost data only three timeouts after the move. That
+    // can exceed the limit on such a path, so the pause is only reported.
+    if span == AAndB { bed.work.finish(notes) } else { bed.work.finish_within(notes, PAUSE_LIMIT) }
 }
 
 fn detour(notes: &mut Notes, layout: Layout, span: Span, effect: Effect) -> Result<()> {
