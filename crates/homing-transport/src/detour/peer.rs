@@ -24,7 +24,9 @@ use super::table::Peer;
 use super::wire::{Frame, Signal};
 use crate::choice::direct::{Action, Route};
 use crate::doors::instance_of;
+use crate::lifetime::rescue;
 use crate::pool::alive;
+use crate::relays::copies::Recording;
 use crate::shared::Shared;
 use crate::tasks::Tasks;
 use crate::{activity, in_use};
@@ -56,6 +58,8 @@ struct Watcher {
     forwarder: Option<Tasks>,
     /// When the entry closes, once it is unused.
     entry_until: Option<Mono>,
+    /// Runs during a detour.
+    recording: Option<Recording>,
 }
 
 /// Runs until the peer's last connection has closed.
@@ -70,6 +74,7 @@ pub(super) async fn run(shared: Arc<Shared>, endpoint: EndpointId, peer: Arc<Pee
         being_left: Vec::new(),
         forwarder: None,
         entry_until: None,
+        recording: None,
     };
     // Weak, because a connection closes when its users have dropped it.
     let mut connections: Vec<WeakConnectionHandle> = Vec::new();
@@ -117,6 +122,7 @@ impl Watcher {
         let (traffic, rtt) = self.read_meters(&open);
         let actions = self.peer.choice.lock().sample(now, route, traffic, rtt);
         self.log_change(route);
+        self.guard_return();
         self.arrange_paths(now, &open);
         self.save_data(&open);
         // A stranger's link carries no stream, and is simply dialled again.
@@ -197,6 +203,21 @@ impl Watcher {
             for connection in open {
                 activity::wake(connection);
             }
+        }
+    }
+
+    /// Makes sure that the end of a detour strands no data on iroh's relayed path.
+    fn guard_return(&mut self) {
+        if self.route != Route::Detour {
+            let Some(recording) = self.recording.take() else { return };
+            let endpoint = instance_of(self.endpoint);
+            self.shared.detours.tasks.spawn(rescue::after_detour(
+                self.shared.clone(),
+                endpoint,
+                recording,
+            ));
+        } else if self.recording.is_none() {
+            self.recording = Some(self.shared.relays.copy_packets(self.endpoint, 0));
         }
     }
 

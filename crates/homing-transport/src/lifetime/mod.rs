@@ -5,7 +5,7 @@
 //! See `docs/design/calls.md`.
 
 pub(crate) mod evidence;
-mod rescue;
+pub(crate) mod rescue;
 mod verdict;
 
 use std::net::SocketAddr;

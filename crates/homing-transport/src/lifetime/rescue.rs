@@ -4,11 +4,16 @@
 //! direct path returns first, that data is repeated only when a later packet of the relayed path is
 //! acknowledged. So the last of those packets are [handed over](crate::queries::handover) directly.
 
+use std::sync::Arc;
+
+use homing_base::InstanceId;
 use homing_congestion::Meter;
 use homing_system::task;
 use iroh::endpoint::{Connection, Path};
+use tokio::time::sleep;
 
 use crate::in_use;
+use crate::limits::STREAM_CHECK_PERIOD;
 use crate::queries::handover;
 use crate::relays::copies::Recording;
 use crate::shared::Shared;
@@ -40,9 +45,7 @@ impl Rescue {
             return;
         }
         let Some(recording) = &self.recording else { return };
-        let relayed = paths.iter().find(Path::is_relay);
-        let meter = relayed.and_then(|it| Meter::of(connection.congestion_state(it.id())?));
-        if self.checks_left == 0 || !meter.is_some_and(|it| it.is_unanswered()) {
+        if self.checks_left == 0 || !is_stranded(connection) {
             self.recording = None;
             return;
         }
@@ -51,4 +54,26 @@ impl Rescue {
             task::spawn(handover::send(connection.clone(), recording.take()));
         }
     }
+}
+
+/// Does the same after a detour. Until a connection has opened its direct path, QUIC sends on the
+/// relayed one, although the relay's failure may be what has ended the detour.
+pub(crate) async fn after_detour(shared: Arc<Shared>, endpoint: InstanceId, recording: Recording) {
+    for _ in 0..CHECKS_MAX {
+        sleep(STREAM_CHECK_PERIOD).await;
+        let mut stranded = shared.streams.connections_with(endpoint);
+        stranded.retain(is_stranded);
+        let Some(connection) = stranded.pop() else { return };
+        if in_use::direct_address(&connection).is_some() {
+            task::spawn(handover::send(connection, recording.take()));
+        }
+    }
+}
+
+/// Returns whether iroh's relayed path waits for an acknowledgement.
+fn is_stranded(connection: &Connection) -> bool {
+    let paths = connection.paths();
+    let relayed = paths.iter().find(Path::is_relay);
+    let meter = relayed.and_then(|it| Meter::of(connection.congestion_state(it.id())?));
+    meter.is_some_and(|it| it.is_unanswered())
 }

@@ -13,7 +13,7 @@ const PACKETS_MAX: usize = 32;
 /// The bit that marks the packets of a handshake (RFC 9000 §17.2).
 const LONG_HEADER: u8 = 0x80;
 
-/// An endpoint, and the connection that has asked for the copies.
+/// An endpoint, and the connection that has asked for the copies, or 0 for its detour.
 type Key = (EndpointId, usize);
 
 /// All running recordings. Normally there are none.
