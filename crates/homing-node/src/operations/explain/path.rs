@@ -48,7 +48,10 @@ impl Node {
             return Ok(Finding::of_error(error));
         };
         let finding = Finding::failed(format!("this agent is cut off, because {cause}"));
-        Ok(self.with_network_fault(finding.hint(problem::check_relays())))
+        let finding = finding.hint(problem::check_relays());
+        // IPv4 makes up for broken IPv6, so that is not what has cut this agent off.
+        let has_cause = self.conditions(&RELAY_FAULTS).iter().any(|it| it.code != "ipv6_broken");
+        Ok(if has_cause { self.with_network_fault(finding) } else { finding })
     }
 
     /// Adds the worst fault on the way to a relay. Those of UDP are in the reason for a path.
