@@ -26,6 +26,8 @@ const SETS_MAX: usize = 256;
 const SUCCESSOR_GAP: Duration = Duration::from_secs(10);
 /// The time that a member which stops in good order gets to close its streams itself.
 const LOSS_GRACE: Duration = Duration::from_millis(250);
+/// How often a stream to a lost member looks for another one.
+const STAND_IN_POLL: Duration = Duration::from_secs(1);
 
 type Key = (TagRef, Option<Service>);
 
@@ -195,7 +197,13 @@ impl ReplicaSet {
         explain::shortage(&self.tag, self.service.as_ref(), &self.state.lock().chooser)
     }
 
-    /// Resolves when a member has gone offline and its link has ended.
+    fn has_ready_member(&self) -> bool {
+        let chooser = &self.state.lock().chooser;
+        chooser.replicas().any(|it| it.health == ReplicaHealth::Ready && chooser.may_offer(it))
+    }
+
+    /// Resolves when a member has gone offline and its link has ended, and another could stand in.
+    /// Until then, its streams lose nothing by waiting for the end of an outage.
     pub(super) async fn lost(&self, peer: NodeId) {
         let is_lost = || {
             let state = self.state.lock();
@@ -204,11 +212,13 @@ impl ReplicaSet {
         };
         let mut updates = self.state.lock().watch(peer);
         loop {
-            if is_lost() {
-                tokio::time::sleep(LOSS_GRACE).await;
-                if is_lost() {
+            let mut pause = LOSS_GRACE;
+            while is_lost() {
+                tokio::time::sleep(pause).await;
+                if is_lost() && self.has_ready_member() {
                     return;
                 }
+                pause = STAND_IN_POLL;
             }
             let _ = updates.changed().await;
         }

@@ -162,7 +162,7 @@ fn streams_in_both_directions_outlast_a_long_pause_in_which_new_calls_fail() {
     echo_client(&a);
 }
 
-fn signal(home: &Home, signal: Signal) {
+pub(crate) fn signal(home: &Home, signal: Signal) {
     let daemon = std::fs::read_to_string(home.path("daemon.pid")).unwrap();
     kill(Pid::from_raw(daemon.trim().parse().unwrap()), signal).unwrap();
 }

@@ -6,10 +6,12 @@ use std::net::{TcpListener, TcpStream};
 use std::process::Stdio;
 
 use homing_testing::{WAIT_LIMIT, until};
+use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
 use super::{Fleet, LOOPBACK, invite, member, text};
 use crate::flow::dns::dig;
+use crate::flow::stream_failures::{expose_echo, signal};
 use crate::support::{Home, Running};
 
 const NAMES: [&str; 2] = ["one", "two"];
@@ -38,6 +40,35 @@ fn a_tag_stands_for_a_member_in_every_command_that_calls_one() {
     assert_eq!(answer["peer"], "tag:worker");
 
     check_mcp_session(&caller, &workers);
+}
+
+#[test]
+fn a_stream_waits_for_a_silent_member_unless_another_can_stand_in() {
+    let fleet = Fleet::new();
+    let caller = &fleet.admin;
+    let token = invite(caller, &["--tag", "worker"]);
+    let first = member("one", &token);
+    expose_echo(&first);
+    caller.until_ok(&["connect", "tag:worker", "echo"]);
+    let mut command = caller.command(&["connect", "tag:worker", "echo"]);
+    let mut call = Running(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap());
+    let mut echoes = || {
+        let written = call.0.stdin.as_mut().unwrap().write_all(b"x");
+        written.and_then(|()| call.0.stdout.as_mut().unwrap().read_exact(&mut [0])).is_ok()
+    };
+    assert!(echoes());
+
+    signal(&first, Signal::SIGSTOP);
+    caller.until_json(&["status", "one.research"], |it| it["peers"][0]["presence"] == "offline");
+    assert_ne!(caller.run(&["ping", "one.research"]).code, 0);
+    signal(&first, Signal::SIGCONT);
+    assert!(echoes());
+
+    let second = member("two", &token);
+    expose_echo(&second);
+    signal(&first, Signal::SIGSTOP);
+    until("the call ends", || call.0.try_wait().unwrap());
+    signal(&first, Signal::SIGCONT);
 }
 
 fn check_lookups(caller: &Home, workers: &[Home]) {
