@@ -85,6 +85,10 @@ impl Connection {
         let Connected { client, segments } = new;
         let Client { frames, tcp } = *client;
         let (sink, stream) = frames.split();
+        if self.uplink.state().error().is_some() {
+            // QUIC would take the outage for a round trip of these packets, and then wait as long again.
+            while queue.try_recv().is_ok() {}
+        }
         self.uplink.judge().on_connected(clock::since_boot());
         self.uplink.set_opened(Some(clock::since_boot()));
         self.set(State::Up);
