@@ -2,14 +2,17 @@
 //!
 //! QUIC sends a packet on a link that has been silent for 5 s. On a relay with hundreds of members,
 //! waking up for each of them is most of the work. So the relay gets in first, on many links at once.
+//!
+//! The batches are small and far apart. iroh has 256 places for packets to relays, and a connection
+//! that once found none reserves the next until it sends again. If more links than that repeat a
+//! keep-alive together, they keep taking the places from each other and from real traffic.
 
 use std::sync::Arc;
 
-use tokio::time::{MissedTickBehavior, interval, sleep};
+use iroh::endpoint::WeakConnectionHandle;
+use tokio::time::{MissedTickBehavior, interval, sleep_until};
 
-use crate::limits::{
-    KEEP_ALIVE_BATCH, KEEP_ALIVE_BATCH_PAUSE, KEEP_ALIVE_PUBLIC, LINK_WINDOW_BYTES,
-};
+use crate::limits::{KEEP_ALIVE_BATCH, KEEP_ALIVE_PUBLIC, LINK_WINDOW_BYTES};
 use crate::shared::Shared;
 use crate::{activity, link_handle};
 
@@ -18,13 +21,23 @@ pub(crate) async fn run(shared: Arc<Shared>) {
     let mut rounds = interval(KEEP_ALIVE_PUBLIC);
     rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        rounds.tick().await;
-        for batch in shared.links.connections().chunks(KEEP_ALIVE_BATCH) {
-            // The ping would shrink the window that application streams need.
-            for connection in batch.iter().filter(|it| !link_handle::is_shared(it)) {
-                activity::ping(connection, LINK_WINDOW_BYTES);
+        let began = rounds.tick().await;
+        let mut links = shared.links.connections();
+        // The ping would shrink the window that application streams need.
+        links.retain(|it| !link_handle::is_shared(it));
+        // Weak, because a connection closes with its last handle.
+        let links: Vec<_> = links.into_iter().map(|it| it.weak_handle()).collect();
+        let batches = links.chunks(KEEP_ALIVE_BATCH);
+        let pause = KEEP_ALIVE_PUBLIC / batches.len().max(1) as u32;
+        for (batch, number) in batches.zip(0_u32..) {
+            sleep_until(began + pause * number).await;
+            // QUIC's own keep-alives take over, which cost less when their answer is late.
+            if shared.crowd.behind_for().is_some() {
+                continue;
             }
-            sleep(KEEP_ALIVE_BATCH_PAUSE).await;
+            for connection in batch.iter().filter_map(WeakConnectionHandle::upgrade) {
+                activity::ping(&connection, LINK_WINDOW_BYTES);
+            }
         }
     }
 }

@@ -173,10 +173,8 @@ pub const REBIND_DELAY: Duration = Duration::from_millis(300);
 pub const RTT_FIRST_GUESS: Duration = Duration::from_millis(100);
 /// The interval between a public node's keep-alives; shorter than the 5 s that iroh insists on.
 pub(crate) const KEEP_ALIVE_PUBLIC: Duration = Duration::from_millis(4_850);
-/// The links that get theirs at once, and the pause before the next ones. A batch fits into the
-/// queue of an uplink.
-pub(crate) const KEEP_ALIVE_BATCH: usize = UPLINK_QUEUE_MAX / 2;
-pub(crate) const KEEP_ALIVE_BATCH_PAUSE: Duration = Duration::from_millis(20);
+/// The links that get theirs at once.
+pub(crate) const KEEP_ALIVE_BATCH: usize = 32;
 /// How long the main door goes on asking for its external address after its last relayed link.
 pub(crate) const DISCOVERY_LINGER: Duration = Duration::from_secs(10);
 /// How often it asks after that.
