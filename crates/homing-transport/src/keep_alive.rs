@@ -3,9 +3,7 @@
 //! QUIC sends a packet on a link that has been silent for 5 s. On a relay with hundreds of members,
 //! waking up for each of them is most of the work. So the relay gets in first, on many links at once.
 //!
-//! The batches are small and far apart. iroh has 256 places for packets to relays, and a connection
-//! that once found none reserves the next until it sends again. If more links than that repeat a
-//! keep-alive together, they keep taking the places from each other and from real traffic.
+//! The batches are small and far apart, so that they cannot overflow iroh's queue towards the relays.
 
 use std::sync::Arc;
 
@@ -31,10 +29,6 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         let pause = KEEP_ALIVE_PUBLIC / batches.len().max(1) as u32;
         for (batch, number) in batches.zip(0_u32..) {
             sleep_until(began + pause * number).await;
-            // QUIC's own keep-alives take over, which cost less when their answer is late.
-            if shared.crowd.behind_for().is_some() {
-                continue;
-            }
             for connection in batch.iter().filter_map(WeakConnectionHandle::upgrade) {
                 activity::ping(&connection, LINK_WINDOW_BYTES);
             }

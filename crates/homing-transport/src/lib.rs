@@ -183,6 +183,7 @@ impl Transport {
         tasks.spawn(discovery::run(shared.clone(), changes));
         if config.public {
             tasks.spawn(keep_alive::run(shared.clone()));
+            tasks.spawn(relays::reservations::run(shared.clone()));
         }
         Ok((Self { shared, tasks, carriers }, receiver))
     }

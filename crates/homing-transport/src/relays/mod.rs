@@ -22,8 +22,10 @@ mod node;
 mod pending;
 mod recovery;
 pub(crate) mod report;
+pub(crate) mod reservations;
 mod routes;
 mod switch;
+mod tally;
 mod uplink;
 
 use std::collections::BTreeMap;

@@ -12,6 +12,7 @@ use tokio::sync::{mpsc, watch};
 
 use super::copies::Copies;
 use super::routes::{Arrival, Routes, Way};
+use super::tally::Tally;
 use super::uplink::Uplink;
 use crate::door_key::DoorKey;
 use crate::limits::{INBOUND_QUEUE_MAX, ROUTE_PATIENCE, UPLINKS_MAX};
@@ -37,6 +38,7 @@ pub(super) struct Switch {
     pub(super) attached: watch::Sender<u64>,
     pub(super) taker: OnceLock<PacketTaker>,
     pub(super) copies: Arc<Copies>,
+    pub(super) tally: Tally,
     uplinks: Mutex<Vec<Arc<Uplink>>>,
     routes: Mutex<Routes>,
     created: mpsc::UnboundedSender<NewUplink>,
@@ -52,6 +54,7 @@ impl Switch {
             attached: watch::Sender::default(),
             taker: OnceLock::new(),
             copies: Arc::default(),
+            tally: Tally::default(),
             uplinks: Mutex::default(),
             routes: Mutex::default(),
             created,
