@@ -10,6 +10,7 @@
 use data_encoding::BASE64;
 use hyper::header::{HeaderName, HeaderValue};
 
+use crate::methods::Method;
 use crate::wire::Message;
 
 /// The header that names the session to which a request belongs.
@@ -28,19 +29,10 @@ pub fn stateless_version(message: &Message) -> Option<&str> {
 
 /// Returns the headers that repeat parts of a stateless message, with their text before encoding.
 pub fn mirrored(message: &Message) -> impl Iterator<Item = (HeaderName, &str)> {
-    let name = message.method().and_then(name_key).and_then(|key| message.params()[key].as_str());
+    let key = message.method().and_then(Method::named).and_then(Method::name_key);
+    let name = key.and_then(|key| message.params()[key].as_str());
     let all = [(VERSION, stateless_version(message)), (METHOD, message.method()), (NAME, name)];
     all.into_iter().filter_map(|(header, text)| Some((header, text?)))
-}
-
-/// Returns the parameter that `Mcp-Name` mirrors.
-fn name_key(method: &str) -> Option<&'static str> {
-    match method {
-        "tools/call" | "prompts/get" => Some("name"),
-        "resources/read" => Some("uri"),
-        "tasks/get" | "tasks/update" | "tasks/cancel" => Some("taskId"),
-        _ => None,
-    }
 }
 
 /// Encodes `text` as a header value.

@@ -1,8 +1,9 @@
-//! The MCP formats that `homing mcp` and the daemon's Streamable HTTP bridge share.
+//! What Homing knows of MCP and A2A: their methods, how to read them, and what follows from them.
 //!
 //! This crate is internal: its public items may change in any release.
 
 pub mod headers;
+pub mod methods;
 pub mod observe;
 pub mod scan;
 pub mod wire;

@@ -1,13 +1,15 @@
 use serde_json::json;
 
 use super::*;
+use crate::methods::Effect;
+use crate::wire::CALL_TOOL;
 
 fn observe(framing: Framing, text: &[u8], piece_bytes: usize) -> Vec<Seen> {
     let (mut observer, mut all) = (Observer::new(framing), Vec::new());
     for piece in text.chunks(piece_bytes) {
         observer.push(piece, |seen| all.push(Seen { bytes: 0, ..seen }));
         assert!(observer.scanner.text.len() <= TEXT_BYTES_MAX);
-        assert!(observer.scanner.objects.len() <= 4);
+        assert!(observer.scanner.objects.len() <= 5);
     }
     all
 }
@@ -96,7 +98,7 @@ fn tasks_and_refusals_are_found() {
         (r#"{"method":"SendMessage","params":{"message":{"taskId":"t"}}}"#, true, Some("t")),
         (r#"{"method":"message\/send","params":{"message":{"taskId":""}}}"#, true, None),
         (r#"{"method":"tasks/get","params":{"id":"t"}}"#, true, Some("t")),
-        (r#"{"method":"tasks/get","params":{"taskId":"of MCP"}}"#, false, None),
+        (r#"{"method":"tasks/get","params":{"taskId":"of MCP"}}"#, false, Some("of MCP")),
         (r#"{"id":1,"result":{"task":{"id":"t","history":[{"id":"no"}]}}}"#, false, Some("t")),
         (r#"{"statusUpdate":{"taskId":"t"}}"#, false, Some("t")),
     ] {
@@ -111,4 +113,57 @@ fn tasks_and_refusals_are_found() {
     assert_eq!(rest("POST", "/v1/message%3Asend"), Some(None));
     assert_eq!(rest("POST", "/tasks/t%201:cancel"), Some(Some("t 1".into())));
     assert_eq!(rest("GET", "/tasks/1"), None);
+}
+
+fn seen_in(message: &Value) -> Seen {
+    observe(Framing::Json, message.to_string().as_bytes(), 3).remove(0)
+}
+
+#[test]
+fn the_state_of_a_task_is_found_in_every_version() {
+    let status = |state| json!({ "state": state, "message": { "taskId": "no" } });
+    let task = |state| json!({ "id": "t", "contextId": "c", "status": status(state) });
+    let update = json!({ "taskId": "t", "status": status("TASK_STATE_REJECTED") });
+    let of_mcp = |status| json!({ "taskId": "t", "status": status });
+    for (message, state) in [
+        (json!({ "id": 1, "result": { "task": of_mcp("working") } }), TaskState::Working),
+        (json!({ "id": 1, "result": of_mcp("input_required") }), TaskState::Waiting),
+        (json!({ "method": "notifications/tasks", "params": of_mcp("failed") }), TaskState::Failed),
+        (json!({ "id": 1, "result": task("canceled") }), TaskState::Cancelled),
+        (json!({ "id": 1, "result": { "statusUpdate": update } }), TaskState::Failed),
+        (json!({ "task": task("TASK_STATE_AUTH_REQUIRED") }), TaskState::Waiting),
+        (task("TASK_STATE_COMPLETED"), TaskState::Completed),
+    ] {
+        let seen = seen_in(&message);
+        assert_eq!((seen.task.as_deref(), seen.state), (Some("t"), Some(state)), "{message}");
+    }
+    let order = seen_in(&json!({ "id": 1, "result": { "id": "order", "status": "failed" } }));
+    assert_eq!((order.task, order.state), (None, None));
+}
+
+#[test]
+fn a_request_state_has_one_handle_however_it_is_spelled() {
+    let long = "x".repeat(5_000);
+    let asked = format!(r#"{{"id":1,"result":{{"requestState":"{long}\u003d\/\u00e9\n"}}}}"#);
+    let asked = observe(Framing::Json, asked.as_bytes(), 1).remove(0);
+    for (end, is_same) in [("=/é\n", true), ("=/én", false), ("+/é\n", false)] {
+        let params = json!({ "name": "a", "requestState": format!("{long}{end}") });
+        let answer = seen_in(&json!({ "id": 2, "method": CALL_TOOL, "params": params }));
+        assert_eq!(answer.effect(), Effect::Continues);
+        assert_eq!(answer.handles().eq(asked.handles()), is_same, "{end}");
+    }
+}
+
+#[test]
+fn only_what_the_table_ties_to_a_method_makes_it_continue() {
+    for (method, params, effect) in [
+        (CALL_TOOL, json!({ "taskId": "t", "requestState": null }), Effect::Starts),
+        ("tools/list", json!({ "requestState": "s" }), Effect::Reads),
+        ("SendMessage", json!({ "message": { "contextId": "c" } }), Effect::Starts),
+        ("SendMessage", json!({ "message": { "taskId": "t" } }), Effect::Continues),
+        ("acme/run", json!({ "taskId": "t" }), Effect::Starts),
+    ] {
+        let seen = seen_in(&json!({ "id": 1, "method": method, "params": params }));
+        assert_eq!(seen.effect(), effect, "{method} {params}");
+    }
 }
