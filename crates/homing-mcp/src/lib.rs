@@ -2,8 +2,10 @@
 //!
 //! This crate is internal: its public items may change in any release.
 
+pub mod handshake;
 pub mod headers;
 pub mod methods;
 pub mod observe;
+pub mod renumber;
 pub mod scan;
 pub mod wire;

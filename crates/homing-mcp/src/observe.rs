@@ -9,6 +9,7 @@ mod members;
 mod rest;
 pub mod roots;
 mod seen;
+pub mod shared;
 
 use std::borrow::Cow;
 
