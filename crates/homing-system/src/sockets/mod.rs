@@ -16,6 +16,13 @@ pub fn is_listening(address: SocketAddr) -> Option<bool> {
     Some(shared_query()?.finds_listener(address))
 }
 
+/// Returns the inode of the listener at `address`, which is a new one when its server restarts.
+#[must_use]
+#[cfg(target_os = "linux")]
+pub fn listener_inode(address: SocketAddr) -> Option<u32> {
+    shared_query()?.listener_inode(address)
+}
+
 /// Returns whether the listener at `address` would drop a new connection, or `None` if the kernel
 /// reports no such listener.
 #[must_use]
@@ -58,6 +65,13 @@ fn shared_query() -> Option<&'static Query> {
 #[must_use]
 #[cfg(not(target_os = "linux"))]
 pub fn is_listening(_: SocketAddr) -> Option<bool> {
+    None
+}
+
+/// Returns `None`, because only Linux says which socket listens at an address.
+#[must_use]
+#[cfg(not(target_os = "linux"))]
+pub fn listener_inode(_: SocketAddr) -> Option<u32> {
     None
 }
 

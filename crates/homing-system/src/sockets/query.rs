@@ -49,8 +49,13 @@ impl Query {
 
     /// Returns whether a socket would accept a connection to `address`.
     pub(super) fn finds_listener(&self, address: SocketAddr) -> bool {
+        self.listener_inode(address).is_some()
+    }
+
+    /// Returns the inode of that socket.
+    pub(super) fn listener_inode(&self, address: SocketAddr) -> Option<u32> {
         let nobody = SocketAddr::new(address.ip(), 0);
-        self.ask(address, nobody).is_some()
+        self.ask(address, nobody).map(|reply| reply.inode)
     }
 
     /// Returns whether the queue of the listener at `address` is full.
