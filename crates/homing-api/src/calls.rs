@@ -45,7 +45,16 @@ pub struct Call {
     /// The name of the MCP tool.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tool: Option<String>,
-    /// The ID of the A2A task.
+    /// The name of the MCP prompt.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub prompt: Option<String>,
+    /// The URI of the MCP resource, without its query and credentials.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub resource: Option<String>,
+    /// The JSON-RPC ID of the request.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub request_id: Option<String>,
+    /// The ID of the MCP or A2A task.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub task: Option<String>,
     /// The HTTP status.
@@ -56,6 +65,9 @@ pub struct Call {
     /// The code of the error, such as `policy_denied`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
+    /// The code of the server's JSON-RPC error, or its gRPC status.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rpc_code: Option<i64>,
     /// The grant or rule that decided, such as `research rule 3`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rule: Option<String>,
@@ -96,10 +108,14 @@ impl Call {
             method: None,
             path: None,
             tool: None,
+            prompt: None,
+            resource: None,
+            request_id: None,
             task: None,
             status: None,
             outcome: CallOutcome::Ok,
             error: None,
+            rpc_code: None,
             rule: None,
             received_bytes: 0,
             sent_bytes: 0,
@@ -152,7 +168,7 @@ labels! {
         Stream = "stream",
         /// An HTTP request that is neither a tool call nor a task.
         Http = "http",
-        /// A call of an MCP tool.
+        /// A call of an MCP tool, or a request for a prompt or resource.
         Tool = "tool",
         /// An A2A request that starts, continues or reads a task.
         Task = "task",

@@ -248,10 +248,11 @@ fn bound(call: &mut Call) {
     call.peer_tags.truncate(TAGS_MAX);
     let Call { peer_name, method, tool, task, error, trace_id, span_id, parent_span_id, .. } = call;
     let short = [peer_name, method, tool, task, error, trace_id, span_id, parent_span_id];
-    for text in short.into_iter().flatten().chain(&mut call.peer_tags).chain([&mut call.service]) {
+    let short = short.into_iter().chain([&mut call.prompt, &mut call.request_id]);
+    for text in short.flatten().chain(&mut call.peer_tags).chain([&mut call.service]) {
         cut(text, TEXT_BYTES_MAX);
     }
-    for text in [&mut call.path, &mut call.rule].into_iter().flatten() {
+    for text in [&mut call.path, &mut call.resource, &mut call.rule].into_iter().flatten() {
         cut(text, LONG_TEXT_BYTES_MAX);
     }
     // JSON has no infinite numbers, and the record would be unreadable.

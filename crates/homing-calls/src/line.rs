@@ -35,12 +35,18 @@ impl Lines {
         text(out, ",\"method\":", call.method.as_ref())?;
         text(out, ",\"path\":", call.path.as_ref())?;
         text(out, ",\"tool\":", call.tool.as_ref())?;
+        text(out, ",\"prompt\":", call.prompt.as_ref())?;
+        text(out, ",\"resource\":", call.resource.as_ref())?;
+        text(out, ",\"request_id\":", call.request_id.as_ref())?;
         text(out, ",\"task\":", call.task.as_ref())?;
         if let Some(status) = &call.status {
             value(out, ",\"status\":", status)?;
         }
         plain(out, ",\"outcome\":\"", call.outcome.label());
         text(out, ",\"error\":", call.error.as_ref())?;
+        if let Some(code) = &call.rpc_code {
+            value(out, ",\"rpc_code\":", code)?;
+        }
         text(out, ",\"rule\":", call.rule.as_ref())?;
         value(out, ",\"received_bytes\":", &call.received_bytes)?;
         value(out, ",\"sent_bytes\":", &call.sent_bytes)?;
@@ -102,6 +108,10 @@ mod tests {
         (full.parent_span_id, full.route) = (odd("parent"), Some(CallRoute::Relayed));
         (full.status, full.outcome, full.duration_ms) = (Some(429), CallOutcome::Limited, 0.25);
         (full.received_bytes, full.sent_bytes) = (1, u64::MAX);
+        full.prompt = odd("prompt");
+        full.resource = odd("resource");
+        full.request_id = odd("request");
+        full.rpc_code = Some(-32_602);
         let mut other_peer = full.clone();
         other_peer.peer = Some(NodeId([2; 32]));
         let mut lines = Lines::default();

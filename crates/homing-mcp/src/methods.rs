@@ -120,6 +120,11 @@ impl Method {
         }
     }
 
+    /// Returns whether its response is the result of a task, with no word of the task itself.
+    pub fn collects(&self) -> bool {
+        self.name == "tasks/result"
+    }
+
     /// Returns whether a request is a call with a row of its own in the call log. The polls of an
     /// MCP task belong to the tool call that returned it.
     pub fn is_call(&self) -> bool {

@@ -145,6 +145,7 @@ impl Drain {
         if self.cut.set(cut).is_ok() && cut > 0 {
             warn!(requests = cut, "stopping with requests that are still running");
         }
+        self.streams.unfinished.end_all();
         self.agent.request_stop().await;
     }
 

@@ -1,5 +1,6 @@
 //! Error responses of exposed services, as `application/problem+json` (RFC 9457).
 
+use homing_streams::calls::ERROR_HEADER;
 use http_body_util::Full;
 use hyper::body::Bytes;
 use hyper::header::{CONNECTION, CONTENT_TYPE, HeaderValue, X_CONTENT_TYPE_OPTIONS};
@@ -27,6 +28,9 @@ pub(super) fn problem(status: StatusCode, code: &str, detail: &str) -> Response<
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    if let Ok(code) = HeaderValue::from_str(code) {
+        headers.insert(ERROR_HEADER, code);
+    }
     if status == StatusCode::BAD_REQUEST {
         // The rest of a malformed request could be a smuggled second request.
         headers.insert(CONNECTION, HeaderValue::from_static("close"));

@@ -330,6 +330,7 @@ impl Proxy {
         // The peer's HTTP version is independent of the target's.
         *response.version_mut() = Version::HTTP_11;
         response.headers_mut().remove(guard::RULE);
+        response.headers_mut().remove(homing_streams::calls::ERROR_HEADER);
         let base = self.base.trim_end_matches('/');
         headers::relocate(response.headers_mut(), &self.origins, base);
         response.map(Either::Left)

@@ -9,7 +9,8 @@ use homing_api::Code;
 use homing_api::calls::{CallKind, CallOutcome};
 use homing_base::permit::Permit;
 use homing_gateway::downstream::DeferredError;
-use homing_streams::calls::{CallSource, RunningCall};
+use homing_mcp::headers::SESSION_ID;
+use homing_streams::calls::{CallSource, Feed, RunningCall};
 use homing_streams::streams::RunningRequest;
 use hyper::body::{Body, Bytes, Frame, SizeHint};
 use hyper::header::{CONTENT_LENGTH, HeaderName};
@@ -33,6 +34,7 @@ pub(super) struct Record {
     /// The permit by which the request was judged.
     pub(super) permit: Arc<Permit>,
     calls: Arc<CallSource>,
+    feed: Option<Box<Feed>>,
     is_head: bool,
     sent: u64,
     /// The response is whole after this many bytes, though hyper may not read its body to the end.
@@ -48,7 +50,11 @@ impl Record {
         if let Some(Ok(value)) = call.trace(parent).map(|next| next.parse()) {
             request.headers_mut().insert(TRACEPARENT, value);
         }
+        if let Some(id) = request.headers().get(SESSION_ID) {
+            calls.set_session(&mut call, id.as_bytes());
+        }
         Self {
+            feed: request.headers().get("last-event-id").and_then(|_| Feed::resumed(calls, &call)),
             call: Some(call),
             received: Arc::default(),
             permit: calls.permit(),
@@ -77,10 +83,21 @@ impl Record {
             call.rule = Some(denial.rule.clone());
         }
         if let Some(ProblemCode(code)) = response.extensions().get::<ProblemCode>() {
-            call.fail(Code::from_text(code).unwrap_or(Code::TargetDown));
-            call.error = Some(code.clone());
+            call.fail_with(code);
         } else if status.is_server_error() {
             call.outcome = CallOutcome::Failed;
+        }
+        call.on_grpc_status(response.headers());
+    }
+
+    fn on_frame(&mut self, frame: &Frame<Bytes>) {
+        if let Some(data) = frame.data_ref() {
+            self.sent += data.len() as u64;
+            if let Some(feed) = &mut self.feed {
+                feed.push(data);
+            }
+        } else if let Some((call, trailers)) = self.call.as_mut().zip(frame.trailers_ref()) {
+            call.on_grpc_status(trailers);
         }
     }
 
@@ -143,7 +160,7 @@ impl Body for RecordedBody {
                     return Poll::Ready(Some(Err(error)));
                 }
                 running.on_frame();
-                record.sent += frame.data_ref().map_or(0, |data| data.len() as u64);
+                record.on_frame(frame);
                 if let Some(trailers) = frame.trailers_ref() {
                     tally.on_trailers(trailers);
                 }

@@ -7,18 +7,24 @@
 //! The serving side's handlers begin the records of their requests. On the calling side, [`Tap`]
 //! finds the requests in the stream's bytes.
 
+mod feed;
+mod pending;
 mod rates;
 mod rpc;
 mod running;
+mod secrets;
 mod source;
 mod tap;
 mod trace;
+mod unfinished;
+mod verdict;
 
+pub use feed::Feed;
 use homing_base::Service;
+pub use pending::Pending;
 pub use rates::Denial;
 pub(crate) use rates::Rates;
 pub use rpc::Origin;
-pub use rpc::Pending;
 pub use running::RunningCall;
 pub use source::CallSource;
 pub(crate) use source::DatedParty;
@@ -26,9 +32,12 @@ pub(crate) use source::OutcomeSink;
 pub(crate) use source::Party;
 pub(crate) use tap::{Exchange, Tap};
 pub use trace::continue_trace;
+pub(crate) use unfinished::Unfinished;
 
 /// The response header in which a serving agent names the rule that refused a request.
 pub const RULE_HEADER: &str = "homing-rule";
+/// The response header with the code of an error that comes from the serving agent itself.
+pub const ERROR_HEADER: &str = "homing-error";
 
 /// Returns whether a service's streams belong in the call log. What daemons fetch from each other
 /// on their own, such as cards and evidence, does not.

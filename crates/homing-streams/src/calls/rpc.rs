@@ -1,24 +1,19 @@
-//! Starts the records of tool calls and tasks, and completes them from the responses.
+//! Starts the records of MCP and A2A calls.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use homing_api::Code;
-use homing_api::calls::{Call, CallKind, CallOutcome, Direction};
-use homing_mcp::observe::{Refusal, Seen};
-use hyper::StatusCode;
-use parking_lot::Mutex;
+use homing_api::calls::CallKind;
+use homing_mcp::methods::Method;
+use homing_mcp::observe::Seen;
 use tracing::debug;
 
+use super::pending::Pending;
 use super::running::RunningCall;
+use super::secrets;
 use super::source::CallSource;
-
-/// Calls awaiting a response, per request or session. The oldest is recorded as unanswered.
-pub(crate) const PENDING_MAX: usize = 1_024;
-/// The error of a call whose response never came.
-pub(super) const UNANSWERED: &str = "unanswered";
-const CANCELLED: &str = "cancelled";
+use super::unfinished::Key;
+use super::verdict::{CANCELLED, request_bytes};
 
 /// The HTTP request or stdio stream on which calls arrive.
 pub struct Origin {
@@ -30,6 +25,7 @@ pub struct Origin {
     pub pending: Arc<Pending>,
     /// The request's path, once its record has gone.
     path: Option<String>,
+    session: Option<Key>,
     traceparent: Option<String>,
     /// The rule that admitted the latest message, unless `request` has it.
     rule: Option<String>,
@@ -43,7 +39,8 @@ impl Origin {
         pending: Arc<Pending>,
         traceparent: Option<String>,
     ) -> Self {
-        Self { source, request, pending, path: None, traceparent, rule: None }
+        let session = request.as_ref().and_then(|request| request.session);
+        Self { source, request, pending, path: None, session, traceparent, rule: None }
     }
 
     /// Returns the path of the HTTP request.
@@ -53,8 +50,8 @@ impl Origin {
 
     /// Notes that the request and its calls began this much earlier than their records.
     pub(super) fn backdate(&mut self, by: Duration) {
-        let mut pending = self.pending.0.lock();
-        for call in pending.iter_mut().map(|(_, call)| call).chain(&mut self.request) {
+        self.pending.update(|call| call.backdate(by));
+        if let Some(call) = &mut self.request {
             call.backdate(by);
         }
     }
@@ -69,28 +66,47 @@ impl Origin {
 
     /// Notes a message on its way to the server.
     pub fn on_message(&mut self, seen: Seen) {
-        if let Some(id) = &seen.cancels
-            && let Some(mut call) = self.pending.take(Some(id))
-        {
-            call.error = Some(CANCELLED.to_owned());
+        if let Some(mut call) = seen.cancels.as_deref().and_then(|id| self.take_call(id)) {
+            call.set_error(Some(CANCELLED));
         }
-        if seen.is_tool_call() || seen.is_task_call() {
+        if seen.entry().is_some_and(Method::is_call) {
             let call = self.begin(&seen);
             // A notification gets no response, so its record is complete.
             if seen.id.is_some() {
                 call.span.in_scope(|| log_request(&seen));
-                self.pending.add(seen.id, call);
+                let call = self.with_earlier_rounds(call, &seen);
+                self.pending.add_call(&self.source, seen.id, call);
             }
         } else if seen.method.is_some() && seen.id.is_some() {
             // A session can also stall at a request that gets no record, such as `initialize`.
             self.source.span.in_scope(|| log_request(&seen));
+            self.pending.add_other(&self.source, seen);
         }
+    }
+
+    /// Takes a running call of this stream, or of another request of its session.
+    fn take_call(&self, id: &str) -> Option<RunningCall> {
+        let source = &self.source;
+        let in_session = || source.unfinished.take_first(source.request_key(self.session?, id));
+        self.pending.take_call(id).or_else(in_session)
+    }
+
+    /// Returns the record of the call whose question a request answers, or else the request's own.
+    fn with_earlier_rounds(&self, round: RunningCall, seen: &Seen) -> RunningCall {
+        if !seen.has_answers && seen.request_state.is_none() {
+            return round;
+        }
+        let key = self.source.question_key(&round, seen);
+        let Some(mut call) = self.source.unfinished.take_first(key) else { return round };
+        *request_bytes(&mut call) += seen.bytes;
+        round.discard();
+        call
     }
 
     /// Notes a request in A2A's REST binding, which any response answers.
     pub fn on_rest(&mut self, seen: &Seen) {
         let call = self.begin(seen);
-        self.pending.add(None, call);
+        self.pending.add_call(&self.source, None, call);
     }
 
     /// Starts the record of a message.
@@ -106,7 +122,13 @@ impl Origin {
         if !is_traced {
             call.trace(seen.traceparent.as_deref().or(self.traceparent.as_deref()));
         }
-        (call.kind, call.outcome, call.error) = (kind, CallOutcome::Ok, None);
+        call.kind = kind;
+        call.set_error(None);
+        call.session = self.session;
+        call.is_stateless = seen.version.is_some();
+        call.request_id = seen.id.as_ref().map(|id| id.trim_matches('"').to_owned());
+        call.prompt.clone_from(&seen.prompt);
+        call.resource = seen.resource.as_deref().map(secrets::resource_of);
         call.method.clone_from(&seen.method);
         call.path.clone_from(&self.path);
         call.tool.clone_from(&seen.tool);
@@ -119,84 +141,6 @@ impl Origin {
     }
 }
 
-/// The calls that wait for a response, by their JSON-RPC ID. Each is recorded when it is removed.
-#[derive(Default)]
-pub struct Pending(Mutex<VecDeque<(Option<String>, RunningCall)>>);
-
-impl Pending {
-    /// Returns whether no call waits for a response.
-    pub fn is_empty(&self) -> bool {
-        self.0.lock().is_empty()
-    }
-
-    fn add(&self, id: Option<String>, mut call: RunningCall) {
-        (call.outcome, call.error) = (CallOutcome::Failed, Some(UNANSWERED.to_owned()));
-        let mut calls = self.0.lock();
-        if calls.len() == PENDING_MAX {
-            calls.pop_front();
-        }
-        calls.push_back((id, call));
-    }
-
-    fn take(&self, id: Option<&str>) -> Option<RunningCall> {
-        let mut calls = self.0.lock();
-        let at = calls.iter().position(|(own, _)| own.is_none() || own.as_deref() == id)?;
-        calls.remove(at).map(|(_, call)| call)
-    }
-
-    /// Notes the body of a REST request.
-    pub fn on_rest_body(&self, seen: Seen) {
-        if let Some((_, call)) = self.0.lock().front_mut() {
-            call.task = call.task.take().or(seen.task);
-            *request_bytes(call) = seen.bytes;
-        }
-    }
-
-    /// Notes the status of the HTTP response, which is the outcome unless the body says more.
-    pub fn on_status(&self, status: StatusCode, is_readable: bool) {
-        for (id, call) in self.0.lock().iter_mut() {
-            call.status = Some(status.as_u16());
-            if !status.is_success() {
-                call.error = None;
-            } else if id.is_none() || !is_readable {
-                (call.outcome, call.error) = (CallOutcome::Ok, None);
-            }
-        }
-    }
-
-    /// Ends all calls, because a rule has refused their HTTP request.
-    pub(super) fn refuse_all(&self, code: Code, rule: &str) {
-        self.0.lock().drain(..).for_each(|(_, mut call)| call.refuse(code, rule));
-    }
-
-    /// Notes a message of the server.
-    pub fn on_message(&self, seen: Seen) {
-        if seen.method.is_some() {
-            return;
-        }
-        let Some(mut call) = self.take(seen.id.as_deref()) else { return };
-        call.error = seen.error().map(str::to_owned);
-        let is_ok = call.error.is_none() && call.status.is_none_or(|status| status < 300);
-        call.outcome = if is_ok { CallOutcome::Ok } else { CallOutcome::Failed };
-        if call.direction == Direction::In {
-            call.sent_bytes = seen.bytes;
-        } else {
-            call.received_bytes = seen.bytes;
-            // Only a peer's daemon can speak for its rules, not a local server.
-            if let Some(Refusal { code, rule }) = &seen.refusal {
-                call.refuse(Code::from_text(code).unwrap_or(Code::PolicyDenied), rule);
-            }
-        }
-        if call.kind == CallKind::Task {
-            call.task = call.task.take().or(seen.task);
-        }
-    }
-}
-
 fn log_request(seen: &Seen) {
     debug!(method = seen.method, tool = seen.tool, "waiting for the server's answer");
-}
-
-fn request_bytes(call: &mut Call) -> &mut u64 {
-    if call.direction == Direction::In { &mut call.received_bytes } else { &mut call.sent_bytes }
 }

@@ -9,8 +9,10 @@ use homing_api::{Code, Stamp};
 use homing_base::{Mono, Service, Wall};
 use homing_calls::CallLog;
 use homing_system::clock::Clock;
-use hyper::Uri;
 use tracing::{Span, debug};
+
+use super::secrets::path_of;
+use super::unfinished::Key;
 
 /// A call whose record is written, with its duration, when this is dropped.
 #[derive(Debug)]
@@ -20,6 +22,10 @@ pub struct RunningCall {
     pub(super) log: Arc<CallLog>,
     clock: Clock,
     pub(super) began: Mono,
+    /// The MCP session of a request over HTTP.
+    pub(super) session: Option<Key>,
+    /// Whether it is an MCP call that needs no session.
+    pub(super) is_stateless: bool,
     /// The span in the daemon's log, for a request on a stream.
     pub span: Span,
 }
@@ -39,6 +45,8 @@ impl RunningCall {
             log: log.clone(),
             clock,
             began: now.mono,
+            session: None,
+            is_stateless: false,
             span: Span::none(),
         }
     }
@@ -66,19 +74,17 @@ impl RunningCall {
         self.rule = Some(rule.to_owned());
     }
 
+    /// Notes an error with which the serving agent has answered a request itself.
+    pub fn fail_with(&mut self, code: &str) {
+        self.outcome = Code::from_text(code).map_or(CallOutcome::Failed, outcome_of);
+        self.error = Some(code.to_owned());
+    }
+
     /// Notes that the call ended in an error with this code.
     pub fn fail(&mut self, code: Code) {
         self.outcome = outcome_of(code);
         self.error = Some(code.as_str().to_owned());
     }
-}
-
-/// Returns a target's path, without what can hold secrets: a query, parameters, a URL's credentials.
-fn path_of(target: &str) -> String {
-    let url = if target.starts_with('/') { None } else { target.parse::<Uri>().ok() };
-    let path = url.as_ref().map_or(target, Uri::path);
-    let end = path.bytes().position(|byte| matches!(byte, b'?' | b'#' | b';'));
-    if path.starts_with('/') { path[..end.unwrap_or(path.len())].to_owned() } else { String::new() }
 }
 
 fn log_end(call: &Call) {
@@ -128,18 +134,5 @@ impl Drop for RunningCall {
             }
             self.log.record(*call);
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn a_recorded_path_has_no_query_parameters_or_credentials() {
-        for target in
-            ["/cart;jsessionid=1", "/cart?key=1", "/cart#1", "http://me:1@shop/cart?key=1"]
-        {
-            assert_eq!(super::path_of(target), "/cart");
-        }
-        assert_eq!(super::path_of("me:1@shop:443"), "");
     }
 }

@@ -21,6 +21,7 @@ use tracing::{Span, debug_span};
 
 use super::rates::Rates;
 use super::running::RunningCall;
+use super::unfinished::Unfinished;
 
 /// How long a stream's route is taken to be the same.
 const ROUTE_AGE_MAX: Duration = Duration::from_secs(1);
@@ -98,6 +99,7 @@ pub struct CallSource {
     next_call: AtomicU64,
     pub(super) clock: Clock,
     pub(super) rates: Arc<Rates>,
+    pub(super) unfinished: Arc<Unfinished>,
     log: Arc<CallLog>,
     party: watch::Sender<Party>,
     connection: Option<WeakConnectionHandle>,
@@ -108,7 +110,7 @@ pub struct CallSource {
 
 impl CallSource {
     pub(crate) fn new(
-        (log, rates, clock): (Arc<CallLog>, Arc<Rates>, Clock),
+        (log, rates, unfinished, clock): (Arc<CallLog>, Arc<Rates>, Arc<Unfinished>, Clock),
         party: Party,
         service: Service,
         direction: Direction,
@@ -126,6 +128,7 @@ impl CallSource {
             next_call,
             clock,
             rates,
+            unfinished,
             log,
             party,
             connection,

@@ -12,19 +12,23 @@ use homing_api::calls::{CallKind, CallOutcome};
 use homing_api::streams::Protocol;
 use homing_base::permit::{Ask, McpAsk};
 use homing_core::replicas::Outcome;
+use homing_mcp::headers::SESSION_ID;
 use homing_mcp::observe::{Framing, Observer, Seen};
 use hyper::header::{HeaderName, HeaderValue};
 use hyper::{HeaderMap, Method, StatusCode};
 
-use super::RULE_HEADER;
-use super::rpc::{Origin, UNANSWERED};
+use super::feed::Feed;
+use super::rpc::Origin;
+use super::running::RunningCall;
 use super::source::CallSource;
+use super::verdict::UNANSWERED;
+use super::{ERROR_HEADER, RULE_HEADER};
 use crate::http1::{Head, Next, Parts, Reader};
 
 /// Requests that may await their responses before the stream is no longer followed.
 const PIPELINE_MAX: usize = 1_024;
-/// The headers that say whether a body holds tool calls or tasks.
-const BODY_HEADERS: [&str; 3] = ["content-type", "content-encoding", "a2a-version"];
+/// The headers that say whether a body holds calls, or that stand for it in gRPC.
+const BODY_HEADERS: [&str; 4] = ["content-type", "content-encoding", "a2a-version", "grpc-status"];
 
 /// The watcher of one stream.
 pub(crate) enum Tap {
@@ -153,6 +157,7 @@ pub(crate) struct Exchange {
     is_rest: bool,
     sent: Option<Observer>,
     received: Option<Observer>,
+    feed: Option<Box<Feed>>,
     /// What it says about a replica if it ends now.
     outcome: Option<Outcome>,
 }
@@ -161,7 +166,7 @@ impl Exchange {
     fn of_lines(source: Arc<CallSource>) -> Self {
         let [sent, received] = [(); 2].map(|()| Some(Observer::new(Framing::Lines)));
         let origin = Origin::new(source, None, Arc::default(), None);
-        Self { origin, method: None, is_rest: false, sent, received, outcome: None }
+        Self { origin, method: None, is_rest: false, sent, received, feed: None, outcome: None }
     }
 
     pub(crate) fn of_request(
@@ -176,6 +181,12 @@ impl Exchange {
         let headers = body_headers(head);
         let rest = call.path.as_deref().and_then(|path| Seen::of_rest(method, path, &headers));
         let sent = if method == "POST" { Framing::of(&headers).map(Observer::new) } else { None };
+        if let Some(id) = head.header(SESSION_ID.as_str()) {
+            source.set_session(&mut call, id.as_bytes());
+        } else if sent.is_some() {
+            call.session = source.announced_session(target);
+        }
+        let feed = head.header("last-event-id").and_then(|_| Feed::resumed(source, &call));
         let traceparent = traceparent.map(str::to_owned);
         let origin = Origin::new(source.clone(), Some(call), Arc::default(), traceparent);
         let method = Method::from_bytes(method.as_bytes()).ok();
@@ -185,6 +196,7 @@ impl Exchange {
             is_rest: rest.is_some(),
             sent,
             received: None,
+            feed,
             outcome: Some(Outcome::Failed),
         };
         name_rule(&mut exchange.origin, exchange.method.as_ref(), None);
@@ -208,7 +220,18 @@ impl Exchange {
         });
     }
 
+    /// Leaves no record of an attempt that no program has seen, and that is made again.
+    pub(crate) fn discard(&mut self) {
+        let Origin { request, pending, .. } = &mut self.origin;
+        pending.take_calls().chain(request.take()).for_each(RunningCall::discard);
+    }
+
     pub(crate) fn on_response(&mut self, status: StatusCode, head: &Head<'_>) {
+        // The host is leaving, or does not hold the request's work.
+        let is_passed_on = matches!(status.as_u16(), 421 | 503);
+        if is_passed_on && head.header("homing-unprocessed").is_some() {
+            self.discard();
+        }
         let refusal = head.header(RULE_HEADER).map(|rule| {
             let is_rate =
                 status == StatusCode::TOO_MANY_REQUESTS || head.header("retry-after").is_some();
@@ -220,7 +243,16 @@ impl Exchange {
             let is_served = !status.is_server_error();
             call.outcome = if is_served { CallOutcome::Ok } else { CallOutcome::Failed };
             (call.status, call.error) = (Some(status.as_u16()), None);
+            if let Some(error) = head.header(ERROR_HEADER) {
+                call.fail_with(error);
+            }
             refusal.into_iter().for_each(|(code, rule)| call.refuse(code, rule));
+            let kind = head.header("content-type").unwrap_or_default();
+            if kind.starts_with("application/grpc") {
+                call.on_grpc_status(&body_headers(head));
+            } else if kind.starts_with("text/event-stream") && call.session.is_none() {
+                self.feed = Some(Feed::unknown(&self.origin.source));
+            }
         }
         if !self.origin.pending.is_empty() {
             self.received = Framing::of(&body_headers(head)).map(Observer::new);
@@ -241,6 +273,9 @@ impl Exchange {
     pub(crate) fn on_received(&mut self, bytes: &[u8]) {
         if let Some(call) = &mut self.origin.request {
             call.received_bytes += bytes.len() as u64;
+        }
+        if let Some(feed) = &mut self.feed {
+            feed.push(bytes);
         }
         if let Some(observer) = &mut self.received {
             observer.push(bytes, |seen| self.origin.pending.on_message(seen));

@@ -55,7 +55,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
 use tracing::Span;
 
-use crate::calls::{DatedParty, Rates};
+use crate::calls::{DatedParty, Rates, Unfinished};
 use activity::Load;
 use entry::Entry;
 use outcomes::{Outcome, Outcomes};
@@ -262,6 +262,7 @@ pub struct Streams {
     pub windows: OnceLock<WindowAccess>,
     pub(crate) receipts: OnceLock<Receipts>,
     rates: Arc<Rates>,
+    pub(crate) unfinished: Arc<Unfinished>,
     /// What is behind each exposed service.
     backends: Mutex<BTreeMap<Service, Backend>>,
     /// How often the core has said that permits have changed.
@@ -286,6 +287,7 @@ impl Streams {
             windows: OnceLock::new(),
             receipts: OnceLock::new(),
             rates: Arc::default(),
+            unfinished: Arc::default(),
             backends: Mutex::default(),
             permit_changes: AtomicU64::new(0),
             peers_changed: Notify::new(),

@@ -57,7 +57,8 @@ impl Streams {
         span: Span,
     ) -> Arc<CallSource> {
         let party = party.at(self.exposed_backend(service, direction));
-        let shared = (self.calls.clone(), self.rates.clone(), self.agent.clock);
+        let shared =
+            (self.calls.clone(), self.rates.clone(), self.unfinished.clone(), self.agent.clock);
         Arc::new(CallSource::new(shared, party, service.clone(), direction, connection, span))
     }
 

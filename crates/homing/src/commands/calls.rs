@@ -207,9 +207,10 @@ fn peer(call: &Call) -> String {
 }
 
 fn action(call: &Call) -> String {
-    let parts: Vec<&str> = match (&call.tool, &call.task) {
+    let subject = call.resource.as_ref().or(call.prompt.as_ref()).or(call.task.as_ref());
+    let parts: Vec<&str> = match (&call.tool, subject) {
         (Some(tool), _) => vec!["tool", tool],
-        (None, Some(task)) => vec![call.method.as_deref().unwrap_or("task"), task],
+        (None, Some(subject)) => vec![call.method.as_deref().unwrap_or("task"), subject],
         (None, None) => call.method.iter().chain(&call.path).map(String::as_str).collect(),
     };
     if parts.is_empty() { call.kind.label().to_owned() } else { one_line(&parts.join(" ")) }

@@ -1,0 +1,88 @@
+//! Finds the responses that come on a GET's event stream: with HTTP+SSE, and after a resumption.
+
+use std::sync::Arc;
+
+use homing_api::sse::SseDecoder;
+use homing_mcp::observe::{Framing, Observer};
+
+use super::running::RunningCall;
+use super::source::CallSource;
+use super::unfinished::Key;
+
+/// A longer first event is not an endpoint.
+const ENDPOINT_BYTES_MAX: usize = 4_096;
+
+/// The watcher of one event stream.
+pub struct Feed {
+    source: Arc<CallSource>,
+    /// Reads the first event, which may announce an endpoint.
+    first: Option<SseDecoder>,
+    session: Option<(Key, Observer)>,
+}
+
+impl Feed {
+    /// Watches the response to a request with `Last-Event-ID`, if that is part of a session.
+    pub fn resumed(source: &Arc<CallSource>, request: &RunningCall) -> Option<Box<Self>> {
+        let mut feed = Self { source: source.clone(), first: None, session: None };
+        feed.follow(request.session?);
+        Some(Box::new(feed))
+    }
+
+    /// Watches a stream that may open a session of HTTP+SSE.
+    pub(super) fn unknown(source: &Arc<CallSource>) -> Box<Self> {
+        let first = Some(SseDecoder::with_limit(ENDPOINT_BYTES_MAX));
+        Box::new(Self { source: source.clone(), first, session: None })
+    }
+
+    fn follow(&mut self, session: Key) {
+        self.source.unfinished.add_feed(session);
+        self.session = Some((session, Observer::new(Framing::Events)));
+    }
+
+    /// Reads the next piece of the stream.
+    pub fn push(&mut self, bytes: &[u8]) {
+        let source = &self.source;
+        if let Some((session, observer)) = &mut self.session {
+            observer.push(bytes, |seen| {
+                let key = seen.response_id().map(|id| source.request_key(*session, id));
+                if let Some(call) = key.and_then(|key| source.unfinished.take_first(key)) {
+                    source.settle(call, &seen);
+                }
+            });
+        } else if let Some(mut events) = self.first.take() {
+            let fits = events.push(bytes).is_ok();
+            match events.poll_event() {
+                Some(event) if event.event == "endpoint" => {
+                    self.follow(source.endpoint_key(event.data.trim()));
+                }
+                None if fits => self.first = Some(events),
+                _ => {}
+            }
+        }
+    }
+}
+
+impl Drop for Feed {
+    fn drop(&mut self) {
+        if let Some((session, _)) = self.session {
+            self.source.unfinished.remove_feed(session);
+        }
+    }
+}
+
+impl CallSource {
+    /// Notes the `Mcp-Session-Id` of a request.
+    pub fn set_session(&self, request: &mut RunningCall, id: &[u8]) {
+        request.session = Some(self.key(("session", id)));
+    }
+
+    /// Returns the session of a POST to a URL that an open stream has announced.
+    pub(super) fn announced_session(&self, url: &str) -> Option<Key> {
+        Some(self.endpoint_key(url)).filter(|session| self.unfinished.has_feed(*session))
+    }
+
+    /// Hashes the end of a URL, which is the same however the client resolves it.
+    fn endpoint_key(&self, url: &str) -> Key {
+        self.key(("endpoint", url.rsplit(['/', '?']).find(|part| !part.is_empty())))
+    }
+}
