@@ -6,6 +6,7 @@
 
 use homing_api::calls::{Call, CallKind, CallOutcome, CallRoute, Direction};
 use homing_base::{Name, NodeId};
+use homing_mcp::methods::Method;
 use serde_json::{Value, json};
 
 use crate::VERSION;
@@ -13,6 +14,7 @@ use crate::VERSION;
 const SPAN_KIND_SERVER: u8 = 2;
 const SPAN_KIND_CLIENT: u8 = 3;
 const STATUS_CODE_ERROR: u8 = 2;
+const HTTP_PORT: u64 = 80;
 /// The methods that the conventions know. A caller can invent others.
 const HTTP_METHODS: [&str; 9] =
     ["CONNECT", "DELETE", "GET", "HEAD", "OPTIONS", "PATCH", "POST", "PUT", "TRACE"];
@@ -61,7 +63,11 @@ fn name(call: &Call) -> String {
     let (method, service) = (call.method.as_deref(), &call.service);
     match call.kind {
         CallKind::Http => format!("{} {service}", known_method(call).unwrap_or("HTTP")),
-        CallKind::Tool => format!("tools/call {}", call.tool.as_ref().unwrap_or(service)),
+        CallKind::Tool => {
+            let method = method.filter(|name| Method::named(name).is_some()).unwrap_or("MCP");
+            let target = call.tool.as_ref().or(call.prompt.as_ref());
+            target.map_or_else(|| method.to_owned(), |target| format!("{method} {target}"))
+        }
         CallKind::Task => format!("{} {service}", method.unwrap_or("task")),
         CallKind::Stream | CallKind::Message => format!("{} {service}", call.kind.label()),
     }
@@ -77,19 +83,38 @@ fn error_type(call: &Call) -> Option<String> {
     if call.outcome == CallOutcome::Ok {
         return status.filter(|_| call.direction == Direction::Out);
     }
-    call.error.clone().or(status).or_else(|| Some(call.outcome.label().to_owned()))
+    let code = call.rpc_code.map(|code| code.to_string());
+    code.or_else(|| call.error.clone()).or(status).or_else(|| Some(call.outcome.label().to_owned()))
+}
+
+/// Returns the name under which the gateway reaches the service of an outgoing call.
+fn host(call: &Call) -> Option<String> {
+    let peer = call.peer.filter(|_| call.direction == Direction::Out)?;
+    let name = call.peer_name.clone().unwrap_or_else(|| format!("{peer}.id"));
+    Some(format!("{}.{name}.agent.internal", call.service))
 }
 
 fn attributes(call: &Call, error: Option<&str>) -> Vec<Value> {
     let method_of = |kind| call.method.as_deref().filter(|_| call.kind == kind);
     let (http_method, known) = (method_of(CallKind::Http), known_method(call));
     let peer = call.peer.map(|peer| peer.to_string());
+    let host = host(call);
+    let url =
+        host.as_ref().zip(call.path.as_ref()).map(|(host, path)| format!("http://{host}{path}"));
+    let rpc_code = call.rpc_code.map(|code| code.to_string());
     let mut attributes = strings(&[
         ("http.request.method", http_method.map(|_| known.unwrap_or("_OTHER"))),
         ("http.request.method_original", http_method.filter(|_| known.is_none())),
         ("url.path", call.path.as_deref()),
+        ("url.scheme", call.path.as_ref().map(|_| "http")),
+        ("url.full", url.as_deref()),
+        ("server.address", host.as_deref()),
+        ("jsonrpc.request.id", call.request_id.as_deref()),
+        ("rpc.response.status_code", rpc_code.as_deref()),
+        ("mcp.resource.uri", call.resource.as_deref()),
+        ("gen_ai.prompt.name", call.prompt.as_deref()),
         ("mcp.method.name", method_of(CallKind::Tool)),
-        ("gen_ai.operation.name", (call.kind == CallKind::Tool).then_some("execute_tool")),
+        ("gen_ai.operation.name", call.tool.as_ref().map(|_| "execute_tool")),
         ("gen_ai.tool.name", call.tool.as_deref()),
         ("service.peer.name", call.peer_name.as_deref()),
         ("error.type", error),
@@ -103,6 +128,7 @@ fn attributes(call: &Call, error: Option<&str>) -> Vec<Value> {
     ]);
     let numbers = [
         ("http.response.status_code", call.status.map(u64::from)),
+        ("server.port", host.map(|_| HTTP_PORT)),
         ("homing.received_bytes", Some(call.received_bytes)),
         ("homing.sent_bytes", Some(call.sent_bytes)),
     ];
@@ -134,6 +160,7 @@ mod tests {
         let mut call = Call::new(Stamp(Wall(2)), Direction::In, CallKind::Tool, "mcp");
         (call.tool, call.rule) = (Some("delete".into()), Some("research rule 3".into()));
         (call.outcome, call.error) = (CallOutcome::Denied, Some("policy_denied".into()));
+        call.method = Some("tools/call".into());
         call.duration_ms = 1.5;
         let span = span(&call);
         assert_eq!(span["name"], "tools/call delete");
@@ -143,6 +170,34 @@ mod tests {
         assert_eq!(attribute(&span, "error.type")["stringValue"], "policy_denied");
         assert_eq!(attribute(&span, "homing.rule")["stringValue"], "research rule 3");
         assert!(attribute(&span, "http.request.method").is_null());
+    }
+
+    #[test]
+    fn a_failed_read_has_what_the_conventions_require_of_a_client() {
+        let mut call = Call::new(Stamp(Wall(0)), Direction::Out, CallKind::Tool, "mcp");
+        call.peer = Some(NodeId([1; 32]));
+        call.peer_name = Some("worker".into());
+        call.method = Some("resources/read".into());
+        call.path = Some("/".into());
+        call.resource = Some("notes://payroll".into());
+        call.request_id = Some("7".into());
+        call.outcome = CallOutcome::Failed;
+        call.rpc_code = Some(-32_602);
+        let span = span(&call);
+        assert_eq!(span["name"], "resources/read");
+        for (key, text) in [
+            ("url.scheme", "http"),
+            ("url.full", "http://mcp.worker.agent.internal/"),
+            ("server.address", "mcp.worker.agent.internal"),
+            ("mcp.resource.uri", "notes://payroll"),
+            ("jsonrpc.request.id", "7"),
+            ("rpc.response.status_code", "-32602"),
+            ("error.type", "-32602"),
+        ] {
+            assert_eq!(attribute(&span, key)["stringValue"], text);
+        }
+        assert_eq!(attribute(&span, "server.port")["intValue"], "80");
+        assert!(attribute(&span, "gen_ai.operation.name").is_null());
     }
 
     #[test]
