@@ -10,7 +10,7 @@ use crate::platform::{Arch, Platform};
 use crate::report::Report;
 use crate::run::{self, Run};
 use crate::tally::Tally;
-use crate::{console, sdk, tidy};
+use crate::{console, matrix, sdk, tidy};
 
 /// Selects the program without its tests. `homing-testing` adds the features that only tests need
 /// from shared dependencies, so that those are not compiled again.
@@ -77,6 +77,11 @@ pub fn rust(root: &Path, lints: Lints, report: &mut Report) {
 pub fn other_languages(root: &Path, lints: Lints, report: &mut Report) {
     sdk::lint(root, lints, report);
     console::tsc(root, report);
+    if lints == Lints::All {
+        matrix::mypy(root, report);
+    } else {
+        report.defer_stage("mypy for the matrix");
+    }
 }
 
 /// Checks that the lints and xtask use each dependency with the features of the tests.

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
 
+use crate::matrix;
 use crate::report::Report;
 use crate::run::{self, Completion, Run};
 use crate::tally::{Tally, unnamed};
@@ -21,23 +22,29 @@ pub fn install(root: &Path) -> bool {
     npm(&["ls", "--silent"]) || npm(&[&["install"], &options[..]].concat())
 }
 
-/// Checks the formatting and lints of the scripts and style sheets.
+/// Checks the formatting and lints of the scripts and style sheets, and of the client matrix.
 pub fn biome(root: &Path, report: &mut Report) {
-    check(root, "biome", &["check", "--error-on-warnings"], report);
+    check(root, &[WEB, matrix::FOLDER], "biome", &["check", "--error-on-warnings"], report);
 }
 
 /// Checks the types of the scripts.
 pub fn tsc(root: &Path, report: &mut Report) {
-    check(root, "tsc", &[], report);
+    check(root, &[WEB], "tsc", &[], report);
 }
 
-fn check(root: &Path, tool: &str, args: &[&str], report: &mut Report) {
+fn check(root: &Path, folders: &[&str], tool: &str, args: &[&str], report: &mut Report) {
     if !install(root) {
         return report.skip(tool, NO_TOOLS);
     }
     let program = root.join(WEB).join("node_modules/.bin").join(tool);
-    let run = run::program(&root.join(WEB), &program.to_string_lossy(), args);
-    report.part(tool, || Ok(Tally::one(run.stream()?.success)));
+    report.part(tool, || {
+        let mut tally = Tally::default();
+        for folder in folders {
+            let run = run::program(&root.join(folder), &program.to_string_lossy(), args);
+            tally += Tally::one(run.stream()?.success);
+        }
+        Ok(tally)
+    });
 }
 
 /// Runs the browser tests against `binary`.

@@ -114,10 +114,56 @@ const MCP: NodePackages = NodePackages {
     mark: "node_modules/@modelcontextprotocol/conformance/package.json",
 };
 
+/// The Python programs of the client matrix, and its type checker.
+const MATRIX_PYTHON: Environment = Environment {
+    name: "matrix-tools",
+    variable: "HOMING_MATRIX_TOOLS",
+    packages: &[
+        "a2a-sdk[http-server]==1.4.1",
+        "fastmcp[tasks]==4.2.8",
+        "grpcio==1.86.1",
+        "httpx==0.29.0",
+        "httpx2==2.18.4",
+        "mcp==2.4.1",
+        "mypy==2.5.0",
+        "pydocket==0.36.1",
+        "sse-starlette==5.0.0",
+        "starlette==1.11.2",
+        "types-grpcio==1.85.0.20261028",
+        "types-protobuf==7.37.0.20261218",
+        "uvicorn==0.58.0",
+    ],
+    marks: &["bin/a2a-db", "bin/fastmcp", "bin/mypy"],
+};
+
+/// The Node programs of the client matrix, which finds them in its Python environment.
+const MATRIX_NODE: NodePackages = NodePackages {
+    name: MATRIX_PYTHON.name,
+    variable: MATRIX_PYTHON.variable,
+    packages: &[
+        "@modelcontextprotocol/client@2.6.0",
+        "@modelcontextprotocol/inspector@2.19.0",
+        "@modelcontextprotocol/sdk@1.32.3",
+        "zod@4.6.7",
+    ],
+    mark: "node_modules/.bin/mcp-inspector",
+};
+
+/// Installs the Python half of the client matrix and returns its directory.
+pub fn install_matrix_python(root: &Path) -> PathBuf {
+    install_python(root, &MATRIX_PYTHON)
+}
+
+/// Installs the programs of the client matrix. They need the Node of [`install_clients`].
+pub fn install_matrix(root: &Path) -> Tools {
+    install_matrix_python(root);
+    vec![(MATRIX_NODE.variable, install_packages(root, &MATRIX_NODE).into())]
+}
+
 /// The environment variable that locates the Solidity compiler and development chain.
 pub const CHAIN_VARIABLE: &str = "HOMING_CHAIN_TOOLS";
-/// A Node version recent enough to read proxy settings from the environment.
-const NODE_VERSION: &str = "24.21.0";
+/// A Node version recent enough to read proxy settings from the environment, and for the Inspector.
+const NODE_VERSION: &str = "24.24.0";
 
 /// Environment variables to pass to the tests.
 pub type Tools = Vec<(&'static str, OsString)>;

@@ -12,6 +12,7 @@ mod failures;
 mod foreign;
 mod jobs;
 mod mac;
+mod matrix;
 mod old_source;
 mod output;
 mod package;

@@ -106,6 +106,7 @@ pub fn check_formatting(root: &Path, report: &mut Report) {
         "../../bench/burst",
         "../../bench/fleet",
         "../../bench/tunnels",
+        "../../crates/homing/tests/matrix",
     ];
     report.part("ruff", || {
         each([

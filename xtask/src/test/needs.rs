@@ -19,6 +19,7 @@ pub enum Need {
     Python,
     OpenApi,
     Clients,
+    Matrix,
     Chain,
     Release,
 }
@@ -34,6 +35,7 @@ impl Need {
             "+python" => Self::Python,
             "+openapi" => Self::OpenApi,
             "+clients" => Self::Clients,
+            "+matrix" => Self::Matrix,
             "+chain" => Self::Chain,
             "+release" => Self::Release,
             _ => bail!("unknown need `{word}`; the top of the file lists them"),
@@ -66,6 +68,7 @@ impl Need {
             }
             Self::OpenApi => tools = foreign::install_api_tools(root),
             Self::Clients => tools = foreign::install_clients(root),
+            Self::Matrix => tools = foreign::install_matrix(root),
             Self::Chain => {
                 tools.push((foreign::CHAIN_VARIABLE, foreign::install_chain(root).into()));
             }

@@ -8,6 +8,7 @@ use std::process::Command;
 use homing_testing::{WAIT_LIMIT, skip, until};
 use serde_json::{Value, json};
 
+use crate::flow::fleet::{invite, text};
 use crate::flow::mcp::{expose_sample_server, pair};
 use crate::flow::python::{self, python, script};
 use crate::support::{Home, agent, establish_trust, finished, relay};
@@ -135,18 +136,45 @@ fn the_sdk_clients_use_a_stdio_server_by_its_url() {
     assert_eq!(lines, expected.map(|v| json!([v, [10, 11, 12], ["step 1", "step 2"]])), "{done:?}");
 }
 
-/// Leaves out the scenario on DNS rebinding, which names a foreign host; the gateway has its own.
 #[test]
 fn the_conformance_suite_passes() {
+    let Some((python, suite)) = conformance_tools() else { return };
+    let (_relay, a, b, _) = pair();
+    expose_fixture(&b, &python, "mcp");
+    check_conformance(&suite, &a, &Client::of(&a, "mcp").url);
+}
+
+#[test]
+fn the_conformance_suite_passes_through_a_tag() {
+    let Some((python, suite)) = conformance_tools() else { return };
+    let (_relay, url) = relay();
+    let caller = agent("laptop", &url);
+    caller.json(&["fleet", "create", "research"]);
+    let token = invite(&caller, &["--tag", "worker"]);
+    let _workers = ["worker-1", "worker-2", "worker-3"].map(|name| {
+        let mut worker = Home::new();
+        worker.start(&["--hostname", name, "--join", &token, "--listen", "127.0.0.1:0"]);
+        expose_fixture(&worker, &python, "mcp");
+        worker
+    });
+    caller.until_json(&["services"], |list| list["services"][0]["ready"] == 3);
+    check_conformance(&suite, &caller, &text(&caller.json(&["url", "tag:worker", "mcp"])["url"]));
+}
+
+/// Returns the interpreter and the suite's script, or reports the test as skipped.
+fn conformance_tools() -> Option<(PathBuf, PathBuf)> {
     let suite = std::env::var_os("HOMING_MCP_TOOLS").map(PathBuf::from);
     let suite =
         suite.map(|s| s.join("node_modules/@modelcontextprotocol/conformance/dist/index.js"));
-    let (Some(python), Some(suite)) = (python(), suite.filter(|suite| suite.is_file())) else {
-        return skip("MCP conformance", "HOMING_MCP_TOOLS or HOMING_AGENT_TOOLS is not installed");
-    };
-    let (_relay, a, b, _) = pair();
-    expose_fixture(&b, &python, "mcp");
-    let url = Client::of(&a, "mcp").url;
+    let tools = python().zip(suite.filter(|suite| suite.is_file()));
+    if tools.is_none() {
+        skip("MCP conformance", "HOMING_MCP_TOOLS or HOMING_AGENT_TOOLS is not installed");
+    }
+    tools
+}
+
+/// Leaves out the scenario on DNS rebinding, which names a foreign host; the gateway has its own.
+fn check_conformance(suite: &Path, caller: &Home, url: &str) {
     for (selection, summary) in [
         (["--spec-version", "2025-06-18"], "Total: 26 passed, 0 failed"),
         (["--scenario", "elicitation-sep1034-defaults"], "Passed: 5/5"),
@@ -154,7 +182,7 @@ fn the_conformance_suite_passes() {
         (["--scenario", "server-sse-multiple-streams"], "Passed: 2/2"),
     ] {
         let mut node = Command::new("node");
-        node.arg(&suite).args(["server", "--url", &url]).args(selection).current_dir(a.dir());
+        node.arg(suite).args(["server", "--url", url]).args(selection).current_dir(caller.dir());
         let done = finished(node.env("no_proxy", "*").output().unwrap());
         assert!(done.code == 0 && done.stdout.contains(summary), "{}{}", done.stdout, done.stderr);
     }

@@ -31,6 +31,7 @@ mod keys;
 mod last_bytes;
 mod launchd;
 mod local_servers;
+mod matrix;
 mod mcp;
 mod mcp_bridge;
 mod mcp_transports;

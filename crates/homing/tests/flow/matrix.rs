@@ -1,0 +1,27 @@
+//! Runs real MCP, A2A and gRPC clients through a rolling restart. The test itself is in
+//! `tests/matrix`.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use homing_testing::skip;
+
+use crate::support::{Home, binary, finished};
+
+#[test]
+fn real_clients_lose_no_call_in_a_rolling_restart() {
+    let is_whole = |tools: &PathBuf| {
+        ["bin/fastmcp", "node_modules/.bin/mcp-inspector"].iter().all(|f| tools.join(f).is_file())
+    };
+    let tools = std::env::var_os("HOMING_MATRIX_TOOLS").map(PathBuf::from);
+    let Some(tools) = tools.filter(is_whole) else {
+        return skip("client matrix", "HOMING_MATRIX_TOOLS names no folder with the clients");
+    };
+    // A home keeps the logs in it if the test fails.
+    let folder = Home::new();
+    let mut python = Command::new(tools.join("bin/python"));
+    python.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/matrix/run.py"));
+    python.arg("--folder").arg(folder.dir()).env("HOMING_BIN", binary());
+    let done = finished(python.output().unwrap());
+    assert_eq!(done.code, 0, "{}{}", done.stdout, done.stderr);
+}
