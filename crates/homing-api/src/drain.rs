@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use homing_base::NodeId;
 use serde::{Deserialize, Serialize};
 
 use crate::schema::{Schema, described};
@@ -55,12 +56,44 @@ pub struct DrainStatus {
     pub draining: bool,
     /// Whether the request changed anything.
     pub changed: bool,
-    /// The requests that are still running.
+    /// The requests, questions and tasks that a drain is still waiting for.
     pub running: u64,
-    /// The requests that were cut when the daemon stopped.
+    /// The unfinished tasks and questions that it does not wait for, because their callers are idle.
+    #[serde(default)]
+    pub unattended: u64,
+    /// The requests, questions and tasks that were cut when the daemon stopped.
     pub cut: u64,
     /// The configured grace period, `drain.grace`.
     pub grace_ms: u64,
+    /// Up to 100 pieces of the work that is unfinished or was cut.
+    #[serde(default)]
+    pub work: Vec<Work>,
+}
+
+/// A request, question or task that a stop cuts.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct Work {
+    /// What it is: `request`, `question`, `task`, or `stream` if its bytes are not read.
+    pub kind: String,
+    /// Whether this agent is the caller.
+    pub outgoing: bool,
+    /// The other side's node ID, if it is known.
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
+    pub peer: Option<NodeId>,
+    /// The other side's alias or name.
+    pub peer_name: Option<String>,
+    /// The service that was called, if it is known.
+    pub service: Option<String>,
+    /// The MCP or A2A method that began it.
+    pub method: Option<String>,
+    /// The tool that was called.
+    pub tool: Option<String>,
+    /// The task's ID.
+    pub task: Option<String>,
+    /// Whether its caller has stopped polling or answering, so that a drain does not wait for it.
+    pub unattended: bool,
 }
 
 described! {

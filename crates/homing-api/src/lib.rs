@@ -88,6 +88,9 @@ pub const HEADER_PEER_ADDRESS: &str = "homing-peer-address";
 pub const HEADER_PEER_NAME: &str = "homing-peer-name";
 /// The request header that lets a connect or ping outlast its timeout while attestation is running.
 pub const HEADER_AWAIT_EVIDENCE: &str = "homing-await-evidence";
+/// The request header with the ID of an earlier stream, whose work a new one continues.
+#[doc(hidden)]
+pub const HEADER_CONTINUES: &str = "homing-continues";
 /// The request header with the caller's [`HomeFlag`].
 pub const HEADER_HOME: &str = "homing-home";
 /// The largest JSON body either side accepts.

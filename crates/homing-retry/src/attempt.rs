@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use homing_base::Mono;
+use homing_base::{InstanceId, Mono};
 
 use crate::first_bytes::FirstBytes;
 use crate::limits::{
@@ -51,6 +51,8 @@ pub struct Attempt {
     /// Whether another member could take the call.
     has_rivals: bool,
     pub(crate) first_bytes: Option<FirstBytes>,
+    pub(crate) continues: bool,
+    pub(crate) endpoint: Option<InstanceId>,
 }
 
 impl Attempt {
@@ -64,6 +66,8 @@ impl Attempt {
             breaks: 0,
             has_rivals,
             first_bytes: None,
+            continues: false,
+            endpoint: None,
         }
     }
 
@@ -71,6 +75,18 @@ impl Attempt {
     #[must_use]
     pub fn first_bytes(&self) -> Option<&FirstBytes> {
         self.first_bytes.as_ref()
+    }
+
+    /// Returns whether the stream continues work, so that a draining host may accept it.
+    #[must_use]
+    pub fn continues(&self) -> bool {
+        self.continues
+    }
+
+    /// Returns the endpoint of the instance that began that work, if it is known.
+    #[must_use]
+    pub fn endpoint(&self) -> Option<InstanceId> {
+        self.endpoint
     }
 
     /// Returns how long to wait for an answer before reporting a setback.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use homing_base::{Mono, NodeId};
+use homing_base::{InstanceId, Mono, NodeId};
 
 use crate::attempt::{Attempt, Setback};
 use crate::call_limit::CallLimit;
@@ -21,7 +21,7 @@ pub enum Recipient {
     AnyMember,
     /// The member that holds the request's MCP session.
     Session(NodeId),
-    /// The member that holds the request's A2A task, or any other if that one is gone.
+    /// The member that holds the work which the request continues, even while it drains.
     Task(NodeId),
 }
 
@@ -75,6 +75,7 @@ pub enum Verdict {
 pub struct Call {
     limit: CallLimit,
     recipient: Recipient,
+    endpoint: Option<InstanceId>,
     /// The members that must not get the request.
     excluded: Vec<NodeId>,
     search: Search,
@@ -113,6 +114,7 @@ impl Call {
         Self {
             limit,
             recipient: Recipient::Peer,
+            endpoint: None,
             excluded: Vec::new(),
             search: Search::default(),
             losses: 0,
@@ -125,6 +127,11 @@ impl Call {
     /// Sets who may take the call.
     pub fn set_recipient(&mut self, recipient: Recipient) {
         self.recipient = recipient;
+    }
+
+    /// Names the instance that a [`Recipient::Task`] means for as long as that runs.
+    pub fn set_endpoint(&mut self, endpoint: InstanceId) {
+        self.endpoint = Some(endpoint);
     }
 
     /// Returns the only member that may take the call, if it is tied to one.
@@ -173,6 +180,10 @@ impl Call {
         self.search.began.get_or_insert(now);
         let has_rivals = self.recipient == Recipient::AnyMember;
         let mut attempt = Attempt::new(now, self.limit.timeout, self.ends(now), has_rivals);
+        if matches!(self.recipient, Recipient::Task(_)) {
+            attempt.continues = true;
+            attempt.endpoint = self.endpoint;
+        }
         // Another member can stand in for a silent one only if that has got nothing.
         if self.recipient == Recipient::Peer {
             attempt.first_bytes.clone_from(&self.search.first_bytes);

@@ -94,12 +94,17 @@ impl Dialer {
             let message = format!("unexpected answer: {answer:?}");
             return Err(ApiError::new(Code::Internal, message).into());
         };
-        let first = attempt.first_bytes().cloned();
+        if attempt.continues()
+            && let Some(stream) =
+                Box::pin(self.open_at_predecessor(peer, &target, service, attempt)).await
+        {
+            return Ok(Ok(stream));
+        }
         attempt.on_linked(clock.mono());
         // The attempt ends first, since it knows more about the cause than the transport.
         let patience = attempt.left(clock.mono()) + SILENCE_MIN;
         // A stream that the peer is holding must not be opened a second time.
-        let mut opening = Box::pin(self.open(peer, &target, service, first, patience));
+        let mut opening = Box::pin(self.open(peer, &target, service, attempt.clone(), patience));
         let mut is_first_period = true;
         loop {
             let period = sleep(attempt.period(clock.mono()));

@@ -12,14 +12,16 @@ use homing_core::io::DialTarget;
 use homing_core::{Answer, Command, Failure};
 use homing_home::config::keys::nearest;
 use homing_home::health::Health;
-use homing_retry::{Attempt, Call, CallLimit, FirstBytes, Setback};
+use homing_retry::{Attempt, Call, CallLimit, FirstBytes, Recipient, Setback};
 use homing_system::{boxed, clock, task};
-use homing_transport::{StreamError, StreamHeader, Transport};
-use parking_lot::RwLock;
+use homing_transport::stream::FullHeader;
+use homing_transport::{StreamError, Transport};
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, Semaphore, watch};
 use tracing::{debug, debug_span};
 
 use crate::attestation::wait::Exchanges;
+use crate::predecessors::Targets;
 use crate::replicas::ReplicaSets;
 use crate::service_list;
 use crate::streams::{Stream, Streams};
@@ -81,6 +83,7 @@ pub struct Dialer {
     /// Changes whenever the members that stand for a tag, or their health, may have changed.
     pub replicas_changed: watch::Sender<()>,
     pub(crate) replica_sets: Arc<ReplicaSets>,
+    pub(crate) targets: Arc<Mutex<Targets>>,
     pub(crate) extra_dials: Arc<Semaphore>,
     pub(crate) withheld_reports: Arc<Semaphore>,
     /// The attestation exchanges for which a call may have to wait.
@@ -106,6 +109,7 @@ impl Dialer {
             fleet_activity,
             replicas_changed: watch::Sender::default(),
             replica_sets: Arc::default(),
+            targets: Arc::default(),
             extra_dials: Arc::new(Semaphore::new(EXTRA_DIALS_MAX)),
             withheld_reports: Arc::new(Semaphore::new(WITHHELD_REPORTS_MAX)),
             exchanges,
@@ -180,7 +184,10 @@ impl Dialer {
         service: &Service,
         call: &mut Call,
     ) -> Result<Stream, ApiError> {
-        let peer = callee.peer;
+        // The name may have passed on, while the work stays where it began.
+        let owner = call.owner().map(|owner| owner.to_string());
+        let peer = owner.as_deref().unwrap_or(callee.peer);
+        let callee = Callee { peer, label: callee.label };
         if let Some(tag) = tag_ref(peer)? {
             return self.connect_to_tag(&tag, service, call).await;
         }
@@ -231,12 +238,14 @@ impl Dialer {
         peer: NodeId,
         target: &DialTarget,
         service: &Service,
-        first: Option<FirstBytes>,
+        attempt: Attempt,
         patience: Duration,
     ) -> Result<Result<Stream, StreamError>, ApiError> {
-        let header = StreamHeader { service: service.clone() };
+        self.targets.lock().note(target);
+        let header = FullHeader::new(service.clone(), attempt.continues());
+        let first = attempt.first_bytes();
         let (opened, party) = tokio::join!(
-            self.transport.open_stream_within(target, header, first.as_ref(), patience),
+            self.transport.open_stream_within(target, header, first, patience),
             self.streams.party(peer, service, Direction::Out)
         );
         let party = party?;
@@ -245,7 +254,7 @@ impl Dialer {
             let mut stream = self.streams.register(party, service, opened, Direction::Out);
             stream.is_shareable = acceptance.is_shareable;
             stream.span().in_scope(|| debug!("stream opened"));
-            if let Some((bytes, at)) = first.as_ref().and_then(FirstBytes::sent) {
+            if let Some((bytes, at)) = first.and_then(FirstBytes::sent) {
                 stream.span().in_scope(|| debug!(sent = bytes.len(), "bytes went with the header"));
                 stream.on_sent_early(&bytes, clock::since_boot().since(at));
             }
@@ -254,14 +263,25 @@ impl Dialer {
     }
 
     /// Works like [`Dialer::connect`], but a `no_such_service` error lists the available services.
+    /// A stream that continues the work of an `earlier` one goes to that one's host.
     #[boxed]
     pub async fn connect_for_user(
         &self,
         peer: &str,
         service: &Service,
         limit: CallLimit,
+        earlier: Option<u64>,
     ) -> Result<Stream, ApiError> {
-        self.connect_for_call(peer, service, &mut Call::new(limit)).await
+        let mut call = Call::new(limit);
+        if let Some(earlier) = earlier {
+            if let Some(known) = self.streams.find(earlier) {
+                call.set_recipient(Recipient::Task(known.facts.peer));
+                call.set_endpoint(known.facts.endpoint);
+            } else if let Some(holder) = self.agent.holder(peer).await {
+                call.set_recipient(Recipient::Task(holder));
+            }
+        }
+        self.connect_for_call(peer, service, &mut call).await
     }
 
     /// Works like [`Dialer::connect_for_user`], as a step of a call that may need several streams.

@@ -14,6 +14,7 @@ pub mod failed_calls;
 pub mod forward;
 pub mod http1;
 pub mod local;
+mod predecessors;
 pub mod replicas;
 pub mod reports;
 pub mod service_list;

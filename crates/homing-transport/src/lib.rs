@@ -331,7 +331,7 @@ impl Transport {
         target: &DialTarget,
         header: StreamHeader,
     ) -> Result<OpenedStream, StreamError> {
-        Ok(self.open_stream_within(target, header, None, Duration::ZERO).await?.0)
+        Ok(self.open_stream_within(target, header.into(), None, Duration::ZERO).await?.0)
     }
 
     /// Works like [`Transport::open_stream`], but goes on waiting for a busy peer until `patience`
@@ -341,7 +341,7 @@ impl Transport {
     pub async fn open_stream_within(
         &self,
         target: &DialTarget,
-        header: StreamHeader,
+        header: stream::FullHeader,
         first: Option<&FirstBytes>,
         patience: Duration,
     ) -> Result<(OpenedStream, stream::Acceptance), StreamError> {

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! opener                                     host
-//!   length u32 BE ‖ {1 service tstr}  ─────►      first on every bidirectional stream
+//!   length u32 BE ‖ {1 service, …}    ─────►      first on every bidirectional stream
 //!   first bytes, perhaps              ─────►      not read before the stream is accepted
 //!                                     ◄─────      length u32 BE ‖ {1 refused?, 2 protocol?, …}
 //!   bytes                             ◄────►      bytes
@@ -40,6 +40,33 @@ pub struct StreamHeader {
     /// The requested service or port.
     #[n(1)]
     pub service: Service,
+}
+
+/// The whole of a header, of which [`StreamHeader`] is what every version reads.
+#[derive(Clone, Debug, Encode, Decode)]
+#[cbor(map)]
+pub struct FullHeader {
+    #[n(1)]
+    pub(crate) service: Service,
+    #[n(2)]
+    continues: Option<bool>,
+}
+
+impl FullHeader {
+    /// Creates a header. A draining host may accept a stream that `continues` its work.
+    pub fn new(service: Service, continues: bool) -> Self {
+        Self { service, continues: continues.then_some(true) }
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, CborError> {
+        cbor::decode(bytes, HEADER_BYTES_MAX)
+    }
+}
+
+impl From<StreamHeader> for FullHeader {
+    fn from(header: StreamHeader) -> Self {
+        Self::new(header.service, false)
+    }
 }
 
 /// The host's answer to a header.
@@ -200,6 +227,7 @@ pub struct IncomingStream {
     pub endpoint: InstanceId,
     /// The header that the peer sent.
     pub header: StreamHeader,
+    continues: bool,
     halves: Option<(SendStream, RecvStream)>,
     connection: Connection,
     promises: Promises,
@@ -211,14 +239,31 @@ pub struct IncomingStream {
 impl IncomingStream {
     pub(crate) fn new(
         endpoint: InstanceId,
-        header: StreamHeader,
+        header: FullHeader,
         connection: Connection,
         (send, recv): (SendStream, RecvStream),
         promises: Promises,
         span: Span,
     ) -> Self {
         let halves = Some((send, recv));
-        Self { endpoint, header, halves, connection, promises, reply: FullReply::default(), span }
+        let continues = header.continues == Some(true);
+        let header = StreamHeader { service: header.service };
+        Self {
+            endpoint,
+            header,
+            continues,
+            halves,
+            connection,
+            promises,
+            reply: FullReply::default(),
+            span,
+        }
+    }
+
+    /// Returns whether the peer says that the stream continues work that this agent has begun.
+    #[doc(hidden)]
+    pub fn continues(&self) -> bool {
+        self.continues
     }
 
     /// Returns the stream's span in the log.
@@ -330,6 +375,10 @@ mod tests {
         let header = StreamHeader { service: "mcp".parse().unwrap() };
         assert_eq!(cbor::encode(&header), [0xa1, 0x01, 0x63, b'm', b'c', b'p']);
         assert_eq!(StreamHeader::decode(&cbor::encode(&header)).unwrap(), header);
+        assert_eq!(cbor::encode(&FullHeader::from(header.clone())), cbor::encode(&header));
+        let continuing = cbor::encode(&FullHeader::new(header.service.clone(), true));
+        assert_eq!(continuing, [0xa2, 0x01, 0x63, b'm', b'c', b'p', 0x02, 0xf5]);
+        assert_eq!(StreamHeader::decode(&continuing).unwrap(), header);
         assert_eq!(cbor::encode(&StreamReply::yes(Protocol::Bytes)), [0xa0]);
         assert_eq!(cbor::encode(&StreamReply::yes(Protocol::Http)), [0xa1, 0x02, 0x01]);
         assert_eq!(StreamReply::decode(&[0xa1, 0x02, 0x01]).unwrap().speaks(), Protocol::Http);
@@ -361,6 +410,7 @@ mod tests {
                 let mut bad = good.clone();
                 bad[at] = byte;
                 StreamHeader::decode(&bad).ok();
+                FullHeader::decode(&bad).ok();
                 StreamReply::decode(&bad[..at]).ok();
             }
         }

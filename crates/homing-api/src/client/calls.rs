@@ -60,6 +60,20 @@ impl Client {
         self.upgrade(&connect_path(peer, service, timeout)).await
     }
 
+    /// Opens a stream for an HTTP request that continues the work of an `earlier` stream. It
+    /// reaches that one's host even while it drains, and does not wait for a successor.
+    #[doc(hidden)]
+    pub async fn connect_continuing(
+        &self,
+        peer: &str,
+        service: &str,
+        timeout: Duration,
+        earlier: u64,
+    ) -> Result<RawStream, ApiError> {
+        let path = connect_path(peer, service, timeout);
+        self.switch(&path, crate::UPGRADE_PROTOCOL, Some(earlier)).await
+    }
+
     /// Opens a stream that the daemon will connect to the caller's socket.
     pub async fn connect_socket(
         &self,

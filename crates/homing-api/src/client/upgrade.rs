@@ -13,7 +13,8 @@ use crate::error::ApiError;
 use crate::handover;
 use crate::streams::Protocol;
 use crate::{
-    HEADER_PEER, HEADER_PROTOCOL, HEADER_STREAM, UPGRADE_LISTENER, UPGRADE_PROTOCOL, UPGRADE_SOCKET,
+    HEADER_CONTINUES, HEADER_PEER, HEADER_PROTOCOL, HEADER_STREAM, UPGRADE_LISTENER,
+    UPGRADE_PROTOCOL, UPGRADE_SOCKET,
 };
 
 /// A raw byte stream through the daemon to a peer.
@@ -84,7 +85,7 @@ impl Client {
 
     /// Upgrades a request to a raw byte stream.
     pub async fn upgrade(&self, path: &str) -> Result<RawStream, ApiError> {
-        self.switch(path, UPGRADE_PROTOCOL).await
+        self.switch(path, UPGRADE_PROTOCOL, None).await
     }
 
     /// Upgrades a request to a stream that will use the caller's socket.
@@ -97,7 +98,7 @@ impl Client {
     }
 
     async fn switch_for_socket(&self, path: &str, to: &str) -> Result<SocketStream, ApiError> {
-        let RawStream { io, id, protocol, .. } = self.switch(path, to).await?;
+        let RawStream { io, id, protocol, .. } = self.switch(path, to, None).await?;
         let parts = io.into_inner().downcast::<TokioIo<UnixStream>>();
         let parts = parts.map_err(|_| internal("the upgrade", &"unexpected connection type"))?;
         let mut daemon = parts.io.into_inner();
@@ -106,12 +107,20 @@ impl Client {
         Ok(SocketStream { daemon, id, protocol })
     }
 
-    async fn switch(&self, path: &str, to: &str) -> Result<RawStream, ApiError> {
-        let request = Request::builder()
+    pub(super) async fn switch(
+        &self,
+        path: &str,
+        to: &str,
+        earlier: Option<u64>,
+    ) -> Result<RawStream, ApiError> {
+        let mut request = Request::builder()
             .method(Method::POST)
             .uri(path)
             .header(CONNECTION, "upgrade")
             .header(UPGRADE, to);
+        if let Some(earlier) = earlier {
+            request = request.header(HEADER_CONTINUES, earlier);
+        }
         let response = self.exchange(request, Vec::new()).await?;
         if response.status() != StatusCode::SWITCHING_PROTOCOLS {
             return Err(read_error(response).await);

@@ -81,8 +81,10 @@ pub(super) async fn connect(
             .body(Body::empty())
             .expect("the parts are valid"));
     }
+    let earlier = request.headers().get(homing_api::HEADER_CONTINUES);
+    let earlier = earlier.map(|id| number(id.to_str().unwrap_or_default())).transpose()?;
     let attempt = |timeout| {
-        dialer.connect_for_user(&wanted.peer, &service, CallLimit { timeout, extensible })
+        dialer.connect_for_user(&wanted.peer, &service, CallLimit { timeout, extensible }, earlier)
     };
     let stream = in_attempts(limit, ATTEMPT_MAX, attempt).await?;
     carry(switch, stream, &state.node).await

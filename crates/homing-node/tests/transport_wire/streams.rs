@@ -122,7 +122,8 @@ async fn a_patient_caller_waits_for_a_host_that_is_only_slow() {
     let mut b = Peer::private(&[]).await;
     let target = b.target(Door::Main, &[]);
     b.admit(a.transport.main());
-    let patient = a.transport.open_stream_within(&target, header("mcp"), None, Duration::MAX);
+    let patient =
+        a.transport.open_stream_within(&target, header("mcp").into(), None, Duration::MAX);
     let (opened, _accepted) = tokio::join!(patient, async {
         let held = incoming(&mut b).await;
         // A later caller without patience gives up meanwhile.

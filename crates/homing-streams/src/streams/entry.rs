@@ -184,8 +184,14 @@ impl Entry {
     pub(super) fn outcome(&self) -> Outcome {
         let ((state, error), (received, sent)) = (self.state(), self.bytes());
         let peer_cause = self.peer_cause.get().copied();
-        let facts =
-            Facts { peer: self.peer, service: self.service.clone(), state, error, peer_cause };
+        let facts = Facts {
+            peer: self.peer,
+            endpoint: self.endpoint,
+            service: self.service.clone(),
+            state,
+            error,
+            peer_cause,
+        };
         Outcome { id: self.id, received, sent, facts: Arc::new(facts) }
     }
 

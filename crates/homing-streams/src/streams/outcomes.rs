@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use homing_api::ApiError;
 use homing_api::streams::StreamState;
-use homing_base::{NodeId, Service};
+use homing_base::{InstanceId, NodeId, Service};
 use homing_transport::reset::ResetCause;
 
 /// The number of closed streams whose outcome is kept.
@@ -34,6 +34,8 @@ pub struct Outcome {
 pub struct Facts {
     /// The agent at the other end of the stream.
     pub peer: NodeId,
+    /// The endpoint of that agent's instance.
+    pub endpoint: InstanceId,
     /// The service for which the stream was opened.
     pub service: Service,
     /// Whether the stream is open, or how it ended.
