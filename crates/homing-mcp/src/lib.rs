@@ -9,3 +9,4 @@ pub mod observe;
 pub mod renumber;
 pub mod scan;
 pub mod wire;
+pub mod work;

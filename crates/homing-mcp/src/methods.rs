@@ -110,6 +110,11 @@ impl Method {
         METHODS.iter().find(|method| method.protocol == protocol && method.name == name)
     }
 
+    /// Returns whether it only tests the connection.
+    pub fn is_ping(&self) -> bool {
+        self.name == "ping"
+    }
+
     /// Returns the parameter that the header `Mcp-Name` repeats.
     pub fn name_key(&self) -> Option<&'static str> {
         match (self.protocol, self.subject) {

@@ -185,7 +185,10 @@ impl Scanner {
                 self.is_in_string = true;
                 self.text.clear();
             }
-            (b'{', Some(Member::Object(place))) => self.objects.push((place, None)),
+            (b'{', Some(Member::Object(place))) => {
+                self.draft.seen.has_result |= place == Place::TaskResult;
+                self.objects.push((place, None));
+            }
             (b'{' | b'[', member) => {
                 self.draft.seen.has_answers |= member == Some(Member::Answers);
                 self.skipped += 1;

@@ -84,7 +84,7 @@ pub async fn run_until_stopped(
         info!("stopping at once: second signal");
         drain.stop(Duration::ZERO).await
     };
-    tokio::select! { _ = drain.stop(drain.grace) => {}, _ = second_signal => {} }
+    tokio::select! { () = drain.stop(drain.grace) => {}, () = second_signal => {} }
     node.stopped().await.map(|()| StopCause::Signal)
 }
 

@@ -21,10 +21,10 @@ use tokio::sync::{Notify, Semaphore, watch};
 use tracing::{debug, debug_span};
 
 use crate::attestation::wait::Exchanges;
-use crate::predecessors::Targets;
 use crate::replicas::ReplicaSets;
 use crate::service_list;
 use crate::streams::{Stream, Streams};
+use crate::targets::Targets;
 
 /// The core times out this much earlier, because its error lists the routes it tried.
 pub(crate) const CORE_AHEAD: Duration = Duration::from_millis(100);

@@ -1,10 +1,10 @@
 //! Drains the agent: by hand, before a stop, and while a newer instance has taken over.
 //!
 //! ```text
-//! refuse new streams → tell the peers → wait for running requests → work before a stop → stop
+//! refuse new work    → tell the peers → wait for unfinished work  → work before a stop → stop
 //!                                       at most the grace period    └── only when stopping ──┘
 //! ```
-//! Not here: what counts as a running request (`crate::streams`).
+//! Not here: what counts as work (`crate::streams`).
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -13,6 +13,7 @@ use homing_control::agent::AgentHandle;
 use homing_control::events::Events;
 use homing_core::Command;
 use homing_core::io::Event;
+use homing_core::limits::DRAIN;
 use homing_home::health::Health;
 use homing_system::boxed;
 use homing_transport::Transport;
@@ -21,10 +22,14 @@ use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use crate::dialer::Dialer;
-use crate::streams::Streams;
+use crate::streams::{Streams, Survey};
 
 /// How often a drain checks whether the running requests have ended.
 const CHECK_PERIOD: Duration = Duration::from_millis(20);
+/// The pieces of work that are named in a report.
+const NAMES_MAX: usize = 100;
+/// How long before its streams end a superseded instance looks at what is left.
+const LAST_LOOK_AHEAD: Duration = Duration::from_secs(1);
 
 /// Why the agent drains.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -59,8 +64,8 @@ pub struct Drain {
     causes: Mutex<Causes>,
     /// Keeps the commands to the core in order.
     announcing: tokio::sync::Mutex<()>,
-    /// The requests that the stop has cut.
-    cut: OnceLock<usize>,
+    /// The work that the stop has cut.
+    cut: OnceLock<Survey>,
 }
 
 impl Drain {
@@ -79,14 +84,14 @@ impl Drain {
         })
     }
 
-    /// Counts the requests that a drain is waiting for.
-    pub fn running(&self) -> usize {
-        self.streams.load(self.outgoing_end()).running
+    /// Returns the work that a stop would cut now.
+    pub fn unfinished(&self) -> Survey {
+        self.streams.survey(self.outgoing_end(), NAMES_MAX)
     }
 
-    /// Counts the requests that a stop has cut.
-    pub fn cut(&self) -> usize {
-        self.cut.get().copied().unwrap_or_default()
+    /// Returns the work that was cut, once the agent has stopped.
+    pub fn cut(&self) -> Option<&Survey> {
+        self.cut.get()
     }
 
     /// Returns whether the agent drains because it is about to stop.
@@ -108,14 +113,23 @@ impl Drain {
             Event::Published { .. } => false,
             _ => return,
         };
-        self.update(|causes| causes.superseded = superseded);
+        if self.update(|causes| causes.superseded = superseded) && superseded {
+            let drain = self.clone();
+            self.agent.spawn(async move {
+                drain.wait(DRAIN.saturating_sub(LAST_LOOK_AHEAD)).await;
+                let is_superseded = drain.causes.lock().superseded;
+                if is_superseded {
+                    log_cut(&drain.unfinished(), "superseded");
+                }
+            });
+        }
     }
 
     /// Waits until nothing is running or on its way, the drain is cancelled or `grace` has passed.
     #[boxed]
     pub async fn wait(&self, grace: Duration) {
         let finished = async {
-            while self.streams.is_draining() && !self.streams.load(self.outgoing_end()).is_empty() {
+            while self.streams.is_draining() && !self.is_finished() {
                 sleep(CHECK_PERIOD).await;
             }
             if self.streams.is_draining() {
@@ -125,14 +139,24 @@ impl Drain {
         let _ = timeout(grace, finished).await;
     }
 
-    /// Drains, stops the agent and returns how many requests were cut. The stop goes on if this
-    /// call is cancelled. Of several stops, the one whose grace period ends first applies.
-    pub async fn stop(self: &Arc<Self>, grace: Duration) -> usize {
+    /// Checks on the work. Callers could open harmless streams for ever, so a stop refuses those
+    /// once nothing else is left, and waits only for the ones that it has accepted.
+    fn is_finished(&self) -> bool {
+        let survey = self.streams.survey(self.outgoing_end(), 0);
+        if !self.is_stopping() {
+            return survey.is_drained();
+        }
+        let was_closed = self.streams.set_closed(survey.is_drained());
+        was_closed && survey.is_drained() && survey.optional == 0
+    }
+
+    /// Drains and stops the agent. The stop goes on if this call is cancelled.
+    /// Of several stops, the one whose grace period ends first applies.
+    pub async fn stop(self: &Arc<Self>, grace: Duration) {
         let (drain, next_id) = (self.clone(), self.streams.next_id());
         self.update(|causes| causes.stopping = causes.stopping.or(Some(next_id)));
         self.agent.spawn(async move { drain.finish(grace).await });
         self.agent.ended().await;
-        self.cut()
     }
 
     async fn finish(&self, grace: Duration) {
@@ -141,9 +165,10 @@ impl Drain {
             self.wait(grace).await;
             self.agent.run_stop_work().await;
         }
-        let cut = self.running() + self.streams.calls_from(self.outgoing_end());
-        if self.cut.set(cut).is_ok() && cut > 0 {
-            warn!(requests = cut, "stopping with requests that are still running");
+        let mut cut = self.unfinished();
+        cut.add_calls(self.streams.calls_from(self.outgoing_end()));
+        if self.cut.set(cut.clone()).is_ok() {
+            log_cut(&cut, "stopping");
         }
         self.streams.unfinished.end_all();
         self.agent.request_stop().await;
@@ -176,5 +201,25 @@ impl Drain {
     async fn announce(&self) {
         let _in_order = self.announcing.lock().await;
         let _ = self.agent.raw_command(Command::SetDraining(self.streams.is_draining())).await;
+    }
+}
+
+fn log_cut(cut: &Survey, reason: &str) {
+    if cut.total() > 0 {
+        warn!(requests = cut.total(), "{reason} with requests that are still running");
+    }
+    for work in &cut.named {
+        let peer = work.peer_name.clone().or_else(|| work.peer.map(|peer| peer.fmt_short()));
+        warn!(
+            kind = work.kind,
+            peer,
+            service = work.service,
+            method = work.method,
+            tool = work.tool,
+            task = work.task,
+            outgoing = work.outgoing.then_some(true),
+            unattended = work.unattended.then_some(true),
+            "cutting unfinished work"
+        );
     }
 }

@@ -5,6 +5,7 @@
 //!
 //! This crate is internal: its public items may change in any release.
 
+mod activity;
 mod attempt;
 pub mod attestation;
 pub mod calls;
@@ -19,5 +20,6 @@ pub mod replicas;
 pub mod reports;
 pub mod service_list;
 pub mod streams;
+mod targets;
 
 pub use homing_retry::call_limit;

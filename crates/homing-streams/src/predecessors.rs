@@ -2,7 +2,6 @@
 //!
 //! The core has links only to a peer's current instance, but admits the one before for a while.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use homing_base::{InstanceId, NodeId, Service};
@@ -14,39 +13,8 @@ use tracing::debug;
 use crate::dialer::Dialer;
 use crate::streams::Stream;
 
-/// An endpoint's addresses are kept until at least this many others have been called.
-const TARGETS_MAX: usize = 1_024;
 /// How long a superseded instance has to answer. It has no link on which to say that it stops.
 const ANSWER_MAX: Duration = Duration::from_secs(3);
-
-/// Where the endpoints that this agent has called are found.
-#[derive(Default)]
-pub(crate) struct Targets {
-    recent: BTreeMap<InstanceId, DialTarget>,
-    /// What `recent` held when it was last full.
-    older: BTreeMap<InstanceId, DialTarget>,
-}
-
-impl Targets {
-    pub(crate) fn note(&mut self, target: &DialTarget) {
-        let DialTarget::Endpoint { endpoint, .. } = target else { return };
-        if self.recent.get(endpoint) != Some(target) {
-            self.recent.insert(*endpoint, target.clone());
-        }
-        if self.recent.len() >= TARGETS_MAX {
-            self.older = std::mem::take(&mut self.recent);
-        }
-    }
-
-    fn find(&self, endpoint: InstanceId) -> Option<DialTarget> {
-        self.recent.get(&endpoint).or_else(|| self.older.get(&endpoint)).cloned()
-    }
-
-    fn forget(&mut self, endpoint: InstanceId) {
-        self.recent.remove(&endpoint);
-        self.older.remove(&endpoint);
-    }
-}
 
 impl Dialer {
     /// Opens a stream to the instance that an attempt names, unless that is the `current` one or

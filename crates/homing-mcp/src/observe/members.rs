@@ -208,6 +208,7 @@ fn keep_meaningful(seen: &mut Seen) {
     }
     if seen.task.is_none() {
         seen.state = None;
+        seen.has_result = false;
     }
 }
 

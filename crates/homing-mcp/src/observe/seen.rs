@@ -23,6 +23,8 @@ pub struct Seen {
     pub task: Option<String>,
     /// The state of that task.
     pub state: Option<TaskState>,
+    /// Whether the message carries the result of that MCP task.
+    pub has_result: bool,
     /// The A2A context that a request or response names.
     pub context: Option<String>,
     /// Whether a result asks for input, with which the client then repeats its request.

@@ -25,10 +25,10 @@ impl Node {
                 .hint(format!("once the daemon has stopped: {HOMING} up")));
         }
         if request.stop {
-            let cut = drain.stop(grace).await;
+            drain.stop(grace).await;
             self.shared.agent.failure().map_or(Ok(()), Err)?;
             let mut status = self.drain_status();
-            (status.changed, status.running, status.cut) = (true, 0, cut as u64);
+            status.changed = true;
             return Ok(status);
         }
         let changed = drain.set_by_hand(!request.cancel).await;
@@ -39,16 +39,24 @@ impl Node {
             }
         }
         let mut status = self.drain_status();
-        (status.changed, status.cut) = (changed, drain.cut() as u64);
+        status.changed = changed;
         Ok(status)
     }
 
-    /// Returns whether this agent is draining, and how many requests are running.
+    /// Returns whether this agent is draining, and which work is unfinished or was cut.
     #[must_use]
     pub fn drain_status(&self) -> DrainStatus {
         let mut status = DrainStatus::default();
         status.draining = self.shared.streams.is_draining();
-        status.running = self.shared.drain.running() as u64;
+        if let Some(cut) = self.shared.drain.cut() {
+            status.cut = cut.total() as u64;
+            status.work.clone_from(&cut.named);
+        } else {
+            let unfinished = self.shared.drain.unfinished();
+            status.running = unfinished.running as u64;
+            status.unattended = unfinished.unattended as u64;
+            status.work = unfinished.named;
+        }
         status.grace_ms = self.shared.drain.grace.as_millis() as u64;
         status
     }

@@ -13,6 +13,7 @@ use homing_gateway::limits::HEAD_BYTES_MAX;
 use homing_gateway::received::Received;
 use homing_gateway::seldom;
 use homing_gateway::shared::{declining, is_upgrade, switching};
+use homing_mcp::headers::{SESSION_ID, VERSION};
 use homing_streams::streams::Activity;
 use http_body_util::{Either, Full};
 use hyper::body::{Body as _, Bytes, Incoming};
@@ -34,10 +35,12 @@ use super::problem::problem;
 use super::record::{OptionalBody, Record, RecordedBody};
 use super::replay::ReplayStream;
 use super::tools::{RequestBody, ResponseBody};
-use super::{farewell, headers, origin, roots, sessions, shared, tools};
+use super::{continuing, farewell, headers, origin, roots, sessions, shared, tools};
 
 /// The rest of a request's body that hyper can skip with one read. After more, it closes.
 const SKIPPED_BYTES_MAX: u64 = 8 << 10;
+/// The call that a gRPC channel with health checks keeps open.
+const GRPC_HEALTH_WATCH: &str = "/grpc.health.v1.Health/Watch";
 
 /// The body of a response from a web server, a directory, the bridge or this node.
 pub(super) type Body = Either<super::announced::UpstreamBody, FileBody>;
@@ -86,11 +89,13 @@ async fn connection(
     activity: Arc<Activity>,
 ) -> hyper::Result<()> {
     let failures = Arc::<Failures>::default();
-    let may_go_away = first == DetectedProtocol::Http2 && context.may_call_by_tag();
+    let is_http2 = first == DetectedProtocol::Http2;
+    let may_go_away = is_http2 && context.may_call_by_tag();
     let closing = async {
         tokio::select! {
             () = context.draining() => {}
-            () = context.host.streams.may_close(&activity) => {}
+            () = context.host.streams.may_close(&activity), if !is_http2 => {}
+            () = context.host.streams.may_go_away(&activity), if is_http2 => {}
             () = failures.exceeded(&context), if may_go_away => {}
         }
     };
@@ -119,7 +124,7 @@ async fn connection(
             Ok::<_, Infallible>(response.map(|body| OptionalBody(Some(body))))
         }
     });
-    if first == DetectedProtocol::Http2 {
+    if is_http2 {
         let mut server = http2::Builder::new(TokioExecutor::new());
         let served = server
             .timer(TokioTimer::new())
@@ -174,16 +179,25 @@ pub(super) async fn answer_counted(
     let mut record = Record::begin(&context.calls, &mut request);
     let (is_get, is_http1) =
         (request.method() == Method::GET, request.version() != Version::HTTP_2);
+    let is_mcp_feed =
+        is_get && [SESSION_ID, VERSION].iter().any(|it| request.headers().contains_key(it));
+    let is_health_watch = request.uri().path() == GRPC_HEALTH_WATCH;
+    let is_delete = request.method() == Method::DELETE;
     let length = request.body().size_hint().lower();
     let wants_farewell = farewell::is_wanted(&request);
     let grpc = guard::grpc_type(request.headers());
     let span = record.call.as_ref().map_or_else(Span::none, |call| call.span.clone());
-    let mut response = pin!(answer(request, context, &mut record)).instrument(span.clone()).await;
+    let mut response =
+        pin!(answer(request, context, activity, &mut record)).instrument(span.clone()).await;
     span.in_scope(|| debug!(status = response.status().as_u16(), "sending the response"));
     let kind = response.headers().get(CONTENT_TYPE);
     let is_events = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/event-stream"));
-    if is_get && is_events {
-        running = running.into_feed();
+    if (is_get && is_events) || is_health_watch {
+        running.set_feed(is_mcp_feed || is_health_watch);
+    }
+    if let Some(call) = record.call.as_ref().filter(|_| is_delete && response.status().is_success())
+    {
+        context.calls.end_session(call);
     }
     let is_last = tally.on_response(&response) && context.may_call_by_tag();
     // A kept connection would pass the streams that wait for its place.
@@ -220,11 +234,22 @@ pub(super) async fn answer_counted(
 async fn answer(
     request: Request<Received>,
     context: &Arc<StreamContext>,
+    activity: &Activity,
     record: &mut Record,
 ) -> Response<ResponseBody<Body>> {
     if let Some(why) = headers::ambiguity(request.version(), request.headers()) {
         debug!(peer = %context.peer.fmt_short(), why, "an ambiguous request was refused");
         return own(problem(StatusCode::BAD_REQUEST, "usage", why)).map(Either::Left);
+    }
+    let mut request = request.map(|body| RequestBody::new(body, record.received.clone()));
+    // A request that goes on to another host is neither recorded nor counted against a rate here.
+    if continuing::is_conditional(&request, activity)
+        && let Some(refusal) = Box::pin(continuing::refusal(&mut request, context, activity)).await
+    {
+        if let Some(call) = record.call.take() {
+            call.discard();
+        }
+        return own(refusal).map(Either::Left);
     }
     match (guard::admit(&request, &record.permit, &context.calls), &mut record.call) {
         (Err(refusal), _) => return own(refusal.into_unprocessed()).map(Either::Left),
@@ -232,7 +257,6 @@ async fn answer(
         (Ok(_), _) => {}
     }
     let form = guard::form_check(&request, &record.permit);
-    let request = request.map(|body| RequestBody::new(body, record.received.clone()));
     let forward = |request| forward(request, context, form);
     let (peer, calls, state) = (context.peer, &context.calls, &context.host.tools);
     let is_mcp =
@@ -280,6 +304,7 @@ async fn forward(
         }
         Content::Command(bridge) => {
             let answer = Box::pin(bridge.answer(request, context.caller())).await;
+            sessions::note(context.peer, &context.host.entry.target, answer.headers());
             answer.map(|body| Either::Left(Either::Right(body)))
         }
     }

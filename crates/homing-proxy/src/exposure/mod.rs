@@ -18,6 +18,7 @@ mod checks;
 mod command;
 mod connector;
 mod context;
+mod continuing;
 mod destination;
 mod detect;
 mod directory;

@@ -63,8 +63,12 @@ impl ProgramListener {
         protocol: Protocol,
         group: Option<Group>,
     ) -> Result<Self, ApiError> {
+        let listener = streams.listen(service, protocol, group)?;
+        if protocol == Protocol::Http {
+            listener.admit_late_streams();
+        }
         Ok(Self {
-            listener: streams.listen(service, protocol, group)?,
+            listener,
             agent: agent.clone(),
             streams: streams.clone(),
             connections: mpsc::channel(BACKLOG_MAX),
@@ -88,7 +92,7 @@ impl ProgramListener {
                 connection = self.connections.1.recv() => return connection.map(Arrival::Connection),
             };
             let is_http = stream.protocol() == Protocol::Http;
-            if is_http && !stream.calls().permit().is_unlimited() {
+            if is_http && (stream.activity().is_late() || !stream.calls().permit().is_unlimited()) {
                 self.serve_through_proxy(stream);
             } else if let Some(stream) = stream.admit_bytes() {
                 if is_http {

@@ -159,8 +159,10 @@ impl Body for RecordedBody {
                 if let Err(error) = record.check_permit() {
                     return Poll::Ready(Some(Err(error)));
                 }
-                running.on_frame();
                 record.on_frame(frame);
+                if let Some(data) = frame.data_ref() {
+                    running.on_data(data);
+                }
                 if let Some(trailers) = frame.trailers_ref() {
                     tally.on_trailers(trailers);
                 }

@@ -80,6 +80,9 @@ impl RunningService {
         if may_share {
             listener.offer_sharing();
         }
+        if entry.mode != Mode::Tcp {
+            listener.admit_late_streams();
+        }
         let open = Arc::new(Mutex::default());
         let (stop, stopped) = watch::channel(Phase::Serving);
         let host = Host {
@@ -184,6 +187,10 @@ pub(super) async fn serve(host: Arc<Host>, stream: Stream, places: Places) {
         host: host.clone(),
     });
     let web = match (&host.content, host.entry.mode, &host.entry.target) {
+        // Raw bytes could not be told from new work.
+        _ if stream.activity().is_late() => {
+            Box::pin(expect_http(ReplayStream::new(stream), &context)).await
+        }
         (Content::Command(bridge), ..) => {
             return Box::pin(command::serve(bridge, stream, context)).await;
         }

@@ -2,7 +2,7 @@
 //!
 //! To the server all callers are one local client, so it accepts any session's ID from any of them.
 //! An ID that is not remembered passes, because sessions outlive the daemon. The table spans all
-//! services, since one server can have several names. Not here: [`super::bridge`]'s own sessions.
+//! services, since one server can have several names. [`super::bridge`] guards its sessions itself.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{BuildHasher, RandomState};
@@ -22,6 +22,14 @@ static OWNERS: LazyLock<Mutex<Owners>> = LazyLock::new(Mutex::default);
 /// Returns whether a request names a session that the server has given only to others.
 pub(super) fn is_of_another(peer: NodeId, server: &Target, request: &HeaderMap) -> bool {
     request.get_all(SESSION_ID).iter().any(|id| OWNERS.lock().is_of_another(peer, server, id))
+}
+
+/// Returns whether a request names a session that the server has given to this peer.
+pub(super) fn is_held(peer: NodeId, server: &Target, request: &HeaderMap) -> bool {
+    let owners = OWNERS.lock();
+    request
+        .get(SESSION_ID)
+        .is_some_and(|id| owners.pairs.contains(&(owners.hash(server, id), peer)))
 }
 
 /// Remembers the session that a response gives to a peer.

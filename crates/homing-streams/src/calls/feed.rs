@@ -8,6 +8,7 @@ use homing_mcp::observe::{Framing, Observer};
 use super::running::RunningCall;
 use super::source::CallSource;
 use super::unfinished::Key;
+use super::work::Tracker;
 
 /// A longer first event is not an endpoint.
 const ENDPOINT_BYTES_MAX: usize = 4_096;
@@ -18,20 +19,23 @@ pub struct Feed {
     /// Reads the first event, which may announce an endpoint.
     first: Option<SseDecoder>,
     session: Option<(Key, Observer)>,
+    work: Tracker,
 }
 
 impl Feed {
     /// Watches the response to a request with `Last-Event-ID`, if that is part of a session.
     pub fn resumed(source: &Arc<CallSource>, request: &RunningCall) -> Option<Box<Self>> {
-        let mut feed = Self { source: source.clone(), first: None, session: None };
+        let mut feed =
+            Self { source: source.clone(), first: None, session: None, work: Tracker::default() };
         feed.follow(request.session?);
+        feed.work.resume(source, request.session?);
         Some(Box::new(feed))
     }
 
     /// Watches a stream that may open a session of HTTP+SSE.
     pub(super) fn unknown(source: &Arc<CallSource>) -> Box<Self> {
         let first = Some(SseDecoder::with_limit(ENDPOINT_BYTES_MAX));
-        Box::new(Self { source: source.clone(), first, session: None })
+        Box::new(Self { source: source.clone(), first, session: None, work: Tracker::default() })
     }
 
     fn follow(&mut self, session: Key) {
@@ -44,6 +48,7 @@ impl Feed {
         let source = &self.source;
         if let Some((session, observer)) = &mut self.session {
             observer.push(bytes, |seen| {
+                self.work.on_response(&seen);
                 let key = seen.response_id().map(|id| source.request_key(*session, id));
                 if let Some(call) = key.and_then(|key| source.unfinished.take_first(key)) {
                     source.settle(call, &seen);

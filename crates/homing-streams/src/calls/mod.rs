@@ -18,6 +18,7 @@ mod tap;
 mod trace;
 mod unfinished;
 mod verdict;
+mod work;
 
 pub use feed::Feed;
 use homing_base::Service;
@@ -33,6 +34,7 @@ pub(crate) use source::Party;
 pub(crate) use tap::{Exchange, Tap};
 pub use trace::continue_trace;
 pub(crate) use unfinished::Unfinished;
+pub(crate) use work::{SharedLedger, StreamWork, ledger_time};
 
 /// The response header in which a serving agent names the rule that refused a request.
 pub const RULE_HEADER: &str = "homing-rule";

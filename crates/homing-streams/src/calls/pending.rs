@@ -14,6 +14,7 @@ use super::running::RunningCall;
 use super::source::CallSource;
 use super::unfinished::Ticket;
 use super::verdict::{CANCELLED, NEXT_REQUEST_MAX, UNANSWERED, request_bytes};
+use super::work::Tracker;
 
 /// Calls awaiting a response, per request or session. The oldest is recorded as unanswered.
 const PENDING_MAX: usize = 1_024;
@@ -25,6 +26,7 @@ pub struct Pending {
     source: OnceLock<Arc<CallSource>>,
     /// By their JSON-RPC ID, which a request in A2A's REST binding lacks.
     requests: Mutex<VecDeque<(Option<String>, Request)>>,
+    pub(super) work: Tracker,
 }
 
 enum Request {
@@ -44,7 +46,7 @@ enum Request {
 impl Pending {
     /// Returns whether no response is of interest.
     pub fn is_empty(&self) -> bool {
-        self.requests.lock().is_empty()
+        self.requests.lock().is_empty() && !self.work.is_pending()
     }
 
     pub(super) fn add_call(
@@ -123,6 +125,7 @@ impl Pending {
 
     /// Notes the body of a REST request.
     pub fn on_rest_body(&self, mut seen: Seen) {
+        self.work.on_rest_body(&seen);
         self.update(|call| {
             call.task = call.task.take().or(seen.task.take());
             *request_bytes(call) = seen.bytes;
@@ -131,6 +134,9 @@ impl Pending {
 
     /// Notes the status of the HTTP response, which is the outcome unless a message says more.
     pub fn on_status(&self, status: StatusCode, is_readable: bool) {
+        if !status.is_success() || !is_readable {
+            self.work.on_unreadable();
+        }
         self.update(|call| {
             call.status = Some(status.as_u16());
             let is_deferred = status == StatusCode::ACCEPTED && call.session.is_some();
@@ -149,6 +155,7 @@ impl Pending {
 
     /// Notes a message of the server.
     pub fn on_message(&self, seen: Seen) {
+        self.work.on_response(&seen);
         let Some(source) = self.source.get() else { return };
         let call_of_task = |task: &str| source.unfinished.take_first(source.task_key(task));
         if seen.method.is_some() {

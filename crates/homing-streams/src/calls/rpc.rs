@@ -66,6 +66,7 @@ impl Origin {
 
     /// Notes a message on its way to the server.
     pub fn on_message(&mut self, seen: Seen) {
+        self.pending.work.on_request(&self.source, self.session, &seen);
         if let Some(mut call) = seen.cancels.as_deref().and_then(|id| self.take_call(id)) {
             call.set_error(Some(CANCELLED));
         }
@@ -105,6 +106,7 @@ impl Origin {
 
     /// Notes a request in A2A's REST binding, which any response answers.
     pub fn on_rest(&mut self, seen: &Seen) {
+        self.pending.work.on_rest(&self.source, seen);
         let call = self.begin(seen);
         self.pending.add_call(&self.source, None, call);
     }

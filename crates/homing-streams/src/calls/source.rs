@@ -22,6 +22,7 @@ use tracing::{Span, debug_span};
 use super::rates::Rates;
 use super::running::RunningCall;
 use super::unfinished::Unfinished;
+use super::work::StreamWork;
 
 /// How long a stream's route is taken to be the same.
 const ROUTE_AGE_MAX: Duration = Duration::from_secs(1);
@@ -100,6 +101,7 @@ pub struct CallSource {
     pub(super) clock: Clock,
     pub(super) rates: Arc<Rates>,
     pub(super) unfinished: Arc<Unfinished>,
+    pub(crate) work: OnceLock<StreamWork>,
     log: Arc<CallLog>,
     party: watch::Sender<Party>,
     connection: Option<WeakConnectionHandle>,
@@ -134,6 +136,7 @@ impl CallSource {
             connection,
             route,
             lease: OnceLock::new(),
+            work: OnceLock::new(),
         }
     }
 
@@ -146,6 +149,10 @@ impl CallSource {
         if let Some(lease) = self.lease.get().and_then(Weak::upgrade) {
             lease.report(outcome);
         }
+    }
+
+    pub(crate) fn peer_name(&self) -> Option<String> {
+        self.party.borrow().name.clone()
     }
 
     /// Returns what the caller may do now.

@@ -22,7 +22,7 @@ const SWEEP_PERIOD: Duration = Duration::from_millis(500);
 
 /// A hash of what links the parts of a call, and of its peer, service and direction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct Key(u64);
+pub(super) struct Key(pub(super) u64);
 
 /// The place of one call. Several can have the same key.
 pub(super) type Ticket = (Key, u64);

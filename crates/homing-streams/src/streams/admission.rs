@@ -61,7 +61,9 @@ impl Streams {
             debug!("waiting for room in the service's queue");
             let reserved = tokio::select! {
                 reserved = reserving => reserved,
-                () = self.until_refused(&service) => return incoming.refuse_draining(),
+                () = self.until_refused(&service), if !incoming.continues() => {
+                    return incoming.refuse_draining();
+                }
                 () = incoming.abandoned() => return debug!("the caller left before the answer"),
             };
             // The caller may have lost its access during the wait.
@@ -71,12 +73,13 @@ impl Streams {
             reserved
         };
         let admitting = self.admitting.clone();
-        if self.refuses(&service) {
+        let is_late = self.refuses(&service);
+        if is_late && !(incoming.continues() && self.admits_late(&service)) {
             debug!(%service, "stream refused while draining");
             return incoming.refuse_draining();
         }
         match reserved {
-            Ok((place, _turn)) => self.accept(incoming, peer, place).await,
+            Ok((place, _turn)) => self.accept(incoming, peer, place, is_late).await,
             Err(refusal) => {
                 drop(admitting);
                 let code = problem::of_refusal("", refusal).code;
@@ -113,14 +116,22 @@ impl Streams {
         }
     }
 
-    async fn accept(&self, mut incoming: IncomingStream, peer: NodeId, (protocol, slot): Place) {
+    async fn accept(
+        &self,
+        mut incoming: IncomingStream,
+        peer: NodeId,
+        (protocol, slot): Place,
+        is_late: bool,
+    ) {
         let service = incoming.header.service.clone();
         let Ok(party) = self.party(peer, &service, Direction::In).await else { return };
         // A promise delays a stop, which the built-in services are not worth.
         if !self.is_draining() && !service.is_reserved() {
             incoming.promise_answers();
         }
-        if self.tables().listeners.get(&service).is_some_and(|queues| queues.offers_sharing) {
+        if !is_late
+            && self.tables().listeners.get(&service).is_some_and(|queues| queues.offers_sharing)
+        {
             incoming.offer_sharing();
         }
         let opened = tokio::time::timeout(ANSWER_TIMEOUT, incoming.accept(protocol)).await;
@@ -132,7 +143,11 @@ impl Streams {
         self.counts.accepted.fetch_add(1, Ordering::Relaxed);
         debug!(peer = %peer.fmt_short(), %service, "stream accepted");
         debug!("waiting for the service to take the stream");
-        self.enqueue(slot, self.register(party, &service, opened, Direction::In));
+        let stream = self.register(party, &service, opened, Direction::In);
+        if is_late {
+            stream.activity().set_late();
+        }
+        self.enqueue(slot, stream);
     }
 
     async fn deny(&self, incoming: IncomingStream, reason: Failure) {

@@ -1,21 +1,23 @@
-//! What draining means for streams: which are refused, which still have work, and when to close.
+//! What draining means for streams: which are refused, and when to close.
 //!
-//! Not here: why and for how long the agent drains (`crate::drain`).
+//! Not here: why and for how long the agent drains (`crate::drain`), and what it waits for (`survey`).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use homing_api::streams::Protocol;
 use homing_base::{InstanceId, Service};
-use homing_system::task;
+use homing_system::{clock, task};
 use tokio::time::{sleep, timeout};
 
-use super::activity::{Activity, Load, QUIET};
-use super::{Entry, Stream, Streams};
+use super::survey::StreamLoad;
+use super::{Stream, Streams};
+use crate::activity::{Activity, Load, QUIET};
 
 /// How often a draining connection with an open response is checked.
 const RESPONSE_CHECK_PERIOD: Duration = Duration::from_millis(250);
+/// How often a draining HTTP/2 connection is checked for its first request.
+const REQUEST_CHECK_PERIOD: Duration = Duration::from_millis(20);
 /// The time in which the notice of a drain takes effect at most callers.
 const NOTICE_TIME: Duration = Duration::from_millis(200);
 /// How many periods of [`QUIET`] the last bytes of a closed stream may take to arrive.
@@ -41,13 +43,21 @@ impl Streams {
         Call { streams: self.clone(), id }
     }
 
-    /// Counts the running calls that [`Self::load`] leaves out.
+    /// Counts the running calls that [`Self::survey`] leaves out.
     pub(crate) fn calls_from(&self, first_id: u64) -> usize {
         self.tables().calls.range(first_id..).count()
     }
 
     pub(crate) fn set_draining(&self, is_draining: bool) {
+        if !self.is_draining() {
+            self.tables().drain_began = clock::since_boot();
+        }
         self.draining.send_replace(is_draining);
+    }
+
+    /// Sets whether even streams that continue work are refused, and returns the earlier setting.
+    pub(crate) fn set_closed(&self, is_closed: bool) -> bool {
+        std::mem::replace(&mut self.tables().is_closed, is_closed)
     }
 
     /// Returns whether the agent is turning away new work while running requests finish.
@@ -66,24 +76,31 @@ impl Streams {
         self.tables().open.get(&id).map(|entry| entry.endpoint)
     }
 
-    /// Returns whether a new stream is refused. Running work may need the built-in services.
+    /// Returns whether a stream for new work is refused. Running work may need the built-in services.
     pub(super) fn refuses(&self, service: &Service) -> bool {
         let is_console = || service.is_console() && !self.tables().listeners.contains_key(service);
         self.is_draining() && !service.is_reserved() && !is_console()
     }
 
-    /// Adds up the work that has come in, and what has gone out with an ID below `outgoing_end`.
-    pub fn load(&self, outgoing_end: u64) -> Load {
-        // This comes first, because a stream is listed before its admission ends.
-        let closing = Arc::strong_count(&self.admitting) - 1;
+    /// Returns whether a stream that continues work is accepted during a drain.
+    pub(super) fn admits_late(&self, service: &Service) -> bool {
         let tables = self.tables();
-        let others = Load { running: tables.calls.range(..outgoing_end).count(), closing };
-        let open = tables.open.values().filter(|entry| entry.incoming || entry.id < outgoing_end);
-        let undelivered = tables.undelivered.values().copied();
-        open.map(|entry| entry.load()).chain(undelivered).fold(others, Load::plus)
+        !tables.is_closed && tables.listeners.get(service).is_some_and(|it| it.admits_late)
     }
 
-    /// Resolves when the agent drains and an HTTP connection can close without losing a request.
+    /// Resolves when the agent drains and an HTTP/2 connection is due its `GOAWAY`, which loses
+    /// nothing. A new connection first gets the time for the request that it was opened for.
+    pub async fn may_go_away(&self, activity: &Activity) {
+        self.until_draining().await;
+        let first_request = async {
+            while !activity.has_had_request() {
+                sleep(REQUEST_CHECK_PERIOD).await;
+            }
+        };
+        timeout(activity.until_quiet(), first_request).await.ok();
+    }
+
+    /// Resolves when the agent drains and an HTTP/1 connection can close without losing a request.
     pub async fn may_close(&self, activity: &Activity) {
         let mut draining = self.draining.subscribe();
         while draining.wait_for(|is_draining| *is_draining).await.is_ok() {
@@ -102,26 +119,6 @@ impl Streams {
             }
             sleep(left.max(RESPONSE_CHECK_PERIOD)).await;
         }
-    }
-}
-
-impl Entry {
-    fn load(&self) -> Load {
-        // The gateway's requests count as calls, and a console's page polls while it is open.
-        let is_exempt =
-            if self.activity.is_http() { !self.incoming } else { self.service.is_console() };
-        if is_exempt || self.end.lock().is_some() {
-            return Load::default();
-        }
-        // Unlike QUIC, a lane holds its last bytes until the peer's program reads them. The quiet
-        // period begins only after that.
-        if self.switch.upgrade().is_some_and(|switch| switch.is_delivering()) {
-            self.activity.touch();
-            return Load { running: 1, closing: 0 };
-        }
-        let takes_turns = !matches!(self.protocol, Protocol::Datagrams | Protocol::Sessions)
-            && self.service.as_str() != Service::TUN;
-        self.activity.load(takes_turns)
     }
 }
 
@@ -147,7 +144,7 @@ impl Stream {
         let (id, connection) = (entry.id, self.connection.clone());
         let is_recent = !entry.activity.until_quiet().is_zero();
         let load = Load { running: usize::from(is_recent), closing: usize::from(!is_recent) };
-        streams.tables().undelivered.insert(id, load);
+        streams.tables().undelivered.insert(id, StreamLoad::of(entry, load));
         let (switch, stopped) = (self.switch.clone(), self.send.stopped());
         task::spawn(async move {
             let mut delivered = std::pin::pin!(async {

@@ -15,9 +15,9 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tracing::debug;
 
-use super::activity::Activity;
 use super::ending::Ending;
 use super::outcomes::{Facts, Outcome};
+use crate::activity::Activity;
 use crate::calls::{CallSource, RunningCall, Tap, is_recorded};
 
 /// What the holder of a stream shares with the table of all streams.
@@ -85,10 +85,16 @@ impl Entry {
 
     /// Shows bytes to the call log before the peer can have answered them.
     pub(super) fn watch_sent(&self, bytes: &[u8]) {
+        if !self.incoming {
+            self.activity.watch_caller(bytes);
+        }
         self.tap.lock().on_sent(bytes);
     }
 
     pub(super) fn watch_received(&self, bytes: &[u8]) {
+        if self.incoming {
+            self.activity.watch_caller(bytes);
+        }
         self.tap.lock().on_received(bytes);
     }
 
@@ -167,13 +173,13 @@ impl Entry {
             if is_first && !self.tap.lock().sees_requests() {
                 self.calls.report(Served);
             }
-            self.activity.on_bytes(self.incoming);
+            self.activity.on_bytes(self.incoming, bytes);
         }
     }
 
     pub(super) fn on_sent(&self, bytes: usize) {
         self.sent.fetch_add(bytes as u64, Ordering::Relaxed);
-        self.activity.on_bytes(!self.incoming);
+        self.activity.on_bytes(!self.incoming, bytes);
     }
 
     /// Returns the bytes received and sent.

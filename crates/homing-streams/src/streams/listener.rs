@@ -46,6 +46,7 @@ pub(super) type Place = (Protocol, mpsc::OwnedPermit<Stream>);
 #[derive(Debug)]
 pub(super) struct Queues {
     pub(super) protocol: Protocol,
+    pub(super) admits_late: bool,
     pub(super) offers_sharing: bool,
     group: Option<Group>,
     /// The queue whose turn it is comes first.
@@ -111,6 +112,14 @@ impl Listener {
     #[doc(hidden)]
     pub async fn accept_unjudged(&mut self) -> Option<Stream> {
         self.incoming.recv().await
+    }
+
+    /// Accepts streams that continue work during a drain. The receiver must refuse new work on them.
+    #[doc(hidden)]
+    pub fn admit_late_streams(&self) {
+        if let Some(queues) = self.streams.tables().listeners.get_mut(&self.service) {
+            queues.admits_late = true;
+        }
     }
 
     /// Tells later callers of the service that they may share a stream among HTTP requests.
@@ -214,7 +223,13 @@ impl Streams {
             queues.admit(&service, protocol, group.as_ref())?;
         }
         let (sender, incoming) = mpsc::channel(BACKLOG_MAX);
-        let first = Queues { protocol, offers_sharing: false, group, senders: VecDeque::new() };
+        let first = Queues {
+            protocol,
+            admits_late: false,
+            offers_sharing: false,
+            group,
+            senders: VecDeque::new(),
+        };
         tables.listeners.entry(service.clone()).or_insert(first).senders.push_back(sender);
         drop(tables);
         Ok(Listener { service, incoming, streams: self.clone() })

@@ -7,9 +7,9 @@
 //! ```
 //! Trust is checked before the service is looked up, so untrusted nodes cannot discover services.
 //! The core's `Sever` resets all of a peer's streams, and `Confine` resets those outside a changed
-//! grant. While the agent drains, new streams to users' services are refused.
+//! grant. While the agent drains, new streams to users' services are refused, unless they continue
+//! its work.
 
-mod activity;
 mod admission;
 mod bytes;
 mod carry;
@@ -26,6 +26,7 @@ mod permits;
 mod raw;
 mod records;
 pub mod shared;
+mod survey;
 #[cfg(test)]
 mod tests;
 mod traffic;
@@ -40,7 +41,7 @@ use homing_api::ApiError;
 use homing_api::calls::Direction;
 use homing_api::streams::Protocol;
 use homing_base::permit::Backend;
-use homing_base::{InstanceId, NodeId, Scope, Service};
+use homing_base::{InstanceId, Mono, NodeId, Scope, Service};
 use homing_calls::CallLog;
 use homing_control::agent::AgentHandle;
 use homing_control::problem;
@@ -55,20 +56,21 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
 use tracing::Span;
 
-use crate::calls::{DatedParty, Rates, Unfinished};
-use activity::Load;
+use crate::calls::{DatedParty, Rates, SharedLedger, StreamWork, Unfinished};
 use entry::Entry;
 use outcomes::{Outcome, Outcomes};
 use peers::PeerStreams;
+use survey::StreamLoad;
 use turns::Turns;
 
-pub use activity::Activity;
-pub use activity::RunningRequest;
+pub use crate::activity::Activity;
+pub use crate::activity::RunningRequest;
 pub use carry::LocalKind;
 pub(crate) use carry::gone;
 pub use listener::Group;
 pub use listener::Listener;
 pub use outcomes::OUTCOMES_MAX;
+pub use survey::Survey;
 
 /// The accept queue per listener, sized for a burst of 1,000 streams. Further ones wait for room.
 pub const BACKLOG_MAX: usize = 1_024;
@@ -233,7 +235,12 @@ struct Tables {
     peers: PeerStreams,
     ended: Outcomes,
     /// Closed streams whose last bytes the peer has not acknowledged yet.
-    undelivered: BTreeMap<u64, Load>,
+    undelivered: BTreeMap<u64, StreamLoad>,
+    /// The work of MCP and A2A, by service and by whether it has come in.
+    ledgers: BTreeMap<(Service, bool), SharedLedger>,
+    drain_began: Mono,
+    /// Whether a stop has no work left that a new stream could continue.
+    is_closed: bool,
     /// The running HTTP requests of local programs, numbered like streams.
     calls: BTreeSet<u64>,
     /// The current scopes of peers whose grant has changed.
@@ -325,6 +332,12 @@ impl Streams {
         let switch = Arc::default();
         let entry = Arc::new(Entry::new(id, endpoint, protocol, calls, Arc::downgrade(&switch)));
         let mut tables = self.tables();
+        let ledger = tables.ledger(service, entry.incoming);
+        entry.calls.work.get_or_init(|| StreamWork {
+            id,
+            ledger,
+            activity: entry.activity.clone(),
+        });
         tables.open.insert(entry.id, entry.clone());
         if tables.peers.insert(entry.clone()) {
             self.peers_changed.notify_one();

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::Subcommand;
+use homing_api::drain::{DrainStatus, Work};
 use homing_api::{ApiError, Code, HOMING};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -78,35 +79,42 @@ pub(crate) async fn run(session: &Session, command: DaemonCommand) -> Outcome {
 struct Stopped {
     #[serde(flatten)]
     state: DaemonState,
-    /// The running requests that were cut.
+    /// The requests, questions and tasks that were cut.
     cut: u64,
+    /// The first of them.
+    work: Vec<Work>,
 }
 
 pub(crate) async fn stop(session: &Session, grace: Grace) -> Outcome {
     restart::cancel(session);
     let was_waiting = lifecycle::cancel_restart(session).await?;
-    let cut = drain_and_stop(session, grace).await?;
-    let (changed, cut) = (was_waiting || cut.is_some(), cut.unwrap_or_default());
-    let stopped = Stopped { state: DaemonState::new(None, Some(changed)), cut };
-    session.finish(&stopped, Vec::new, || match (changed, cut) {
+    let status = drain_and_stop(session, grace).await?;
+    let changed = was_waiting || status.is_some();
+    let status = status.unwrap_or_default();
+    let stopped = Stopped {
+        state: DaemonState::new(None, Some(changed)),
+        cut: status.cut,
+        work: status.work.clone(),
+    };
+    session.finish(&stopped, Vec::new, || match (changed, status.cut) {
         (false, _) => "unchanged: the daemon is not running\n".to_owned(),
         (true, 0) => "✓ daemon stopped\n".to_owned(),
-        (true, cut) => format!("daemon stopped; {}\n", drain::describe_cut(cut)),
+        (true, _) => format!("daemon stopped; {}\n", drain::describe_cut(&status)),
     })
 }
 
 /// Stops the daemon, if one is running, so that another can start.
 pub(super) async fn shut_down(session: &Session, grace: Grace) -> Result<(), ApiError> {
-    drain::warn_if_cut(drain_and_stop(session, grace).await?.unwrap_or_default());
+    drain::warn_if_cut(&drain_and_stop(session, grace).await?.unwrap_or_default());
     Ok(())
 }
 
 /// Stops the daemon and waits for it to exit. Returns the requests it cut, if one was running.
-async fn drain_and_stop(session: &Session, grace: Grace) -> Result<Option<u64>, ApiError> {
+async fn drain_and_stop(session: &Session, grace: Grace) -> Result<Option<DrainStatus>, ApiError> {
     let (cut, limit) = match drain::stop(session, grace).await {
         Ok(cut) => (Some(cut), STOP_TIMEOUT),
         Err(error) if matches!(error.code, Code::DaemonNotRunning | Code::VersionIncompatible) => {
-            (terminate(session)?.then_some(0), SIGNAL_TIMEOUT)
+            (terminate(session)?.then(DrainStatus::default), SIGNAL_TIMEOUT)
         }
         Err(error) => return Err(error),
     };

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use homing_api::drain::{DrainRequest, DrainStatus, GRACE_MAX};
+use homing_api::drain::{DrainRequest, DrainStatus, GRACE_MAX, Work};
 use homing_api::{ApiError, Client, Code, HOMING, words};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -16,6 +16,8 @@ use crate::session::Session;
 
 /// How often the number of running requests is read.
 const PROGRESS_PERIOD: Duration = Duration::from_millis(500);
+/// The pieces of work that are listed. `--json` and the log have more.
+const LISTED_MAX: usize = 10;
 
 // The flag that limits the wait. A doc comment would replace the help of its commands.
 #[derive(Clone, Copy, Debug, Default, Args, Serialize, Deserialize)]
@@ -74,40 +76,83 @@ fn describe(status: &DrainStatus, is_cancel: bool) -> String {
         (true, false) if status.changed => "✓ taking new streams again\n".into(),
         (true, false) => "unchanged: this agent is not draining\n".into(),
         (false, false) => "the drain was cancelled; this agent takes new streams\n".into(),
-        _ if status.cut > 0 => format!("the daemon stopped; {}\n", describe_cut(status.cut)),
+        _ if status.cut > 0 => format!("the daemon stopped; {}\n", describe_cut(status)),
         _ if status.running > 0 => format!(
-            "the grace period is over, and {} still running\n\
+            "the grace period is over, and {} still running{}\n\
              to wait longer: {HOMING} drain; to cut them: {HOMING} down --grace 0\n",
-            words::count_as(status.running, "request is", "requests are")
+            words::count_as(status.running, "request is", "requests are"),
+            list(status)
+        ),
+        _ if status.unattended > 0 => format!(
+            "drained, but a stop would cut unfinished work that nobody is attending to{}\n{undo}\n",
+            list(status)
         ),
         _ => format!("✓ drained: no request is running, and new streams are refused\n{undo}\n"),
     }
 }
 
-/// Says how many requests a stop has cut.
-pub(super) fn describe_cut(cut: u64) -> String {
-    format!("{} cut", words::count_as(cut, "running request was", "running requests were"))
+/// Says what a stop has cut.
+pub(super) fn describe_cut(status: &DrainStatus) -> String {
+    let count = if status.work.iter().any(|work| work.task.is_some() || work.unattended) {
+        words::count_as(status.cut, "unfinished call was", "unfinished calls were")
+    } else {
+        words::count_as(status.cut, "running request was", "running requests were")
+    };
+    format!("{count} cut{}", list(status))
 }
 
-/// Warns that a stop has cut requests, if it has.
-pub(super) fn warn_if_cut(cut: u64) {
-    if cut > 0 {
-        output::inform(&format!("warning: {}; to wait longer, use --grace", describe_cut(cut)));
+/// Names the work, each piece on a new line. An older daemon names none.
+fn list(status: &DrainStatus) -> String {
+    let mut lines: Vec<_> = status.work.iter().take(LISTED_MAX).map(describe_work).collect();
+    let more = (status.cut + status.running + status.unattended).saturating_sub(lines.len() as u64);
+    if more > 0 && !lines.is_empty() {
+        lines.push(format!("and {more} more"));
+    }
+    lines.iter().flat_map(|line| ["\n  ", line]).collect()
+}
+
+fn describe_work(work: &Work) -> String {
+    let peer = work.peer_name.clone().or_else(|| work.peer.map(|peer| peer.fmt_short()));
+    let origin = match peer.zip(work.service.as_ref()) {
+        Some((peer, service)) if work.outgoing => format!("to {service} at {peer}"),
+        Some((peer, service)) => format!("from {peer} to {service}"),
+        None => "from a local program, through the gateway".to_owned(),
+    };
+    let tool = work.tool.as_ref().map(|tool| format!("tool {tool}"));
+    let parts = [
+        Some(work.kind.clone()),
+        work.task.clone(),
+        Some(origin),
+        tool.or_else(|| work.method.clone()).map(|call| format!("({call})")),
+    ];
+    let text = parts.into_iter().flatten().collect::<Vec<_>>().join(" ");
+    // A caller chooses the tool's name, and must not be able to add lines.
+    let text = text.replace(char::is_control, " ");
+    if work.unattended { text + ", unattended" } else { text }
+}
+
+/// Warns that a stop has cut work, if it has.
+pub(super) fn warn_if_cut(status: &DrainStatus) {
+    if status.cut > 0 {
+        // A longer grace period does nothing for unattended work, which is listed last.
+        let was_awaited = status.work.first().is_none_or(|work| !work.unattended);
+        let hint = if was_awaited { "\nto wait longer, use --grace" } else { "" };
+        output::inform(&format!("warning: {}{hint}", describe_cut(status)));
     }
 }
 
-/// Has the daemon drain and stop, and returns how many requests it has cut.
-pub(super) async fn stop(session: &Session, grace: Grace) -> Result<u64, ApiError> {
+/// Has the daemon drain and stop, and returns what it has cut.
+pub(super) async fn stop(session: &Session, grace: Grace) -> Result<DrainStatus, ApiError> {
     let grace = grace.within_timeout(session).await?;
     with_progress(session.client()?, request_stop(session, grace)).await
 }
 
 /// Works like [`stop`] without showing progress.
-pub(super) async fn request_stop(session: &Session, grace: Grace) -> Result<u64, ApiError> {
+pub(super) async fn request_stop(session: &Session, grace: Grace) -> Result<DrainStatus, ApiError> {
     if drain_status(session).await?.is_none() {
-        return session.client()?.stop().await.map(|_| 0);
+        return session.client()?.stop().await.map(|_| DrainStatus::default());
     }
-    Ok(session.client()?.drain(&DrainRequest::and_stop(grace.grace)).await?.cut)
+    session.client()?.drain(&DrainRequest::and_stop(grace.grace)).await
 }
 
 /// Returns `None` for a daemon that is too old to know the operation.

@@ -230,7 +230,7 @@ async fn in_place(session: &Session, args: &StartArgs, old: &OldDaemon) -> Resul
     std::fs::write(&path, "").map_err(|source| api_error(HomeError::Directory { path, source }))?;
     let client = session.client()?;
     match drain::stop(session, old.grace).await {
-        Ok(cut) => drain::warn_if_cut(cut),
+        Ok(cut) => drain::warn_if_cut(&cut),
         // It may have closed the connection because it is restarting.
         Err(error) if error.code == Code::DaemonNotRunning => {}
         // The request stays, or a daemon that stops after all would stop for good.

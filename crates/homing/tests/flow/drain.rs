@@ -1,5 +1,7 @@
 //! Stops, restarts and replaces an agent while a request is running on it.
 
+mod work;
+
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::process::CommandExt;
@@ -223,7 +225,8 @@ fn a_request_that_outlasts_the_grace_period_is_cut_and_counted() {
     let world = World::new();
     let _request = world.request("POST");
     let stopped = world.host.run(&["down", "--grace", "200ms", "--output", "table"]);
-    assert_eq!(stopped.stdout, "daemon stopped; 1 running request was cut\n", "{stopped:?}");
+    let expected = "daemon stopped; 1 running request was cut\n  request from caller to web\n";
+    assert_eq!(stopped.stdout, expected, "{stopped:?}");
 }
 
 #[test]

@@ -47,7 +47,7 @@ impl RequestBody {
     }
 
     /// Returns to the body the bytes that have been read from it.
-    pub(super) fn put_back(&mut self, bytes: Bytes, memory: OwnedSemaphorePermit) {
+    pub(crate) fn put_back(&mut self, bytes: Bytes, memory: OwnedSemaphorePermit) {
         self.ahead = Some((bytes, memory));
     }
 

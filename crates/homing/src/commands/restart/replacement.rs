@@ -165,7 +165,7 @@ async fn stop(session: &Session, grace: Grace) -> Result<(), ApiError> {
         is_running() && pid.is_some_and(|pid| kill(Pid::from_raw(pid), signal).is_ok())
     };
     match drain::request_stop(session, grace).await {
-        Ok(cut) => drain::warn_if_cut(cut),
+        Ok(cut) => drain::warn_if_cut(&cut),
         Err(_) => _ = signal(Signal::SIGTERM),
     }
     if ends_in_time(&is_running).await {
