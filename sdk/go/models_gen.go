@@ -864,6 +864,8 @@ type ExposeRequest struct {
 	Unlisted bool `json:"unlisted,omitzero"`
 	// Whether an MCP server receives its callers' roots, which it takes for folders of this host.
 	AllowRoots bool `json:"allow_roots,omitzero"`
+	// Whether each caller stays with one member of a tag, and is told when its session is lost.
+	Sticky bool `json:"sticky,omitzero"`
 }
 
 // Exposed is the result of exposing a service.
@@ -2652,6 +2654,8 @@ type Services struct {
 	Services []ServiceView `json:"services"`
 	// The services that receive their callers' MCP roots; absent if none does.
 	AllowRoots []string `json:"allow_roots,omitzero"`
+	// The services whose callers stay with one member; absent if there is none.
+	Sticky []string `json:"sticky,omitzero"`
 }
 
 // SetPolicy is the request body of POST /v1/fleets/policy.
@@ -2713,6 +2717,8 @@ type StreamOutcome struct {
 	PeerIsLeaving bool `json:"peer_is_leaving,omitzero"`
 	// Whether the stream broke because the peer's program exited. Absent unless it is broken.
 	PeerExited *bool `json:"peer_exited,omitzero"`
+	// Whether the peer has exposed the service as sticky, so that a lost session must be reported.
+	Sticky bool `json:"sticky,omitzero"`
 }
 
 // TakeReference is the request body of POST /v1/references/take.

@@ -60,6 +60,29 @@ impl Protocol {
     }
 }
 
+/// What else a host says about a service when it accepts a stream.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Handling {
+    /// Whether each caller should stay with one member of a tag.
+    pub is_sticky: bool,
+    /// The requests that the host takes for HTTP.
+    pub reads: Reads,
+}
+
+/// The requests that a host takes for HTTP. Everything else reaches its program as exact bytes.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Reads {
+    /// None, as with `--tcp`.
+    #[default]
+    Nothing,
+    /// Those of MCP clients, as for a command.
+    Mcp,
+    /// All of them.
+    Http,
+}
+
 /// The request body of `POST /v1/listen`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]

@@ -12,6 +12,7 @@
 
 mod calls;
 mod failures;
+mod sticky;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,6 +22,7 @@ use sha2::{Digest, Sha256};
 
 use crate::io::{Replica, ReplicaHealth};
 use failures::Failures;
+use sticky::Stickiness;
 
 pub use calls::{Admission, OpenCall, Outcome};
 
@@ -58,6 +60,7 @@ pub struct Chooser {
     last_served: Option<Mono>,
     /// The members that have begun to fail since then.
     newly_failing: usize,
+    stickiness: Stickiness,
 }
 
 /// A measurement of the path to a replica.
@@ -95,6 +98,8 @@ struct Member {
     /// Until when it gets only the first calls of a burst, unless it serves one earlier.
     probation_ends: Option<Mono>,
     distance: Option<Distance>,
+    /// Whether it has accepted its latest stream without asking the caller to stay.
+    is_unsticky: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -121,6 +126,7 @@ impl Chooser {
             answer_time: Duration::ZERO,
             last_served: None,
             newly_failing: 0,
+            stickiness: Stickiness::Off,
         }
     }
 
@@ -193,6 +199,9 @@ impl Chooser {
 
     /// Chooses the replica for the next call, or `None` if none outside `avoid` can take it.
     pub fn choose(&mut self, now: Mono, avoid: &[NodeId]) -> Option<NodeId> {
+        if let Some(peer) = self.choose_sticky(now, avoid) {
+            return self.take_turn(peer);
+        }
         let peer = self.best(now, avoid, false).or_else(|| self.best(now, avoid, true))?.rank.peer;
         self.take_turn(peer)
     }
@@ -204,6 +213,18 @@ impl Chooser {
             !avoid.contains(peer) && !self.members[peer].failures.is_paused(now, self.turns)
         })?;
         self.take_turn(peer)
+    }
+
+    /// Returns whether a connection that has used this replica may go on using it.
+    #[must_use]
+    pub fn may_keep(&self, now: Mono, peer: NodeId) -> bool {
+        self.stickiness == Stickiness::Off
+            && self.is_usable(peer)
+            && !self.members[&peer].failures.is_paused(now, self.turns)
+    }
+
+    fn is_usable(&self, peer: NodeId) -> bool {
+        self.members.get(&peer).is_some_and(|member| self.usable.contains(&member.rank))
     }
 
     fn take_turn(&mut self, peer: NodeId) -> Option<NodeId> {
@@ -273,6 +294,7 @@ impl Member {
             failures: Failures::default(),
             probation_ends: None,
             distance: None,
+            is_unsticky: false,
         }
     }
 
@@ -280,6 +302,7 @@ impl Member {
         let before = &self.replica;
         if (before.health, before.lists_service) != (replica.health, replica.lists_service) {
             self.failures = Failures::default();
+            self.is_unsticky = false;
         }
         // The member may come back on another host.
         let has_new_link = replica.link.is_some() && replica.link != before.link;

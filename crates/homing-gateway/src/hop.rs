@@ -11,6 +11,9 @@ use hyper::{HeaderMap, StatusCode, Version};
 /// It lasts one hop, so a program's own response never carries it.
 pub const UNPROCESSED: HeaderName = HeaderName::from_static("homing-unprocessed");
 
+/// Marks the responses of a service that is exposed with `--sticky`.
+pub const STICKY: HeaderName = HeaderName::from_static("homing-sticky");
+
 /// Names the rule behind a refusal of a peer's daemon.
 pub(crate) const RULE: HeaderName = HeaderName::from_static("homing-rule");
 

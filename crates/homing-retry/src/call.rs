@@ -78,6 +78,7 @@ pub struct Call {
     endpoint: Option<InstanceId>,
     /// The members that must not get the request.
     excluded: Vec<NodeId>,
+    preferred: Option<NodeId>,
     search: Search,
     losses: usize,
     /// The losses after which the program may have run the request.
@@ -116,6 +117,7 @@ impl Call {
             recipient: Recipient::Peer,
             endpoint: None,
             excluded: Vec::new(),
+            preferred: None,
             search: Search::default(),
             losses: 0,
             doubts: 0,
@@ -146,6 +148,22 @@ impl Call {
     /// Keeps the call away from these members.
     pub fn exclude(&mut self, members: &[NodeId]) {
         self.excluded.extend_from_slice(members);
+    }
+
+    /// Names the member that gets the call if it is well, and the call is tied to no other.
+    pub fn prefer(&mut self, member: Option<NodeId>) {
+        self.preferred = member;
+    }
+
+    /// Returns that member, unless it is excluded.
+    #[must_use]
+    pub fn preferred(&self) -> Option<NodeId> {
+        self.preferred.filter(|member| !self.excluded.contains(member))
+    }
+
+    /// Lets every member be dialled again, after an accepted stream was not used.
+    pub fn restart_round(&mut self) {
+        self.search.round = Round::default();
     }
 
     /// Lists the members that must not get the call.

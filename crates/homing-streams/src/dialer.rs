@@ -253,6 +253,7 @@ impl Dialer {
             self.streams.counts.opened.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
             let mut stream = self.streams.register(party, service, opened, Direction::Out);
             stream.is_shareable = acceptance.is_shareable;
+            stream.set_handling(acceptance.handling);
             stream.span().in_scope(|| debug!("stream opened"));
             if let Some((bytes, at)) = first.and_then(FirstBytes::sent) {
                 stream.span().in_scope(|| debug!(sent = bytes.len(), "bytes went with the header"));

@@ -12,7 +12,7 @@
 
 use std::time::Duration;
 
-use homing_api::streams::Protocol;
+use homing_api::streams::{Handling, Protocol, Reads};
 use homing_base::cbor::{self, CborError};
 use homing_base::{InstanceId, Service};
 use homing_core::io::DialError;
@@ -95,6 +95,10 @@ struct FullReply {
     promise_ms: Option<u32>,
     #[n(5)]
     shareable: Option<bool>,
+    #[n(7)]
+    sticky: Option<bool>,
+    #[n(8)]
+    reads: Option<u32>,
 }
 
 impl FullReply {
@@ -108,7 +112,19 @@ impl FullReply {
             draining: None,
             promise_ms: None,
             shareable: None,
+            sticky: None,
+            reads: None,
         }
+    }
+
+    fn handling(self, protocol: Protocol) -> Handling {
+        let stated = READS.iter().find(|(number, _)| Some(*number) == self.reads);
+        let reads = match stated {
+            Some((_, reads)) => *reads,
+            None if protocol == Protocol::Http || self.shareable == Some(true) => Reads::Http,
+            None => Reads::Nothing,
+        };
+        Handling { is_sticky: self.sticky == Some(true), reads }
     }
 }
 
@@ -120,6 +136,8 @@ pub struct Acceptance {
     pub(crate) promise: Duration,
     /// Whether several HTTP requests may use the stream at once.
     pub is_shareable: bool,
+    /// How the host treats the service.
+    pub handling: Handling,
 }
 
 /// Reads a host's answer.
@@ -128,17 +146,23 @@ pub(crate) fn read_reply(bytes: &[u8]) -> Result<Acceptance, StreamError> {
     match reply.map_err(|e| StreamError::Broken(e.to_string()))? {
         FullReply { refused: Some(_), draining: Some(true), .. } => Err(StreamError::Draining),
         FullReply { refused: Some(why), .. } => Err(StreamError::Refused(why)),
-        FullReply { refused, protocol, promise_ms, shareable, .. } => Ok(Acceptance {
-            protocol: StreamReply { refused, protocol }.speaks(),
-            promise: Duration::from_millis(promise_ms.unwrap_or(0).into()),
-            is_shareable: shareable == Some(true),
-        }),
+        reply @ FullReply { refused, protocol, promise_ms, shareable, .. } => {
+            let protocol = StreamReply { refused, protocol }.speaks();
+            Ok(Acceptance {
+                protocol,
+                promise: Duration::from_millis(promise_ms.unwrap_or(0).into()),
+                is_shareable: shareable == Some(true),
+                handling: reply.handling(protocol),
+            })
+        }
     }
 }
 
 /// The protocol numbers of `spec/06-stream.md`.
 const PROTOCOLS: [(u32, Protocol); 3] =
     [(1, Protocol::Http), (2, Protocol::Sessions), (3, Protocol::Datagrams)];
+/// The numbers of the requests that a host reads.
+const READS: [(u32, Reads); 2] = [(1, Reads::Http), (2, Reads::Mcp)];
 
 /// An accepted stream.
 #[derive(Debug)]
@@ -292,6 +316,14 @@ impl IncomingStream {
         self.reply.shareable = Some(true);
     }
 
+    /// Tells the peer how the service is treated, once the stream is accepted.
+    #[doc(hidden)]
+    pub fn announce(&mut self, handling: Handling) {
+        let known = READS.iter().find(|(_, reads)| *reads == handling.reads);
+        self.reply.reads = known.map(|(number, _)| *number);
+        self.reply.sticky = handling.is_sticky.then_some(true);
+    }
+
     /// Accepts the stream and announces the service's protocol.
     ///
     /// # Errors
@@ -389,6 +421,8 @@ mod tests {
         let promising = [0xa1, 0x04, 0x18, 100];
         assert_eq!(read_reply(&promising).unwrap().promise, Duration::from_millis(100));
         assert!(read_reply(&[0xa1, 0x05, 0xf5]).unwrap().is_shareable);
+        let handling = read_reply(&[0xa2, 0x07, 0xf5, 0x08, 0x02]).unwrap().handling;
+        assert_eq!(handling, Handling { is_sticky: true, reads: Reads::Mcp });
         assert_eq!(StreamReply::decode(&promising).unwrap(), StreamReply::default());
         let no = FullReply::refusal(Refusal::ScopeDenied);
         assert_eq!(cbor::encode(&no), [0xa1, 0x01, 0x02]);

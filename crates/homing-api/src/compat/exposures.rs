@@ -1,4 +1,4 @@
-//! The twins that say whether an MCP server receives its callers' roots.
+//! The twins that have a service's later options.
 
 use homing_base::Service;
 use serde::{Deserialize, Serialize};
@@ -18,13 +18,16 @@ pub struct FullExposeRequest {
     /// Whether an MCP server receives its callers' roots, which it takes for folders of this host.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allow_roots: bool,
+    /// Whether each caller stays with one member of a tag, and is told when its session is lost.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub sticky: bool,
 }
 
 impl FullExposeRequest {
     /// Adds the choice whether callers' roots reach the server.
     #[must_use]
     pub fn new(exposure: ExposeRequest, allow_roots: bool) -> Self {
-        Self { exposure, allow_roots }
+        Self { exposure, allow_roots, sticky: false }
     }
 }
 
@@ -46,13 +49,17 @@ pub struct FullServices {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(test, schemars(with = "Vec<String>"))]
     pub allow_roots: Vec<Service>,
+    /// The services whose callers stay with one member; absent if there is none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(test, schemars(with = "Vec<String>"))]
+    pub sticky: Vec<Service>,
 }
 
 impl FullServices {
     /// Adds the names of the services that receive roots.
     #[must_use]
     pub fn new(list: Services, allow_roots: Vec<Service>) -> Self {
-        Self { list, allow_roots }
+        Self { list, allow_roots, sticky: Vec::new() }
     }
 }
 

@@ -30,11 +30,14 @@ pub struct StreamReport {
     /// Whether the stream broke because the peer's program exited. Absent unless it is broken.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub peer_exited: Option<bool>,
+    /// Whether the peer has exposed the service as sticky, so that a lost session must be reported.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub sticky: bool,
 }
 
 impl From<FullStreamOutcome> for StreamReport {
     fn from(rest: FullStreamOutcome) -> Self {
-        Self { rest, peer_exited: None }
+        Self { rest, peer_exited: None, sticky: false }
     }
 }
 

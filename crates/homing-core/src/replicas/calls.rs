@@ -63,6 +63,10 @@ impl Chooser {
     }
 
     fn classify(&mut self, now: Mono, peer: NodeId) -> Kind {
+        // No other replica would take the call, so there is nothing to wait for.
+        if self.sticky_member() == Some(peer) {
+            return Kind::Ordinary;
+        }
         let Some(member) = self.members.get_mut(&peer) else { return Kind::Ordinary };
         if member.open == 0 {
             let length = if member.replica.link.is_some() { PROBATION } else { 2 * PROBATION };

@@ -40,6 +40,32 @@ fn used(chooser: &mut Chooser, now: Mono) -> BTreeSet<u8> {
 }
 
 #[test]
+fn a_sticky_caller_moves_only_when_its_replica_leaves() {
+    let first_choice = |caller, accepting| {
+        let mut chooser = ready(caller, 3);
+        chooser.on_accepted(id(accepting), true);
+        let number = used(&mut chooser, LATER).pop_last().unwrap();
+        (chooser, number)
+    };
+    let of_callers: BTreeSet<_> = (100..130).map(|caller| first_choice(caller, 0).1).collect();
+    assert_eq!(of_callers.len(), 3);
+
+    let (mut chooser, first) = first_choice(100, 0);
+    assert_eq!(first_choice(100, 1).1, first);
+    chooser.set_replicas((0..50).map(|number| replica(number, Ready)).collect());
+    chooser.on_failure(LATER, id(first));
+    assert_ne!(chooser.choose(LATER, &[id(first)]), Some(id(first)));
+    assert_eq!(used(&mut chooser, LATER), [first].into());
+
+    chooser.update(vec![(id(first), Some(replica(first, Draining)))]);
+    let second = chooser.choose(LATER, &[]).unwrap();
+    chooser.update(vec![(id(first), Some(replica(first, Ready)))]);
+    assert_eq!(used(&mut chooser, LATER), [second.0[0]].into());
+    chooser.on_accepted(second, false);
+    assert_eq!(used(&mut chooser, LATER).len(), SUBSET);
+}
+
+#[test]
 fn near_direct_replicas_are_preferred_until_they_are_busy() {
     for worse in [path(true, 2), path(false, 80)] {
         let mut chooser = ready(0, 3);

@@ -27,8 +27,8 @@ pub const EXPOSE: &str = "expose";
 pub const CARD: &str = "card";
 
 const FORM: &str = "expected NAME=TARGET, such as web=8080, or NAME=-- CMD ARGS for a command";
-const OPTIONS: &str = "--http, --tcp, --keep-host, --allow-roots, --unlisted, --cwd, --require, \
-                       --measurement, --max-age and --allow-advisories";
+const OPTIONS: &str = "--http, --tcp, --keep-host, --allow-roots, --sticky, --unlisted, --cwd, \
+                       --require, --measurement, --max-age and --allow-advisories";
 
 /// One declared service.
 #[derive(Clone, Debug)]
@@ -114,7 +114,8 @@ impl Declaration {
         target.check().map_err(reason)?;
         let (keep_host, unlisted) = (arguments.has("--keep-host"), arguments.has("--unlisted"));
         let request = ExposeRequest { target, name: Some(name.clone()), mode, keep_host, unlisted };
-        let request = FullExposeRequest::new(request, arguments.has("--allow-roots"));
+        let mut request = FullExposeRequest::new(request, arguments.has("--allow-roots"));
+        request.sticky = arguments.has("--sticky");
         let Arguments { kinds, conditions, options, .. } = arguments;
         let declaration = Self { name, request, kinds, conditions, options };
         declaration.requirement().map(|_| declaration)
@@ -177,7 +178,8 @@ impl Arguments {
             };
             match option {
                 "--" if value.is_none() => found.command = Some(words.by_ref().collect()),
-                "--http" | "--tcp" | "--keep-host" | "--allow-roots" | "--unlisted"
+                "--http" | "--tcp" | "--keep-host" | "--allow-roots" | "--sticky"
+                | "--unlisted"
                     if value.is_none() =>
                 {
                     found.options.push(word.clone());

@@ -172,6 +172,7 @@ pub(super) async fn stream_outcome(
     let is_leaving =
         state.node.query(move |agent| endpoint.is_some_and(|at| agent.is_leaving(peer, at)));
     let peer_is_leaving = is_leaving.await?;
+    let is_sticky = outcome.facts.is_sticky;
     let has_exited = outcome.facts.peer_cause == Some(ResetCause::Exited);
     let peer_exited = outcome.facts.error.is_some().then_some(has_exited);
     let outcome = StreamOutcome {
@@ -186,6 +187,7 @@ pub(super) async fn stream_outcome(
     };
     let mut report = StreamReport::from(FullStreamOutcome { outcome, peer_is_leaving });
     report.peer_exited = peer_exited;
+    report.sticky = is_sticky;
     Ok(Json(report))
 }
 

@@ -11,7 +11,7 @@ use std::io;
 use std::path::Path;
 
 use homing_api::exposures::{ExposeRequest, FullExposeRequest, Mode, Target};
-use homing_api::streams::Protocol;
+use homing_api::streams::{Handling, Protocol, Reads};
 use homing_api::{ApiError, Code, Described, HOMING, Schema, Stamp};
 use homing_base::Service;
 use serde::{Deserialize, Serialize};
@@ -29,14 +29,17 @@ pub(super) struct Entry {
     /// Left out unless it is set, because older releases refuse a file with unknown fields.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) allow_roots: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) sticky: bool,
     pub(super) unlisted: bool,
     pub(super) since: Stamp,
 }
 
 impl Entry {
     pub(super) fn new(name: Service, request: FullExposeRequest, since: Stamp) -> Self {
-        let ExposeRequest { target, mode, keep_host, unlisted, .. } = request.exposure;
-        Self { name, target, mode, keep_host, allow_roots: request.allow_roots, unlisted, since }
+        let FullExposeRequest { exposure, allow_roots, sticky, .. } = request;
+        let ExposeRequest { target, mode, keep_host, unlisted, .. } = exposure;
+        Self { name, target, mode, keep_host, allow_roots, sticky, unlisted, since }
     }
 
     /// Returns the protocol announced to peers. For a plain port it is not known in advance.
@@ -47,9 +50,19 @@ impl Entry {
         }
     }
 
+    /// Returns what else peers are told about the service.
+    pub(super) fn handling(&self) -> Handling {
+        let reads = match (&self.target, self.mode) {
+            (_, Mode::Tcp) => Reads::Nothing,
+            (Target::Command { .. }, _) => Reads::Mcp,
+            _ => Reads::Http,
+        };
+        Handling { is_sticky: self.sticky, reads }
+    }
+
     /// Returns whether both entries have the same target and options.
     pub(super) fn is_same(&self, other: &Self) -> bool {
-        let how = |e: &Self| (e.mode, e.keep_host, e.allow_roots, e.unlisted);
+        let how = |e: &Self| (e.mode, e.keep_host, e.allow_roots, e.sticky, e.unlisted);
         self.name == other.name && self.target == other.target && how(self) == how(other)
     }
 }
@@ -123,6 +136,7 @@ mod tests {
             mode: Mode::Auto,
             keep_host: false,
             allow_roots: false,
+            sticky: false,
             unlisted: false,
             since: Stamp(homing_base::Wall(0)),
         }

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures_util::FutureExt;
 use homing_api::{ApiError, Code};
 use homing_gateway::downstream::{self, Close, DeferredError, FlushWatch, LastRequest};
-use homing_gateway::hop::UNPROCESSED;
+use homing_gateway::hop::{STICKY, UNPROCESSED};
 use homing_gateway::limits::HEAD_BYTES_MAX;
 use homing_gateway::received::Received;
 use homing_gateway::seldom;
@@ -219,6 +219,9 @@ pub(super) async fn answer_counted(
         if is_unprocessed {
             response = guard::unprocessed(response);
         }
+    }
+    if context.host.entry.sticky {
+        response.headers_mut().insert(STICKY, HeaderValue::from_static("1"));
     }
     farewell::on_response(&mut response, wants_farewell, activity);
     response.map(|body| RecordedBody {

@@ -258,9 +258,13 @@ impl Exposures {
         let advertised = self.advertised();
         let mut services: Vec<ServiceView> = Vec::new();
         let mut allow_roots = Vec::new();
+        let mut sticky = Vec::new();
         for (key, exposure) in self.table.lock().iter() {
             if exposure.entry.allow_roots && !allow_roots.contains(&key.0) {
                 allow_roots.push(key.0.clone());
+            }
+            if exposure.entry.sticky && !sticky.contains(&key.0) {
+                sticky.push(key.0.clone());
             }
             let view = view(key, exposure, &advertised);
             match services.last_mut().filter(|last| last.name == view.name) {
@@ -268,7 +272,9 @@ impl Exposures {
                 None => services.push(view),
             }
         }
-        Ok(FullServices::new(Services { schema: Schema::new(), services }, allow_roots))
+        let mut all = FullServices::new(Services { schema: Schema::new(), services }, allow_roots);
+        all.sticky = sticky;
+        Ok(all)
     }
 
     /// Returns the services that `peer` may use, as a JSON array. See [`homing_streams::service_list`].

@@ -114,6 +114,7 @@ impl ProgramListener {
             keep_host: true,
             // The program was written for peers, and its other callers pass unread.
             allow_roots: true,
+            sticky: false,
             unlisted: true,
             since: Stamp(self.agent.now().wall),
         };

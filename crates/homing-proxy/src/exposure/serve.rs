@@ -77,6 +77,7 @@ impl RunningService {
         let may_share =
             entry.mode != Mode::Tcp && !matches!(content, Content::Command(_)) && group.is_none();
         let listener = streams.listen(entry.name.clone(), entry.protocol(), group)?;
+        listener.announce(entry.handling());
         if may_share {
             listener.offer_sharing();
         }

@@ -78,7 +78,8 @@ impl Dialer {
             if let Some(member) = call.owner() {
                 return set.lease(member).ok_or_else(|| explain::lost(tag, member));
             }
-            if let Some(lease) = set.choose(call.excluded()) {
+            let kept = call.preferred().and_then(|member| set.keep(member));
+            if let Some(lease) = kept.or_else(|| set.choose(call.excluded())) {
                 // The other half of the time is for the member itself.
                 let limit = attempt.left(clock.mono()) / 2;
                 if limit.is_zero() || timeout(limit, lease.admitted()).await.unwrap_or(true) {
@@ -133,8 +134,22 @@ impl Dialer {
     ) -> Result<(Arc<Lease>, Stream), ApiError> {
         let set = first.set.clone();
         let mut lease = first;
+        let mut may_redirect = call.owner().is_none();
         loop {
             let opened = self.race(lease, service, call).await;
+            // Only an accepted stream shows that a service is sticky.
+            if let Ok((accepted, stream)) = &opened
+                && may_redirect
+                && stream.handling().is_sticky
+                && let Some(own) = set.choose(call.excluded()).filter(|it| it.peer != accepted.peer)
+            {
+                debug!("the service is sticky, and this agent belongs with another replica");
+                stream.dismiss();
+                call.restart_round();
+                may_redirect = false;
+                lease = own;
+                continue;
+            }
             if opened.is_ok() || !self.await_next_round(&set, call).await {
                 return opened;
             }

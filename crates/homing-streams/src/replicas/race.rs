@@ -64,7 +64,7 @@ impl Dialer {
                 Some(ended) = dials.next() => ended,
                 (place, is_heard) = slow => {
                     debug!(is_heard, "waiting for a replica to accept");
-                    if call.on_slow(clock.mono(), is_heard) {
+                    if call.on_slow(clock.mono(), is_heard) && set.sticky_member() != Some(latest.peer) {
                         // A member that has a link and says nothing has probably died. A first
                         // contact is often slow, and must not move to a member that has work.
                         let rival = if latest.instance.is_some() && !is_heard {
@@ -85,6 +85,7 @@ impl Dialer {
                     if let Some(suspect) = suspect.filter(|suspect| suspect.peer != peer) {
                         suspect.on_failure();
                     }
+                    lease.on_accepted(stream.handling().is_sticky);
                     self.finish_losers(set, dials);
                     return Ok((lease, stream));
                 }
@@ -93,7 +94,8 @@ impl Dialer {
             report(&lease, &failed);
             call.on_failure(failed.setback);
             failures.push((peer, lease.name.clone(), failed.error));
-            if call.may_dial(clock.mono()) {
+            // A sticky member that is only busy is waited for.
+            if call.may_dial(clock.mono()) && set.sticky_member() != Some(peer) {
                 next = set.choose(&call.avoided()).map(|lease| (lease, None));
             }
         }
@@ -123,7 +125,7 @@ impl Dialer {
         let finish = async move {
             while let Some((peer, result)) = dials.next().await {
                 match result {
-                    Ok(stream) => stream.cut(),
+                    Ok(stream) => stream.dismiss(),
                     Err(failed) => {
                         if let Some(lease) = set.lease(peer) {
                             report(&lease, &failed);
@@ -146,4 +148,5 @@ fn report(lease: &Lease, failed: &Failed) {
     let error = &failed.error;
     debug!(peer = lease.peer.fmt_short(), code = %error.code, %error, "avoiding a replica");
     lease.on_failure();
+    lease.on_unreachable();
 }

@@ -180,6 +180,20 @@ impl ReplicaSet {
         self.begin(&mut state, peer)
     }
 
+    /// Leases the member that a connection has used so far, if it is still a good choice.
+    pub(super) fn keep(self: &Arc<Self>, peer: NodeId) -> Option<Arc<Lease>> {
+        let mut state = self.state.lock();
+        if !state.chooser.may_keep(self.clock.mono(), peer) {
+            return None;
+        }
+        self.begin(&mut state, peer)
+    }
+
+    /// Returns the member that gets all calls, if the service is sticky.
+    pub(super) fn sticky_member(&self) -> Option<NodeId> {
+        self.state.lock().chooser.sticky_member()
+    }
+
     /// Leases one member, unless it is offline or no longer in the set.
     pub(super) fn lease(self: &Arc<Self>, peer: NodeId) -> Option<Arc<Lease>> {
         self.begin(&mut self.state.lock(), peer)
@@ -262,6 +276,16 @@ impl Lease {
         if state.chooser.on_outcome(self.set.clock.mono(), self.call, outcome) {
             state.wake(self.peer);
         }
+    }
+
+    /// Reports what the member has said when it accepted a stream.
+    pub(super) fn on_accepted(&self, is_sticky: bool) {
+        self.set.state.lock().chooser.on_accepted(self.peer, is_sticky);
+    }
+
+    /// Reports that the member takes no streams, so that a sticky caller leaves it.
+    pub(super) fn on_unreachable(&self) {
+        self.set.state.lock().chooser.on_unreachable(self.peer);
     }
 
     /// Reports a refusal for draining, which can overtake the member's notice.

@@ -134,6 +134,9 @@ impl Streams {
         {
             incoming.offer_sharing();
         }
+        if let Some(queues) = self.tables().listeners.get(&service) {
+            incoming.announce(queues.handling);
+        }
         let opened = tokio::time::timeout(ANSWER_TIMEOUT, incoming.accept(protocol)).await;
         let opened = match opened {
             Ok(Ok(opened)) => opened,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use homing_api::ApiError;
 use homing_api::calls::{CallKind, CallOutcome, Direction};
-use homing_api::streams::{Protocol, StreamState};
+use homing_api::streams::{Handling, Protocol, StreamState};
 use homing_base::{InstanceId, NodeId, Service};
 use homing_core::replicas::Outcome::{Failed, Served};
 use homing_transport::lanes::Switch;
@@ -28,6 +28,8 @@ pub(crate) struct Entry {
     pub(super) endpoint: InstanceId,
     pub(crate) service: Service,
     pub(crate) protocol: Protocol,
+    /// What the host of an outgoing stream has said about the service.
+    pub(super) handling: OnceLock<Handling>,
     /// Whether the peer opened the stream.
     pub(super) incoming: bool,
     pub(crate) received: AtomicU64,
@@ -46,7 +48,7 @@ pub(crate) struct Entry {
     record: Mutex<Option<RunningCall>>,
     tap: Mutex<Tap>,
     /// Whether the local program has aborted the stream only because it was done with it.
-    is_dismissed: AtomicBool,
+    pub(super) is_dismissed: AtomicBool,
 }
 
 impl Entry {
@@ -66,6 +68,7 @@ impl Entry {
             endpoint,
             service: calls.service.clone(),
             protocol,
+            handling: OnceLock::new(),
             incoming,
             received: AtomicU64::new(0),
             sent: AtomicU64::new(0),
@@ -190,6 +193,7 @@ impl Entry {
     pub(super) fn outcome(&self) -> Outcome {
         let ((state, error), (received, sent)) = (self.state(), self.bytes());
         let peer_cause = self.peer_cause.get().copied();
+        let is_sticky = self.handling.get().is_some_and(|handling| handling.is_sticky);
         let facts = Facts {
             peer: self.peer,
             endpoint: self.endpoint,
@@ -197,6 +201,7 @@ impl Entry {
             state,
             error,
             peer_cause,
+            is_sticky,
         };
         Outcome { id: self.id, received, sent, facts: Arc::new(facts) }
     }

@@ -5,7 +5,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use homing_api::streams::Protocol;
+use homing_api::streams::{Handling, Protocol};
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::Service;
 use homing_core::message::Refusal;
@@ -48,6 +48,7 @@ pub(super) struct Queues {
     pub(super) protocol: Protocol,
     pub(super) admits_late: bool,
     pub(super) offers_sharing: bool,
+    pub(super) handling: Handling,
     group: Option<Group>,
     /// The queue whose turn it is comes first.
     senders: VecDeque<mpsc::Sender<Stream>>,
@@ -127,6 +128,14 @@ impl Listener {
     pub fn offer_sharing(&self) {
         if let Some(queues) = self.streams.tables().listeners.get_mut(&self.service) {
             queues.offers_sharing = true;
+        }
+    }
+
+    /// Tells later callers how the service is treated.
+    #[doc(hidden)]
+    pub fn announce(&self, handling: Handling) {
+        if let Some(queues) = self.streams.tables().listeners.get_mut(&self.service) {
+            queues.handling = handling;
         }
     }
 
@@ -227,6 +236,7 @@ impl Streams {
             protocol,
             admits_late: false,
             offers_sharing: false,
+            handling: Handling::default(),
             group,
             senders: VecDeque::new(),
         };

@@ -19,6 +19,7 @@ mod ending;
 mod entry;
 mod evidence;
 mod failure;
+mod handling;
 mod listener;
 mod outcomes;
 mod peers;

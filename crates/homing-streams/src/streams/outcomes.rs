@@ -44,6 +44,8 @@ pub struct Facts {
     pub error: Option<ApiError>,
     /// The cause that the peer gave for resetting the stream.
     pub peer_cause: Option<ResetCause>,
+    /// Whether the peer has exposed the service with `--sticky`.
+    pub is_sticky: bool,
 }
 
 /// The outcomes of closed streams, oldest first.

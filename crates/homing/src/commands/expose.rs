@@ -50,6 +50,9 @@ pub(crate) struct ExposeArgs {
     /// Let callers' MCP roots choose which folders of this host the server uses
     #[arg(long)]
     allow_roots: bool,
+    /// Keep each caller with one replica, and report lost MCP sessions
+    #[arg(long)]
+    sticky: bool,
     /// Do not list the service to peers or in the agent record
     #[arg(long)]
     unlisted: bool,
@@ -91,6 +94,8 @@ struct Row<'a> {
     source: &'static str,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     allow_roots: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    sticky: bool,
 }
 
 impl<'a> List<'a> {
@@ -108,7 +113,12 @@ impl<'a> List<'a> {
                 None if service.kept => "saved",
                 None => "held",
             };
-            Row { service, source, allow_roots: services.allow_roots.contains(&service.name) }
+            Row {
+                service,
+                source,
+                allow_roots: services.allow_roots.contains(&service.name),
+                sticky: services.sticky.contains(&service.name),
+            }
         };
         Self { schema: Schema::new(), services: services.list.services.iter().map(row).collect() }
     }
@@ -168,7 +178,9 @@ fn request(args: &ExposeArgs) -> Result<FullExposeRequest, ApiError> {
         keep_host: args.keep_host,
         unlisted: args.unlisted,
     };
-    Ok(FullExposeRequest::new(exposure, args.allow_roots))
+    let mut request = FullExposeRequest::new(exposure, args.allow_roots);
+    request.sticky = args.sticky;
+    Ok(request)
 }
 
 /// Canonicalises a directory, so that equivalent paths count as the same target.
@@ -282,6 +294,7 @@ fn table(rows: &[Row<'_>], attestation: &AttestationStatus) -> String {
         .notes(|s| s.service.error.as_ref().map(|error| format!("not exposed: {error}")))
         .notes(|s| attestation.requirement_of(&s.service.name).map(|r| format!("requires {r}")))
         .notes(|s| s.allow_roots.then_some("receives its callers' MCP roots"))
+        .notes(|s| s.sticky.then_some("sticky: each caller stays with one replica"))
         .notes(|s| (!s.service.kept).then_some("temporary: exposed with --foreground"))
         .render_or("nothing is exposed\n")
 }

@@ -2956,6 +2956,8 @@ class Services(Model):
     """The services, sorted by name."""
     allow_roots: list[str] = dataclasses.field(default_factory=list)
     """The services that receive their callers' MCP roots; absent if none does."""
+    sticky: list[str] = dataclasses.field(default_factory=list)
+    """The services whose callers stay with one member; absent if there is none."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -3017,6 +3019,9 @@ class StreamOutcome(Model):
     go on a new stream."""
     peer_exited: bool | None = None
     """Whether the stream broke because the peer's program exited. Absent unless it is broken."""
+    sticky: bool = False
+    """Whether the peer has exposed the service as sticky, so that a lost session must be
+    reported."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)

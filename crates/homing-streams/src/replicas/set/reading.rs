@@ -60,7 +60,8 @@ impl Dialer {
             let Some(set) = set.upgrade() else { return };
             let unused = set.clock.mono().since(set.state.lock().used);
             // Every call and stream holds the set, besides the table and this task.
-            if unused >= UNUSED_MAX && Arc::strong_count(&set) <= 2 {
+            let is_held = Arc::strong_count(&set) > 2;
+            if unused >= UNUSED_MAX && !is_held && set.sticky_member().is_none() {
                 self.replica_sets.0.lock().retain(|_, other| !Arc::ptr_eq(other, &set));
             } else {
                 let _ = self.read_replicas(&set, READ_TIMEOUT).await;

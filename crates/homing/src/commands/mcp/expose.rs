@@ -31,6 +31,9 @@ pub(crate) struct ExposeArgs {
     /// Let callers' MCP roots choose which folders of this host the server uses
     #[arg(long)]
     allow_roots: bool,
+    /// Keep each caller with one replica, and report lost MCP sessions
+    #[arg(long)]
+    sticky: bool,
     /// The command of a stdio server; it runs once per client
     #[arg(last = true, value_name = "CMD")]
     command: Vec<String>,
@@ -46,7 +49,8 @@ pub(super) async fn run(session: &Session, args: &ExposeArgs) -> Outcome {
     };
     let request = request.named(args.name.clone());
     request.target.check()?;
-    let request = FullExposeRequest::new(request, args.allow_roots);
+    let mut request = FullExposeRequest::new(request, args.allow_roots);
+    request.sticky = args.sticky;
     let exposed = session.client()?.full_expose(&request).await?;
     report(session, &exposed);
     crate::commands::expose::warn_of_other_names(session, &exposed.service).await;

@@ -106,19 +106,20 @@ class ServiceOperations(Operations):
         shared: bool = False,
         shutdown_timeout: float = SHUTDOWN_SECONDS,
         allow_roots: bool = False,
+        sticky: bool = False,
     ) -> Opening[Server]:
         """Serves an ASGI application, with the authenticated caller in `scope["peer"]`.
 
         `Host` is rewritten to `localhost` unless `keep_host` is set, which an application needs to
         build links to itself. See `serve` for `shared` and `shutdown_timeout`, and `expose` for
-        `allow_roots`. This needs the `asgi` extra.
+        `allow_roots` and `sticky`. This needs the `asgi` extra.
         """
         from .. import _asgi
 
         _asgi.check(app)
         name = _name_of(app, type(app).__qualname__)
         offer = Offer(str(service), name, shared, shutdown_timeout)
-        options = _options("http", keep_host, unlisted, allow_roots)
+        options = _options("http", keep_host, unlisted, allow_roots=allow_roots, sticky=sticky)
 
         @contextlib.asynccontextmanager
         async def running() -> AsyncIterator[asyncio.Task[None]]:
@@ -166,12 +167,14 @@ class ServiceOperations(Operations):
         keep_host: bool = False,
         unlisted: bool = False,
         allow_roots: bool = False,
+        sticky: bool = False,
     ) -> models.Exposed:
         """Exposes a local port, URL or `models.Target` until `unexpose`, like `homing expose`.
 
-        An MCP server receives its callers' roots only with `allow_roots`.
+        An MCP server receives its callers' roots only with `allow_roots`. With `sticky`, each
+        caller of a tag stays with one member, and is told when its MCP session is lost.
         """
-        options = _options(mode, keep_host, unlisted, allow_roots)
+        options = _options(mode, keep_host, unlisted, allow_roots=allow_roots, sticky=sticky)
         request = _exposure("/v1/services", name, target, **options)
         return await self._call(models.Exposed, request)
 
@@ -186,13 +189,14 @@ class ServiceOperations(Operations):
         shared: bool = False,
         shutdown_timeout: float = SHUTDOWN_SECONDS,
         allow_roots: bool = False,
+        sticky: bool = False,
     ) -> Opening[Server]:
         """Works like `expose`, but only until the server is closed or this program exits.
 
         Running streams then have `shutdown_timeout` to finish. See `serve` for `shared`.
         """
         offer = Offer(str(name), None, shared, shutdown_timeout)
-        options = _options(mode, keep_host, unlisted, allow_roots)
+        options = _options(mode, keep_host, unlisted, allow_roots=allow_roots, sticky=sticky)
         return serving(self._servers.start(offer, self._exposing(offer, target, options)))
 
     async def unexpose(self, name: str | int) -> models.Done:
@@ -254,10 +258,10 @@ def _name_of(handler: object, default: object) -> object:
     return getattr(handler, "__qualname__", default)
 
 
-def _options(mode: str, keep_host: bool, unlisted: bool, allow_roots: bool) -> dict[str, Any]:
+def _options(mode: str, keep_host: bool, unlisted: bool, **later: bool) -> dict[str, Any]:
     # An older daemon refuses a field that it does not know.
-    roots = {"allow_roots": True} if allow_roots else {}
-    return {"mode": mode, "keep_host": keep_host, "unlisted": unlisted, **roots}
+    chosen = {name: True for name, is_set in later.items() if is_set}
+    return {"mode": mode, "keep_host": keep_host, "unlisted": unlisted, **chosen}
 
 
 def _exposure(path: str, name: str | int, target: Target, **options: object) -> Request:
