@@ -26,7 +26,7 @@ use hyper::http::uri::Authority;
 const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
 /// The host names and port under which local programs reach the gateway.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct OwnNames(Vec<String>);
 
 impl OwnNames {

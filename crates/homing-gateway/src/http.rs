@@ -4,6 +4,7 @@
 //! CONNECT host:port                              tunnel
 //! http://HOST/…  (absolute form)                 proxy: a peer, or another host
 //! /@PEER/SERVICE/…  (or our own absolute form)   path router
+//! anything inside a tunnel                       that tunnel's service
 //! ```
 //! Bodies and trailers are streamed both ways. hyper cannot send 1xx responses other than 100 and
 //! 101, so those are dropped.
@@ -20,12 +21,14 @@ use hyper::{HeaderMap, Method, Request, Response, StatusCode, Uri, Version};
 use hyper_util::rt::TokioIo;
 use tracing::{Instrument, debug_span};
 
+use crate::endpoint::{self, EndpointBody};
 use crate::external::ExternalHost;
 use crate::forwarded::Forwarded;
 use crate::problem::{self, Body};
 use crate::received::Received;
 use crate::serve::Gateway;
 use crate::target::{Destination, Route, Target};
+use crate::tunnel::FarEnd;
 use crate::{guard, headers, hop, tunnel, unshared};
 
 /// The proxy user name that enables [`crate::Settings::mesh_only`] for one client, as in
@@ -38,9 +41,12 @@ pub const MESH_ONLY_USER: &str = "mesh-only";
 /// would keep room for it.
 pub(crate) async fn answer(gateway: &Gateway, request: Box<Request<Incoming>>) -> Response<Body> {
     let version = request.version();
-    let answered = match guard::well_formed(request.headers()) {
-        Ok(()) if request.method() == Method::CONNECT => Box::pin(connect(gateway, request)).await,
-        Ok(()) => match request.uri().authority().map(unshared::authority) {
+    let answered = match guard::well_formed(request.headers()).map(|()| gateway.tunnel.as_ref()) {
+        Ok(Some(target)) => tunnelled(gateway, request, target).await,
+        Ok(None) if request.method() == Method::CONNECT => {
+            Box::pin(connect(gateway, request)).await
+        }
+        Ok(None) => match request.uri().authority().map(unshared::authority) {
             Some(authority) if !gateway.names.contain(authority.as_str()) => {
                 proxy(gateway, request, &authority).await
             }
@@ -75,6 +81,31 @@ async fn connect(
         }
     });
     Ok(Response::new(Either::Right(Full::default())))
+}
+
+/// Passes on a request from inside a tunnel. `Host`, `Origin` and cookies stay as the client sent
+/// them, because the peer's daemon and the server judge web pages by them.
+async fn tunnelled(
+    gateway: &Gateway,
+    mut request: Box<Request<Incoming>>,
+    target: &Target,
+) -> Result<Response<Body>, ApiError> {
+    if request.method() == Method::CONNECT {
+        return Err(ApiError::new(Code::Usage, "CONNECT must be the first request in a tunnel"));
+    }
+    let version = request.version();
+    let wanted = hop::of_request(request.headers_mut(), |_| false);
+    let near = wanted.map(|_| hyper::upgrade::on(&mut *request));
+    unshared::values(request.headers_mut());
+    if version != Version::HTTP_2 {
+        // The authority of a URL takes precedence (RFC 9112 §3.2.2).
+        if let Some(host) = request.uri().authority().map(without_user) {
+            request.headers_mut().insert(HOST, header(&host)?);
+        }
+        let path = request.uri().path_and_query().map(unshared::path);
+        *request.uri_mut() = url(&target.authority(), path)?;
+    }
+    relay_response(gateway, send(gateway, request, target).await?, version, near)
 }
 
 /// Proxies an absolute URL to a peer or another host.
@@ -129,11 +160,15 @@ async fn route(
 ) -> Result<Response<Body>, ApiError> {
     guard::own(&gateway.names, authority, request.headers())?;
     let asked = request.uri().path_and_query().map_or("", PathAndQuery::as_str).to_owned();
-    let route = Route::of(&asked)?;
-    let rest = if route.rest.starts_with('/') { route.rest } else { &format!("/{}", route.rest) };
+    let (route, rest) = Route::with_path(&asked)?;
     let path = rest.parse().map_err(|_| ApiError::new(Code::Usage, "the path is malformed"))?;
     let mut response = forward(gateway, request, &route.target, Some(path), None).await?;
     headers::localise(response.headers_mut(), route.prefix, &route.target);
+    if endpoint::may_be_announced(response.headers())
+        && let Either::Left(body) = response.body_mut()
+    {
+        body.move_below(route.prefix);
+    }
     Ok(response)
 }
 
@@ -156,9 +191,16 @@ async fn forward(
         request.headers_mut().insert(HOST, header(host.unwrap_or(&authority))?);
         *request.version_mut() = Version::HTTP_11;
     }
+    relay_response(gateway, send(gateway, request, target).await?, version, near)
+}
+
+async fn send(
+    gateway: &Gateway,
+    request: Box<Request<Incoming>>,
+    target: &Target,
+) -> Result<Response<Forwarded>, ApiError> {
     let span = debug_span!("gateway", peer = %target.peer, service = %target.service);
-    let response = pin!(gateway.upstream.to_peer(target, *request)).instrument(span).await?;
-    relay_response(gateway, response, version, near)
+    pin!(gateway.upstream.to_peer(target, *request)).instrument(span).await
 }
 
 /// Returns the response to the client and joins the connections after a 101 (RFC 9110 §7.8).
@@ -180,11 +222,11 @@ fn relay_response(
         tokio::spawn(async move {
             let _held = held;
             if let (Ok(near), Ok(far)) = tokio::join!(near, far) {
-                tunnel::carry(near, Box::new(TokioIo::new(far))).await;
+                tunnel::carry(near, FarEnd::Bytes(Box::new(TokioIo::new(far)))).await;
             }
         });
     }
-    Ok(response.map(Either::Left))
+    Ok(response.map(EndpointBody::new).map(Either::Left))
 }
 
 /// Returns whether the settings or the proxy user name restrict this request to peers.

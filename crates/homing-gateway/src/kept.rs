@@ -204,7 +204,7 @@ impl Sharing {
 }
 
 impl Key {
-    fn peer(&self) -> Peer {
+    pub(crate) fn peer(&self) -> Peer {
         self.member.map_or_else(|| self.target.peer.clone(), Peer::NodeId)
     }
 }

@@ -8,6 +8,8 @@
 //!                            └──HTTP──► http: guard ──CONNECT, Upgrade─────────┘        └──► TCP elsewhere
 //!                                         └──/@PEER/SERVICE/…, http://NAME.agent.internal──► upstream ──► pool
 //! ```
+//! HTTP inside a tunnel to a peer goes to `upstream` too: see [`PeerTunnel`].
+//!
 //! Only the daemon's user and root may connect (checked on Linux), and requests from web pages are
 //! refused. See `docs/reference/gateway.md`. Trust, names and transport are hidden behind [`Mesh`].
 //!
@@ -18,6 +20,7 @@ pub mod client;
 mod connection;
 pub mod downstream;
 mod early;
+mod endpoint;
 mod exchange;
 mod expectation;
 mod external;
@@ -53,6 +56,7 @@ pub use homing_retry::Call;
 pub use http::MESH_ONLY_USER;
 pub use mesh::{Holder, Host, Mesh, MeshStream, Replica, RequestRecord};
 pub use seldom::seldom;
-pub use serve::{Settings, listen, serve};
+pub use serve::{Gateway, Settings, listen, serve};
 pub use splice::splice;
 pub use target::{Peer, Target, ZONE};
+pub use tunnel::{Choice, PeerTunnel};

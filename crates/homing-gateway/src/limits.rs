@@ -74,6 +74,22 @@ pub const READ_AHEAD_MAX: Duration = Duration::from_secs(1);
 pub const AFFINITIES_MAX: usize = 65_536;
 /// The bytes of a session, task or context ID that tell it from others.
 pub const ID_BYTES_MAX: usize = 1_024;
+/// A tunnel whose first request has a longer head carries plain bytes.
+pub const DETECTION_BYTES_MAX: usize = HEAD_BYTES_MAX;
+/// So does one whose first request has more fields, which few servers would accept.
+pub const DETECTION_FIELDS_MAX: usize = 128;
+/// How long a tunnel waits for the rest of what may be a request.
+pub const DETECTION_WAIT_MAX: Duration = Duration::from_millis(500);
+/// The services that are remembered to speak MCP or A2A. At the limit, all are learnt again.
+pub const AGENT_SERVICES_MAX: usize = 4_096;
+/// How long a tunnel's first stream is kept for its first request. Its host waits for 30 s.
+pub const FIRST_STREAM_AGE_MAX: Duration = Duration::from_secs(5);
+/// How often a half-closed client is checked for a full close.
+pub const CLOSE_PROBE_PERIOD: Duration = Duration::from_millis(250);
+/// The checks without a byte of the response after which it counts as closed: two minutes.
+pub const CLOSE_PROBES_MAX: u32 = 480;
+/// A longer line of an event stream does not announce an endpoint.
+pub const ENDPOINT_LINE_BYTES_MAX: usize = 4_096;
 /// The copy buffer size for each direction of a tunnel.
 pub const CHUNK_BYTES_MAX: usize = 64 * 1_024;
 /// How long a refused connection is drained, so that the client sees the response.

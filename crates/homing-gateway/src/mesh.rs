@@ -4,14 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use homing_api::streams::Reads;
 use homing_api::{ApiError, Code};
 use homing_base::{InstanceId, Name, NodeId};
 use homing_retry::Call;
-use homing_system::linger;
+use homing_system::{linger, sockets};
 use hyper::http::request::Parts;
 use hyper::{HeaderMap, StatusCode};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, UnixStream};
 
 use crate::target::{Peer, Target};
 
@@ -26,6 +27,27 @@ pub trait MeshStream: AsyncRead + AsyncWrite + Send + Unpin + 'static {
 
     /// Returns whether what came before a failure is still to be passed on.
     fn has_last_bytes(&self) -> bool {
+        true
+    }
+
+    /// Returns the requests that the host takes for HTTP.
+    fn reads(&self) -> Reads {
+        Reads::Nothing
+    }
+
+    /// Waits for the host's first bytes. An end or a failure yields none, and is left for the next
+    /// read. Cancel-safe.
+    async fn read_greeting(&mut self) -> Vec<u8> {
+        Vec::new()
+    }
+
+    /// Works like [`Self::abort`] for a stream that was not needed.
+    fn dismiss(&mut self) {
+        self.abort();
+    }
+
+    /// Returns whether a client whose output has ended has stopped reading too.
+    fn has_closed(&self) -> bool {
         true
     }
 
@@ -45,6 +67,23 @@ impl MeshStream for TcpStream {
 
     async fn deliver(&mut self) {
         linger::deliver(self).await;
+    }
+
+    fn has_closed(&self) -> bool {
+        let ends = self.peer_addr().ok().zip(self.local_addr().ok());
+        ends.is_none_or(|(client, server)| sockets::has_closed(client, server))
+    }
+}
+
+/// A Unix socket cannot be reset.
+#[async_trait]
+impl MeshStream for UnixStream {
+    fn abort(&mut self) {}
+
+    async fn deliver(&mut self) {}
+
+    fn has_closed(&self) -> bool {
+        self.try_write(&[]).is_err_and(|error| error.kind() != std::io::ErrorKind::WouldBlock)
     }
 }
 
@@ -160,6 +199,11 @@ pub trait Mesh: Send + Sync + 'static {
         _call: &mut Call,
     ) -> Result<Box<dyn Replica>, ApiError> {
         Err(ApiError::new(Code::NotFound, format!("no member has {}", target.peer)))
+    }
+
+    /// Resolves when a new stream would have to wait because a host drains, with that host.
+    async fn until_draining(&self, _target: &Target) -> NodeId {
+        std::future::pending().await
     }
 
     /// Reports an HTTP request, which is running until the result is dropped.

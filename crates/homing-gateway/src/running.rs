@@ -15,6 +15,8 @@ use crate::serve::Gateway;
 /// A response body that keeps its request counted as running.
 pub(crate) struct CountedBody<B> {
     body: B,
+    /// Tells a tunnel that its client still waits.
+    _gateway: Arc<Gateway>,
     _running: Option<Box<dyn Send + Sync>>,
 }
 
@@ -28,7 +30,11 @@ pub(crate) async fn answer(
     let response = http::answer(&gateway, request).await;
     let kind = response.headers().get(CONTENT_TYPE);
     let is_feed = is_get && kind.is_some_and(|k| k.as_bytes().starts_with(b"text/event-stream"));
-    Ok(response.map(|body| CountedBody { body, _running: running.filter(|_| !is_feed) }))
+    Ok(response.map(|body| CountedBody {
+        body,
+        _gateway: gateway,
+        _running: running.filter(|_| !is_feed),
+    }))
 }
 
 impl<B: Body + Unpin> Body for CountedBody<B> {

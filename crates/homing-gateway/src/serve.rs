@@ -1,5 +1,6 @@
 //! Accepts connections, checks their owner and detects their protocol.
 
+use std::collections::HashSet;
 use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
@@ -15,6 +16,7 @@ use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use nix::sys::resource::{Resource, getrlimit};
+use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, ToSocketAddrs};
 use tokio::sync::OwnedSemaphorePermit;
@@ -30,11 +32,12 @@ use crate::limits::{
 };
 use crate::mesh::{Mesh, MeshStream};
 use crate::owner::Owners;
+use crate::target::Target;
 use crate::upstream::Upstream;
 use crate::{problem, running, socks};
 
 /// The HTTP/2 connection preface (RFC 9113 §3.4).
-const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+pub(crate) const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// The delay after a failed accept, which usually means no file descriptors are left.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
@@ -46,9 +49,9 @@ pub struct Settings {
     pub mesh_only: bool,
 }
 
-/// The context for handling a connection.
+/// What all routes share. Each connection has a copy, which it may add to.
 #[derive(Clone)]
-pub(crate) struct Gateway {
+pub struct Gateway {
     pub(crate) mesh: Arc<dyn Mesh>,
     pub(crate) upstream: Upstream,
     /// The client for hosts outside the mesh.
@@ -57,6 +60,27 @@ pub(crate) struct Gateway {
     pub(crate) settings: Settings,
     /// Counts the connection towards the limit. Tunnels hold it after an upgrade.
     pub(crate) permit: Option<Arc<OwnedSemaphorePermit>>,
+    /// The service that gets all requests of the connection, if that is a tunnel.
+    pub(crate) tunnel: Option<Target>,
+    /// The services to which a tunnel has carried MCP or A2A.
+    pub(crate) agent_services: Arc<Mutex<HashSet<Target>>>,
+}
+
+impl Gateway {
+    /// Creates a gateway, which needs no port in order to serve a [`crate::PeerTunnel`].
+    #[must_use]
+    pub fn new(mesh: Arc<dyn Mesh>, settings: Settings) -> Self {
+        Self {
+            upstream: Upstream::new(mesh.clone()),
+            external: Client::new(IDLE_CONNECTIONS_MAX),
+            mesh,
+            names: Arc::default(),
+            settings,
+            permit: None,
+            tunnel: None,
+            agent_services: Arc::default(),
+        }
+    }
 }
 
 /// Listens with room for a burst of connections. With the usual queue of 128, the kernel drops
@@ -76,20 +100,11 @@ pub async fn listen(address: impl ToSocketAddrs) -> io::Result<TcpListener> {
 /// If the listener's address cannot be read.
 pub async fn serve(
     listener: TcpListener,
-    mesh: Arc<dyn Mesh>,
-    settings: Settings,
+    mut gateway: Gateway,
     shutdown: impl Future<Output = ()>,
 ) -> io::Result<()> {
-    let names = Arc::new(OwnNames::of(listener.local_addr()?));
+    gateway.names = Arc::new(OwnNames::of(listener.local_addr()?));
     let owners = Arc::new(Owners::new(listener.local_addr()?));
-    let gateway = Gateway {
-        upstream: Upstream::new(mesh.clone()),
-        external: Client::new(IDLE_CONNECTIONS_MAX),
-        mesh,
-        names,
-        settings,
-        permit: None,
-    };
     let acceptor = Acceptor::new(connections_max(), ACCEPT_BACKOFF);
     let mut open = JoinSet::new();
     let mut shutdown = pin!(shutdown);
@@ -154,7 +169,7 @@ async fn detect_protocol(stream: &TcpStream) -> io::Result<WireProtocol> {
 }
 
 /// Serves HTTP/1. Client disconnects are routine and are not logged.
-async fn http1(gateway: Arc<Gateway>, stream: TcpStream) {
+pub(crate) async fn http1(gateway: Arc<Gateway>, stream: impl MeshStream) {
     let last = LastRequest::default();
     let service = service_fn(|request: Request<Incoming>| {
         last.set(&request);
@@ -176,7 +191,7 @@ async fn http1(gateway: Arc<Gateway>, stream: TcpStream) {
     }
 }
 
-async fn http2(gateway: Arc<Gateway>, stream: TcpStream) {
+pub(crate) async fn http2(gateway: Arc<Gateway>, stream: impl MeshStream) {
     let service = service_fn(move |request| running::answer(gateway.clone(), Box::new(request)));
     let _ = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())

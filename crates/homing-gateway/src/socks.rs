@@ -18,7 +18,6 @@ use tokio::time::timeout;
 use crate::http::MESH_ONLY_USER;
 use crate::limits::HANDSHAKE_TIMEOUT;
 use crate::serve::Gateway;
-use crate::splice::splice;
 use crate::target::Destination;
 use crate::tunnel;
 
@@ -68,7 +67,7 @@ pub(crate) async fn serve(gateway: &Gateway, mut stream: TcpStream) {
     if stream.write_all(&answer).await.is_ok()
         && let Ok(far) = opened
     {
-        splice(Box::new(stream), Vec::new(), far).await;
+        far.join(Box::new(stream), Vec::new()).await;
     }
 }
 

@@ -22,6 +22,11 @@ use homing_base::{Address, Name, NodeId, Service};
 
 /// The DNS zone of agent host names.
 pub const ZONE: &str = "agent.internal";
+/// Where OAuth clients look for the description of a protected server.
+const RESOURCE_METADATA: &str = "/.well-known/oauth-protected-resource";
+/// Where they look for that of the server which issues its tokens.
+const ISSUER_METADATA: [&str; 2] =
+    ["/.well-known/oauth-authorization-server", "/.well-known/openid-configuration"];
 
 /// A peer as identified in a URL.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -217,6 +222,22 @@ pub(crate) struct Route<'a> {
 }
 
 impl<'a> Route<'a> {
+    /// Returns the route of a request, and the path that the service is asked for.
+    ///
+    /// OAuth clients look for metadata by putting `/.well-known/NAME` before a URL's whole path
+    /// (RFC 8414 §3.1, RFC 9728 §3.1).
+    pub(crate) fn with_path(asked: &'a str) -> Result<(Self, String), ApiError> {
+        if let Some(path) = asked.strip_prefix(RESOURCE_METADATA) {
+            // A server derives this path from its public URL, as its clients do.
+            return Ok((Self::of(path)?, asked.to_owned()));
+        }
+        let name = ISSUER_METADATA.into_iter().find(|name| asked.starts_with(name));
+        let route = Self::of(&asked[name.map_or(0, str::len)..])?;
+        let start = name.unwrap_or(if route.rest.starts_with('/') { "" } else { "/" });
+        let path = format!("{start}{}", route.rest);
+        Ok((route, path))
+    }
+
     pub(crate) fn of(path: &'a str) -> Result<Self, ApiError> {
         let ends = |text: &str| text.find(['/', '?']).unwrap_or(text.len());
         let inner = path.strip_prefix('/').ok_or_else(no_route)?;

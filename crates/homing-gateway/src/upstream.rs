@@ -23,6 +23,7 @@ use crate::mesh::{Mesh, Replica};
 use crate::outcome::Judge;
 use crate::received::Received;
 use crate::target::Target;
+use crate::tunnel::Tie;
 
 /// The response headers that name the member which served a request to a tag.
 const REPLICA: HeaderName = HeaderName::from_static("homing-replica");
@@ -33,13 +34,21 @@ const REPLICA_ID: HeaderName = HeaderName::from_static("homing-replica-id");
 pub(crate) struct Upstream {
     mesh: Arc<dyn Mesh>,
     kept: Arc<KeptStreams>,
+    /// Present if the requests come from one tunnel.
+    tie: Option<Arc<Tie>>,
     affinities: Arc<Affinities>,
 }
 
 impl Upstream {
     pub(crate) fn new(mesh: Arc<dyn Mesh>) -> Self {
         let kept = Arc::new(KeptStreams::new(mesh.clone()));
-        Self { mesh, kept, affinities: Arc::default() }
+        Self { mesh, kept, tie: None, affinities: Arc::default() }
+    }
+
+    /// Returns a client with the same sessions and tasks, whose streams end with one tunnel.
+    pub(crate) fn for_tunnel(&self, tie: Tie) -> Self {
+        let kept = Arc::new(KeptStreams::new(self.mesh.clone()));
+        Self { kept, tie: Some(Arc::new(tie)), ..self.clone() }
     }
 
     /// Sends a request to a peer's service, keeping its HTTP version.
@@ -109,6 +118,9 @@ impl Upstream {
                 return Err(Failure::target_down(target));
             }
             replica.on_answer();
+            if let Some(tie) = &self.tie {
+                tie.on_answer(&exchange.call, replica.member());
+            }
         }
         Ok((response, fate))
     }
@@ -123,11 +135,14 @@ impl Upstream {
         exchange.was_kept = false;
         if exchange.is_to_tag() {
             debug!("choosing a replica");
+            exchange.call.prefer(self.tie.as_ref().and_then(|tie| tie.next_member()));
             let chosen = self.mesh.choose(target, &mut exchange.call).await;
             exchange.replica = Some(chosen.map_err(Failure::no_stream)?);
         }
         let key = exchange.key();
-        let needs = exchange.needs();
+        let mut needs = exchange.needs();
+        // An HTTP/1 tunnel has one request at a time.
+        needs.is_shareable &= self.tie.is_none();
         let mut turn = None;
         if exchange.call.may_reuse() {
             let mut kept = self.kept.take(&key, needs).await;
@@ -155,11 +170,17 @@ impl Upstream {
 
     async fn open(&self, exchange: &mut Exchange<'_>) -> Result<(Key, Connection), Failure> {
         let target = exchange.target;
-        let opening = match &mut exchange.replica {
-            Some(replica) => replica.open(&mut exchange.call),
-            None => self.mesh.open(target, &mut exchange.call),
+        let peer = exchange.key().peer();
+        let first = match &self.tie {
+            Some(tie) => tie.take_first(&*self.mesh, &peer, &exchange.call).await,
+            None => None,
         };
-        let stream = opening.await.map_err(Failure::no_stream)?;
+        let opened = match (first, &mut exchange.replica) {
+            (Some(first), _) => Ok(first),
+            (None, Some(replica)) => replica.open(&mut exchange.call).await,
+            (None, None) => self.mesh.open(target, &mut exchange.call).await,
+        };
+        let stream = opened.map_err(Failure::no_stream)?;
         // Another member may have stood in.
         let key = exchange.key();
         let host = stream.on_pooled();

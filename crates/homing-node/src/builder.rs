@@ -36,6 +36,7 @@ use homing_proof::audit::marks::Opening;
 use homing_proxy::exposure::Exposures;
 use homing_proxy::gateway::GatewayRole;
 use homing_proxy::tun::Interface;
+use homing_proxy::tunnels::Tunnels;
 use homing_relay::role::RelayRole;
 use homing_streams::dialer::Dialer;
 use homing_system::clock::Clock;
@@ -330,9 +331,10 @@ impl Resources {
         if let Some(relay) = &self.relay {
             relay.admit_fleets(&relay_fleets, &agent);
         }
+        let tunnels = Tunnels::new(&config.gateway, &dialer);
         // An embedded node must not open a port unasked.
         let gateway = match api {
-            Some(_) => GatewayRole::start(&config.gateway, &dialer).await,
+            Some(_) => GatewayRole::start(&config.gateway, &dialer, tunnels.gateway()).await,
             None => None,
         };
         let dns = dns::start(&config.dns, &dialer).await;
@@ -392,6 +394,7 @@ impl Resources {
             health,
             registry,
             gateway,
+            tunnels,
             console,
             dns,
             exposures,

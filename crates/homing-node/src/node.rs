@@ -25,6 +25,7 @@ use homing_proof::audit::history::History;
 use homing_proxy::exposure::Exposures;
 use homing_proxy::gateway::GatewayRole;
 use homing_proxy::tun::Interface;
+use homing_proxy::tunnels::Tunnels;
 use homing_relay::role::RelayRole;
 use homing_streams::dialer::Dialer;
 use homing_streams::streams::{Listener, Stream, Streams};
@@ -71,6 +72,7 @@ pub(crate) struct Shared {
     pub(crate) relay: Option<Arc<RelayRole>>,
     pub(crate) registry: Option<RegistryRole>,
     pub(crate) gateway: Option<GatewayRole>,
+    pub(crate) tunnels: Tunnels,
     pub(crate) console: Option<Arc<crate::console::Console>>,
     pub(crate) members: homing_fleet::member_cache::MemberCache,
     /// The join that this start has made.

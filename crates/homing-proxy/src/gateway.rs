@@ -12,11 +12,12 @@ use std::task::{Context, Poll};
 use async_trait::async_trait;
 use homing_api::agent::ServedGateway;
 use homing_api::calls::CallKind;
+use homing_api::streams::Reads;
 use homing_api::{ApiError, Code};
 use homing_base::{Mono, Name, NodeId, Service};
 use homing_core::replicas::Outcome;
 use homing_gateway::{
-    Call, Holder, Host, Mesh, MeshStream, Peer, Replica, Settings, Target, seldom,
+    Call, Gateway, Holder, Host, Mesh, MeshStream, Peer, Replica, Target, seldom,
 };
 use homing_home::config::GatewayConfig;
 use homing_streams::dialer::Dialer;
@@ -41,7 +42,7 @@ pub struct GatewayRole {
 impl GatewayRole {
     /// Serves until the node stops. Returns `None` if it is disabled or the port is unavailable.
     #[boxed]
-    pub async fn start(wanted: &GatewayConfig, dialer: &Dialer) -> Option<Self> {
+    pub async fn start(wanted: &GatewayConfig, dialer: &Dialer, gateway: Gateway) -> Option<Self> {
         if !wanted.enabled {
             return None;
         }
@@ -55,11 +56,9 @@ impl GatewayRole {
         let addr = wanted.listen.unwrap_or(LISTEN);
         let off = |e| dialer.health.raise("gateway_off", format!("cannot listen on {addr}: {e}"));
         let (listen, listener) = bound.map_err(off).ok()?;
-        let mesh = Arc::new(NodeMesh { dialer: Arc::new(dialer.clone()), hosts: Hosts::default() });
-        let settings = Settings { mesh_only: wanted.mesh_only };
         let until_end = dialer.agent.ended();
         task::spawn(async move {
-            if let Err(error) = homing_gateway::serve(listener, mesh, settings, until_end).await {
+            if let Err(error) = homing_gateway::serve(listener, gateway, until_end).await {
                 tracing::warn!(%error, "the gateway stopped");
             }
         });
@@ -80,15 +79,19 @@ async fn bind(addr: SocketAddr) -> io::Result<(SocketAddr, TcpListener)> {
 
 /// The mesh as this node reaches it.
 #[derive(Clone)]
-struct NodeMesh {
-    dialer: Arc<Dialer>,
-    hosts: Hosts,
+pub(crate) struct NodeMesh {
+    pub(crate) dialer: Arc<Dialer>,
+    pub(crate) hosts: Hosts,
 }
 
 #[async_trait]
 impl Mesh for NodeMesh {
     fn is_fleet(&self, name: &Name) -> bool {
         self.dialer.fleet_names.read().contains(name)
+    }
+
+    async fn until_draining(&self, target: &Target) -> NodeId {
+        self.dialer.until_draining(&target.peer.to_string(), &target.service).await
     }
 
     fn begin_request(&self) -> Option<Box<dyn Send + Sync>> {
@@ -197,7 +200,7 @@ fn count_failure(dialer: &Dialer) {
 }
 
 /// A stream that breaks when trust with the peer ends, or when its replica dies.
-struct TrustedStream {
+pub(crate) struct TrustedStream {
     mesh: NodeMesh,
     stream: Stream,
     /// Resolves when that happens, and is `None` afterwards.
@@ -207,6 +210,11 @@ struct TrustedStream {
 impl TrustedStream {
     fn boxed(mesh: &NodeMesh, stream: Stream) -> Box<dyn MeshStream> {
         stream.allow_lanes();
+        Self::of_open(mesh, stream)
+    }
+
+    /// Wraps a stream that may already use lanes.
+    pub(crate) fn of_open(mesh: &NodeMesh, stream: Stream) -> Box<dyn MeshStream> {
         Box::new(Self {
             mesh: mesh.clone(),
             severed: Some(Box::pin(seldom(stream.severed()))),
@@ -241,7 +249,20 @@ impl MeshStream for TrustedStream {
         self.stream.has_last_bytes()
     }
 
+    fn reads(&self) -> Reads {
+        self.stream.handling().reads
+    }
+
+    async fn read_greeting(&mut self) -> Vec<u8> {
+        self.stream.read_greeting().await
+    }
+
+    fn dismiss(&mut self) {
+        self.stream.dismiss();
+    }
+
     fn on_pooled(&self) -> Option<Arc<dyn Host>> {
+        self.stream.end_lease();
         self.stream.activity().set_http(true);
         Some(self.mesh.hosts.of(&self.mesh.dialer, &self.stream))
     }

@@ -11,3 +11,4 @@ mod hosts;
 pub mod missing;
 pub mod readiness;
 pub mod tun;
+pub mod tunnels;

@@ -161,6 +161,12 @@ impl Call {
         self.preferred.filter(|member| !self.excluded.contains(member))
     }
 
+    /// Returns whether a stream to this instance of a member will do.
+    #[must_use]
+    pub fn may_go_to(&self, member: NodeId, endpoint: InstanceId) -> bool {
+        self.owner().is_none_or(|it| it == member && self.endpoint.is_none_or(|at| at == endpoint))
+    }
+
     /// Lets every member be dialled again, after an accepted stream was not used.
     pub fn restart_round(&mut self) {
         self.search.round = Round::default();

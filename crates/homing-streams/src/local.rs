@@ -124,7 +124,7 @@ impl Local {
     }
 
     /// Sets whether closing sends RST instead of FIN (RFC 9293 §3.10.4).
-    pub(crate) fn reset_on_close(&self, resets: bool) {
+    pub fn reset_on_close(&self, resets: bool) {
         if let Local::Tcp(stream) = self {
             sockopt::set_socket_linger(stream, resets.then_some(Duration::ZERO)).ok();
         }

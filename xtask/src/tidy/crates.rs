@@ -19,7 +19,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("system", &["api"]),
     ("mcp", &["api"]),
     ("registry", &["api", "http"]),
-    ("gateway", &["http", "retry", "system"]),
+    ("gateway", &["http", "mcp", "retry", "system"]),
     ("anchor", &["base", "http"]),
     ("attest", &["base", "http"]),
     ("console", &["api", "http"]),

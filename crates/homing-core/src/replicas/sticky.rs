@@ -37,7 +37,7 @@ impl Chooser {
         }
     }
 
-    /// Leaves a replica that takes no streams. A failed request is no reason to lose its state.
+    /// Leaves a replica that takes no streams. A failed request alone does not move the caller.
     pub fn on_unreachable(&mut self, peer: NodeId) {
         if self.stickiness == Stickiness::With(peer) {
             self.stickiness = Stickiness::Undecided;

@@ -167,7 +167,11 @@ impl Fleet {
         let gateway = listener.local_addr().unwrap();
         let fleet = Arc::new(Self { members, turn: AtomicUsize::new(0), gateway });
         let (settings, never) = (Settings::default(), std::future::pending());
-        tokio::spawn(homing_gateway::serve(listener, fleet.clone(), settings, never));
+        tokio::spawn(homing_gateway::serve(
+            listener,
+            homing_gateway::Gateway::new(fleet.clone(), settings),
+            never,
+        ));
         fleet
     }
 

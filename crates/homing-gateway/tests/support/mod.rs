@@ -70,8 +70,7 @@ impl World {
         let mesh = Arc::new(TestMesh::default());
         tokio::spawn(homing_gateway::serve(
             listener,
-            mesh.clone(),
-            settings,
+            homing_gateway::Gateway::new(mesh.clone(), settings),
             std::future::pending(),
         ));
         let app = app().await;

@@ -2,6 +2,8 @@
 //! itself, or over a socket that the caller passes ([`homing_api::handover`]). `connect` also
 //! takes a listening socket ([`homing_streams::forward`]).
 
+mod http_client;
+
 use std::io::Cursor;
 use std::pin::pin;
 use std::time::Duration;
@@ -20,7 +22,7 @@ use homing_api::{
 use homing_base::{Address, NodeId};
 use homing_proxy::exposure::{Arrival, ProxyConnection};
 use homing_streams::call_limit::CallLimit;
-use homing_streams::forward::{Forward, HANDOVER_MAX};
+use homing_streams::forward::{Forward, HANDOVER_MAX, PlainConnection};
 use homing_streams::local::Local;
 use homing_streams::streams::Stream;
 use homing_system::task;
@@ -71,6 +73,7 @@ pub(super) async fn connect(
     if switch.to == UPGRADE_LISTENER {
         let forward = Forward {
             dialer: dialer.clone(),
+            requests: state.node.shared.tunnels.for_forward(&wanted.peer, &service),
             peer: wanted.peer,
             service,
             limit: CallLimit { timeout: limit.min(ATTEMPT_MAX), extensible },
@@ -86,6 +89,11 @@ pub(super) async fn connect(
     let attempt = |timeout| {
         dialer.connect_for_user(&wanted.peer, &service, CallLimit { timeout, extensible }, earlier)
     };
+    if request.headers().contains_key(http_client::HEADER) {
+        let server = state.node.shared.tunnels.for_http(&wanted.peer, &service);
+        let opening = in_attempts(limit, ATTEMPT_MAX, attempt);
+        return http_client::connect(switch, server, opening, &state.node).await;
+    }
     let stream = in_attempts(limit, ATTEMPT_MAX, attempt).await?;
     carry(switch, stream, &state.node).await
 }
@@ -302,8 +310,18 @@ async fn over_socket(upgraded: Upgraded, stream: Stream, node: &Node) -> Result<
             return Ok(());
         }
     };
+    carry_for(caller, PlainConnection { stream, local, unsent: Vec::new() }, node).await
+}
+
+/// Carries a socket that `caller` has handed over.
+async fn carry_for(
+    mut caller: UnixStream,
+    plain: PlainConnection,
+    node: &Node,
+) -> Result<(), ApiError> {
+    let PlainConnection { stream, local, unsent } = plain;
     let id = stream.id();
-    let mut carrying = pin!(stream.carry_over(local, Vec::new()));
+    let mut carrying = pin!(stream.carry_over(local, unsent));
     let ended = tokio::select! {
         ended = &mut carrying => ended,
         released = handover::ended(&mut caller) => {

@@ -81,7 +81,7 @@ impl Party {
 pub(crate) type DatedParty = (Party, u64);
 
 /// Hears how the requests on a stream to a replica went.
-pub(crate) trait OutcomeSink: Send + Sync {
+pub(crate) trait OutcomeSink: std::fmt::Debug + Send + Sync {
     fn report(&self, outcome: Outcome);
 }
 

@@ -1,7 +1,7 @@
 //! Accepts connections on the listener of `homing forward`, and gives each a stream.
 //!
 //! ```text
-//! accept ──► open a stream ──► carry ──► ended
+//! accept ──► open a stream ──► carry bytes, or serve requests ──► ended
 //!                 ├ slow:   the command gets a copy of the socket, which outlives this daemon
 //!                 └ failed: the command gets the socket, and decides whether to try again
 //! ```
@@ -12,16 +12,16 @@
 
 mod listener;
 mod preview;
+mod requests;
 mod wire;
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use homing_api::streams::Protocol;
+use homing_api::streams::{Protocol, Reads};
 use homing_api::{ApiError, Code, HOMING, HomeFlag, handover};
 use homing_base::{NodeId, Service};
 use homing_control::agent::tag_ref;
@@ -43,6 +43,7 @@ use crate::streams::{Stream, gone};
 use preview::Preview;
 
 pub use listener::SharedListener;
+pub use requests::{PlainConnection, RequestServer};
 pub use wire::{Report, Reports, State};
 
 /// The concurrent connections of one forward. The rest wait in the listen queue.
@@ -67,6 +68,8 @@ pub struct Forward {
     pub limit: CallLimit,
     /// The command's `--home`, for the hints in errors.
     pub home: HomeFlag,
+    /// Serves the connections that carry HTTP.
+    pub requests: Box<dyn RequestServer>,
 }
 
 impl Forward {
@@ -87,7 +90,7 @@ impl Forward {
             is_tag: matches!(tag_ref(&self.peer), Ok(Some(_))),
             forward: self,
             reports_all: options.reports_all,
-            takes_bytes: AtomicBool::new(false),
+            reads: parking_lot::Mutex::default(),
             to_command: Mutex::new(to_command),
             serving,
         });
@@ -108,8 +111,9 @@ struct Shared {
     forward: Forward,
     is_tag: bool,
     reports_all: bool,
-    /// Whether the latest stream was for plain bytes. Sessions and datagrams must not get any.
-    takes_bytes: AtomicBool,
+    /// What the host of the latest stream reads. `None` for sessions and datagrams, which must not
+    /// get any bytes.
+    reads: parking_lot::Mutex<Option<Reads>>,
     to_command: Mutex<OwnedWriteHalf>,
     /// Closes when the command has gone.
     serving: watch::Receiver<()>,
@@ -144,13 +148,49 @@ impl Shared {
             () = self.command_gone() => return Err(ResetCause::Exited.error()),
         };
         let expected = expect_bytes(stream.protocol());
-        self.takes_bytes.store(expected.is_ok(), Ordering::Relaxed);
+        *self.reads.lock() = expected.is_ok().then(|| stream.handling().reads);
         expected.inspect_err(|_| stream.cut())?;
         stream.allow_lanes();
         Ok(stream)
     }
 
-    async fn carry(&self, stream: Stream, local: Local, unsent: Vec<u8>) -> Result<(), ApiError> {
+    async fn carry(
+        &self,
+        stream: Option<Stream>,
+        local: Local,
+        preview: Preview,
+    ) -> Result<(), ApiError> {
+        let streams = &self.forward.dialer.streams;
+        let id = stream.as_ref().map(Stream::id);
+        let is_plain = preview.is_plain();
+        let unsent = preview.finish(&local).unwrap_or_else(|error| {
+            if let Some(id) = id {
+                streams.cut(id, ResetCause::Exited, gone().why(error.to_string()));
+            }
+            Vec::new()
+        });
+        let mut serving = match stream {
+            Some(stream) if is_plain => {
+                return self.carry_bytes(PlainConnection { stream, local, unsent }).await;
+            }
+            stream => self.forward.requests.serve(stream, local, unsent),
+        };
+        let plain = tokio::select! {
+            served = &mut serving => served?,
+            () = self.command_gone() => {
+                if let Some(id) = id {
+                    streams.abort(id, ResetCause::Exited);
+                }
+                None
+            }
+        };
+        drop(serving);
+        let Some(plain) = plain else { return Ok(()) };
+        self.carry_bytes(plain).await
+    }
+
+    async fn carry_bytes(&self, plain: PlainConnection) -> Result<(), ApiError> {
+        let PlainConnection { stream, local, unsent } = plain;
         let id = stream.id();
         let mut carrying = task::in_span(stream.span(), stream.carry_over(local, unsent));
         tokio::select! {
@@ -180,25 +220,20 @@ impl Connection {
         }
         let mut delay = pin!(sleep(REPORT_DELAY));
         let Some((stream, preview)) = self.open(&local, delay.as_mut()).await else { return };
-        let id = stream.id();
-        self.peer = Some(stream.peer());
+        let id = stream.as_ref().map(Stream::id);
+        self.peer = stream.as_ref().map(Stream::peer);
         // This precedes the first read, or the command could send the rest on another stream.
         if self.is_reported {
             self.tell(State::Open, None).await;
         }
-        let unsent = preview.finish(&local).unwrap_or_else(|error| {
-            let why = gone().why(error.to_string());
-            shared.forward.dialer.streams.cut(id, ResetCause::Exited, why);
-            Vec::new()
-        });
-        let mut carrying = pin!(shared.carry(stream, local, unsent));
+        let mut carrying = pin!(shared.carry(stream, local, preview));
         let ended = tokio::select! {
             biased;
             ended = &mut carrying => ended,
             () = delay, if !self.is_reported => tokio::join!(carrying, self.tell(State::Open, None)).0,
         };
         if self.is_reported || ended.is_err() {
-            if let Some(outcome) = shared.forward.dialer.streams.find(id) {
+            if let Some(outcome) = id.and_then(|id| shared.forward.dialer.streams.find(id)) {
                 self.report.sent_bytes = outcome.sent;
                 self.report.received_bytes = outcome.received;
             }
@@ -207,17 +242,36 @@ impl Connection {
         }
     }
 
-    /// Opens the stream, or tells the command why there is none.
-    async fn open(&mut self, local: &Local, delay: Pin<&mut Sleep>) -> Option<(Stream, Preview)> {
+    /// Opens the stream, or tells the command why that failed. Requests to a host that drains
+    /// are served without one.
+    async fn open(
+        &mut self,
+        local: &Local,
+        delay: Pin<&mut Sleep>,
+    ) -> Option<(Option<Stream>, Preview)> {
         let shared = self.shared.clone();
         let mut call = Call::new(shared.forward.limit);
         let first = call.send_early();
         let mut preview = Preview::new(first.clone());
-        let is_early = !shared.is_tag && shared.takes_bytes.load(Ordering::Relaxed);
-        let mut opening = pin!(shared.open(&mut call));
+        let requests = &shared.forward.requests;
+        let reads = *shared.reads.lock();
+        let is_early = !shared.is_tag && reads.is_some();
+        let is_plain =
+            |input: &[u8]| requests.takes(reads.unwrap_or_default(), input) == Some(false);
+        let mut opening = pin!(async {
+            let may_skip = async {
+                requests.until_draining().await;
+                !first.may_have_arrived()
+            };
+            tokio::select! {
+                biased;
+                opened = shared.open(&mut call) => opened.map(Some),
+                true = may_skip => Ok(None),
+            }
+        });
         let opened = tokio::select! {
             biased;
-            never = preview.follow(local), if is_early => match never {},
+            never = preview.follow(local, is_plain), if is_early => match never {},
             opened = &mut opening => opened,
             () = delay => {
                 // Whatever the command may send after a crash of this daemon must not go early too.

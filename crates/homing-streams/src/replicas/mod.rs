@@ -40,7 +40,8 @@ impl Dialer {
         let (lease, stream) = self.open_any(first, service, call).await?;
         lease.on_answer();
         stream.calls().report_to(Arc::<Lease>::downgrade(&lease));
-        self.follow(&stream, lease.set.clone(), Some(lease));
+        self.follow(&stream, lease.set.clone());
+        stream.hold_lease(lease);
         Ok(stream)
     }
 
@@ -100,7 +101,7 @@ impl Dialer {
         call: &mut Call,
     ) -> Result<(Arc<Lease>, Stream), ApiError> {
         let (lease, stream) = self.open_any(lease, service, call).await?;
-        self.follow(&stream, lease.set.clone(), None);
+        self.follow(&stream, lease.set.clone());
         Ok((lease, stream))
     }
 
@@ -169,13 +170,12 @@ impl Dialer {
         true
     }
 
-    /// Holds `lease` while a stream is open, and breaks the stream if its member dies. The
-    /// transport alone would wait for the outage to end, although another member could serve.
-    fn follow(&self, stream: &Stream, set: Arc<ReplicaSet>, lease: Option<Arc<Lease>>) {
+    /// Breaks a stream if its member dies. The transport alone would wait for the outage to end,
+    /// although another member could serve.
+    fn follow(&self, stream: &Stream, set: Arc<ReplicaSet>) {
         let (id, peer, connection) = (stream.id(), stream.peer(), stream.connection());
         let (dropped, streams) = (stream.dropped(), self.streams.clone());
         task::spawn(async move {
-            let _lease = lease;
             tokio::select! {
                 () = dropped => {}
                 () = set.lost(peer) => {

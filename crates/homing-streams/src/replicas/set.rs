@@ -123,6 +123,16 @@ impl Dialer {
         set
     }
 
+    /// Returns a member that drains, unless another is ready.
+    pub(crate) fn only_draining(&self, tag: &TagRef, service: &Service) -> Option<NodeId> {
+        let set = self.replica_set(tag, Some(service));
+        if set.has_ready_member() {
+            return None;
+        }
+        let state = set.state.lock();
+        state.chooser.replicas().find(|it| it.health == ReplicaHealth::Draining).map(|it| it.peer)
+    }
+
     /// Lists the members that this agent has paused for a service, because they keep failing.
     pub fn paused_replicas(&self) -> BTreeSet<(NodeId, Service)> {
         let now = self.agent.clock.mono();
@@ -291,6 +301,12 @@ impl Lease {
     /// Reports a refusal for draining, which can overtake the member's notice.
     pub(super) fn on_draining(&self) {
         self.set.state.lock().drained = Some((self.peer, self.set.clock.mono()));
+    }
+}
+
+impl std::fmt::Debug for Lease {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Lease").field("peer", &self.peer).finish_non_exhaustive()
     }
 }
 

@@ -16,6 +16,7 @@ use tokio::sync::watch;
 use tracing::debug;
 
 use super::ending::Ending;
+use super::gone;
 use super::outcomes::{Facts, Outcome};
 use crate::activity::Activity;
 use crate::calls::{CallSource, RunningCall, Tap, is_recorded};
@@ -130,7 +131,9 @@ impl Entry {
 
     /// Writes the records of the stream and of the requests that were open on it.
     pub(super) fn record_end(&self) {
-        let is_dismissed = self.is_dismissed.load(Ordering::Acquire);
+        // At the host, a stream that its caller did not need is reset before its first byte.
+        let is_unused = self.incoming && self.bytes() == (0, 0) && self.state().1 == Some(gone());
+        let is_dismissed = is_unused || self.is_dismissed.load(Ordering::Acquire);
         let error = self.state().1.filter(|_| !is_dismissed).map(|error| error.code);
         if error.is_some() {
             self.report_break();

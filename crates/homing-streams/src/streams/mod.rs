@@ -57,7 +57,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
 use tracing::Span;
 
-use crate::calls::{DatedParty, Rates, SharedLedger, StreamWork, Unfinished};
+use crate::calls::{DatedParty, OutcomeSink, Rates, SharedLedger, StreamWork, Unfinished};
 use entry::Entry;
 use outcomes::{Outcome, Outcomes};
 use peers::PeerStreams;
@@ -87,6 +87,8 @@ pub struct Stream {
     connection: Connection,
     switch: Arc<Switch>,
     pub(crate) is_shareable: bool,
+    /// Dropped after `open`, which reports a break to it.
+    lease: Opaque<Mutex<Option<Arc<dyn OutcomeSink>>>>,
 }
 
 impl Stream {
@@ -356,7 +358,15 @@ impl Streams {
         let receipts =
             self.receipts.get().map(|it| it.register(&connection, send.id().into(), reader));
         let open = OpenStream { entry, streams: self.me.clone(), _receipts: receipts };
-        Stream { send, recv, open, connection, switch, is_shareable: false }
+        Stream {
+            send,
+            recv,
+            open,
+            connection,
+            switch,
+            is_shareable: false,
+            lease: Opaque::new(Mutex::default()),
+        }
     }
 
     /// Resets all streams with a peer that is no longer trusted.

@@ -27,6 +27,7 @@ mod slow_disks;
 mod tags;
 mod token_files;
 mod tokens;
+mod tunnels;
 mod warnings;
 mod years;
 

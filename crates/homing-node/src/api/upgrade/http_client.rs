@@ -1,0 +1,96 @@
+//! Serves `POST /v1/connect` for an HTTP client, whose requests the gateway may route one by one.
+
+use std::io;
+
+use axum::http::HeaderValue;
+use axum::response::Response;
+use homing_api::streams::Protocol;
+use homing_api::{ApiError, UPGRADE_SOCKET, handover};
+use homing_streams::forward::RequestServer;
+use homing_streams::local::Local;
+use homing_streams::streams::Stream;
+use homing_system::task;
+use homing_transport::reset::ResetCause;
+use hyper_util::rt::TokioIo;
+use tokio::net::UnixStream;
+use tracing::debug;
+
+use super::{PendingUpgrade, carry_for, switching, take_socket};
+use crate::api::answer::ErrorResponse;
+use crate::node::Node;
+
+/// The header with which a client says that it sends HTTP. Older daemons do not repeat it.
+pub(super) const HEADER: &str = "homing-http-client";
+/// The stream ID of a connection that begins without a stream.
+const NO_STREAM: u64 = 0;
+
+pub(super) async fn connect(
+    switch: PendingUpgrade,
+    server: Box<dyn RequestServer>,
+    opening: impl Future<Output = Result<Stream, ApiError>>,
+    node: &Node,
+) -> Result<Response, ErrorResponse> {
+    let (peer, stream) = tokio::select! {
+        biased;
+        opened = opening => opened.map(|stream| (stream.peer(), Some(stream)))?,
+        host = server.until_draining() => (host, None),
+    };
+    let id = stream.as_ref().map_or(NO_STREAM, Stream::id);
+    let protocol = stream.as_ref().map_or(Protocol::Http, Stream::protocol);
+    let to = switch.to;
+    let owner = node.clone();
+    task::spawn(async move {
+        if let Err(error) = serve(switch, &*server, stream, &owner).await {
+            debug!(%error, "an HTTP client's connection broke");
+        }
+    });
+    let mut response = switching(to, id, peer, protocol, node).await?;
+    response.headers_mut().insert(HEADER, HeaderValue::from_static("1"));
+    Ok(response)
+}
+
+async fn serve(
+    switch: PendingUpgrade,
+    server: &dyn RequestServer,
+    stream: Option<Stream>,
+    node: &Node,
+) -> Result<(), ApiError> {
+    let id = stream.as_ref().map_or(NO_STREAM, Stream::id);
+    if let Some(stream) = &stream {
+        stream.allow_lanes();
+    }
+    let Ok((local, unsent, control)) = sockets(switch).await else {
+        node.shared.streams.abort(id, ResetCause::Aborted);
+        return Ok(());
+    };
+    let mut serving = server.serve(stream, local, unsent);
+    let Some(mut control) = control else {
+        let Some(plain) = serving.await? else { return Ok(()) };
+        return plain.stream.carry_over(plain.local, plain.unsent).await;
+    };
+    let plain = tokio::select! {
+        biased;
+        served = &mut serving => served?,
+        // The client has closed the connection or died, and waits for no response.
+        _ = handover::ended(&mut control) => {
+            node.shared.streams.abort(id, ResetCause::Exited);
+            return Ok(());
+        }
+    };
+    if let Some(plain) = plain {
+        return carry_for(control, plain, node).await;
+    }
+    handover::end(&mut control).await.ok();
+    Ok(())
+}
+
+/// Returns the socket for the data, what has been read from it, and the control socket if any.
+async fn sockets(pending: PendingUpgrade) -> io::Result<(Local, Vec<u8>, Option<UnixStream>)> {
+    let upgraded = pending.switch.await.map_err(io::Error::other)?;
+    let parts = upgraded.downcast::<TokioIo<UnixStream>>().or(Err(io::ErrorKind::Unsupported))?;
+    let mut caller = parts.io.into_inner();
+    if pending.to != UPGRADE_SOCKET {
+        return Ok((Local::Unix(caller), parts.read_buf.into(), None));
+    }
+    Ok((take_socket(&mut caller).await?, Vec::new(), Some(caller)))
+}
