@@ -63,6 +63,6 @@ func TestRequestsToATagAreSpreadAndSessionsStay(t *testing.T) {
 		request.Header.Set("Mcp-Session-Id", first.Header.Get("Mcp-Session-Id"))
 		equal(t, readAll(t, must(client.Do(request))(t).Body), holder)
 	}
-	wantError(t, errorOf(client.Get("https://web.gpu.tag.agent.internal/")), homing.ErrUsage)
+	readAll(t, must(client.Get("https://web.gpu.tag.agent.internal/"))(t).Body)
 	wantError(t, errorOf(me.Revoke(ctx, "tag:gpu")), homing.ErrUsage)
 }

@@ -71,6 +71,9 @@ func (s *stream) handshake(ctx context.Context, path string) error {
 		return err
 	}
 	request.Header = http.Header{"Connection": {"Upgrade"}, "Upgrade": {"homing-socket"}}
+	if ctx.Value(httpClientKey{}) != nil {
+		request.Header.Set("Homing-Http-Client", "1")
+	}
 	if err := request.Write(s.control); err != nil {
 		return err
 	}

@@ -15,6 +15,9 @@ const zone = ".agent.internal"
 
 var streamNetworks = []string{"tcp", "tcp4", "tcp6", "homing", ""}
 
+// httpClientKey marks the context of a connection whose requests the daemon may route.
+type httpClientKey struct{}
+
 // Transport returns a new HTTP transport that reaches agents, and no other hosts:
 //
 //	http://PEER.agent.internal/path          the service "http"
@@ -27,12 +30,11 @@ var streamNetworks = []string{"tcp", "tcp4", "tcp6", "homing", ""}
 // PEER can be NAME.FLEET, which takes precedence over SERVICE.PEER.
 // The scheme https means the same as http, because the tunnel is encrypted and authenticated.
 // When a name passes to another agent, pooled connections follow it.
-// Each request to a tag goes to a newly chosen member, unless it belongs to an MCP session.
-// A tag needs the scheme http or agent.
+// Each request to a tag goes to a newly chosen member, unless it belongs to a session or task.
 func (c *Client) Transport() *http.Transport {
 	known := &holders{client: c, hosts: map[string]*holder{}}
 	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
-		peer, conn, err := c.dialHost(ctx, network, address)
+		peer, conn, err := c.dialHost(context.WithValue(ctx, httpClientKey{}, true), network, address)
 		if err == nil && !strings.HasPrefix(peer, tagPrefix) {
 			known.add((&url.URL{Host: address}).Hostname(), peer, conn.(*Conn))
 		}
@@ -46,16 +48,12 @@ func (c *Client) Transport() *http.Transport {
 	}
 	// This is the only hook that runs before a request takes a connection from the pool.
 	transport.Proxy = func(request *http.Request) (*url.URL, error) {
-		if err := c.checkTagScheme(request); err != nil {
-			return nil, err
-		}
 		if known.hasStale(request.Context(), request.URL.Hostname()) {
 			transport.CloseIdleConnections()
 		}
 		return nil, nil
 	}
 	transport.RegisterProtocol("agent", agentScheme{transport})
-	transport.RegisterProtocol("http", &tagHosts{next: transport, sessions: map[mcpSession]*sessionHost{}})
 	return transport
 }
 

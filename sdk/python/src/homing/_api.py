@@ -36,6 +36,7 @@ class Request:
     method: str
     target: str
     body: Any = None
+    headers: tuple[tuple[str, str], ...] = ()
 
 
 def target(path: str, *segments: object, **query: object) -> str:
@@ -80,7 +81,7 @@ class Connection:
     async def send(self, request: Request, upgrade: str | None = None) -> None:
         """Sends the request and reads the response headers, or raises the daemon's error."""
         body = b"" if request.body is None else _serialize(request.body)
-        headers = [("host", "homing"), ("content-length", str(len(body)))]
+        headers = [("host", "homing"), ("content-length", str(len(body))), *request.headers]
         if body:
             headers += [("content-type", "application/json")]
         if upgrade:

@@ -19,9 +19,8 @@ from ._api import get
 from ._extras import requiring
 from ._holders import Holders
 from ._operations.base import Operations
-from ._replicas import MEMBER_SECONDS, Sessions
 from ._tasks import within
-from ._tunnel import SocketStream, Tunnel
+from ._tunnel import SocketStream, Tunnel, summary
 from ._urls import PATTERNS, Route, route
 
 if TYPE_CHECKING:
@@ -106,11 +105,6 @@ async def disambiguate(tunnel: Tunnel, where: Route) -> Route:
     return dataclasses.replace(where, as_member=None)
 
 
-def settled(where: Route, stream: SocketStream) -> Route:
-    """Replaces a tag by the member that `stream` has reached, for a client with state there."""
-    return dataclasses.replace(where, peer=stream.peer.node_id) if where.is_tag else where
-
-
 class _NetworkStream(httpcore.AsyncNetworkStream):
     def __init__(self, stream: SocketStream) -> None:
         self._stream = stream
@@ -148,7 +142,7 @@ class _Backend(httpcore.AsyncNetworkBackend):
         service, _slash, peer = host.rpartition("/")[0].partition("/")
 
         async def connect() -> _NetworkStream:
-            return _NetworkStream(await self._tunnel.connect(peer, service, timeout))
+            return _NetworkStream(await self._tunnel.connect(peer, service, timeout, is_http=True))
 
         return await _connecting(connect(), timeout)
 
@@ -191,7 +185,6 @@ class Transport:
         )
         self._pools: dict[Tunnel, httpcore.AsyncConnectionPool] = {}
         self._holders = Holders()
-        self._sessions = Sessions()
 
     @property  # type: ignore[misc]
     def __class__(self) -> type:
@@ -209,16 +202,16 @@ class Transport:
             generation = await _connecting(
                 self._holders.generation(tunnel.api, where.peer), timeout
             )
-            send = self._send_to_tag if where.is_tag else self._send
             try:
-                response = await send(request, content, where, generation)
+                response = await self._send(request, content, where, generation)
             except (httpcore.ReadError, httpcore.RemoteProtocolError):
                 # A pooled stream may predate a restart (RFC 9112, section 9.3.1).
                 has_body = {"content-length", "transfer-encoding"} & request.headers.keys()
                 if has_body or request.method not in ("GET", "HEAD", "OPTIONS"):
                     raise
-                response = await send(request, content, where, generation)
-        peer = response.extensions["network_stream"].get_extra_info("peer")
+                response = await self._send(request, content, where, generation)
+        connection = response.extensions["network_stream"]
+        peer = connection.get_extra_info("peer")
         if not where.is_tag:
             self._holders.note(where.peer, peer.node_id)
         result = library.Response(
@@ -227,8 +220,11 @@ class Transport:
             stream=combine(_Body, library.AsyncByteStream)(response, library, tunnel),
             extensions={**response.extensions, "peer": peer},
         )
-        if where.is_tag:
-            self._sessions.note(where, result.headers, peer.node_id)
+        # Only a daemon that routes the request vouches for these headers.
+        member = result.headers.get("homing-replica-id", peer.node_id)
+        if where.is_tag and connection.get_extra_info("is_routed") and member != peer.node_id:
+            name = result.headers.get("homing-replica")
+            result.extensions["peer"] = summary(member, None if name == member else name)
         if request.url.scheme == "agent" and (location := result.headers.get("location")):
             result.headers["location"] = where.resolve(location)
         return result
@@ -252,37 +248,14 @@ class Transport:
     async def _route(self, request: Any) -> Route:
         return await disambiguate(self._client._tunnel, self._router(str(request.url)))
 
-    async def _send_to_tag(
+    async def _send(
         self, request: Any, content: AsyncIterable[bytes], where: Route, generation: int
     ) -> httpcore.Response:
-        """Sends a request to the member that has its MCP session, or else to any member."""
-        if member := self._sessions.member(where, request.headers):
-            # If the member is gone, nothing was sent. Another answers 404, which ends the session.
-            with contextlib.suppress(httpcore.ConnectError, httpcore.ConnectTimeout):
-                return await self._send(request, content, where, generation, member)
-        return await self._send(request, content, where, generation)
-
-    async def _send(
-        self,
-        request: Any,
-        content: AsyncIterable[bytes],
-        where: Route,
-        generation: int,
-        member: str | None = None,
-    ) -> httpcore.Response:
         headers = request.headers.copy()
-        extensions = request.extensions
-        if member:
-            timeouts = extensions.get("timeout", {})
-            connect = min(timeouts.get("connect") or MEMBER_SECONDS, MEMBER_SECONDS)
-            extensions = {**extensions, "timeout": {**timeouts, "connect": connect}}
-        elif where.is_tag and "upgrade" not in headers:
-            # The daemon chooses a member for each stream, so a stream carries one request.
-            headers["connection"] = "close"
         if request.url.scheme == "agent":
             headers["host"] = where.host
         # The pool keeps connections by host, so a name's new holder gets new ones.
-        host = f"{where.service}/{member or where.peer}/{generation}"
+        host = f"{where.service}/{where.peer}/{generation}"
         url = httpcore.URL(scheme="http", host=host, target=where.target)
         return await self._pool.handle_async_request(
             httpcore.Request(
@@ -290,7 +263,7 @@ class Transport:
                 url,
                 headers=headers.raw,
                 content=content,
-                extensions=extensions,
+                extensions=request.extensions,
             )
         )
 

@@ -28,6 +28,7 @@ LOOKUPS_MAX = 8
 """Concurrent requests about streams, each of which needs a descriptor."""
 CLOSE_SECONDS_MAX = 30
 """How long closing a client waits for its streams to deliver their output."""
+HTTP_CLIENT = "homing-http-client", "1"
 SIGNAL = b"\0"
 RECEIPT_REQUEST = b"\1"
 NEEDS_RECEIPT = sys.platform == "darwin"
@@ -44,26 +45,36 @@ class Tunnel:
         self._lookups = asyncio.Semaphore(LOOKUPS_MAX)
 
     async def dial(
-        self, peer: str, service: str, timeout: float | None = None, limit: int = LIMIT_BYTES
+        self,
+        peer: str,
+        service: str,
+        timeout: float | None = None,
+        limit: int = LIMIT_BYTES,
+        *,
+        is_http: bool = False,
     ) -> SocketStream:
-        """Opens a stream to a peer's service."""
+        """Opens a stream to a peer's service. If it `is_http`, the daemon routes each request."""
         timeout_ms = None if timeout is None else round(timeout * 1000)
         path = target("/v1/connect", peer=peer, service=service, timeout_ms=timeout_ms)
         connection = await self.api.connect()
-        stream = await self._upgrade(connection, path, limit)
-        node_id, name = (
-            connection.headers["homing-peer"],
-            connection.headers.get("homing-peer-name"),
-        )
-        address = str(IPv6Address(bytes.fromhex(f"fd{node_id[:30]}")))  # spec/01-identity.md
-        stream.describe(PeerSummary(node_id=node_id, address=address, name=name), service)
+        request = Request("POST", path, headers=(HTTP_CLIENT,) if is_http else ())
+        stream = await self._upgrade(connection, request, limit)
+        headers = connection.headers
+        stream.extra["is_routed"] = HTTP_CLIENT[0] in headers
+        stream.describe(summary(headers["homing-peer"], headers.get("homing-peer-name")), service)
         return stream
 
     async def connect(
-        self, peer: str, service: str, timeout: float | None = None, limit: int = LIMIT_BYTES
+        self,
+        peer: str,
+        service: str,
+        timeout: float | None = None,
+        limit: int = LIMIT_BYTES,
+        *,
+        is_http: bool = False,
     ) -> SocketStream:
         """Opens a stream for the program's own bytes."""
-        stream = await self.dial(peer, service, timeout, limit)
+        stream = await self.dial(peer, service, timeout, limit, is_http=is_http)
         if (protocol := stream.extra["protocol"]) in ("sessions", "datagrams"):
             stream.abort()
             hint = (
@@ -75,8 +86,8 @@ class Tunnel:
 
     async def accept(self, incoming: IncomingStream, limit: int) -> SocketStream:
         """Accepts the stream that a listener's event announced."""
-        path = target("/v1/streams/{}", incoming.id)
-        stream = await self._upgrade(await self.api.connect(wait=False), path, limit)
+        request = Request("POST", target("/v1/streams/{}", incoming.id))
+        stream = await self._upgrade(await self.api.connect(wait=False), request, limit)
         stream.describe(incoming.peer, incoming.service)
         stream.extra["fleets"] = incoming.fleets
         return stream
@@ -110,8 +121,8 @@ class Tunnel:
         finally:
             await cancel(self.tasks)
 
-    async def _upgrade(self, connection: Connection, path: str, limit: int) -> SocketStream:
-        request, sock = Request("POST", path), connection.socket
+    async def _upgrade(self, connection: Connection, request: Request, limit: int) -> SocketStream:
+        sock = connection.socket
         with connection.closed_on_error():
             if _descriptors.are_plentiful(sock):
                 await connection.send(request, "homing-socket")
@@ -121,6 +132,12 @@ class Tunnel:
             stream = SocketStream(self, connection.headers, sock, None, limit)
             stream.reader.feed_data(connection.leftover)
             return stream
+
+
+def summary(node_id: str, name: str | None) -> PeerSummary:
+    """Describes the agent with a node ID."""
+    address = str(IPv6Address(bytes.fromhex(f"fd{node_id[:30]}")))  # spec/01-identity.md
+    return PeerSummary(node_id=node_id, address=address, name=name)
 
 
 async def _hand_over(connection: Connection) -> socket.socket:

@@ -54,8 +54,8 @@ def connect(
 
     Every request goes to that service, whichever host the agent's card names. From
     `config.httpx_client` come only settings such as headers, authentication and timeouts. `options`
-    are passed to `a2a.client.create_client`. With `tag:TAG` as the peer, the client stays with one
-    member, which has its tasks.
+    are passed to `a2a.client.create_client`. With `tag:TAG` as the peer, each task and context
+    stays with the member that began it.
     """
     expect_async(me)
     config = config or ClientConfig(supported_protocol_bindings=list(BINDINGS))
@@ -70,7 +70,6 @@ def connect(
         # The SDK would wrap errors such as `PeerOffline`, so connect once without it.
         probe = await me._tunnel.connect(agent.peer, agent.service)
         probe.abort()
-        agent = _http.settled(agent, probe)
 
         def to_agent(requested: str) -> Route:
             return dataclasses.replace(agent, target=_target(requested))

@@ -53,7 +53,7 @@ async def transport(me: Client, url: str) -> AsyncIterator[Any]:
 
     The default service is `mcp`, and it may be a Streamable HTTP or a stdio server. A server that
     was exposed by its port number needs the path. With `tag:TAG` as the peer, the session stays
-    with one member.
+    with one member. One with an HTTP server moves on when that member stops.
     """
     where = await _http.disambiguate(expect_async(me)._tunnel, route(url, "mcp"))
     stream = await me._tunnel.connect(where.peer, where.service, limit=MESSAGE_BYTES_MAX)
@@ -64,7 +64,7 @@ async def transport(me: Client, url: str) -> AsyncIterator[Any]:
     stream.abort()
     async with (
         httpx2.AsyncClient(transport=me.transport(), timeout=_http.TIMEOUT) as client,
-        streamable_http_client(_http.settled(where, stream).url, http_client=client) as streams,
+        streamable_http_client(where.url, http_client=client) as streams,
     ):
         yield streams
 
