@@ -84,8 +84,12 @@ pub(super) async fn refusal(
 fn admission_by_head<B>(request: &Request<B>, is_held: bool) -> Admission {
     let headers = request.headers();
     let is_in_session = headers.contains_key(SESSION_ID);
+    // An A2A client needs the card to find the endpoint at which it continues its task.
+    let is_card = request.uri().path().contains("/.well-known/agent");
     let continues = match *request.method() {
-        Method::GET => is_held || (is_in_session && headers.contains_key("last-event-id")),
+        Method::GET => {
+            is_held || is_card || (is_in_session && headers.contains_key("last-event-id"))
+        }
         Method::DELETE => is_in_session,
         _ => false,
     };
