@@ -1,6 +1,7 @@
 //! Compares the readers of JSON-RPC with `serde_json`, on the same bytes.
 
 use homing_mcp::observe::roots::RootsFilter;
+use homing_mcp::rules::sieve::RESULT_HELD_BYTES_MAX;
 use homing_node::fuzzing;
 use homing_node::mcp::observe::{Framing, Observer, Seen, TEXT_BYTES_MAX};
 use homing_node::mcp::scan::{OUTLINE_BYTES_MAX, Outline, replace_lone_surrogates};
@@ -19,6 +20,7 @@ pub const TARGETS: &[Target] = &[
 ];
 
 const FRAMINGS: [Framing; 3] = [Framing::Json, Framing::Lines, Framing::Events];
+const CONTENT_KEYS: [&str; 3] = ["content", "contents", "structuredContent"];
 /// With its feature `raw_value`, `serde_json` reads the string under this key as JSON.
 const RAW_VALUE_KEY: &str = "$serde_json::private::RawValue";
 
@@ -118,6 +120,11 @@ pub fn mcp_sieve(data: &[u8]) {
     let sift = |framing, data: &[u8], size| fuzzing::sift(framing, data, size, Some("delete"));
     for framing in FRAMINGS {
         assert_eq!(fuzzing::sift(framing, data, 1, None), data);
+        // The server is trusted not to put a list behind the content of a tool's long result.
+        let is_content = |text| CONTENT_KEYS.iter().any(|key| reads_as(text, key));
+        if data.len() > RESULT_HELD_BYTES_MAX && strings(data).any(is_content) {
+            return;
+        }
         assert_eq!(sift(framing, data, 1), sift(framing, data, usize::MAX));
     }
     // The server is trusted not to disguise its list with escapes.
@@ -198,7 +205,13 @@ fn allowed(message: &Value) -> Value {
     let mut message = message.clone();
     if let Some(Value::Array(tools)) = message.pointer_mut("/result/tools") {
         tools.retain(|tool| tool["name"].as_str().is_some_and(|name| name != "delete"));
+    }
+    if let Some(Value::Object(tools)) = message.pointer_mut("/result/capabilities/tools") {
+        tools.remove("listChanged");
+    }
+    if message["result"]["tools"].is_array() || message["result"]["capabilities"].is_object() {
         message["result"]["cacheScope"] = Value::Null;
+        message["result"]["ttlMs"] = Value::Null;
     }
     message
 }

@@ -7,6 +7,7 @@ pub mod headers;
 pub mod methods;
 pub mod observe;
 pub mod renumber;
+pub mod rules;
 pub mod scan;
 pub mod wire;
 pub mod work;

@@ -108,6 +108,12 @@ impl Observer {
         self.scanner.has_given_up
     }
 
+    /// Returns whether the unfinished message has content and no offer, and is not in a batch.
+    pub(crate) fn is_in_content(&self) -> bool {
+        let seen = &self.scanner.draft.seen;
+        seen.has_content && !seen.has_offer && !self.scanner.is_in_batch
+    }
+
     /// Reads a line of an event stream, or a part of one (WHATWG HTML §9.2.6).
     fn on_event_piece(&mut self, piece: &[u8], found: &mut impl FnMut(Seen)) {
         if std::mem::replace(&mut self.after_cr, piece.ends_with(b"\r")) && piece == b"\n" {
@@ -191,6 +197,8 @@ impl Scanner {
             }
             (b'{' | b'[', member) => {
                 self.draft.seen.has_answers |= member == Some(Member::Answers);
+                self.draft.seen.has_content |= member == Some(Member::Content);
+                self.draft.seen.has_offer |= member == Some(Member::Offer);
                 self.skipped += 1;
             }
             (b'}' | b']', _) if self.skipped > 0 => self.skipped -= 1,

@@ -12,6 +12,8 @@ pub(super) enum Place {
     Message,
     Params,
     Meta,
+    /// What a subscription covers.
+    Filter,
     Result,
     Task,
     /// The result of a tool within that of its task.
@@ -43,6 +45,10 @@ pub(super) enum Member {
     RequestState,
     ResultType,
     Answers,
+    Content,
+    Offer,
+    FollowsTools,
+    Subscription,
     Traceparent,
     Version,
     ProgressToken,
@@ -85,6 +91,12 @@ impl Place {
             (Self::Params, "_meta") => Member::Object(Self::Meta),
             (Self::Params | Self::Result, "requestState") => Member::RequestState,
             (Self::Params | Self::Meta, "progressToken") => Member::ProgressToken,
+            (Self::Params, "notifications") => Member::Object(Self::Filter),
+            (Self::Filter, "toolsListChanged") => Member::FollowsTools,
+            (Self::Result, "content" | "contents" | "structuredContent")
+            | (Self::TaskResult, "content" | "structuredContent") => Member::Content,
+            (Self::Result, "tools" | "tasks" | "capabilities") => Member::Offer,
+            (Self::Meta, "io.modelcontextprotocol/subscriptionId") => Member::Subscription,
             (Self::Meta, "traceparent") => Member::Traceparent,
             (Self::Meta, "io.modelcontextprotocol/protocolVersion") => Member::Version,
             (Self::Result, "resultType") => Member::ResultType,
@@ -147,6 +159,8 @@ impl Draft {
                 self.has_a2a_state = member == Member::State;
             }
             Member::ResultType => seen.needs_input = value == "input_required",
+            Member::FollowsTools => seen.follows_tools = value == true,
+            Member::Subscription => seen.subscription = id(&value),
             Member::Traceparent => seen.traceparent = text(value),
             Member::Version => seen.version = text(value),
             Member::ErrorCode => seen.error_code = value.as_i64(),
@@ -158,7 +172,7 @@ impl Draft {
             Member::RefusalRule => {
                 seen.refusal.get_or_insert_default().rule = text(value).unwrap_or_default();
             }
-            Member::RequestState | Member::Answers => {}
+            Member::RequestState | Member::Answers | Member::Content | Member::Offer => {}
             Member::Object(_) | Member::Client(_) | Member::Other => {}
         }
     }

@@ -39,6 +39,14 @@ pub struct Seen {
     pub traceparent: Option<String>,
     /// The ID of the request that this notification cancels.
     pub cancels: Option<String>,
+    /// Whether a subscription, or its acknowledgement, covers changes of tools.
+    pub follows_tools: bool,
+    /// The subscription to which a notification belongs, as JSON text.
+    pub subscription: Option<String>,
+    /// Whether a result has the content that a tool or resource returns.
+    pub has_content: bool,
+    /// Whether a result lists tools, tasks or capabilities.
+    pub has_offer: bool,
     /// The code of a JSON-RPC error.
     pub error_code: Option<i64>,
     /// Whether a tool's result has `isError`.

@@ -155,15 +155,15 @@ pub(super) fn grpc_type(headers: &HeaderMap) -> Option<HeaderValue> {
         .cloned()
 }
 
-/// Judges a request. Returns the rule that allows it, or `None` if that depends on the tools that
-/// it calls.
+/// Judges a request. Returns the rule that allows it, or `None` if its MCP messages decide.
 pub(super) fn admit<B>(
     request: &Request<B>,
     permit: &Permit,
     calls: &CallSource,
+    is_by_message: bool,
 ) -> Result<Option<String>, Refusal> {
     inspect(request, permit)?;
-    if permit.names_tools() {
+    if is_by_message {
         return Ok(None);
     }
     let path = request.uri().path();

@@ -254,18 +254,17 @@ async fn answer(
         }
         return own(refusal).map(Either::Left);
     }
-    match (guard::admit(&request, &record.permit, &context.calls), &mut record.call) {
+    let calls = &context.calls;
+    let is_mcp =
+        matches!(context.host.content, Content::Command(_)) || calls.service.as_str() == "mcp";
+    let scope = tools::Scope::new(&request, &record.permit, calls, &context.host.tools, is_mcp);
+    match (guard::admit(&request, &record.permit, calls, !scope.is_admitted), &mut record.call) {
         (Err(refusal), _) => return own(refusal.into_unprocessed()).map(Either::Left),
         (Ok(Some(rule)), Some(call)) => call.rule = Some(rule),
         (Ok(_), _) => {}
     }
     let form = guard::form_check(&request, &record.permit);
     let forward = |request| forward(request, context, form);
-    let (peer, calls, state) = (context.peer, &context.calls, &context.host.tools);
-    let is_mcp =
-        matches!(context.host.content, Content::Command(_)) || calls.service.as_str() == "mcp";
-    let is_admitted = !record.permit.names_tools();
-    let scope = tools::Scope { peer, calls, state, is_admitted, is_mcp };
     tools::answer(request, &scope, &mut record.call, forward).await
 }
 

@@ -7,7 +7,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use homing_base::permit::{Ask, CallRate, Clause, Filter, McpAsk, Permit};
+use homing_base::permit::{Ask, CallRate, Clause, Filter, Permit};
 use homing_base::{Mono, NodeId, Service};
 use parking_lot::Mutex;
 
@@ -37,6 +37,14 @@ struct Key {
     rate: CallRate,
 }
 
+impl Key {
+    /// Returns the key of a clause that has a rate.
+    fn of(peer: NodeId, service: &Service, clause: &Clause) -> Option<Self> {
+        let rate = clause.rate?;
+        Some(Self { peer, service: service.clone(), filter: clause.filter.clone(), rate })
+    }
+}
+
 /// Why a request may not go ahead.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Denial {
@@ -57,17 +65,20 @@ impl CallSource {
         let permit = self.permit();
         let allowing = decide(&permit, ask)?;
         let meter = permit.meter(ask);
-        // A rate for tools is not spent on starting a session. Any other HTTP request counts, or a
-        // body that looks like MCP would be a way round the rate of a path.
-        let is_free = ask.mcp == Some(McpAsk::Session)
-            && (ask.http.is_none() || !meter.filter.tools.is_empty());
-        if let Some(rate) = meter.rate.filter(|_| !is_free) {
-            let service = self.service.clone();
-            let key = Key { peer: self.peer, service, filter: meter.filter.clone(), rate };
+        if let Some(key) = Key::of(self.peer, &self.service, meter) {
             let limited = |wait| Denial { rule: meter.rule.clone(), retry_after: Some(wait) };
             self.rates.take(self.clock.mono(), key).map_err(limited)?;
         }
         Ok(allowing)
+    }
+
+    /// Gives back what an admitted request has taken of its rate.
+    pub fn refund(&self, ask: &Ask<'_>) {
+        if let Some(key) = Key::of(self.peer, &self.service, self.permit().meter(ask))
+            && let Some(full_at) = self.rates.0.lock().full_at.get_mut(&key)
+        {
+            *full_at = full_at.saturating_sub(key.rate.per / key.rate.calls.max(1));
+        }
     }
 }
 
@@ -86,8 +97,7 @@ impl Rates {
         service: &Service,
         clause: &Clause,
     ) -> Option<Duration> {
-        let filter = clause.filter.clone();
-        let key = Key { peer, service: service.clone(), filter, rate: clause.rate? };
+        let key = Key::of(peer, service, clause)?;
         let known = self.0.lock().full_at.get(&key).copied();
         after_call(now.since(Mono::default()), known, key.rate).err()
     }

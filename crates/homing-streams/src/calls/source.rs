@@ -160,6 +160,17 @@ impl CallSource {
         self.party.borrow().permit.clone()
     }
 
+    /// Resolves with the caller's permit once that differs from `known`.
+    pub fn permit_after(&self, known: Arc<Permit>) -> impl Future<Output = Arc<Permit>> + use<> {
+        let mut party = self.party.subscribe();
+        async move {
+            if party.wait_for(|party| party.permit != known).await.is_err() {
+                std::future::pending::<()>().await;
+            }
+            party.borrow().permit.clone()
+        }
+    }
+
     /// Resolves once the caller's permit has a filter or denies everything.
     pub(crate) fn restricted(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut party = self.party.subscribe();

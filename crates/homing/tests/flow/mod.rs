@@ -58,6 +58,7 @@ mod support_bundle;
 mod tampering;
 mod terminal;
 mod tool_rules;
+mod tool_use;
 mod transfers;
 mod trust;
 mod versions;

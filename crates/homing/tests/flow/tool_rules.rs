@@ -2,6 +2,7 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
+use std::path::Path;
 use std::process::Command;
 
 use homing_testing::WAIT_LIMIT;
@@ -14,7 +15,7 @@ use crate::support::{Home, Running, converse_with, finished};
 const VERSIONS: [&str; 4] = ["2024-11-05", "2025-03-26", "2025-06-18", "2025-11-25"];
 
 /// Limits what `caller` may do at `owner`.
-fn approve(owner: &Home, caller: &Home, services: &[&str], rule: &[&str]) {
+pub(super) fn approve(owner: &Home, caller: &Home, services: &[&str], rule: &[&str]) {
     let id = caller.node_id();
     let mut args = vec!["approve", id.as_str()];
     args.extend(services.iter().flat_map(|service| ["--service", *service]));
@@ -30,19 +31,19 @@ fn expose_fixture(home: &Home) -> Option<()> {
     Some(())
 }
 
-fn url(home: &Home, service: &str) -> String {
+pub(super) fn url(home: &Home, service: &str) -> String {
     home.json(&["url", "agent-b", service])["url"].as_str().unwrap().to_owned()
 }
 
-fn request(id: u32, method: &str, params: Value) -> Value {
+pub(super) fn request(id: u32, method: &str, params: Value) -> Value {
     json!({ "jsonrpc": "2.0", "id": id, "method": method, "params": params })
 }
 
-fn call(id: u32, tool: &str) -> Value {
+pub(super) fn call(id: u32, tool: &str) -> Value {
     request(id, "tools/call", json!({ "name": tool }))
 }
 
-fn refusal(response: &Value) -> &Value {
+pub(super) fn refusal(response: &Value) -> &Value {
     &response["error"]["data"]["homing"]
 }
 
@@ -55,16 +56,21 @@ fn records(home: &Home, filter: &[&str], key: &str, value: &str, count: usize) -
     matching(&home.until_json(&args, |list| matching(list).len() >= count))
 }
 
-/// Sends a request through the gateway, and returns the response's head and body.
-fn send(url: &str, method: &str, headers: &str, body: &str) -> (String, String) {
+/// Sends a request through the gateway.
+pub(super) fn begin(url: &str, method: &str, headers: &str, body: &str) -> TcpStream {
     let (host, path) = url["http://".len()..].split_once('/').unwrap();
     let mut stream = TcpStream::connect(host).unwrap();
     stream.set_read_timeout(Some(WAIT_LIMIT)).unwrap();
     let head = format!("{method} /{path} HTTP/1.0\r\nhost: {host}\r\n{headers}");
     let fields = format!("content-type: application/json\r\ncontent-length: {}", body.len());
     stream.write_all(format!("{head}{fields}\r\n\r\n{body}").as_bytes()).unwrap();
+    stream
+}
+
+/// Sends a request, and returns the response's head and body.
+pub(super) fn send(url: &str, method: &str, headers: &str, body: &str) -> (String, String) {
     let mut response = String::new();
-    stream.read_to_string(&mut response).unwrap();
+    begin(url, method, headers, body).read_to_string(&mut response).unwrap();
     let (head, body) = response.split_once("\r\n\r\n").unwrap();
     (head.to_owned(), body.to_owned())
 }
@@ -76,36 +82,43 @@ fn open_session(url: &str, version: &str) -> String {
     format!("{}\r\n", head.lines().find(|line| line.starts_with("mcp-session-id")).unwrap())
 }
 
-#[test]
-fn the_official_client_lists_and_calls_only_the_allowed_tool_on_every_route() {
-    let Some(python) = python() else { return python::skip("rules for tools") };
-    let (_relay, a, b, _) = pair();
-    let (log, program) = (b.path("called"), script("mcp_rules.py"));
+/// Exposes the official server on every transport. Each call of a tool goes into the file `called`.
+fn expose_official(python: &Path, b: &Home) -> [Program; 3] {
+    let log = b.path("called");
+    let program = script("mcp_rules.py");
     let serve = ["serve", log.to_str().unwrap()];
     let expose = ["mcp", "expose", "--", python.to_str().unwrap(), program.to_str().unwrap()];
     assert_eq!(b.run(&[&expose[..], &serve[..]].concat()).code, 0);
-    let _servers = [("events", "mcp"), ("json", "mcp"), ("sse", "sse")].map(|(kind, path)| {
+    [("events", "mcp"), ("json", "mcp"), ("sse", "sse")].map(|(kind, path)| {
         let server = Program::with_port("mcp_rules.py", &b.path(kind), &serve, Some(kind));
         let url = format!("http://127.0.0.1:{}/{path}", server.port);
         b.json(&["mcp", "expose", "--name", kind, "--url", &url]);
         server
-    });
-    approve(&b, &a, &["mcp", "events", "json", "sse"], &["--tool", "search"]);
+    })
+}
 
-    let homing = a.command(&[]);
-    let connect = |target: &str| {
-        let mut words: Vec<_> = homing.get_args().map(|word| word.to_str().unwrap()).collect();
-        words.insert(0, homing.get_program().to_str().unwrap());
-        words.extend(["mcp", "connect", target, "--timeout", "30s"]);
-        json!(words)
-    };
+fn words(home: &Home, args: &[&str]) -> Value {
+    let command = home.command(args);
+    let all = [command.get_program()].into_iter().chain(command.get_args());
+    all.map(|word| word.to_str().unwrap()).collect()
+}
+
+/// Lists the ways to those servers, each with the protocol generation that the client uses.
+fn routes(a: &Home) -> Vec<Value> {
+    let connect = |target| words(a, &["mcp", "connect", target, "--timeout", "30s"]);
     let mut routes = vec![json!(["legacy", connect("agent-b/sse")])];
     for mode in ["legacy", "2026-07-28"] {
-        routes.push(json!([mode, connect("agent-b")]));
-        routes.extend(["mcp", "events", "json"].map(|service| json!([mode, url(&a, service)])));
+        routes.extend(["agent-b", "agent-b/events"].map(|target| json!([mode, connect(target)])));
+        routes.extend(["mcp", "events", "json"].map(|service| json!([mode, url(a, service)])));
     }
-    let mut client = Command::new(&python);
-    client.arg(&program).args(["use", &json!(routes).to_string()]).env("no_proxy", "*");
+    routes
+}
+
+/// Runs the official client, and returns what it prints for each route.
+fn run_official(python: &Path, a: &Home, args: &[&str]) -> Vec<Value> {
+    let homing = a.command(&[]);
+    let mut client = Command::new(python);
+    client.arg(script("mcp_rules.py")).args(args).env("no_proxy", "*");
     for (name, value) in homing.get_envs() {
         match value {
             Some(value) => client.env(name, value),
@@ -113,10 +126,33 @@ fn the_official_client_lists_and_calls_only_the_allowed_tool_on_every_route() {
         };
     }
     let done = finished(client.output().unwrap());
-    let lines: Vec<Value> = done.stdout.lines().map(|l| serde_json::from_str(l).unwrap()).collect();
+    assert_eq!(done.code, 0, "{done:?}");
+    done.stdout.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+}
+
+#[test]
+fn the_official_client_hears_of_new_rules_and_gets_its_whole_rate_on_every_route() {
+    let Some(python) = python() else { return python::skip("changing rules for tools") };
+    let (_relay, a, b, _) = pair();
+    let _servers = expose_official(&python, &b);
+    let routes = routes(&a);
+    let approve =
+        words(&b, &["--home", b.dir().to_str().unwrap(), "approve", &a.node_id()]).to_string();
+    let lines = run_official(&python, &a, &["follow", &json!(routes).to_string(), &approve]);
+    assert_eq!(lines, vec![json!([["search"], ["delete"], "rate_limited"]); routes.len()]);
+}
+
+#[test]
+fn the_official_client_lists_and_calls_only_the_allowed_tool_on_every_route() {
+    let Some(python) = python() else { return python::skip("rules for tools") };
+    let (_relay, a, b, _) = pair();
+    let _servers = expose_official(&python, &b);
+    approve(&b, &a, &["mcp", "events", "json", "sse"], &["--tool", "search"]);
+    let routes = routes(&a);
+    let lines = run_official(&python, &a, &["use", &json!(routes).to_string()]);
     let expected = json!([["search"], "policy_denied", "search done"]);
-    assert_eq!(lines, vec![expected; routes.len()], "{done:?}");
-    assert_eq!(std::fs::read_to_string(&log).unwrap(), "search\n".repeat(routes.len()));
+    assert_eq!(lines, vec![expected; routes.len()]);
+    assert_eq!(std::fs::read_to_string(b.path("called")).unwrap(), "search\n".repeat(routes.len()));
 
     let served = records(&b, &[], "tool", "search", routes.len());
     assert!(served.iter().all(|call| call["outcome"] == "ok" && call["sent_bytes"] != 0));
@@ -148,7 +184,8 @@ fn over_http_a_batch_is_split_and_a_rule_for_tools_opens_nothing_else() {
         responses.sort_by_key(|response| response["id"].as_u64());
         assert_eq!(responses[0]["result"]["tools"], json!([]), "{body}");
         assert!(responses[2]["result"]["content"].is_array(), "{body}");
-        assert!([1, 3].iter().all(|at| refusal(&responses[*at])["code"] == "policy_denied"));
+        assert_eq!(refusal(&responses[1])["code"], "policy_denied");
+        assert_eq!(responses[3]["result"], json!({ "resources": [] }));
     }
 
     let session = open_session(&url, VERSIONS[0]);
@@ -198,8 +235,9 @@ fn over_http_a_rate_without_tools_counts_each_call_of_a_batch() {
     let session = open_session(&bridge, VERSIONS[1]);
     let marked = send(&bridge, "POST", &session, &format!("\u{feff}{batch}")).0;
     assert!(&marked[9..12] == "400" && marked.contains("homing-rule: "), "{marked}");
-    assert_eq!(limited(&bridge, &session), [4]);
-    assert_eq!(&send(&bridge, "POST", &session, &batch).0[9..12], "429");
+    assert!(limited(&bridge, &session).is_empty());
+    assert_eq!(limited(&bridge, &session), [3, 4]);
+    assert_eq!(limited(&bridge, &open_session(&bridge, VERSIONS[1])), [2, 3, 4]);
     let explained = a.run(&["explain", "self", "agent-b", "mcp"]);
     assert!(explained.stdout.contains("has used up the 4/h"), "{explained:?}");
 

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use homing_base::permit::Ask;
 use homing_mcp::observe::{Framing, Observer};
+use homing_mcp::rules::strict::{Batch, Doubt, is_other_data};
 use homing_mcp::wire::MESSAGE_BYTES_MAX;
-use homing_streams::calls::Origin;
 use http_body_util::BodyExt;
 use hyper::body::Bytes;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
@@ -17,11 +17,11 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
 use super::body::RequestBody;
-use super::judge::judge;
+use super::dialogue::Inbound;
+use super::judge::{Way, judge};
 use super::limits::BODY_TIMEOUT;
 use super::request::{self, Admission, Refusal};
 use super::scope::Scope;
-use super::strict::{Batch, Doubt, is_other_data};
 
 /// The start of a body.
 struct Start {
@@ -53,7 +53,7 @@ pub(super) fn may_hold<B>(request: &Request<B>, scope: &Scope<'_>) -> bool {
 /// Counts the further calls of a request that has counted as one, and takes out those over the rate.
 pub(super) async fn count(
     request: &mut Request<RequestBody>,
-    origin: &mut Origin,
+    inbound: &mut Inbound,
     scope: &Scope<'_>,
 ) -> Result<Admission, Refusal> {
     if !may_hold(request, scope) {
@@ -85,9 +85,11 @@ pub(super) async fn count(
     let doubtful = |doubt| Refusal::Doubt(doubt, bytes.clone());
     request::check_head(request.headers_mut()).map_err(doubtful)?;
     let batch = Batch::parse(&bytes).map_err(doubtful)?;
-    let ruling = judge(&batch, Some(("POST", request.uri().path())), &[], true, origin);
-    let refused = request::apply(ruling, batch.is_array, request, &bytes, memory)?;
-    Ok(Admission { is_judged: true, needs_mcp: false, refused })
+    let way =
+        Way { http: Some(("POST", request.uri().path())), is_counted: true, ..Way::default() };
+    let ruling = judge(batch.messages, way, inbound);
+    let answered = request::apply(ruling, batch.is_array, request, &bytes, memory)?;
+    Ok(Admission { is_judged: true, answered, ..Admission::default() })
 }
 
 fn calls_a_tool(bytes: &[u8]) -> bool {

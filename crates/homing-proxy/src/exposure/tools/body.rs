@@ -19,6 +19,8 @@ pub(crate) struct RequestBody {
     source: Source,
     received: Arc<AtomicU64>,
     watcher: Option<Watcher>,
+    /// Whether its messages have been parsed, and have no MCP roots.
+    pub(crate) is_without_roots: bool,
 }
 
 enum Source {
@@ -33,7 +35,13 @@ enum Source {
 impl RequestBody {
     /// Wraps a body, and adds to `received` the bytes that are read from the peer.
     pub(crate) fn new(body: Received, received: Arc<AtomicU64>) -> Self {
-        Self { ahead: None, source: Source::Streamed(body), received, watcher: None }
+        Self {
+            ahead: None,
+            source: Source::Streamed(body),
+            received,
+            watcher: None,
+            is_without_roots: false,
+        }
     }
 
     pub(super) fn watch(&mut self, mut watcher: impl FnMut(&[u8]) + Send + Sync + 'static) {

@@ -8,23 +8,22 @@ use std::sync::{Arc, Weak};
 
 use homing_api::sse::SseDecoder;
 use homing_base::NodeId;
-use homing_mcp::observe::{Framing, Observer};
-use homing_streams::calls::Pending;
 use hyper::Uri;
 use hyper::body::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use url::{Position, Url};
 
+use super::dialogue::Dialogue;
 use super::limits::ENDPOINT_BYTES_MAX;
 
 /// An open event stream.
 pub(super) struct Feed {
     /// The path at which it was opened.
     path: String,
-    pub(super) pending: Arc<Pending>,
+    pub(super) dialogue: Arc<Dialogue>,
     /// Events to insert into it.
-    pub(super) refusals: mpsc::Sender<Bytes>,
+    pub(super) answers: mpsc::Sender<Bytes>,
 }
 
 /// The feeds of one service, by peer and announced URL. Each is owned by its response.
@@ -52,17 +51,16 @@ impl Feeds {
         own.filter_map(|(_, feed)| Some(feed.upgrade()?.path.clone())).collect()
     }
 
-    /// Returns a watcher for the event stream at `uri`. It idles unless an endpoint is announced.
+    /// Returns a watcher for the event stream at `uri`. It reads only the first event.
     pub(super) fn watcher(
         self: Arc<Self>,
         peer: NodeId,
         uri: Uri,
-        refusals: mpsc::Sender<Bytes>,
+        dialogue: Arc<Dialogue>,
+        answers: mpsc::Sender<Bytes>,
     ) -> impl FnMut(&[u8]) + Send + Unpin + 'static {
-        let feed =
-            Arc::new(Feed { path: uri.path().to_owned(), pending: Arc::default(), refusals });
+        let feed = Arc::new(Feed { path: uri.path().to_owned(), dialogue, answers });
         let mut decoder = Some(SseDecoder::with_limit(ENDPOINT_BYTES_MAX));
-        let mut observer = None;
         move |bytes: &[u8]| {
             if let Some(mut events) = decoder.take() {
                 let (fits, first) = (events.push(bytes).is_ok(), events.poll_event());
@@ -72,10 +70,10 @@ impl Feeds {
                     let mut feeds = self.0.lock();
                     feeds.retain(|_, feed| feed.strong_count() > 0);
                     feeds.insert((peer, endpoint), Arc::downgrade(&feed));
-                    observer = Some(Observer::new(Framing::Events));
+                    if let Some(trial) = &feed.dialogue.trial {
+                        trial.on_session();
+                    }
                 }
-            } else if let Some(observer) = &mut observer {
-                observer.push(bytes, |seen| feed.pending.on_message(seen));
             }
         }
     }

@@ -1,18 +1,21 @@
 //! Judges each message of a body or line, and words and records the refusals.
 
+use std::borrow::Cow;
 use std::mem::take;
 use std::time::Duration;
 
 use homing_api::Code;
 use homing_base::permit::{Ask, McpAsk, Permit};
 use homing_mcp::observe::{Framing, Observer, Seen};
+use homing_mcp::rules::strict::{self, Doubt, Need};
+use homing_mcp::rules::{View, joined, keep, offers};
 use homing_mcp::wire::{INVALID_REQUEST, Message};
 use homing_streams::calls::{CallSource, Denial, Origin};
 use serde_json::{Value, json};
 use tracing::debug;
 
-use super::limits::BATCH_MAX;
-use super::strict::{Batch, Doubt};
+use super::dialogue::Inbound;
+use super::view::PermitView;
 
 // MCP reserves the range of JSON-RPC's server errors, so these are outside it.
 const DENIED: i64 = -31_403;
@@ -22,56 +25,116 @@ const LIMITED: i64 = -31_429;
 #[derive(Debug, Default)]
 pub(super) struct Ruling<'a> {
     /// The messages that go to the server.
-    pub(super) allowed: Vec<&'a str>,
+    pub(super) allowed: Vec<Cow<'a, str>>,
     /// The responses to the requests that do not.
-    pub(super) refusals: Vec<String>,
+    pub(super) answers: Vec<String>,
     /// The first denial, if any message was refused.
     pub(super) denial: Option<Denial>,
+    /// Whether any message was left out or rewritten.
+    pub(super) is_changed: bool,
 }
 
-/// Judges a batch. If its HTTP request `is_counted` against the rate already, that covers the first
-/// call and the messages of the session. A tool that is denied at the path of one of the `feeds`
-/// is denied here too.
+/// The way by which messages have come. The default is stdio.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Way<'a> {
+    pub(super) http: Option<(&'a str, &'a str)>,
+    /// The paths of the event streams that they may belong to. A tool that is denied at one of
+    /// them is denied here too.
+    pub(super) feeds: &'a [String],
+    /// Whether messages that are not calls count against a rate too.
+    pub(super) always_counts: bool,
+    /// Whether their HTTP request has been counted already, which covers the first call.
+    pub(super) is_counted: bool,
+}
+
+/// How an allowed message is served.
+enum Handling {
+    Pass,
+    Rewrite(String),
+    Answer(Option<String>),
+}
+
+/// Judges the messages of a batch.
 pub(super) fn judge<'a>(
-    batch: &Batch<'a>,
-    http: Option<(&str, &str)>,
-    feeds: &[String],
-    is_counted: bool,
-    origin: &mut Origin,
+    messages: Vec<strict::Message<'a>>,
+    mut way: Way<'_>,
+    inbound: &mut Inbound,
 ) -> Ruling<'a> {
-    let (mut ruling, mut is_first) = (Ruling::default(), true);
-    for message in &batch.messages {
-        let seen = observe(message.text.as_bytes()).pop().unwrap_or_default();
-        let ask = Ask { http, mcp: Some(message.ask()) };
-        let is_covered = is_counted && (message.ask() == McpAsk::Session || take(&mut is_first));
-        let source = &origin.source;
-        let admitted = match feeds.iter().find_map(|path| tool_denial(source, path, message.ask()))
-        {
-            Some(denial) => Err(denial),
-            None if is_covered => source.decide(&ask),
-            None => source.admit(&ask),
-        };
+    let mut ruling = Ruling::default();
+    for message in messages {
+        let admitted = admit(&message, &mut way, &mut inbound.origin);
+        ruling.is_changed |= !matches!(admitted, Ok(Handling::Pass));
         match admitted {
-            Ok(rule) => {
-                origin.on_admitted(rule);
-                origin.on_message(seen);
-                ruling.allowed.push(message.text);
+            Ok(Handling::Pass) => {
+                ruling.allowed.push(message.text.into());
+                inbound.on_message(message.seen);
             }
+            Ok(Handling::Rewrite(text)) => {
+                ruling.allowed.push(text.into());
+                inbound.on_message(message.seen);
+            }
+            Ok(Handling::Answer(response)) => ruling.answers.extend(response),
             Err(denial) => {
-                let what = match message.ask() {
-                    McpAsk::Tool(tool) => format!("the tool {tool}"),
-                    _ => message.method.clone().unwrap_or_default(),
-                };
-                let error = error_of(&denial, &what);
-                let response = message.id.as_ref().map(|id| Message::error_response(id, &error));
-                let sent = response.as_ref().map_or(0, |response| response.line.len());
-                record(origin, &seen, &denial, sent);
-                ruling.refusals.extend(response.map(|response| response.line));
+                ruling.answers.extend(deny(&message, &denial, &mut inbound.origin));
                 ruling.denial.get_or_insert(denial);
             }
         }
     }
     ruling
+}
+
+/// Decides on a message, and counts it against its rate if it is a call.
+fn admit(
+    message: &strict::Message<'_>,
+    way: &mut Way<'_>,
+    origin: &mut Origin,
+) -> Result<Handling, Denial> {
+    let source = &*origin.source;
+    let permit = source.permit();
+    let view = PermitView { source, permit: &permit, path: way.http.map(|(_, path)| path) };
+    let empty = |key| Handling::Answer(offers::empty_list(message, key));
+    let tool_of_task;
+    let (mcp, handling) = match &message.need {
+        Need::Session => (McpAsk::Session, Handling::Pass),
+        Need::Tool(tool) => (McpAsk::Tool(tool), Handling::Pass),
+        Need::Other => (McpAsk::Other, Handling::Pass),
+        _ if view.shows_rest() => (McpAsk::Other, Handling::Pass),
+        Need::Task(task) => {
+            tool_of_task = view.tool_of(task);
+            (tool_of_task.as_deref().map_or(McpAsk::Other, McpAsk::Tool), Handling::Pass)
+        }
+        // Only a server that has returned an MCP task is sure to list tasks as the sieve expects.
+        Need::Tasks if source.has_task() => (McpAsk::Session, Handling::Pass),
+        Need::Tasks => (McpAsk::Session, empty("tasks")),
+        Need::List(key) => (McpAsk::Session, empty(key)),
+        Need::Subscription => {
+            (McpAsk::Session, Handling::Rewrite(offers::narrowed_subscription(message, &view)))
+        }
+    };
+    if let Some(denial) = way.feeds.iter().find_map(|path| tool_denial(source, path, mcp)) {
+        return Err(denial);
+    }
+    let ask = Ask { http: way.http, mcp: Some(mcp) };
+    let is_answer = message.may_answer() && source.answers_question(&message.seen);
+    let is_call = message.is_call() && !is_answer;
+    let counts = (is_call || way.always_counts) && !take(&mut way.is_counted);
+    let rule = if counts { source.admit(&ask)? } else { source.decide(&ask)? };
+    origin.on_admitted(rule);
+    Ok(handling)
+}
+
+/// Records a refused message, and returns its response if it is a request.
+fn deny(message: &strict::Message<'_>, denial: &Denial, origin: &mut Origin) -> Option<String> {
+    let method = message.method.as_deref().unwrap_or_default();
+    let what = match &message.need {
+        Need::Tool(tool) => format!("the tool {tool}"),
+        Need::Task(_) => format!("{method} of this task"),
+        _ => method.to_owned(),
+    };
+    let error = error_of(denial, &what);
+    let response = message.id.as_ref().map(|id| Message::error_response(id, &error).line);
+    record(origin, &message.seen, denial, response.as_ref().map_or(0, String::len));
+    response
 }
 
 fn tool_denial(source: &CallSource, path: &str, mcp: McpAsk<'_>) -> Option<Denial> {
@@ -110,28 +173,6 @@ pub(super) fn observe(bytes: &[u8]) -> Vec<Seen> {
     let mut all = Vec::new();
     Observer::new(Framing::Json).push(bytes, |seen| keep(&mut all, seen));
     all
-}
-
-pub(super) fn keep(all: &mut Vec<Seen>, seen: Seen) {
-    if all.len() < BATCH_MAX {
-        all.push(seen);
-    }
-}
-
-/// Joins messages to a batch. Without `is_array`, there is just one.
-pub(super) fn joined(messages: &[impl AsRef<str>], is_array: bool) -> String {
-    let all = messages.iter().map(AsRef::as_ref).collect::<Vec<&str>>().join(",");
-    if is_array { format!("[{all}]") } else { all }
-}
-
-/// Returns a test of whether the caller may see a tool, if its permit hides any.
-pub(super) fn visibility<'a>(
-    source: &CallSource,
-    path: Option<&'a str>,
-) -> Option<impl Fn(&str) -> bool + use<'a>> {
-    let permit = Some(source.permit()).filter(|permit| permit.names_tools())?;
-    let http = path.map(|path| ("POST", path));
-    Some(move |tool: &str| permit.decide(&Ask { http, mcp: Some(McpAsk::Tool(tool)) }).allows)
 }
 
 pub(super) fn code_of(denial: &Denial) -> Code {

@@ -2,13 +2,17 @@
 
 use std::time::Duration;
 
-/// Messages in a batch that is judged. A larger batch is refused.
-pub(super) const BATCH_MAX: usize = 256;
 /// Request bodies held for judging, per service. Further requests get a 429.
 pub(super) const BODY_BUDGET_BYTES: usize = 128 * 1_024 * 1_024;
 /// How long a body that is held may take to arrive.
 pub(super) const BODY_TIMEOUT: Duration = Duration::from_secs(120);
-/// Refusals that wait for a client to read them. A full queue blocks the client's input.
-pub(super) const REFUSALS_QUEUED_MAX: usize = 16;
+/// Own responses that wait for a client to read them. A full queue blocks the client's input.
+pub(super) const ANSWERS_QUEUED_MAX: usize = 16;
 /// A longer first event does not announce an endpoint.
 pub(super) const ENDPOINT_BYTES_MAX: usize = 4_096;
+/// URLs of a service that are known to be MCP endpoints. The oldest has to prove that again.
+pub(super) const ENDPOINTS_MAX: usize = 256;
+/// A longer response is neither OAuth metadata nor the refusal of a subscription.
+pub(super) const DOCUMENT_BYTES_MAX: usize = 64 * 1_024;
+/// The pause between the comments of an idle event stream, well below clients' read timeouts.
+pub(super) const KEEP_ALIVE_PERIOD: Duration = Duration::from_secs(15);

@@ -2,10 +2,11 @@
 //!
 //! ```text
 //!                      no rule for tools           a rule for tools
-//! client's messages    watched as they pass        held, parsed (`strict`) and judged (`judge`)
-//! server's messages    watched as they pass        held, and lists filtered (`sieve`)
+//! client's messages    watched as they pass        held, parsed strictly and judged (`judge`)
+//! server's messages    watched as they pass        lists and handshakes filtered (`dialogue`)
 //! ```
-//! A caller with a rate also has its HTTP batches held and counted (`batches`).
+//! A caller with a rate has its messages judged too, where a server is known to speak MCP
+//! (`endpoints`), and its batches elsewhere (`batches`). [`homing_mcp::rules`] knows the protocol.
 //!
 //! HTTP requests enter at [`answer`], and the raw stream of a command at [`attach`]. The permit is
 //! read again for each message, so a change applies to running sessions.
@@ -13,18 +14,18 @@
 
 mod batches;
 mod body;
+mod dialogue;
+mod endpoints;
 mod feeds;
+mod filtered;
 pub mod fuzzing;
 mod judge;
 mod limits;
 mod request;
 mod response;
 mod scope;
-mod sieve;
 mod stdio;
-mod strict;
-#[cfg(test)]
-mod tests;
+mod view;
 
 use std::sync::Arc;
 
@@ -37,7 +38,9 @@ use hyper::body::{Body, Bytes};
 use hyper::{Method, Request, Response};
 use parking_lot::Mutex;
 
-use self::response::BoxError;
+use self::dialogue::{Dialogue, Inbound};
+use self::filtered::BoxError;
+use self::response::Head;
 
 pub(super) use self::body::RequestBody;
 pub(super) use self::response::ResponseBody;
@@ -61,19 +64,23 @@ where
     let (headers, method) = (request.headers(), request.method());
     let is_json = method == Method::POST && Framing::of(headers) == Some(Framing::Json);
     let rest = Seen::of_rest(method.as_str(), request.uri().path(), headers);
-    if scope.is_admitted && !is_json && rest.is_none() && !batches::may_hold(&request, scope) {
-        let (uri, is_get) = (request.uri().clone(), method == Method::GET);
+    let head = Head::of(&request);
+    let is_plain = !is_json && rest.is_none() && !head.listens;
+    if scope.is_admitted && is_plain && !batches::may_hold(&request, scope) {
+        let trial = scope.trial(&request);
+        let dialogue = || Dialogue::new(trial);
         // Boxed, or a request with messages would hold room for this future and for its own.
-        return response::pass(Box::pin(forward(request)).await, is_get, &uri, scope);
+        return response::pass(Box::pin(forward(request)).await, &head, dialogue, scope);
     }
     // Its large state would otherwise be moved for every plain request too.
-    Box::pin(answer_messages(request, is_json, rest, scope, call, forward)).await
+    Box::pin(answer_messages(request, head, is_json, rest, scope, call, forward)).await
 }
 
 /// Answers a request that may hold messages, or that has to be judged. `rest` is the A2A call that
 /// its path names.
 async fn answer_messages<B, F>(
     mut request: Request<RequestBody>,
+    head: Head,
     is_json: bool,
     rest: Option<Seen>,
     scope: &Scope<'_>,
@@ -84,45 +91,47 @@ where
     F: Future<Output = Response<B>>,
     B: Body<Data = Bytes, Error = BoxError> + Send + Unpin + 'static,
 {
-    let (headers, state, uri) = (request.headers(), scope.state, request.uri().clone());
-    let (is_post, is_get) = (request.method() == Method::POST, request.method() == Method::GET);
-    let feed = if is_post { state.feeds.find(scope.peer, &uri) } else { None };
-    let pending = feed.as_ref().map(|feed| feed.pending.clone()).unwrap_or_default();
+    let headers = request.headers();
+    let is_post = head.method == Method::POST;
+    let feed = if is_post { scope.state.feeds.find(scope.peer, &head.uri) } else { None };
+    let dialogue = match &feed {
+        Some(feed) => feed.dialogue.clone(),
+        None => Dialogue::new(scope.trial(&request)),
+    };
+    let pending = dialogue.pending.clone();
     let traceparent = headers.get("traceparent").and_then(|value| value.to_str().ok());
     let traceparent = traceparent.map(str::to_owned);
     if let Some(call) = call.as_mut() {
         // This stands if the client leaves before the response.
         call.fail(Code::StreamBroken);
     }
-    let mut origin = Origin::new(scope.calls.clone(), call.take(), pending.clone(), traceparent);
+    let origin = Origin::new(scope.calls.clone(), call.take(), pending, traceparent);
+    let mut inbound = Inbound { origin, dialogue: dialogue.clone() };
     let admitted = if scope.is_admitted {
-        batches::count(&mut request, &mut origin, scope).await
+        batches::count(&mut request, &mut inbound, scope).await
     } else {
-        request::admit(&mut request, &mut origin, feed.is_some(), scope).await
+        request::admit(&mut request, &mut inbound, feed.is_some(), scope).await
     };
     let admission = match admitted {
         Ok(admission) => admission,
         Err(refusal) => {
-            let response = response::refuse(refusal, &mut origin, feed).await;
-            *call = origin.request.take().map(unbroken);
+            let response = response::refuse(refusal, &mut inbound.origin, feed).await;
+            *call = inbound.origin.request.take().map(unbroken);
             return response.map(Either::Right);
         }
     };
-    let rest = rest.filter(|_| !admission.is_judged);
+    let rest = rest.filter(|_| !admission.is_judged && !admission.needs_mcp);
     if let Some(rest) = &rest {
-        origin.on_rest(rest);
+        inbound.origin.on_rest(rest);
     }
-    let origin = Arc::new(Mutex::new(origin));
+    let inbound = Arc::new(Mutex::new(inbound));
     if is_json && !admission.is_judged {
-        watch(request.body_mut(), &origin, rest.is_some());
+        watch(request.body_mut(), &inbound, rest.is_some());
     }
 
     let response = forward(request).await;
-    *call = origin.lock().request.take().map(unbroken);
-    if is_get && rest.is_none() && !admission.is_judged && !admission.needs_mcp {
-        return response::pass(response, is_get, &uri, scope);
-    }
-    let exchange = response::Exchange { admission, pending, feed, uri, is_get, is_post };
+    *call = inbound.lock().origin.request.take().map(unbroken);
+    let exchange = response::Exchange { head, admission, dialogue, feed, is_rest: rest.is_some() };
     exchange.complete(response, scope).await
 }
 
@@ -132,13 +141,14 @@ fn unbroken(mut call: RunningCall) -> RunningCall {
 }
 
 /// Records the calls in a body as it passes.
-fn watch(body: &mut RequestBody, origin: &Arc<Mutex<Origin>>, is_rest: bool) {
+fn watch(body: &mut RequestBody, inbound: &Arc<Mutex<Inbound>>, is_rest: bool) {
     // The client may keep the body for longer than the request runs.
-    let (origin, mut observer) = (Arc::downgrade(origin), Observer::new(Framing::Json));
+    let inbound = Arc::downgrade(inbound);
+    let mut observer = Observer::new(Framing::Json);
     body.watch(move |bytes: &[u8]| {
-        observer.push(bytes, |seen| match origin.upgrade() {
-            Some(origin) if is_rest => origin.lock().pending.on_rest_body(seen),
-            Some(origin) => origin.lock().on_message(seen),
+        observer.push(bytes, |seen| match inbound.upgrade() {
+            Some(inbound) if is_rest => inbound.lock().origin.pending.on_rest_body(seen),
+            Some(inbound) => inbound.lock().on_message(seen),
             None => {}
         });
     });

@@ -1,131 +1,250 @@
 //! Watches and filters HTTP responses, and builds the responses to what was refused.
 
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
 
+use homing_mcp::headers::{SESSION_ID, VERSION};
 use homing_mcp::observe::{Framing, Observer, is_encoded};
-use homing_streams::calls::{CallSource, Denial, Origin, Pending};
-use http_body_util::combinators::UnsyncBoxBody;
+use homing_mcp::rules::strict::Doubt;
+use homing_mcp::rules::{events, joined};
+use homing_streams::calls::{Denial, Origin};
 use http_body_util::{BodyExt, Either, Full};
-use hyper::body::{Body, Bytes, Frame, SizeHint};
+use hyper::body::{Body, Bytes};
 use hyper::header::{CACHE_CONTROL, CONTENT_LENGTH, CONTENT_TYPE, HeaderValue};
-use hyper::{HeaderMap, Response, StatusCode, Uri};
+use hyper::{HeaderMap, Method, Request, Response, StatusCode, Uri};
 use tokio::sync::mpsc;
 
+use super::dialogue::{Dialogue, Outbound};
 use super::feeds::Feed;
-use super::judge::{self, joined, visibility};
-use super::limits::REFUSALS_QUEUED_MAX;
-use super::request::{Admission, Refusal, Refused};
+use super::filtered::{BoxError, Filtered, OwnBody, Watched, idle_events};
+use super::judge;
+use super::limits::{ANSWERS_QUEUED_MAX, DOCUMENT_BYTES_MAX};
+use super::request::{Admission, Answered, Refusal};
 use super::scope::Scope;
-use super::sieve::{Sieve, events};
-use super::strict::Doubt;
 use crate::exposure::guard;
 use crate::exposure::problem::problem;
 
-pub(super) type BoxError = Box<dyn std::error::Error + Send + Sync>;
-
 /// The body that `forward` returned, or one that is watched, filtered or made here.
 pub(crate) type ResponseBody<B> = Either<B, OwnBody>;
-type OwnBody = UnsyncBoxBody<Bytes, BoxError>;
+
+/// What is kept of a request's head.
+pub(super) struct Head {
+    pub(super) method: Method,
+    pub(super) uri: Uri,
+    /// Whether it is the GET with which a client of Streamable HTTP listens to its server.
+    pub(super) listens: bool,
+}
+
+impl Head {
+    pub(super) fn of<B>(request: &Request<B>) -> Self {
+        let method = request.method().clone();
+        let has = |name| request.headers().contains_key(name);
+        let listens = method == Method::GET && (has(SESSION_ID) || has(VERSION));
+        Self { method, uri: request.uri().clone(), listens }
+    }
+
+    fn outbound(&self, framing: Framing, dialogue: Arc<Dialogue>, scope: &Scope<'_>) -> Outbound {
+        Outbound::new(framing, dialogue, scope.calls.clone(), Some(self.uri.path().to_owned()))
+    }
+}
 
 /// A request that has been forwarded.
 pub(super) struct Exchange {
+    pub(super) head: Head,
     pub(super) admission: Admission,
-    pub(super) pending: Arc<Pending>,
+    pub(super) dialogue: Arc<Dialogue>,
     /// The event stream on which the responses travel instead.
     pub(super) feed: Option<Arc<Feed>>,
-    pub(super) uri: Uri,
-    pub(super) is_get: bool,
-    pub(super) is_post: bool,
+    /// Whether it is a call in A2A's REST binding.
+    pub(super) is_rest: bool,
 }
 
 impl Exchange {
     pub(super) async fn complete<B>(
         self,
-        mut response: Response<B>,
+        response: Response<B>,
         scope: &Scope<'_>,
     ) -> Response<ResponseBody<B>>
     where
         B: Body<Data = Bytes, Error = BoxError> + Send + Unpin + 'static,
     {
-        let Self { admission, pending, feed, uri, is_get, is_post } = self;
-        let (status, declared) = (response.status(), Framing::declared(response.headers()));
-        if let Some(feed) = feed {
-            if let Some(refused) = admission.refused {
-                feed.refusals.send(events(&refused.responses).into()).await.ok();
+        let Self { head, admission, .. } = &self;
+        let status = response.status();
+        if status == StatusCode::UNAUTHORIZED {
+            scope.state.sign_in.lock().on_challenge(response.headers());
+        }
+        if let Some(feed) = &self.feed {
+            if let Some(answered) = &admission.answered {
+                feed.answers.send(events(&answered.responses).into()).await.ok();
             }
             return response.map(Either::Left);
         }
-        let is_bare = status == StatusCode::ACCEPTED || response.body().is_end_stream();
-        let is_mcp = match declared {
+        if admission.needs_metadata && status.is_success() {
+            return metadata(response.map(B::boxed_unsync), scope).await.map(Either::Right);
+        }
+        let is_mcp = match Framing::declared(response.headers()) {
             Some(Framing::Events) => true,
-            _ if is_post => is_bare || declared.is_some(),
-            _ => !is_get,
+            declared if head.method == Method::POST => is_bare(&response) || declared.is_some(),
+            _ => head.method != Method::GET,
         };
         if admission.needs_mcp && status.is_success() && !is_mcp {
-            let why = "there is no MCP server at this path, and your rule allows only tools";
-            return own(problem(StatusCode::NOT_FOUND, "not_found", why)).map(Either::Right);
+            return not_found("there is no MCP server at this path").map(Either::Right);
         }
-        if is_get && admission.needs_mcp {
-            return pass(response, is_get, &uri, scope);
+        if head.method != Method::GET || admission.is_judged || self.is_rest {
+            return self.pass_responses(response, scope).await;
         }
-        if admission.is_judged && declared.is_some() && is_encoded(response.headers()) {
+        // The handshake has promised news of the caller's tools, also for a server that sends none.
+        let is_declined = head.listens && status == StatusCode::METHOD_NOT_ALLOWED;
+        if is_declined && scope.calls.permit().names_tools() {
+            let stream = event_stream(idle_events());
+            return pass_events(stream, &self.head, self.dialogue, scope).map(Either::Right);
+        }
+        pass(response, &self.head, || self.dialogue, scope)
+    }
+
+    /// Passes on the responses to the request's own messages.
+    async fn pass_responses<B>(
+        self,
+        response: Response<B>,
+        scope: &Scope<'_>,
+    ) -> Response<ResponseBody<B>>
+    where
+        B: Body<Data = Bytes, Error = BoxError> + Send + Unpin + 'static,
+    {
+        let Self { head, admission, dialogue, .. } = self;
+        let framing = Framing::of(response.headers());
+        if admission.is_judged && framing != Framing::declared(response.headers()) {
             return compressed().map(Either::Right);
         }
-        let framing = Framing::of(response.headers());
-        pending.on_status(status, framing.is_some());
-        let mut refusals = Vec::new();
-        if let Some(refused) = admission.refused.filter(|_| status.is_success()) {
-            if framing.is_none() || is_bare {
-                return refuse_messages(refused).map(Either::Right);
+        dialogue.pending.on_status(response.status(), framing.is_some());
+        let mut answers = Vec::new();
+        if let Some(answered) = admission.answered.filter(|_| response.status().is_success()) {
+            if framing.is_none() || is_bare(&response) {
+                return answer_messages(answered).map(Either::Right);
             }
-            refusals = refused.responses;
+            answers = answered.responses;
         }
-        let Some(framing) = framing.filter(|_| admission.is_judged || !pending.is_empty()) else {
-            return response.map(Either::Left);
-        };
-        let mut observer = Observer::new(framing);
-        let watcher = move |bytes: &[u8]| observer.push(bytes, |seen| pending.on_message(seen));
-        if !admission.is_judged {
+        let Some(framing) = framing else { return response.map(Either::Left) };
+        let subscribes = dialogue.listeners.lock().has_subscriptions();
+        if !admission.is_judged && !subscribes {
+            if !dialogue.awaits_response() {
+                return response.map(Either::Left);
+            }
+            let mut observer = Observer::new(framing);
+            let watcher = move |bytes: &[u8]| observer.push(bytes, |seen| dialogue.on_output(seen));
             return response.map(|body| Either::Right(Watched { body, watcher }.boxed_unsync()));
         }
+        let outbound = head.outbound(framing, dialogue.clone(), scope);
+        let mut response = response.map(|body| {
+            let mut body = Filtered::new(body.boxed_unsync(), framing, outbound);
+            body.answers = answers;
+            body.boxed_unsync()
+        });
         // A server may answer any request with a list, if the client gives two the same ID.
         mark_filtered(response.headers_mut());
-        response.map(|body| {
-            let mut body = Filtered::new(Watched { body, watcher }, framing, &uri, scope);
-            body.refusals = refusals;
-            Either::Right(body.boxed_unsync())
-        })
+        if subscribes && framing == Framing::Json {
+            response = subscription(response, &head, dialogue, scope).await;
+        }
+        response.map(Either::Right)
     }
+}
+
+fn is_bare(response: &Response<impl Body>) -> bool {
+    response.status() == StatusCode::ACCEPTED || response.body().is_end_stream()
 }
 
 /// Passes on a response that answers no call. An event stream may come to carry some.
 pub(super) fn pass<B>(
-    mut response: Response<B>,
-    is_get: bool,
-    uri: &Uri,
+    response: Response<B>,
+    head: &Head,
+    dialogue: impl FnOnce() -> Arc<Dialogue>,
     scope: &Scope<'_>,
 ) -> Response<ResponseBody<B>>
 where
     B: Body<Data = Bytes, Error = BoxError> + Send + Unpin + 'static,
 {
-    if !is_get || Framing::declared(response.headers()) != Some(Framing::Events) {
-        return response.map(Either::Left);
+    let headers = response.headers();
+    if head.method != Method::GET || Framing::declared(headers) != Some(Framing::Events) {
+        response.map(Either::Left)
+    } else if !is_encoded(headers) {
+        pass_events(response.map(B::boxed_unsync), head, dialogue(), scope).map(Either::Right)
+    } else if scope.calls.permit().names_tools() {
+        compressed().map(Either::Right)
+    } else {
+        response.map(Either::Left)
     }
-    match (scope.calls.permit().names_tools(), is_encoded(response.headers())) {
-        (true, true) => return compressed().map(Either::Right),
-        (false, true) => return response.map(Either::Left),
-        (true, false) => mark_filtered(response.headers_mut()),
-        (false, false) => {}
+}
+
+fn pass_events(
+    mut response: Response<OwnBody>,
+    head: &Head,
+    dialogue: Arc<Dialogue>,
+    scope: &Scope<'_>,
+) -> Response<OwnBody> {
+    if scope.calls.permit().names_tools() {
+        mark_filtered(response.headers_mut());
     }
-    let (refusals, inserted) = mpsc::channel(REFUSALS_QUEUED_MAX);
-    let watcher = scope.state.feeds.clone().watcher(scope.peer, uri.clone(), refusals);
+    let mut outbound = head.outbound(Framing::Events, dialogue.clone(), scope);
+    if head.listens {
+        response.headers_mut().remove(CONTENT_LENGTH);
+        dialogue.listeners.lock().on_session();
+        outbound.sieve.observe();
+    }
+    let (answers, inserted) = mpsc::channel(ANSWERS_QUEUED_MAX);
+    let watcher =
+        scope.state.feeds.clone().watcher(scope.peer, head.uri.clone(), dialogue, answers);
     response.map(|body| {
-        let mut body = Filtered::new(Watched { body, watcher }, Framing::Events, uri, scope);
+        let watched = Watched { body, watcher }.boxed_unsync();
+        let mut body = Filtered::new(watched, Framing::Events, outbound);
         body.inserted = Some(inserted);
-        Either::Right(body.boxed_unsync())
+        body.has_listeners = true;
+        body.boxed_unsync()
     })
+}
+
+/// Serves a subscription if the sieve has put an acknowledgement in place of the server's refusal.
+async fn subscription(
+    response: Response<OwnBody>,
+    head: &Head,
+    dialogue: Arc<Dialogue>,
+    scope: &Scope<'_>,
+) -> Response<OwnBody> {
+    let Some(response) = read_document(response).await else { return unreadable() };
+    if !dialogue.listeners.lock().has_own_subscription() {
+        return own(response.map(Full::from));
+    }
+    let outbound = head.outbound(Framing::Events, dialogue, scope);
+    let mut body = Filtered::new(idle_events(), Framing::Events, outbound);
+    body.answers.push(String::from_utf8_lossy(response.body()).into_owned());
+    event_stream(body.boxed_unsync())
+}
+
+/// Passes on OAuth metadata, and learns from it. Some servers answer any path with their home page.
+async fn metadata(response: Response<OwnBody>, scope: &Scope<'_>) -> Response<OwnBody> {
+    match read_document(response).await {
+        Some(response) if scope.state.sign_in.lock().on_metadata(response.body()) => {
+            own(response.map(Full::from))
+        }
+        _ => not_found("there is no OAuth metadata at this path"),
+    }
+}
+
+async fn read_document(response: Response<OwnBody>) -> Option<Response<Vec<u8>>> {
+    let (head, mut body) = response.into_parts();
+    let mut bytes = Vec::new();
+    while let Some(frame) = body.frame().await {
+        bytes.extend_from_slice(&frame.ok()?.into_data().unwrap_or_default());
+        if bytes.len() > DOCUMENT_BYTES_MAX {
+            return None;
+        }
+    }
+    Some(Response::from_parts(head, bytes))
+}
+
+fn event_stream(body: OwnBody) -> Response<OwnBody> {
+    let mut response = Response::new(body);
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
+    mark_filtered(response.headers_mut());
+    response
 }
 
 /// Removes what describes the server's own bytes, and keeps caches from storing this caller's.
@@ -147,11 +266,14 @@ pub(super) async fn refuse(
 ) -> Response<OwnBody> {
     match (refusal, feed) {
         (Refusal::Plain(denial), _) => own(guard::Refusal::from(denial).into_unprocessed()),
-        (Refusal::Messages(refused), Some(feed)) => {
-            feed.refusals.send(events(&refused.responses).into()).await.ok();
-            with_denial(StatusCode::ACCEPTED, refused.denial, String::new())
+        (Refusal::Messages(answered), Some(feed)) => {
+            feed.answers.send(events(&answered.responses).into()).await.ok();
+            json(StatusCode::ACCEPTED, answered.denial, String::new())
         }
-        (Refusal::Messages(refused), None) => guard::unprocessed(refuse_messages(refused)),
+        (Refusal::Messages(answered), None) if answered.denial.is_some() => {
+            guard::unprocessed(answer_messages(answered))
+        }
+        (Refusal::Messages(answered), None) => answer_messages(answered),
         (Refusal::Doubt(doubt, body), _) => {
             let (denial, response) = judge::refuse(doubt, judge::observe(&body), origin);
             let status = match doubt {
@@ -160,26 +282,36 @@ pub(super) async fn refuse(
                 Doubt::Busy => StatusCode::TOO_MANY_REQUESTS,
                 _ => StatusCode::BAD_REQUEST,
             };
-            with_denial(status, denial, response)
+            json(status, Some(denial), response)
         }
     }
 }
 
 /// Sends JSON-RPC errors with status 200, because some clients end the session at any other.
-fn refuse_messages(refused: Refused) -> Response<OwnBody> {
-    let Refused { denial, responses, is_array } = refused;
-    if responses.is_empty() {
-        return own(guard::Refusal::from(denial).into_response());
+fn answer_messages(answered: Answered) -> Response<OwnBody> {
+    let Answered { denial, responses, is_array } = answered;
+    match denial {
+        Some(denial) if responses.is_empty() => own(guard::Refusal::from(denial).into_response()),
+        denial => json(StatusCode::OK, denial, joined(&responses, is_array)),
     }
-    with_denial(StatusCode::OK, denial, joined(&responses, is_array))
 }
 
-/// Builds a response that has the headers of a refusal.
-fn with_denial(status: StatusCode, denial: Denial, json: String) -> Response<OwnBody> {
-    let mut response = guard::Refusal::from(denial).into_response().map(|_| Full::from(json));
+/// Builds a response, with the headers of a refusal if there is a `denial`.
+fn json(status: StatusCode, denial: Option<Denial>, text: String) -> Response<OwnBody> {
+    let refusal = denial.map(|denial| guard::Refusal::from(denial).into_response());
+    let mut response = refusal.unwrap_or_default().map(|_| Full::from(text));
     *response.status_mut() = status;
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     own(response)
+}
+
+fn not_found(why: &str) -> Response<OwnBody> {
+    own(problem(StatusCode::NOT_FOUND, "not_found", why))
+}
+
+fn unreadable() -> Response<OwnBody> {
+    let why = "the server's response to a subscription is truncated or too large";
+    own(problem(StatusCode::BAD_GATEWAY, "target_broken", why))
 }
 
 fn compressed() -> Response<OwnBody> {
@@ -189,127 +321,4 @@ fn compressed() -> Response<OwnBody> {
 
 fn own(response: Response<Full<Bytes>>) -> Response<OwnBody> {
     response.map(|body| body.map_err(BoxError::from).boxed_unsync())
-}
-
-/// A body that is shown to a watcher as it passes.
-struct Watched<B, W> {
-    body: B,
-    watcher: W,
-}
-
-impl<B: Body<Data = Bytes> + Unpin, W: FnMut(&[u8]) + Unpin> Body for Watched<B, W> {
-    type Data = Bytes;
-    type Error = B::Error;
-
-    fn poll_frame(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
-        let this = self.get_mut();
-        let frame = ready!(Pin::new(&mut this.body).poll_frame(cx));
-        if let Some(Ok(frame)) = &frame
-            && let Some(data) = frame.data_ref()
-        {
-            (this.watcher)(&data[..]);
-        }
-        Poll::Ready(frame)
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
-    }
-}
-
-/// A body without the tools that the caller may not see, and with the refusals that belong in it.
-struct Filtered<B> {
-    /// `None` once it has ended.
-    body: Option<B>,
-    framing: Framing,
-    sieve: Sieve,
-    source: Arc<CallSource>,
-    path: String,
-    /// The responses to the refused part of the batch.
-    refusals: Vec<String>,
-    /// The refusals of other requests.
-    inserted: Option<mpsc::Receiver<Bytes>>,
-}
-
-impl<B> Filtered<B> {
-    fn new(body: B, framing: Framing, uri: &Uri, scope: &Scope<'_>) -> Self {
-        Self {
-            body: Some(body),
-            framing,
-            sieve: Sieve::new(framing),
-            source: scope.calls.clone(),
-            path: uri.path().to_owned(),
-            refusals: Vec::new(),
-            inserted: None,
-        }
-    }
-
-    fn finish(&mut self) -> Bytes {
-        self.body = None;
-        let rest = self.sieve.finish(visibility(&self.source, Some(self.path.as_str())));
-        if self.refusals.is_empty() {
-            return rest.into();
-        }
-        merged(&String::from_utf8_lossy(&rest), std::mem::take(&mut self.refusals)).into()
-    }
-}
-
-/// Adds responses to those in a JSON body.
-pub(super) fn merged(body: &str, mut responses: Vec<String>) -> String {
-    let body = body.trim();
-    let theirs = body.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(body);
-    if !theirs.trim().is_empty() {
-        responses.insert(0, theirs.to_owned());
-    }
-    joined(&responses, true)
-}
-
-impl<B: Body<Data = Bytes> + Unpin> Body for Filtered<B> {
-    type Data = Bytes;
-    type Error = B::Error;
-
-    fn poll_frame(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
-        let this = self.get_mut();
-        let data = |bytes: Bytes| Poll::Ready(Some(Ok(Frame::data(bytes))));
-        if this.framing == Framing::Events && !this.refusals.is_empty() {
-            return data(events(&std::mem::take(&mut this.refusals)).into());
-        }
-        while let Some(body) = &mut this.body {
-            if this.sieve.is_between_units()
-                && let Some(inserted) = &mut this.inserted
-                && let Poll::Ready(Some(bytes)) = inserted.poll_recv(cx)
-            {
-                return data(bytes);
-            }
-            let bytes = match ready!(Pin::new(body).poll_frame(cx)).map(|f| f.map(Frame::into_data))
-            {
-                Some(Ok(Ok(chunk))) => match visibility(&this.source, Some(this.path.as_str())) {
-                    // The refusals can only be added to a body that is held.
-                    None if !this.refusals.is_empty() => {
-                        this.sieve.push(chunk, Some(|_: &str| true))
-                    }
-                    shows => this.sieve.push(chunk, shows),
-                },
-                Some(Ok(Err(trailers))) if this.sieve.is_empty() => {
-                    return Poll::Ready(Some(Ok(trailers)));
-                }
-                Some(Ok(Err(_))) | None => this.finish(),
-                Some(Err(error)) => return Poll::Ready(Some(Err(error))),
-            };
-            if !bytes.is_empty() {
-                return data(bytes);
-            }
-        }
-        Poll::Ready(None)
-    }
 }

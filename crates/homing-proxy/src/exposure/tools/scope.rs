@@ -4,33 +4,95 @@ use std::fmt;
 use std::sync::Arc;
 
 use homing_base::NodeId;
+use homing_base::permit::{Ask, Backend, McpAsk, Permit};
+use homing_mcp::rules::sign_in::SignIn;
 use homing_streams::calls::CallSource;
+use hyper::Request;
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
+use super::endpoints::{Endpoints, Trial};
 use super::feeds::Feeds;
 use super::limits::BODY_BUDGET_BYTES;
 
 /// The circumstances of one request.
 pub(crate) struct Scope<'a> {
-    pub(crate) peer: NodeId,
-    pub(crate) calls: &'a Arc<CallSource>,
-    pub(crate) state: &'a ServiceState,
-    /// Whether the request has been admitted already, because no rule names tools.
+    pub(super) peer: NodeId,
+    pub(super) calls: &'a Arc<CallSource>,
+    pub(super) state: &'a ServiceState,
+    /// Whether the request is admitted as a whole before it comes here, and not by its messages.
     pub(crate) is_admitted: bool,
     /// Whether the service is known to be an MCP server.
-    pub(crate) is_mcp: bool,
+    pub(super) is_mcp: bool,
+    /// Whether it counts against a rate even if it is not a call, as its URL may not be MCP.
+    pub(super) always_counts: bool,
+}
+
+impl<'a> Scope<'a> {
+    pub(crate) fn new<B>(
+        request: &Request<B>,
+        permit: &Permit,
+        calls: &'a Arc<CallSource>,
+        state: &'a ServiceState,
+        is_mcp: bool,
+    ) -> Self {
+        let is_admitted = !permit.names_tools();
+        let peer = calls.peer;
+        let mut scope = Self { peer, calls, state, is_admitted, is_mcp, always_counts: false };
+        if has_rate_without_tools(request, permit) {
+            scope.always_counts = !scope.reaches_mcp(request, permit);
+            scope.is_admitted &= scope.always_counts;
+        }
+        scope
+    }
+
+    /// Starts the trial of a request that counts only because its URL is not known.
+    pub(super) fn trial<B>(&self, request: &Request<B>) -> Option<Box<Trial>> {
+        let trial = || Trial::new(self.state.endpoints.clone(), self.calls.clone(), request);
+        self.always_counts.then(trial).map(Box::new)
+    }
+
+    /// Returns whether the owner or the server has said that MCP is served at a request's URL.
+    fn reaches_mcp<B>(&self, request: &Request<B>, permit: &Permit) -> bool {
+        let uri = request.uri();
+        let is_exposed_endpoint = matches!(
+            permit.backend(),
+            Some(Backend::Web { base, .. }) if base.ends_with("/mcp") && uri.path() == "/"
+        );
+        let signs_in = || self.state.sign_in.lock().step(request.method(), uri).is_some();
+        is_exposed_endpoint
+            || (self.is_mcp && (permit.is_mcp_endpoint(uri.path()) || signs_in()))
+            || self.state.endpoints.contains(uri)
+            || self.state.feeds.find(self.peer, uri).is_some()
+    }
+}
+
+fn has_rate_without_tools<B>(request: &Request<B>, permit: &Permit) -> bool {
+    if permit.clauses().iter().all(|clause| clause.rate.is_none()) {
+        return false;
+    }
+    let http = Some((request.method().as_str(), request.uri().path()));
+    let meter = permit.meter(&Ask { http, mcp: Some(McpAsk::Session) });
+    meter.rate.is_some() && meter.filter.tools.is_empty()
 }
 
 /// What the streams of one service share.
 pub(crate) struct ServiceState {
     pub(super) feeds: Arc<Feeds>,
+    pub(super) endpoints: Arc<Endpoints>,
+    pub(super) sign_in: Mutex<SignIn>,
     /// The memory for bodies that are held.
     pub(super) budget: Arc<Semaphore>,
 }
 
 impl Default for ServiceState {
     fn default() -> Self {
-        Self { feeds: Arc::default(), budget: Arc::new(Semaphore::new(BODY_BUDGET_BYTES)) }
+        Self {
+            feeds: Arc::default(),
+            endpoints: Arc::default(),
+            sign_in: Mutex::default(),
+            budget: Arc::new(Semaphore::new(BODY_BUDGET_BYTES)),
+        }
     }
 }
 

@@ -11,17 +11,18 @@ use std::task::{Context, Poll, ready};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use homing_mcp::observe::{Framing, Observer, Seen};
+use homing_mcp::rules::strict::{Batch, Doubt};
+use homing_mcp::rules::{joined, keep};
 use homing_mcp::wire::MESSAGE_BYTES_MAX;
-use homing_streams::calls::{CallSource, Origin, Pending};
+use homing_streams::calls::{CallSource, Origin};
 use hyper::body::{Buf, Bytes};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::mpsc;
 use tracing::debug;
 
-use super::judge::{self, joined, keep, visibility};
-use super::limits::REFUSALS_QUEUED_MAX;
-use super::sieve::Sieve;
-use super::strict::{Batch, Doubt};
+use super::dialogue::{Dialogue, Inbound, Outbound};
+use super::judge::{self, Way};
+use super::limits::ANSWERS_QUEUED_MAX;
 
 /// Wraps a process's pipes. `is_mcp` says whether the command is known to be an MCP server.
 pub(crate) fn attach<R, W>(
@@ -30,23 +31,21 @@ pub(crate) fn attach<R, W>(
     source: Arc<CallSource>,
     is_mcp: bool,
 ) -> (Output<R>, Input<W>) {
-    let (refusals, inserted) = mpsc::channel(REFUSALS_QUEUED_MAX);
-    let pending = Arc::new(Pending::default());
+    let (answers, inserted) = mpsc::channel(ANSWERS_QUEUED_MAX);
+    let dialogue = Dialogue::new(None);
+    let origin = Origin::new(source.clone(), None, dialogue.pending.clone(), None);
     let lines = Lines {
-        origin: Origin::new(source.clone(), None, pending.clone(), None),
+        inbound: Inbound { origin, dialogue: dialogue.clone() },
         is_mcp,
         observer: Observer::new(Framing::Lines),
         line: Line::None,
         passed: Vec::new(),
-        refusals: String::new(),
+        answers: String::new(),
     };
-    let input = Input { stdin, lines, taken: 0, ready: Bytes::new(), refusals, sending: None };
+    let input = Input { stdin, lines, taken: 0, ready: Bytes::new(), answers, sending: None };
     let output = Output {
         stdout,
-        source,
-        pending,
-        observer: None,
-        sieve: Sieve::new(Framing::Lines),
+        outbound: Outbound::new(Framing::Lines, dialogue, source, None),
         inserted,
         ready: Bytes::new(),
         has_ended: false,
@@ -63,14 +62,14 @@ pub(crate) fn looks_like_mcp(bytes: &[u8]) -> bool {
 
 /// Decides what becomes of the client's lines, without doing any I/O.
 struct Lines {
-    origin: Origin,
+    inbound: Inbound,
     is_mcp: bool,
     /// Reads the lines that are not held.
     observer: Observer,
     line: Line,
     /// What is due to the server and to the client.
     passed: Vec<u8>,
-    refusals: String,
+    answers: String,
 }
 
 /// The line that has begun.
@@ -84,7 +83,7 @@ enum Line {
 impl Lines {
     /// Returns whether the next bytes must go through [`Self::take`].
     fn must_judge(&mut self, next: &[u8]) -> bool {
-        let permit = self.origin.source.permit();
+        let permit = self.inbound.origin.source.permit();
         let has_rate = permit.clauses().iter().any(|clause| clause.rate.is_some());
         self.is_mcp = self.is_mcp || (has_rate && looks_like_mcp(next));
         matches!(self.line, Line::Held(_) | Line::Refused(..))
@@ -96,7 +95,7 @@ impl Lines {
     fn watch(&mut self, bytes: &[u8]) {
         self.observer.push(bytes, |seen| {
             self.is_mcp |= seen.is_tool_call();
-            self.origin.on_message(seen);
+            self.inbound.on_message(seen);
         });
         if let Some(last) = bytes.last() {
             self.line = if *last == b'\n' { Line::None } else { Line::Passing };
@@ -109,7 +108,7 @@ impl Lines {
                 Line::None => self.hold(Vec::new(), piece),
                 Line::Held(start) => self.hold(start, piece),
                 Line::Refused(doubt, seen) => self.drop_piece(doubt, seen, piece),
-                Line::Passing if !self.origin.source.permit().is_open() => {
+                Line::Passing if !self.inbound.origin.source.permit().is_open() => {
                     // The server has the start of this line, which it must not join to the next.
                     self.passed.push(b'\n');
                     self.drop_piece(Doubt::Changed, Vec::new(), piece);
@@ -155,26 +154,26 @@ impl Lines {
             Ok(batch) => batch,
             Err(doubt) => return self.refuse(doubt, judge::observe(line)),
         };
-        let ruling = judge::judge(&batch, None, &[], false, &mut self.origin);
-        if ruling.denial.is_none() {
+        let ruling = judge::judge(batch.messages, Way::default(), &mut self.inbound);
+        if !ruling.is_changed {
             self.passed.extend_from_slice(line);
         } else if !ruling.allowed.is_empty() {
-            self.passed.extend_from_slice(joined(&ruling.allowed, true).as_bytes());
+            self.passed.extend_from_slice(joined(&ruling.allowed, batch.is_array).as_bytes());
             self.passed.push(b'\n');
         }
-        if !ruling.refusals.is_empty() {
-            self.answer(&joined(&ruling.refusals, batch.is_array));
+        if !ruling.answers.is_empty() {
+            self.answer(&joined(&ruling.answers, batch.is_array));
         }
     }
 
     fn refuse(&mut self, doubt: Doubt, seen: Vec<Seen>) {
-        let (_, response) = judge::refuse(doubt, seen, &mut self.origin);
+        let (_, response) = judge::refuse(doubt, seen, &mut self.inbound.origin);
         self.answer(&response);
     }
 
     fn answer(&mut self, response: &str) {
-        self.refusals.push_str(response);
-        self.refusals.push('\n');
+        self.answers.push_str(response);
+        self.answers.push('\n');
     }
 }
 
@@ -186,15 +185,15 @@ pub(crate) struct Input<W> {
     /// The size of the pending write.
     taken: usize,
     ready: Bytes,
-    refusals: mpsc::Sender<Bytes>,
+    answers: mpsc::Sender<Bytes>,
     sending: Option<BoxFuture<'static, ()>>,
 }
 
 impl<W: AsyncWrite + Unpin> Input<W> {
     /// Hands over what is due to the client, and then what is due to the server.
     fn poll_drain(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if !self.lines.refusals.is_empty() {
-            let (queue, text) = (self.refusals.clone(), std::mem::take(&mut self.lines.refusals));
+        if !self.lines.answers.is_empty() {
+            let (queue, text) = (self.answers.clone(), std::mem::take(&mut self.lines.answers));
             self.sending = Some(async move { drop(queue.send(text.into()).await) }.boxed());
         }
         if let Some(sending) = &mut self.sending {
@@ -251,17 +250,25 @@ impl<W: AsyncWrite + Unpin> AsyncWrite for Input<W> {
     }
 }
 
-/// A process's stdout, with refusals inserted between its lines.
+/// A process's stdout, with this agent's own messages inserted between its lines.
 pub(crate) struct Output<R> {
     stdout: R,
-    source: Arc<CallSource>,
-    pending: Arc<Pending>,
-    /// `None` until the first call, so that other commands' output is not scanned.
-    observer: Option<Observer>,
-    sieve: Sieve,
+    outbound: Outbound,
     inserted: mpsc::Receiver<Bytes>,
     ready: Bytes,
     has_ended: bool,
+}
+
+impl<R> Output<R> {
+    fn poll_own(&mut self, cx: &mut Context<'_>) -> Poll<Bytes> {
+        if !self.outbound.sieve.is_between_units() {
+            return Poll::Pending;
+        }
+        match self.inserted.poll_recv(cx) {
+            Poll::Ready(Some(answers)) => Poll::Ready(answers),
+            _ => self.outbound.poll_notification(cx),
+        }
+    }
 }
 
 impl<R: AsyncRead + Unpin> AsyncRead for Output<R> {
@@ -272,10 +279,8 @@ impl<R: AsyncRead + Unpin> AsyncRead for Output<R> {
     ) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         while this.ready.is_empty() && buffer.remaining() > 0 {
-            if this.sieve.is_between_units()
-                && let Poll::Ready(Some(refusals)) = this.inserted.poll_recv(cx)
-            {
-                this.ready = refusals;
+            if let Poll::Ready(own) = this.poll_own(cx) {
+                this.ready = own;
                 break;
             }
             if this.has_ended {
@@ -285,22 +290,15 @@ impl<R: AsyncRead + Unpin> AsyncRead for Output<R> {
             }
             let before = buffer.filled().len();
             ready!(Pin::new(&mut this.stdout).poll_read(cx, buffer))?;
-            let (read, shows) = (&buffer.filled()[before..], visibility(&this.source, None));
-            if this.observer.is_none() && !this.pending.is_empty() {
-                this.observer = Some(Observer::new(Framing::Lines));
-            }
-            if let Some(observer) = &mut this.observer {
-                observer.push(read, |seen| this.pending.on_message(seen));
-            }
+            let read = &buffer.filled()[before..];
             if read.is_empty() {
                 this.has_ended = true;
-                this.ready = this.sieve.finish(shows).into();
-            } else if shows.is_none() && this.sieve.is_empty() {
-                this.sieve.skip(read);
-                return Poll::Ready(Ok(()));
-            } else {
-                this.ready = this.sieve.push(Bytes::copy_from_slice(read), shows);
+                this.ready = this.outbound.finish();
+            } else if let Some(passed) = this.outbound.push(read) {
+                this.ready = passed;
                 buffer.set_filled(before);
+            } else {
+                return Poll::Ready(Ok(()));
             }
         }
         let some = this.ready.len().min(buffer.remaining());

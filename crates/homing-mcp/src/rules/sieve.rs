@@ -1,0 +1,269 @@
+//! Reads a server's output once, and removes from it what the caller may not see.
+//!
+//! An offer is any response with `result.tools`, `.tasks` or `.capabilities`, so it need not be
+//! matched to its request, which may have travelled on another stream. A message is held until it
+//! is complete, or until it has turned out to be the result of a tool.
+
+use std::borrow::Cow;
+use std::mem::take;
+
+use homing_api::{ApiError, Code};
+use hyper::body::Bytes;
+use memchr::{memchr, memchr2};
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use super::listeners::Listeners;
+use super::{View, events, joined, keep, offers};
+use crate::observe::{Framing, Observer, Seen};
+use crate::scan::replace_lone_surrogates;
+use crate::wire::{MESSAGE_BYTES_MAX, Message, too_large};
+
+/// The most that is held of a tool's result. A smaller one goes on in one piece.
+pub const RESULT_HELD_BYTES_MAX: usize = 4_096;
+
+/// Those for whom the output is read.
+pub struct Audience<'a> {
+    /// `None` if the caller's rules name no tools. All bytes then pass at once.
+    pub view: Option<&'a dyn View>,
+    /// The client's subscriptions.
+    pub listeners: &'a mut Listeners,
+    /// Receives each message of the server before the client does.
+    pub found: &'a mut dyn FnMut(Seen),
+}
+
+/// Splits output into units: lines, events or one whole body.
+#[derive(Debug)]
+pub struct Sieve {
+    framing: Framing,
+    /// `None` until it is needed, so that other programs' output is not scanned.
+    observer: Option<Observer>,
+    /// The start of the current unit, unless that has been passed on.
+    held: Vec<u8>,
+    /// The messages in that unit.
+    seen: Vec<Seen>,
+    /// Whether the unit is too large to hold.
+    is_oversized: bool,
+    is_in_unit: bool,
+    is_in_line: bool,
+    after_cr: bool,
+}
+
+impl Sieve {
+    /// Creates a sieve for the start of a body or stream.
+    pub fn new(framing: Framing) -> Self {
+        Self {
+            framing,
+            observer: None,
+            held: Vec::new(),
+            seen: Vec::new(),
+            is_oversized: false,
+            is_in_unit: false,
+            is_in_line: false,
+            after_cr: false,
+        }
+    }
+
+    /// Reads the messages from here on, even without a [`View`].
+    pub fn observe(&mut self) {
+        self.observer.get_or_insert_with(|| Observer::new(self.framing));
+    }
+
+    /// Returns whether another message may be inserted after what has been passed on.
+    pub fn is_between_units(&self) -> bool {
+        !self.is_in_unit || !self.is_empty()
+    }
+
+    /// Returns whether nothing is held back.
+    pub fn is_empty(&self) -> bool {
+        self.held.is_empty() && !self.is_oversized
+    }
+
+    /// Reads more output. Returns the bytes to pass on in its place, or `None` if it passes as it is.
+    pub fn push(&mut self, mut bytes: &[u8], audience: &mut Audience<'_>) -> Option<Bytes> {
+        if audience.view.is_none() && self.is_empty() {
+            self.watch(bytes, audience);
+            // The last bytes decide where in a unit the output is.
+            bytes = &bytes[bytes.len().saturating_sub(5)..];
+            while !bytes.is_empty() {
+                bytes = &bytes[self.advance(bytes)..];
+            }
+            return None;
+        }
+        self.observe();
+        let length = bytes.len();
+        let mut passed = Vec::new();
+        while !bytes.is_empty() {
+            let is_held = self.is_between_units();
+            let (piece, rest) = bytes.split_at(self.advance(bytes));
+            bytes = rest;
+            if is_held {
+                passed.append(&mut self.hold(piece, audience));
+                continue;
+            }
+            self.watch(piece, audience);
+            if piece.len() == length {
+                return None;
+            }
+            passed.extend_from_slice(piece);
+        }
+        Some(passed.into())
+    }
+
+    /// Returns the unit that is held, at its end or at the end of the output.
+    pub fn finish(&mut self, audience: &mut Audience<'_>) -> Vec<u8> {
+        let unit = take(&mut self.held);
+        let seen = take(&mut self.seen);
+        if let (Some(_), [only]) = (audience.view, &seen[..])
+            && !self.is_oversized
+            && let Some(ours) = audience.listeners.overrule(only, || self.data(&unit))
+        {
+            return self.with_data(&unit, ours).into_bytes();
+        }
+        for message in &seen {
+            audience.listeners.on_output(message);
+        }
+        if take(&mut self.is_oversized) {
+            return self.framed(&failures(&seen, &too_large())).into_bytes();
+        }
+        let changed = audience.view.and_then(|view| self.filter(&unit, &seen, view));
+        changed.map_or(unit, String::into_bytes)
+    }
+
+    /// Returns messages in the framing of this output.
+    pub fn framed(&self, messages: &[String]) -> String {
+        match self.framing {
+            Framing::Json => joined(messages, messages.len() > 1),
+            Framing::Lines => messages.iter().flat_map(|line| [line.as_str(), "\n"]).collect(),
+            Framing::Events => events(messages),
+        }
+    }
+
+    fn watch(&mut self, bytes: &[u8], audience: &mut Audience<'_>) {
+        let Some(observer) = &mut self.observer else { return };
+        observer.push(bytes, |seen| {
+            audience.listeners.on_output(&seen);
+            (audience.found)(seen);
+        });
+    }
+
+    /// Adds to the unit that is held, and returns what of it may go on.
+    fn hold(&mut self, piece: &[u8], audience: &mut Audience<'_>) -> Vec<u8> {
+        let observer = self.observer.as_mut().expect("what is held is observed");
+        observer.push(piece, |seen| {
+            keep(&mut self.seen, seen.clone());
+            // A subscription that is served in the server's place has not ended.
+            if audience.view.is_none() || !audience.listeners.is_refused_by(&seen) {
+                (audience.found)(seen);
+            }
+        });
+        if !self.is_oversized {
+            self.held.extend_from_slice(piece);
+        }
+        let is_result = observer.is_in_content() && self.seen.is_empty();
+        if is_result && self.held.len() > RESULT_HELD_BYTES_MAX {
+            return take(&mut self.held);
+        }
+        if self.held.len() > MESSAGE_BYTES_MAX {
+            self.is_oversized = true;
+            self.held = Vec::new();
+        }
+        if self.is_in_unit { Vec::new() } else { self.finish(audience) }
+    }
+
+    /// Returns a unit as the caller may see it, or `None` if it stays as it is.
+    fn filter(&self, unit: &[u8], seen: &[Seen], view: &dyn View) -> Option<String> {
+        let is_single = memchr2(b'{', b'[', unit).is_some_and(|at| unit[at] == b'{');
+        match seen {
+            [only] if offers::is_hidden(only, view) => return Some(String::new()),
+            [only] if is_single && only.has_content && !only.has_offer => return None,
+            _ => {}
+        }
+        let text = self.data(unit);
+        let has_offer = seen.iter().any(|seen| seen.has_offer);
+        if !has_offer && !offers::KEYS.iter().any(|key| text.contains(key)) {
+            return None;
+        }
+        match filter_messages(text.trim(), view) {
+            Ok(changed) => Some(self.with_data(unit, changed?)),
+            // The client might still read a list in it, so its request fails instead.
+            Err(error) => {
+                let defect = ApiError::new(Code::AgentFailed, "the message is not valid JSON");
+                let failures = failures(seen, &defect.why(error.to_string()));
+                (!failures.is_empty()).then(|| self.framed(&failures))
+            }
+        }
+    }
+
+    /// Returns the JSON of a unit on one line. Valid JSON has line breaks only between tokens.
+    fn data(&self, unit: &[u8]) -> String {
+        let field = if self.framing == Framing::Events { "data:" } else { "" };
+        let text = String::from_utf8_lossy(unit);
+        lines(&text).filter_map(|line| line.strip_prefix(field)).collect::<Vec<_>>().join(" ")
+    }
+
+    /// Returns a unit with other JSON. An event keeps its other fields.
+    fn with_data(&self, unit: &[u8], data: String) -> String {
+        if self.framing != Framing::Events {
+            return self.framed(&[data]);
+        }
+        let text = String::from_utf8_lossy(unit);
+        let others = lines(&text).filter(|line| !line.starts_with("data:"));
+        others.flat_map(|line| [line, "\n"]).chain(["data: ", &data, "\n\n"]).collect()
+    }
+
+    /// Reads to the end of the current unit or of `bytes`, and returns the number of bytes read.
+    fn advance(&mut self, bytes: &[u8]) -> usize {
+        let end = match self.framing {
+            Framing::Json => None,
+            Framing::Lines => memchr(b'\n', bytes),
+            Framing::Events => self.find_event_end(bytes),
+        };
+        self.is_in_unit = end.is_none();
+        end.map_or(bytes.len(), |at| at + 1)
+    }
+
+    fn find_event_end(&mut self, bytes: &[u8]) -> Option<usize> {
+        let mut at = 0;
+        while !self.ends_event(*bytes.get(at)?) {
+            at += if self.is_in_line { memchr2(b'\r', b'\n', &bytes[at..])? } else { 1 };
+        }
+        Some(at)
+    }
+
+    /// An event ends with a blank line. If that is CR LF, the LF is a unit of its own.
+    fn ends_event(&mut self, byte: u8) -> bool {
+        let after_cr = std::mem::replace(&mut self.after_cr, byte == b'\r');
+        if after_cr && byte == b'\n' {
+            return !self.is_in_unit;
+        }
+        let is_break = matches!(byte, b'\r' | b'\n');
+        self.is_in_unit = true;
+        !std::mem::replace(&mut self.is_in_line, !is_break) && is_break
+    }
+}
+
+fn lines(text: &str) -> impl Iterator<Item = &str> {
+    text.trim_start_matches('\u{feff}').split(['\r', '\n']).filter(|line| !line.is_empty())
+}
+
+/// Returns a message or batch as the caller may see it, or `None` if it has no offer.
+fn filter_messages(text: &str, view: &dyn View) -> serde_json::Result<Option<String>> {
+    let is_batch = text.starts_with('[');
+    let messages: Vec<&RawValue> =
+        if is_batch { serde_json::from_str(text)? } else { vec![serde_json::from_str(text)?] };
+    let mut is_changed = false;
+    let mut texts = Vec::new();
+    for message in messages {
+        let changed = offers::narrowed_response(&replace_lone_surrogates(message.get()), view);
+        is_changed |= changed.is_some();
+        texts.push(changed.map_or(Cow::Borrowed(message.get()), Cow::Owned));
+    }
+    Ok(is_changed.then(|| joined(&texts, is_batch)))
+}
+
+/// Returns the errors that stand in for responses which cannot be checked.
+fn failures(seen: &[Seen], error: &ApiError) -> Vec<String> {
+    let ids = seen.iter().filter_map(|seen| serde_json::from_str(seen.response_id()?).ok());
+    ids.map(|id: Value| Message::failure(&id, error).line).collect()
+}
