@@ -49,7 +49,7 @@ fn a_stream_waits_for_a_silent_member_unless_another_can_stand_in() {
     let token = invite(caller, &["--tag", "worker"]);
     let first = member("one", &token);
     expose_echo(&first);
-    caller.until_ok(&["connect", "tag:worker", "echo"]);
+    until("the tag answers", || caller.run(&["connect", "tag:worker", "echo"]).code == 0);
     let mut command = caller.command(&["connect", "tag:worker", "echo"]);
     let mut call = Running(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap());
     let mut echoes = || {
