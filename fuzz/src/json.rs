@@ -1,9 +1,9 @@
 //! Compares the readers of JSON-RPC with `serde_json`, on the same bytes.
 
 use homing_mcp::observe::roots::RootsFilter;
+use homing_mcp::observe::{Framing, Observer, Seen, TEXT_BYTES_MAX};
 use homing_mcp::rules::sieve::RESULT_HELD_BYTES_MAX;
 use homing_node::fuzzing;
-use homing_node::mcp::observe::{Framing, Observer, Seen, TEXT_BYTES_MAX};
 use homing_node::mcp::scan::{OUTLINE_BYTES_MAX, Outline, replace_lone_surrogates};
 use homing_node::mcp::wire::Frame;
 use serde_json::{Value, json};

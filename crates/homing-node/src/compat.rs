@@ -1,5 +1,7 @@
 //! Released names that Homing itself does not use.
 
+pub(crate) mod observe;
+
 use std::time::Duration;
 
 use homing_api::ApiError;

@@ -184,9 +184,8 @@ pub mod mcp {
 
     /// Finds MCP tool calls, A2A tasks and their outcomes in bytes that pass by.
     pub mod observe {
-        pub use homing_mcp::observe::{
-            Framing, Observer, Refusal, Seen, TEXT_BYTES_MAX, is_encoded,
-        };
+        pub use crate::compat::observe::{Observer, Seen};
+        pub use homing_mcp::observe::{Framing, Refusal, TEXT_BYTES_MAX, is_encoded};
     }
 
     /// Byte-level scans of JSON that `serde_json` rejects or that is too large to hold.
