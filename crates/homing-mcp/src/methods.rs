@@ -59,7 +59,7 @@ pub enum Effect {
 /// What keeps a message with the member that began its work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tie {
-    /// Nothing.
+    /// Any member may take it.
     Free,
     /// The `requestState` of a question, from its second round on.
     Question,

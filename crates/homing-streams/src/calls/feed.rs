@@ -5,9 +5,8 @@ use std::sync::Arc;
 use homing_api::sse::SseDecoder;
 use homing_mcp::observe::{Framing, Observer};
 
-use super::running::RunningCall;
+use super::running::{Key, RunningCall};
 use super::source::CallSource;
-use super::unfinished::Key;
 use super::work::Tracker;
 
 /// A longer first event is not an endpoint.

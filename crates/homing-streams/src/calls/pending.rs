@@ -66,7 +66,7 @@ impl Pending {
         self.add(source, id, request);
     }
 
-    /// Notes a request that is no call, if its response can tell of one.
+    /// Notes a request that is not a call, if its response can tell of one.
     pub(super) fn add_other(&self, source: &Arc<CallSource>, seen: Seen) {
         let effect = seen.effect();
         let collects = seen.entry().is_some_and(|entry| entry.collects());

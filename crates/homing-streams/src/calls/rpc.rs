@@ -9,10 +9,9 @@ use homing_mcp::observe::Seen;
 use tracing::debug;
 
 use super::pending::Pending;
-use super::running::RunningCall;
+use super::running::{Key, RunningCall};
 use super::secrets;
 use super::source::CallSource;
-use super::unfinished::Key;
 use super::verdict::{CANCELLED, request_bytes};
 
 /// The HTTP request or stdio stream on which calls arrive.

@@ -12,7 +12,10 @@ use homing_system::clock::Clock;
 use tracing::{Span, debug};
 
 use super::secrets::path_of;
-use super::unfinished::Key;
+
+/// A hash of what links the parts of a call, and of its peer, service and direction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct Key(pub(super) u64);
 
 /// A call whose record is written, with its duration, when this is dropped.
 #[derive(Debug)]

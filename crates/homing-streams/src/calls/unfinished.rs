@@ -12,17 +12,12 @@ use homing_base::Mono;
 use homing_system::{clock, task};
 use parking_lot::Mutex;
 
-use super::running::RunningCall;
-use super::source::CallSource;
+use super::running::{Key, RunningCall};
 
 /// About 16 MB of records. Further calls end with their own request.
 const CALLS_MAX: usize = 16_384;
 /// How often the waits are checked, while there are any.
 const SWEEP_PERIOD: Duration = Duration::from_millis(500);
-
-/// A hash of what links the parts of a call, and of its peer, service and direction.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct Key(pub(super) u64);
 
 /// The place of one call. Several can have the same key.
 pub(super) type Ticket = (Key, u64);
@@ -50,13 +45,11 @@ struct Kept {
     wait: Option<(Mono, Duration)>,
 }
 
-impl CallSource {
-    pub(super) fn key(&self, link: impl Hash) -> Key {
-        Key(self.unfinished.hasher.hash_one((self.peer, &self.service, self.direction, link)))
-    }
-}
-
 impl Unfinished {
+    pub(super) fn key(&self, link: impl Hash) -> Key {
+        Key(self.hasher.hash_one(link))
+    }
+
     /// Keeps a call until it is taken, or returns it if there is no room.
     pub(super) fn keep(&self, key: Key, call: RunningCall) -> Result<Ticket, RunningCall> {
         let mut state = self.state.lock();
@@ -136,7 +129,7 @@ impl State {
             }
             let waited = now.since(*since);
             if waited >= *limit {
-                // The wait for news that never came is no part of the call's duration.
+                // The wait for news that never came is not part of the call's duration.
                 call.began = call.began.after(waited);
                 return false;
             }

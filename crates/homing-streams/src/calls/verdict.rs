@@ -1,5 +1,6 @@
 //! Gives a call the outcome that its protocol reports. Both sides use this, and so agree.
 
+use std::hash::Hash;
 use std::time::Duration;
 
 use homing_api::Code;
@@ -8,9 +9,8 @@ use homing_mcp::methods::{Effect, Method};
 use homing_mcp::observe::{Refusal, Seen, TaskState};
 use hyper::HeaderMap;
 
-use super::running::RunningCall;
+use super::running::{Key, RunningCall};
 use super::source::CallSource;
-use super::unfinished::Key;
 
 /// The error of a call whose response never came.
 pub(super) const UNANSWERED: &str = "unanswered";
@@ -85,6 +85,10 @@ impl CallSource {
             // In a session, the client now fetches the result, which may still be a tool's error.
             self.unfinished.park(key, call, NEXT_REQUEST_MAX);
         }
+    }
+
+    pub(super) fn key(&self, link: impl Hash) -> Key {
+        self.unfinished.key((self.peer, &self.service, self.direction, link))
     }
 
     pub(super) fn task_key(&self, task: &str) -> Key {

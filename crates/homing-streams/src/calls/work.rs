@@ -10,9 +10,8 @@ use homing_mcp::work::{Admission, Channel, ChannelId, Ledger, TaskOwner};
 use homing_system::clock;
 use parking_lot::Mutex;
 
-use super::running::RunningCall;
+use super::running::{Key, RunningCall};
 use super::source::CallSource;
-use super::unfinished::Key;
 use crate::activity::Activity;
 
 /// The ledger of one service, in one direction.

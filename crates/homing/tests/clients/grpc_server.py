@@ -1,6 +1,8 @@
 import concurrent.futures, grpc
 def talk(messages, context):
     for message in messages:
+        if message == b'fail':
+            context.abort(grpc.StatusCode.INTERNAL, 'as asked')
         yield message + b' again'
     context.set_trailing_metadata((('parting', 'word'),))
 class Handler(grpc.GenericRpcHandler):

@@ -6,6 +6,7 @@ use std::process::{Child, Command, Stdio};
 
 use homing_testing::{WAIT_LIMIT, skip, until};
 
+use crate::flow::tool_rules::records;
 use crate::support::{self, Finished, Home, Running, agent, establish_trust, listening, relay};
 
 /// An HTTP/1.1 server on stdio that echoes each request.
@@ -90,8 +91,8 @@ impl World {
         self.listeners.push(listening(&self.other, &[service, "--exec", &exec]));
     }
 
-    /// Starts a server that prints its port, and offers it from `agent-b`.
-    fn serve(&mut self, service: &str, python: &str, program: &str) {
+    /// Starts a server that prints its port, and offers it from `agent-b`. Returns the port.
+    fn serve(&mut self, service: &str, python: &str, program: &str) -> String {
         let mut server = Command::new(python);
         let server = server.args(["-c", program]).stdout(Stdio::piped()).spawn().unwrap();
         self.children.push(server);
@@ -99,6 +100,7 @@ impl World {
         let mut port = String::new();
         std::io::BufReader::new(said).read_line(&mut port).unwrap();
         self.listen(service, BRIDGE, port.trim());
+        port.trim().to_owned()
     }
 
     /// Returns a field of `homing url agent-b app --json`.
@@ -291,9 +293,17 @@ fn python_grpc() {
     let python = python.to_str().unwrap();
     let server = include_str!("../clients/grpc_server.py");
     let client = include_str!("../clients/grpc_client.py");
-    world.serve("grpc", python, server);
-    let run = ["run", "--", python, "-c", client, "dns:///grpc.agent-b.agent.internal:80"];
-    is_answer(&until_ok(|| world.me.run(&run)), "hello again\nhello again\nOK word\n");
+    let port = world.serve("raw", python, server);
+    world.other.json(&["expose", &port, "--name", "grpc"]);
+    for service in ["raw", "grpc"] {
+        let target = format!("dns:///{service}.agent-b.agent.internal:80");
+        let run = ["run", "--", python, "-c", client, &target];
+        is_answer(&until_ok(|| world.me.run(&run)), "hello again\nhello again\nOK word\n");
+    }
+    for (path, code) in [("Talk", None), ("Early", Some(13)), ("Late", Some(13))] {
+        let call = &records(&world.other, &[], "path", &format!("/test.Echo/{path}"), 1)[0];
+        assert_eq!((call["rpc_code"].as_i64(), call["outcome"] == "ok"), (code, code.is_none()));
+    }
 }
 
 const FETCH: &str = include_str!("../clients/fetch.js");

@@ -61,6 +61,7 @@ mod tool_rules;
 mod tool_use;
 mod transfers;
 mod trust;
+mod verdicts;
 mod versions;
 mod witness;
 mod working_keys;

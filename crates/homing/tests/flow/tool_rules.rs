@@ -48,7 +48,13 @@ pub(super) fn refusal(response: &Value) -> &Value {
 }
 
 /// Waits until the log has `count` records in which `key` is `value`, and returns them.
-fn records(home: &Home, filter: &[&str], key: &str, value: &str, count: usize) -> Vec<Value> {
+pub(super) fn records(
+    home: &Home,
+    filter: &[&str],
+    key: &str,
+    value: &str,
+    count: usize,
+) -> Vec<Value> {
     let matching = |list: &Value| -> Vec<Value> {
         list["calls"].as_array().unwrap().iter().filter(|c| c[key] == value).cloned().collect()
     };
@@ -159,8 +165,7 @@ fn the_official_client_lists_and_calls_only_the_allowed_tool_on_every_route() {
     assert!(!json!(served).to_string().contains("secret"));
     let refused = records(&b, &["--denied"], "tool", "delete", routes.len());
     assert!(refused[0]["rule"].is_string(), "{refused:?}");
-    // With HTTP+SSE, the refusal reaches the caller on another stream than its request.
-    for call in records(&a, &["--denied"], "tool", "delete", routes.len() - 1) {
+    for call in records(&a, &["--denied"], "tool", "delete", routes.len()) {
         assert_eq!(call["rule"], refused[0]["rule"]);
     }
 }
