@@ -1,24 +1,28 @@
 //! One request to a peer: how it is written, and what follows when an attempt is lost.
 
 use std::pin::pin;
-use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use homing_api::{ApiError, Code};
+use homing_base::NodeId;
+use homing_mcp::observe::Framing;
+use homing_mcp::observe::shared::{Reading, Readings};
 use homing_retry::{Call, CallLimit, Fate, Loss, Recipient, Verdict};
 use hyper::body::Incoming;
-use hyper::header::HeaderValue;
+use hyper::header::{CONTENT_LENGTH, EXPECT, HeaderValue, TRANSFER_ENCODING};
 use hyper::http::request::Parts;
 use hyper::{Request, Response, Version};
 use tracing::debug;
 
-use crate::affinity::{Affinities, Conversation};
+use crate::answer::{Answer, Place, Sent};
 use crate::connection::{Connection, Form};
 use crate::failure::Failure;
+use crate::forwarded::Forwarded;
 use crate::hop::{FAREWELL_GIVEN, FAREWELL_WANTED, KEEP_ALIVE};
 use crate::kept::{Key, Needs};
 use crate::limits::{BACK_TO_BACK, DELIVERY_PATIENCE, REPLAY_BYTES_MAX};
-use crate::mesh::{Host, Replica};
+use crate::mesh::{Holder, Host, Replica};
 use crate::outcome::AwaitedHead;
 use crate::received::Received;
 use crate::replay::{self, Outgoing, Replay};
@@ -36,18 +40,73 @@ pub(crate) struct Exchange<'a> {
     /// Whether the current attempt uses a kept stream.
     pub(crate) was_kept: bool,
     /// The result of the attempt before, for when no other member is left.
-    earlier: Option<Box<Answer>>,
+    earlier: Option<Box<Sent>>,
+    /// Whether the current attempt's stream leads to a host that other requests must not get.
+    pub(crate) is_aside: bool,
+    /// What has been read of the body, if it is observed.
+    pub(crate) reading: Option<Reading>,
+    /// The same for the response to the current attempt.
+    response_reading: Option<Reading>,
 }
 
-/// What the client is told: a response with the member that gave it, or an error.
-type Answer = Result<(Response<Received>, Option<Box<dyn Replica>>), ApiError>;
+/// Where a request is sent.
+#[derive(Clone, Copy)]
+pub(crate) enum Aim {
+    /// To any agent that the target means, or a successor.
+    Any,
+    /// To this agent, as new work.
+    Member(NodeId),
+    /// To where the work is that it continues, even if that host drains.
+    Holder(Place),
+}
 
 impl<'a> Exchange<'a> {
     pub(crate) fn new(target: &'a Target, request: Request<Incoming>) -> Self {
         let (head, body) = request.into_parts();
-        let body = Replay::new(replay::boxed(body), REPLAY_BYTES_MAX);
-        let call = Call::new(CallLimit::PATIENT);
-        Self { target, head, body, call, replica: None, was_kept: false, earlier: None }
+        Self::of(target, head, Replay::new(replay::boxed(body), REPLAY_BYTES_MAX))
+    }
+
+    /// Creates a request that the gateway makes on a client's behalf.
+    pub(crate) fn own(target: &'a Target, head: Parts, body: Bytes) -> Self {
+        let mut exchange = Self::of(target, head, Replay::of_bytes(Bytes::new()));
+        exchange.set_body(body);
+        exchange
+    }
+
+    fn of(target: &'a Target, head: Parts, body: Replay) -> Self {
+        Self {
+            target,
+            head,
+            body,
+            call: Call::new(CallLimit::PATIENT),
+            replica: None,
+            was_kept: false,
+            earlier: None,
+            is_aside: false,
+            reading: None,
+            response_reading: None,
+        }
+    }
+
+    pub(crate) fn set_body(&mut self, body: Bytes) {
+        for name in [CONTENT_LENGTH, TRANSFER_ENCODING, EXPECT] {
+            self.head.headers.remove(name);
+        }
+        self.body = Replay::of_bytes(body);
+        self.reading = None;
+    }
+
+    /// Has the body read as JSON-RPC, for the gateway and the call log together.
+    pub(crate) fn observe(&mut self) -> Reading {
+        let reading = self.reading.insert(Reading::kept());
+        self.body.observe(reading.clone().observer(Framing::Json));
+        reading.clone()
+    }
+
+    fn readings(&mut self) -> Option<Readings> {
+        let request = self.reading.clone()?;
+        let response = self.response_reading.insert(Reading::default()).clone();
+        Some(Readings { request, response })
     }
 
     pub(crate) fn is_to_tag(&self) -> bool {
@@ -70,16 +129,47 @@ impl<'a> Exchange<'a> {
         Key { target: self.target.clone(), member, http2: self.head.version == Version::HTTP_2 }
     }
 
-    /// Ties the call to the member that holds its session or task.
-    pub(crate) async fn read_conversation(&mut self, affinities: &Arc<Affinities>) -> Conversation {
-        let conversation =
-            Conversation::read(affinities, self.target, &mut self.head, &self.body).await;
-        self.call.set_recipient(match conversation.owner() {
-            Some(owner) if owner.holds_session => Recipient::Session(owner.member),
-            Some(owner) => Recipient::Task(owner.member),
-            None => Recipient::AnyMember,
+    /// Begins a new call for the request.
+    pub(crate) fn aim(&mut self, aim: Aim) {
+        self.earlier = None;
+        self.call = Call::new(CallLimit::PATIENT);
+        self.call.set_recipient(match aim {
+            Aim::Any if self.is_to_tag() => Recipient::AnyMember,
+            Aim::Any => Recipient::Peer,
+            Aim::Member(member) => Recipient::Session(member),
+            Aim::Holder(place) => Recipient::Task(place.member),
         });
-        conversation
+        if let Aim::Holder(Place { endpoint: Some(endpoint), .. }) = aim {
+            self.call.set_endpoint(endpoint);
+        }
+    }
+
+    /// Returns whether a host was not there for the request, which may safely go to another.
+    pub(crate) fn may_go_elsewhere(&self, sent: &Sent) -> bool {
+        let is_unserved = match sent {
+            Ok(answer) => answer.fate == Some(Fate::Down),
+            Err(Failure { fate, error }) => match fate {
+                Fate::Absent | Fate::Down | Fate::Unread => true,
+                Fate::Unopened => error.code.denies_access() && self.call.owner().is_some(),
+                Fate::Broken | Fate::Cut => self.is_safe(),
+                Fate::Refused => false,
+            },
+        };
+        is_unserved && self.body.is_repeatable()
+    }
+
+    /// Ends an attempt that has got a response.
+    pub(crate) fn on_response(
+        &mut self,
+        response: Response<Received>,
+        fate: Option<Fate>,
+        holder: Option<Holder>,
+    ) -> Answer {
+        let replica = self.replica.take();
+        let member = replica.as_ref().map(|it| Place { member: it.member(), endpoint: None });
+        let place = holder.map(Place::from).or(member);
+        let reading = self.response_reading.take();
+        Answer { response: response.map(Forwarded::new), fate, place, leg: 0, replica, reading }
     }
 
     /// Writes the request, and waits for the head of its response.
@@ -89,6 +179,11 @@ impl<'a> Exchange<'a> {
     ) -> Result<Response<Received>, Failure> {
         let request = self.request(connection)?;
         let host = connection.host.clone();
+        if let Some(host) = host.as_ref().filter(|_| !connection.is_shared())
+            && let Some(readings) = self.readings()
+        {
+            host.share_readings(readings);
+        }
         // A safe request can afford to wait for the stream to break, since it is then repeated.
         let is_urgent = !self.is_safe() && connection.idle > BACK_TO_BACK;
         let response = {
@@ -103,9 +198,10 @@ impl<'a> Exchange<'a> {
     }
 
     pub(crate) async fn send_shared(
-        &self,
-        channel: Channel,
+        &mut self,
+        mut channel: Channel,
     ) -> Result<Response<Received>, Failure> {
+        channel.readings = self.readings();
         let host = channel.stream().host.clone();
         // The rest of a burst learns of a dead host as soon as it would on new streams.
         let may_wait = self.is_safe() && channel.is_alone;
@@ -163,16 +259,15 @@ impl<'a> Exchange<'a> {
     }
 
     /// Ends an attempt that the program has not answered. Returns `None` if another one follows.
-    pub(crate) async fn on_loss(
-        &mut self,
-        fate: Fate,
-        result: Result<Response<Received>, ApiError>,
-    ) -> Option<Answer> {
+    pub(crate) async fn on_loss(&mut self, fate: Fate, answer: Sent) -> Option<Sent> {
         let was_kept = self.was_kept;
-        debug!(?fate, error = ?result.as_ref().err(), was_kept, "an attempt failed");
-        let replica = self.replica.take();
-        let is_response = result.is_ok();
-        if let Some(replica) = &replica {
+        let error = answer.as_ref().err().map(|failure| &failure.error);
+        debug!(?fate, ?error, was_kept, "an attempt failed");
+        self.response_reading = None;
+        let silent = self.replica.take();
+        let replica = answer.as_ref().map_or(&silent, |answer| &answer.replica);
+        let is_response = answer.is_ok();
+        if let Some(replica) = replica {
             if matches!(fate, Fate::Down | Fate::Broken | Fate::Cut) && !self.body.has_failed() {
                 replica.on_failure();
             }
@@ -183,7 +278,6 @@ impl<'a> Exchange<'a> {
         }
         let member = replica.as_ref().map(|replica| replica.member());
         let is_idempotent = self.head.method.is_idempotent();
-        let answer = result.map(|response| (response, replica));
         match self.call.on_loss(Loss { fate, member, was_kept, is_idempotent }) {
             // The restart stops the upload, and with it a response that may yet be the answer.
             Verdict::Again if is_response || self.body.restart().is_some() => {
@@ -192,9 +286,6 @@ impl<'a> Exchange<'a> {
             }
             Verdict::Again | Verdict::Fail => Some(answer),
             Verdict::Exhausted => Some(self.earlier.take().map_or(answer, |earlier| *earlier)),
-            Verdict::SessionEnded => {
-                Some(answer.map_err(|cause| session_ended(self.target, &cause)))
-            }
         }
     }
 }
@@ -203,10 +294,4 @@ impl<'a> Exchange<'a> {
 pub(crate) fn note_farewell(connection: &mut Connection, response: &Response<Incoming>) {
     let promise = response.headers().get(KEEP_ALIVE);
     connection.announces_close |= promise.is_some_and(|value| value == FAREWELL_GIVEN);
-}
-
-/// Builds the 404 after which an MCP client starts a new session.
-fn session_ended(target: &Target, cause: &ApiError) -> ApiError {
-    let message = format!("the member of {} that held this session is gone", target.peer);
-    ApiError::new(Code::NotFound, message).why(cause.message.clone()).hint("start a new session")
 }

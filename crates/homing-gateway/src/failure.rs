@@ -13,6 +13,7 @@ use crate::received::Received;
 use crate::target::Target;
 
 /// A request that got no response.
+#[derive(Clone)]
 pub(crate) struct Failure {
     pub(crate) error: ApiError,
     pub(crate) fate: Fate,
@@ -45,6 +46,13 @@ impl Failure {
         let error = ApiError::new(Code::TargetDown, message)
             .hint(format!("see which members are affected: {HOMING} services"));
         Self { error, fate: Fate::Down }
+    }
+
+    /// Builds the 404 that tells an MCP client to start a new session.
+    pub(crate) fn session_ended(target: &Target, cause: &ApiError) -> Self {
+        let message = format!("the member of {} that held this session is gone", target.peer);
+        let error = ApiError::new(Code::NotFound, message).why(cause.message.clone());
+        Self::no_stream(error.hint("start a new session"))
     }
 
     pub(crate) fn unread(target: &Target) -> Self {
@@ -101,6 +109,7 @@ pub(crate) fn fate_of(response: &Response<Received>, method: &Method) -> Option<
     match response.status() {
         StatusCode::BAD_GATEWAY if is_unprocessed => Some(Fate::Down),
         StatusCode::SERVICE_UNAVAILABLE if is_unprocessed => Some(Fate::Unread),
+        StatusCode::MISDIRECTED_REQUEST if is_unprocessed => Some(Fate::Refused),
         _ => None,
     }
 }

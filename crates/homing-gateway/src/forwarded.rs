@@ -4,7 +4,11 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
+use futures_util::{Stream, TryStreamExt};
+use http_body_util::combinators::UnsyncBoxBody;
+use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::body::{Body, Frame, SizeHint};
+use parking_lot::Mutex;
 
 use crate::affinity::Watcher;
 use crate::downstream::DeferredError;
@@ -13,16 +17,39 @@ use crate::received::{BodyError, Received};
 
 /// A peer's or host's response body.
 pub(crate) struct Forwarded {
-    body: Received,
+    body: Content,
     error: DeferredError<BodyError>,
     /// Counts the request as open at the member that serves it, and reports its outcome.
     pub(crate) judge: Option<Judge>,
     /// Reads each piece before the client can act on it.
-    pub(crate) watcher: Option<Watcher>,
+    pub(crate) watcher: Option<Box<Watcher>>,
+}
+
+/// Where a body comes from.
+pub(crate) enum Content {
+    Received(Received),
+    /// The gateway puts it together. The lock is only there to make it `Sync`.
+    Own(Mutex<UnsyncBoxBody<Bytes, BodyError>>),
+}
+
+impl Content {
+    pub(crate) fn whole(bytes: Bytes) -> Self {
+        Self::Own(Full::new(bytes).map_err(|never| match never {}).boxed_unsync().into())
+    }
+
+    pub(crate) fn stream(
+        pieces: impl Stream<Item = Result<Bytes, BodyError>> + Send + 'static,
+    ) -> Self {
+        Self::Own(StreamBody::new(pieces.map_ok(Frame::data)).boxed_unsync().into())
+    }
 }
 
 impl Forwarded {
     pub(crate) fn new(body: Received) -> Self {
+        Self::of(Content::Received(body))
+    }
+
+    pub(crate) fn of(body: Content) -> Self {
         Self { body, error: DeferredError::default(), judge: None, watcher: None }
     }
 }
@@ -36,7 +63,10 @@ impl Body for Forwarded {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         let Self { body, error, watcher, judge } = self.get_mut();
-        let polled = error.poll(body, cx);
+        let polled = match body {
+            Content::Received(body) => error.poll(body, cx),
+            Content::Own(body) => error.poll(body.get_mut(), cx),
+        };
         if let Some(judge) = judge {
             judge.on_poll(&polled);
         }
@@ -50,10 +80,16 @@ impl Body for Forwarded {
     }
 
     fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
+        match &self.body {
+            Content::Received(body) => body.is_end_stream(),
+            Content::Own(body) => body.lock().is_end_stream(),
+        }
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
+        match &self.body {
+            Content::Received(body) => body.size_hint(),
+            Content::Own(body) => body.lock().size_hint(),
+        }
     }
 }

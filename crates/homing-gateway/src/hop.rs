@@ -17,6 +17,14 @@ pub const STICKY: HeaderName = HeaderName::from_static("homing-sticky");
 /// Names the rule behind a refusal of a peer's daemon.
 pub(crate) const RULE: HeaderName = HeaderName::from_static("homing-rule");
 
+/// Asks a host to turn a request away unless it holds the session, task or question in it.
+pub const IF_HELD: HeaderName = HeaderName::from_static("homing-if-held");
+
+/// Names the run of an MCP server, so that a lost session can be told from one that was ended.
+pub const RUN: HeaderName = HeaderName::from_static("homing-run");
+
+pub(crate) const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
+
 /// What a daemon writes before it closes a kept stream, for a request that may be on its way.
 pub const FAREWELL: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\nhoming-unprocessed: 1\r\n\
                               connection: close\r\ncontent-length: 0\r\n\r\n";

@@ -159,7 +159,8 @@ impl KeptStreams {
         self.pool.put(key, connection, STREAM_IDLE_MAX);
     }
 
-    async fn holder(&self, peer: Peer) -> Option<Holder> {
+    /// Returns the run of `peer` that takes new work, if there is a link to one.
+    pub(crate) async fn holder(&self, peer: Peer) -> Option<Holder> {
         let now = Instant::now();
         let is_current = |checked: Instant| now < checked + HOLDER_CACHE;
         let known = self.holders.lock().get(&peer).copied();

@@ -16,6 +16,7 @@
 //! Exposed services share the duties of a proxy: [`hop`], [`client`], [`downstream`] and [`shared`].
 
 mod affinity;
+mod answer;
 pub mod client;
 mod connection;
 pub mod downstream;
@@ -44,6 +45,7 @@ mod replay;
 mod running;
 mod seldom;
 mod serve;
+mod sessions;
 pub mod shared;
 mod socks;
 mod splice;

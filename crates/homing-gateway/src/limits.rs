@@ -67,13 +67,41 @@ pub const SHARE_WAIT_MAX: Duration = Duration::from_millis(250);
 pub const REPLAY_BYTES_MAX: usize = 1_024 * 1_024;
 /// The same for a request to a web server. It is less, because peers decide how many there are.
 pub const SERVER_REPLAY_BYTES_MAX: usize = 64 * 1_024;
-/// How long a JSON request to a tag is held back to find the A2A task that it continues.
+/// How long a JSON request to a tag is held back to find the work that it continues.
 pub const READ_AHEAD_MAX: Duration = Duration::from_secs(1);
-/// Sessions, tasks and contexts whose member is remembered. At the limit, the half that has been
+/// The same for a request of MCP or A2A, whose server needs the whole body in any case.
+pub const AGENT_READ_AHEAD_MAX: Duration = Duration::from_secs(10);
+/// Tasks, questions and contexts whose host is remembered. At the limit, the half that has been
 /// unused for longer is forgotten.
 pub const AFFINITIES_MAX: usize = 65_536;
-/// The bytes of a session, task or context ID that tell it from others.
-pub const ID_BYTES_MAX: usize = 1_024;
+/// The same for MCP sessions, each of which takes about 2 KiB.
+pub const SESSIONS_MAX: usize = 16_384;
+/// The same for the paths at which a service has turned out to speak MCP or A2A.
+pub const AGENT_PATHS_MAX: usize = 4_096;
+/// The members that are asked, one after another, for work whose host is not remembered.
+pub const MEMBERS_ASKED_MAX: usize = 64;
+/// The earlier servers at which a session's work may still run. It is deleted at older ones.
+pub const FORMER_LEGS_MAX: usize = 4;
+/// How long a cancellation or deletion may take at such a server.
+pub const FORMER_WAIT_MAX: Duration = Duration::from_secs(10);
+/// How often one request moves its session, and how many servers each move tries.
+pub const MOVES_MAX: usize = 3;
+/// How long a move may take, with the wait for a successor and the start of its server.
+pub const MOVE_MAX: Duration = Duration::from_secs(90);
+/// How long a step of a replay waits for the end of a body whose response it has read.
+pub const BODY_END_WAIT_MAX: Duration = Duration::from_millis(100);
+/// How long calls wait after a move for the standing stream, whose head a server may hold back.
+pub const FEED_WAIT_MAX: Duration = Duration::from_secs(1);
+/// How long a broken stream of events waits for its own host, which may only be restarting.
+pub const RETURN_WAIT_MAX: Duration = Duration::from_secs(3);
+/// The first pause before such a stream is opened again. It grows by a quarter each time.
+pub const REOPEN_PAUSE_FIRST: Duration = Duration::from_millis(250);
+/// The longest such pause.
+pub const REOPEN_PAUSE_MAX: Duration = Duration::from_secs(30);
+/// How often a stateless subscription looks whether its host drains. That needs no traffic.
+pub const HOST_POLL: Duration = Duration::from_millis(500);
+/// The most of an MCP event that is held until its end. A longer one passes in pieces.
+pub const EVENT_BYTES_MAX: usize = homing_mcp::wire::MESSAGE_BYTES_MAX;
 /// A tunnel whose first request has a longer head carries plain bytes.
 pub const DETECTION_BYTES_MAX: usize = HEAD_BYTES_MAX;
 /// So does one whose first request has more fields, which few servers would accept.

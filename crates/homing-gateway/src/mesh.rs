@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use homing_api::streams::Reads;
 use homing_api::{ApiError, Code};
 use homing_base::{InstanceId, Name, NodeId};
+use homing_mcp::observe::shared::Readings;
 use homing_retry::Call;
 use homing_system::{linger, sockets};
 use hyper::http::request::Parts;
@@ -131,7 +132,11 @@ pub trait Host: Send + Sync + 'static {
     fn reserve_for_stalls(&self, bytes: u64) -> u64;
 
     /// Begins the record of a request on the shared stream.
-    fn record(&self, request: &Parts) -> Option<Arc<dyn RequestRecord>>;
+    fn record(&self, request: &Parts, readings: Option<Readings>)
+    -> Option<Arc<dyn RequestRecord>>;
+
+    /// Lets the call log share the readings of the next HTTP/1 request on a stream of its own.
+    fn share_readings(&self, _readings: Readings) {}
 }
 
 /// A request's entry in the call log, which is written when this is dropped.
@@ -144,6 +149,9 @@ pub trait RequestRecord: Send + Sync + 'static {
 
     /// Notes a piece of the response's body.
     fn on_received(&self, bytes: &[u8]);
+
+    /// Leaves no entry, because the host has not read the request and it is sent again.
+    fn discard(&self);
 }
 
 /// The member that serves one request to a tag. The request counts as open until this is dropped.
@@ -187,6 +195,11 @@ pub trait Mesh: Send + Sync + 'static {
     /// Returns the agent that `peer` means now, if it has a link and is not draining.
     async fn holder(&self, _peer: &Peer) -> Option<Holder> {
         None
+    }
+
+    /// Lists the running agents that a target may mean, also those that drain.
+    async fn members(&self, _target: &Target) -> Vec<NodeId> {
+        Vec::new()
     }
 
     /// Chooses the member for one request to a tag: the call's owner, or any that it does not exclude.

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use http_body_util::BodyExt;
+use homing_mcp::observe::shared::SharedObserver;
 use http_body_util::combinators::UnsyncBoxBody;
+use http_body_util::{BodyExt, Full};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use parking_lot::Mutex;
 
@@ -40,6 +41,7 @@ struct Source {
     cause: Option<BoxError>,
     /// The number of the attempt that may read.
     attempt: usize,
+    observer: Option<SharedObserver>,
 }
 
 /// The body of one attempt, which fails once the next has begun.
@@ -76,7 +78,42 @@ impl Replay {
             has_failed: false,
             cause: None,
             attempt: 0,
+            observer: None,
         }))))
+    }
+
+    pub(crate) fn of_bytes(bytes: Bytes) -> Self {
+        Self::new(Full::new(bytes).map_err(BoxError::from).boxed_unsync(), usize::MAX)
+    }
+
+    /// Shows the body to an observer, once. Nothing may have been read yet.
+    pub(crate) fn observe(&self, observer: SharedObserver) {
+        if let Some(source) = &self.0 {
+            source.lock().observer = Some(observer);
+        }
+    }
+
+    /// Changes how much is kept.
+    pub(crate) fn keep(&self, bytes_max: usize) {
+        if let Some(source) = &self.0 {
+            source.lock().kept_bytes_max = bytes_max;
+        }
+    }
+
+    pub(crate) fn has_ended(&self) -> bool {
+        self.0.as_ref().is_none_or(|source| source.lock().body.is_none())
+    }
+
+    pub(crate) fn is_repeatable(&self) -> bool {
+        self.0.as_ref().is_none_or(|source| source.lock().is_repeatable())
+    }
+
+    /// Returns all that has been read, if it has been kept.
+    pub(crate) fn copy(&self) -> Option<Bytes> {
+        let Some(source) = &self.0 else { return Some(Bytes::new()) };
+        let source = source.lock();
+        let pieces = source.kept.iter().filter_map(Frame::data_ref).map(|data| &data[..]);
+        source.is_repeatable().then(|| pieces.collect::<Vec<_>>().concat().into())
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -104,7 +141,7 @@ impl Replay {
         let mut attempt = 0;
         if let Some(source) = &self.0 {
             let mut source = source.lock();
-            if source.has_gap || source.has_failed {
+            if !source.is_repeatable() {
                 return None;
             }
             source.attempt += 1;
@@ -121,6 +158,10 @@ impl Replay {
 }
 
 impl Source {
+    fn is_repeatable(&self) -> bool {
+        !self.has_gap && !self.has_failed
+    }
+
     fn is_full(&self) -> bool {
         self.read_bytes > self.kept_bytes_max
     }
@@ -138,6 +179,9 @@ impl Source {
         };
         if frame.is_trailers() || body.is_end_stream() {
             self.body = None;
+        }
+        if let Some((observer, data)) = self.observer.as_mut().zip(frame.data_ref()) {
+            observer.push(data, drop);
         }
         let bytes = frame.data_ref().map_or(0, Bytes::len);
         self.has_gap |= self.is_full() || bytes > self.kept_bytes_max;

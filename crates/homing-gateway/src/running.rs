@@ -11,6 +11,7 @@ use hyper::{Method, Request, Response};
 
 use crate::http;
 use crate::serve::Gateway;
+use crate::sessions::Subscription;
 
 /// A response body that keeps its request counted as running.
 pub(crate) struct CountedBody<B> {
@@ -30,6 +31,7 @@ pub(crate) async fn answer(
     let response = http::answer(&gateway, request).await;
     let kind = response.headers().get(CONTENT_TYPE);
     let is_feed = is_get && kind.is_some_and(|k| k.as_bytes().starts_with(b"text/event-stream"));
+    let is_feed = is_feed || response.extensions().get::<Subscription>().is_some();
     Ok(response.map(|body| CountedBody {
         body,
         _gateway: gateway,

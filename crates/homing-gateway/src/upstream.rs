@@ -6,34 +6,30 @@
 use std::sync::Arc;
 
 use homing_api::ApiError;
+use homing_base::NodeId;
 use homing_retry::Fate;
 use hyper::body::Incoming;
-use hyper::header::{HeaderName, HeaderValue};
-use hyper::{Method, Request, Response};
+use hyper::{Request, Response};
 use tracing::debug;
 
-use crate::affinity::{Affinities, Conversation};
+use crate::affinity::{self, Affinities, Conversation};
+use crate::answer::{Answer, Place, Sent};
 use crate::connection::{Connection, Form};
 use crate::early::EarlyStream;
-use crate::exchange::{Exchange, note_farewell};
+use crate::exchange::{Aim, Exchange, note_farewell};
 use crate::failure::{Failure, fate_of};
 use crate::forwarded::Forwarded;
 use crate::kept::{Carrier, KeptStreams, Key};
-use crate::mesh::{Mesh, Replica};
-use crate::outcome::Judge;
+use crate::mesh::Mesh;
 use crate::received::Received;
-use crate::target::Target;
+use crate::target::{Peer, Target};
 use crate::tunnel::Tie;
-
-/// The response headers that name the member which served a request to a tag.
-const REPLICA: HeaderName = HeaderName::from_static("homing-replica");
-const REPLICA_ID: HeaderName = HeaderName::from_static("homing-replica-id");
 
 /// The client side of the gateway.
 #[derive(Clone)]
 pub(crate) struct Upstream {
-    mesh: Arc<dyn Mesh>,
-    kept: Arc<KeptStreams>,
+    pub(crate) mesh: Arc<dyn Mesh>,
+    pub(crate) kept: Arc<KeptStreams>,
     /// Present if the requests come from one tunnel.
     tie: Option<Arc<Tie>>,
     affinities: Arc<Affinities>,
@@ -58,38 +54,58 @@ impl Upstream {
         request: Request<Incoming>,
     ) -> Result<Response<Forwarded>, ApiError> {
         let mut exchange = Exchange::new(target, request);
-        let mut conversation = None;
-        if exchange.is_to_tag() {
-            conversation = Some(Box::pin(exchange.read_conversation(&self.affinities)).await);
+        if Conversation::concerns(&exchange) {
+            return Box::pin(affinity::send(self, &self.affinities, &mut exchange)).await;
         }
-        let (response, replica) = loop {
-            let lost = match self.attempt(&mut exchange).await {
-                Ok((response, None)) => break (response, exchange.replica.take()),
-                Ok((response, Some(fate))) => Box::pin(exchange.on_loss(fate, Ok(response))),
-                Err(Failure { error, fate }) => Box::pin(exchange.on_loss(fate, Err(error))),
-            };
-            if let Some(answer) = lost.await {
-                break answer?;
-            }
-        };
-        Ok(match replica.zip(conversation) {
-            Some((replica, conversation)) => {
-                served(response, &exchange.head.method, replica, conversation)
-            }
-            None => response.map(Forwarded::new),
-        })
+        let answer = self.send(&mut exchange, Aim::Any).await.map_err(|failure| failure.error)?;
+        Ok(answer.into_response(&exchange.head.method))
     }
 
-    /// Sends a request once. The response has a fate unless it comes from the program.
-    async fn attempt(
-        &self,
-        exchange: &mut Exchange<'_>,
-    ) -> Result<(Response<Received>, Option<Fate>), Failure> {
+    /// Sends a request, and again while that is harmless and may help.
+    pub(crate) async fn send(&self, exchange: &mut Exchange<'_>, aim: Aim) -> Sent {
+        exchange.aim(aim);
+        let target = exchange.target;
+        exchange.is_aside = match aim {
+            Aim::Any => false,
+            Aim::Member(_) if exchange.is_to_tag() => false,
+            Aim::Member(member) | Aim::Holder(Place { member, endpoint: None }) => {
+                Box::pin(self.instance(target, member)).await.is_none_or(|it| it.member != member)
+            }
+            Aim::Holder(place) => {
+                Box::pin(self.instance(target, place.member)).await != Some(place)
+            }
+        };
+        loop {
+            let lost = match self.attempt(exchange).await {
+                sent @ (Ok(Answer { fate: Some(fate), .. }) | Err(Failure { fate, .. })) => {
+                    Box::pin(exchange.on_loss(fate, sent))
+                }
+                served => return served,
+            };
+            if let Some(sent) = lost.await {
+                return sent;
+            }
+        }
+    }
+
+    /// Returns the run that takes new work for a name, or for this member of a tag.
+    pub(crate) async fn instance(&self, target: &Target, member: NodeId) -> Option<Place> {
+        let is_to_tag = matches!(target.peer, Peer::Tag(_));
+        let peer = if is_to_tag { Peer::NodeId(member) } else { target.peer.clone() };
+        self.kept.holder(peer).await.map(Place::from)
+    }
+
+    /// Sends a request once.
+    async fn attempt(&self, exchange: &mut Exchange<'_>) -> Sent {
         let target = exchange.target;
         let (key, carrier) = Box::pin(self.connection(exchange)).await?;
         if carrier.is_some() {
             debug!(was_kept = exchange.was_kept, "waiting for the host's response");
         }
+        let shared = match &carrier {
+            Some(Carrier::Shared(channel)) => Some(channel.stream().host.holder()),
+            _ => None,
+        };
         let (response, own) = match carrier {
             Some(Carrier::Shared(channel)) => match exchange.send_shared(channel).await {
                 Ok(response) => (response, None),
@@ -109,8 +125,10 @@ impl Upstream {
         if fate == Some(Fate::Unread) {
             return Err(Failure::unread(target));
         }
+        let holder = shared.or_else(|| Some(own.as_ref()?.host.as_ref()?.holder()));
         // A daemon that has not read a body may be about to close the stream.
-        if let Some(connection) = own.filter(|_| fate.is_none() || exchange.body.is_empty()) {
+        let is_reusable = fate.is_none() || exchange.body.is_empty();
+        if let Some(connection) = own.filter(|_| is_reusable && !exchange.is_aside) {
             self.kept.put(key, connection);
         }
         if let Some(replica) = &exchange.replica {
@@ -122,7 +140,7 @@ impl Upstream {
                 tie.on_answer(&exchange.call, replica.member());
             }
         }
-        Ok((response, fate))
+        Ok(exchange.on_response(response, fate, holder))
     }
 
     /// Chooses the member if the target is a tag, and takes a kept stream or opens one. There is
@@ -138,6 +156,10 @@ impl Upstream {
             exchange.call.prefer(self.tie.as_ref().and_then(|tie| tie.next_member()));
             let chosen = self.mesh.choose(target, &mut exchange.call).await;
             exchange.replica = Some(chosen.map_err(Failure::no_stream)?);
+        }
+        if exchange.is_aside {
+            let (key, connection) = Box::pin(self.open(exchange)).await?;
+            return Ok((key, Some(Carrier::Own(connection))));
         }
         let key = exchange.key();
         let mut needs = exchange.needs();
@@ -156,7 +178,8 @@ impl Upstream {
             }
         }
         let is_first = !self.kept.has_offer(&key);
-        if is_first && needs.is_shareable && !key.http2 && !exchange.is_to_tag() {
+        let is_to_peer = !exchange.is_to_tag() && exchange.call.owner().is_none();
+        if is_first && needs.is_shareable && !key.http2 && is_to_peer {
             return Ok((key, None));
         }
         let (key, connection) = Box::pin(self.open(exchange)).await?;
@@ -171,7 +194,7 @@ impl Upstream {
     async fn open(&self, exchange: &mut Exchange<'_>) -> Result<(Key, Connection), Failure> {
         let target = exchange.target;
         let peer = exchange.key().peer();
-        let first = match &self.tie {
+        let first = match self.tie.as_ref().filter(|_| !exchange.is_aside) {
             Some(tie) => tie.take_first(&*self.mesh, &peer, &exchange.call).await,
             None => None,
         };
@@ -187,6 +210,9 @@ impl Upstream {
         let opened = Connection::over(Box::new(stream), key.http2).await;
         let mut connection = opened.map_err(|cause| Failure::of_http(target, &cause))?;
         connection.host = host;
+        if exchange.is_aside {
+            return Ok((key, connection));
+        }
         self.kept.on_opened(&key, connection.host.as_ref());
         if let Some(shared) = connection.share() {
             self.kept.put(key.clone(), shared);
@@ -227,27 +253,4 @@ impl Upstream {
         note_farewell(&mut connection, &response);
         Ok((response.map(Received::Plain), connection))
     }
-}
-
-/// Names the member in its response, and ties to it what the response begins.
-fn served(
-    mut response: Response<Received>,
-    method: &Method,
-    replica: Box<dyn Replica>,
-    conversation: Conversation,
-) -> Response<Forwarded> {
-    let member = replica.member();
-    let id = member.to_string();
-    let name = replica.name().map_or_else(|| id.clone(), |name| name.to_string());
-    for (header, text) in [(REPLICA, name), (REPLICA_ID, id)] {
-        if let Ok(value) = HeaderValue::try_from(text) {
-            response.headers_mut().insert(header, value);
-        }
-    }
-    let watcher = conversation.on_response(member, response.status(), response.headers());
-    let judge = Judge::new(replica, method, response.status(), response.headers());
-    let mut response = response.map(Forwarded::new);
-    response.body_mut().judge = Some(judge);
-    response.body_mut().watcher = watcher;
-    response
 }

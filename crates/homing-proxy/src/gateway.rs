@@ -104,6 +104,14 @@ impl Mesh for NodeMesh {
         Some(Holder { node, endpoint: endpoint? })
     }
 
+    async fn members(&self, target: &Target) -> Vec<NodeId> {
+        if let Peer::Tag(tag) = &target.peer {
+            return self.dialer.running_members(tag, &target.service).await;
+        }
+        let view = self.dialer.agent.view(&target.peer.to_string()).await;
+        view.into_iter().map(|view| view.node_id).collect()
+    }
+
     async fn choose(&self, target: &Target, call: &mut Call) -> Result<Box<dyn Replica>, ApiError> {
         let Target { peer: Peer::Tag(tag), service } = target else {
             return Err(ApiError::new(Code::Internal, format!("{} is not a tag", target.peer)));
@@ -116,6 +124,8 @@ impl Mesh for NodeMesh {
             }
             // The client gets the refusal, which is in the call log already.
             Err(error) if call.was_refused() => Err(error),
+            // The gateway goes on to another member.
+            Err(error) if call.owner().is_some() => Err(error),
             Err(error) => Err(failed(&self.dialer, &tag.to_string(), service, began, error).await),
         }
     }
@@ -128,8 +138,10 @@ impl Mesh for NodeMesh {
         let peer = target.peer.to_string();
         let opened = self.dialer.connect_for_call(&peer, &target.service, call).await;
         // The dialer has recorded a failure.
-        let stream = opened.inspect_err(|_| count_failure(&self.dialer))?;
-        Ok(TrustedStream::boxed(self, stream))
+        if opened.is_err() && call.owner().is_none() {
+            count_failure(&self.dialer);
+        }
+        Ok(TrustedStream::boxed(self, opened?))
     }
 }
 
@@ -159,6 +171,7 @@ impl Replica for Chosen {
                 self.lease = lease;
                 Ok(TrustedStream::boxed(&self.mesh, stream))
             }
+            Err(error) if call.owner().is_some() => Err(error),
             Err(error) => {
                 Err(failed(dialer, &self.lease.peer.to_string(), &self.service, began, error).await)
             }

@@ -10,6 +10,7 @@ use async_trait::async_trait;
 use homing_api::Code;
 use homing_base::{Mono, Service};
 use homing_gateway::{Holder, Host, RequestRecord};
+use homing_mcp::observe::shared::Readings;
 use homing_streams::call_limit::CallLimit;
 use homing_streams::dialer::Dialer;
 use homing_streams::streams::Stream;
@@ -43,8 +44,8 @@ struct WatchedHost {
 /// The other end of one stream.
 struct StreamHost {
     watched: Arc<WatchedHost>,
-    /// Present if the stream may be shared.
-    calls: Option<SharedCalls>,
+    calls: SharedCalls,
+    offers_sharing: bool,
     growth: Mutex<Share>,
     stalls: Mutex<Share>,
 }
@@ -56,6 +57,7 @@ impl Hosts {
         Arc::new(StreamHost {
             watched: self.watched(dialer, stream),
             calls: SharedCalls::of(stream),
+            offers_sharing: stream.is_shareable(),
             growth: Mutex::new(dialer.transport.window_share(Purpose::Growth)),
             stalls: Mutex::new(dialer.transport.window_share(Purpose::Stalls)),
         })
@@ -165,17 +167,15 @@ impl Host for StreamHost {
     }
 
     fn offers_sharing(&self) -> bool {
-        self.calls.is_some()
+        self.offers_sharing
     }
 
     fn on_shared(&self) {
-        if let Some(calls) = &self.calls {
-            calls.take_over();
-        }
+        self.calls.take_over();
     }
 
     fn window_bytes(&self) -> u64 {
-        self.calls.as_ref().and_then(SharedCalls::window_bytes).unwrap_or(0)
+        self.calls.window_bytes().unwrap_or(0)
     }
 
     fn reserve_growth(&self, bytes: u64) -> u64 {
@@ -186,8 +186,16 @@ impl Host for StreamHost {
         self.stalls.lock().resize(bytes)
     }
 
-    fn record(&self, request: &Parts) -> Option<Arc<dyn RequestRecord>> {
-        Some(Arc::new(Record(self.calls.as_ref()?.begin(request)?)))
+    fn record(
+        &self,
+        request: &Parts,
+        readings: Option<Readings>,
+    ) -> Option<Arc<dyn RequestRecord>> {
+        Some(Arc::new(Record(self.calls.begin(request, readings)?)))
+    }
+
+    fn share_readings(&self, readings: Readings) {
+        self.calls.share_readings(readings);
     }
 }
 
@@ -202,6 +210,10 @@ impl RequestRecord for Record {
 
     fn on_received(&self, bytes: &[u8]) {
         self.0.on_received(bytes);
+    }
+
+    fn discard(&self) {
+        self.0.discard();
     }
 }
 

@@ -66,8 +66,6 @@ pub enum Verdict {
     Fail,
     /// No member is left. The client is told of the loss before this one, if there was one.
     Exhausted,
-    /// The client is told that its session has ended.
-    SessionEnded,
 }
 
 /// The state of one call.
@@ -312,12 +310,7 @@ impl Call {
             (Recipient::Peer, _) => has_closed && self.losses == 1,
             (Recipient::AnyMember, Fate::Absent | Fate::Unopened) => return Verdict::Exhausted,
             (Recipient::AnyMember, _) => true,
-            (Recipient::Session(_), Fate::Absent | Fate::Down) => return Verdict::SessionEnded,
-            // Another member says in the client's own dialect that it does not know the task.
-            (Recipient::Task(_), Fate::Absent | Fate::Down) => {
-                self.recipient = Recipient::AnyMember;
-                true
-            }
+            // Whether the work can go on elsewhere is for the caller to decide, with a new call.
             (Recipient::Session(_) | Recipient::Task(_), _) => was_stale,
         };
         let may_go_on = self.losses < SENDS_MAX && self.doubts <= REPEATS_MAX;

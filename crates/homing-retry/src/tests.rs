@@ -10,7 +10,7 @@ use proptest::sample::select;
 use crate::Fate::{Absent, Cut, Down, Refused, Unopened, Unread};
 use crate::Recipient::{AnyMember, Peer, Session, Task};
 use crate::Setback::{Broken, Busy, Draining, Final, Full, Missing, Silent};
-use crate::Verdict::{Again, Exhausted, Fail, SessionEnded};
+use crate::Verdict::{Again, Exhausted, Fail};
 use crate::limits::{REPEATS_MAX, SENDS_MAX};
 use crate::{Call, CallLimit, Fate, Loss, Recipient, Setback};
 
@@ -80,8 +80,8 @@ fn a_lost_request_is_sent_again_only_where_that_is_harmless_and_may_help() {
         (Session(ONE), Unread, true, Again, Again),
         (Session(ONE), Refused, true, Fail, Fail),
         (Session(ONE), Cut, true, Fail, Fail),
-        (Session(ONE), Down, true, SessionEnded, SessionEnded),
-        (Task(ONE), Absent, false, Again, Again),
+        (Session(ONE), Down, true, Fail, Fail),
+        (Task(ONE), Absent, false, Fail, Fail),
     ] {
         for (is_idempotent, expected) in [(false, post), (true, get)] {
             let loss = Loss { fate, member: Some(ONE), was_kept, is_idempotent };
@@ -115,8 +115,8 @@ proptest! {
         for (fate, was_kept) in losses {
             runs += usize::from(matches!(fate, Fate::Broken | Cut));
             verdict = call.on_loss(Loss { fate, member: Some(ONE), was_kept, is_idempotent });
-            // A client whose session has ended repeats its request too.
-            if matches!(verdict, Again | SessionEnded) {
+            // After these fates, the gateway may take the request to another server.
+            if verdict == Again || matches!(fate, Absent | Down | Unread) {
                 prop_assert!(runs <= REPEATS_MAX * usize::from(is_idempotent));
             }
             if verdict != Again {

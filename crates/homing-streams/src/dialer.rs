@@ -173,7 +173,12 @@ impl Dialer {
         call: &mut Call,
     ) -> Result<Stream, ApiError> {
         let span = debug_span!("dial", peer = callee.label, %service);
+        let is_tied = call.owner().is_some();
         let rounds = task::in_span(span, Box::pin(self.run_rounds(callee, service, call)));
+        // If the host of some work has gone, a call to another follows.
+        if is_tied {
+            return rounds.await;
+        }
         self.recording_failure(CallKind::Stream, callee.peer, service, rounds).await
     }
 

@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use h2::client::{Builder, Connection, ResponseFuture, SendRequest};
 use homing_http::Stream;
+use homing_mcp::observe::shared::Readings;
 use hyper::body::Body;
 use hyper::header::CONTENT_LENGTH;
 use hyper::http::request::Parts;
@@ -58,6 +59,8 @@ pub(crate) struct Channel {
     pub(crate) idle: Duration,
     /// Whether no other request is open on the stream.
     pub(crate) is_alone: bool,
+    /// What the gateway reads of the request and its response, for the call log to share.
+    pub(crate) readings: Option<Readings>,
 }
 
 /// Counts a request as open, and writes its record when it is dropped.
@@ -107,6 +110,7 @@ impl SharedStream {
             request: OpenRequest { stream: self.clone(), record: None, until_bulk },
             idle: state.last_end.elapsed(),
             is_alone: state.open_requests == 1,
+            readings: None,
         })
     }
 
@@ -219,7 +223,13 @@ impl Channel {
         body: Outgoing,
     ) -> Result<Response<Received>, Lost> {
         let awaited = self.write(head, body).map_err(|error| self.stream().lost(error, false))?;
-        let response = awaited.await.map_err(|error| self.stream().lost(error, true))?;
+        let response = awaited.await.map_err(|error| {
+            let lost = self.stream().lost(error, true);
+            if let Some(record) = self.request.record.as_ref().filter(|_| lost.is_unprocessed) {
+                record.discard();
+            }
+            lost
+        })?;
         let is_bodiless = heads::is_bodiless(head.method == Method::HEAD, response.status());
         let (mut head, stream) = response.into_parts();
         heads::unpack_response(&mut head);
@@ -246,7 +256,7 @@ impl Channel {
         }
         let is_empty = body.is_end_stream();
         let (response, stream) = self.sender.send_request(request, is_empty)?;
-        self.request.record = self.stream().host.record(head);
+        self.request.record = self.request.stream.host.record(head, self.readings.take());
         let record = self.request.record.clone();
         let mut writer = BodyWriter { stream, body, record, needs_room: false };
         // Most bodies have arrived with their head, and need no task.

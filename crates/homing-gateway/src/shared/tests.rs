@@ -4,6 +4,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::FutureExt;
+use homing_mcp::observe::shared::Readings;
 use http_body_util::{BodyExt, Full};
 use hyper::http::request::Parts;
 use hyper::{Request, Response};
@@ -191,7 +192,7 @@ impl Host for Unwatched {
         bytes
     }
 
-    fn record(&self, _: &Parts) -> Option<Arc<dyn RequestRecord>> {
+    fn record(&self, _: &Parts, _: Option<Readings>) -> Option<Arc<dyn RequestRecord>> {
         None
     }
 }

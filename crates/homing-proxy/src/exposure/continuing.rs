@@ -10,6 +10,7 @@
 use std::sync::{Arc, LazyLock};
 
 use homing_api::Code;
+use homing_gateway::hop::IF_HELD;
 use homing_mcp::headers::SESSION_ID;
 use homing_mcp::observe::{Framing, Handle, Observer, Seen};
 use homing_mcp::wire::MESSAGE_BYTES_MAX;
@@ -26,8 +27,6 @@ use super::limits::HEADER_TIMEOUT;
 use super::problem::problem;
 use super::tools::RequestBody;
 use super::{guard, sessions};
-
-const IF_HELD: &str = "homing-if-held";
 
 /// The memory for the bodies that are read here. A request that does not fit is turned away.
 static BUDGET: LazyLock<Arc<Semaphore>> =

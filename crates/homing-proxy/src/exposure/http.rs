@@ -35,7 +35,7 @@ use super::problem::problem;
 use super::record::{OptionalBody, Record, RecordedBody};
 use super::replay::ReplayStream;
 use super::tools::{RequestBody, ResponseBody};
-use super::{continuing, farewell, headers, origin, roots, sessions, shared, tools};
+use super::{continuing, farewell, headers, origin, roots, run, sessions, shared, tools};
 
 /// The rest of a request's body that hyper can skip with one read. After more, it closes.
 const SKIPPED_BYTES_MAX: u64 = 8 << 10;
@@ -184,6 +184,7 @@ pub(super) async fn answer_counted(
     let is_health_watch = request.uri().path() == GRPC_HEALTH_WATCH;
     let is_delete = request.method() == Method::DELETE;
     let length = request.body().size_hint().lower();
+    let had_session = request.headers().contains_key(SESSION_ID);
     let wants_farewell = farewell::is_wanted(&request);
     let grpc = guard::grpc_type(request.headers());
     let span = record.call.as_ref().map_or_else(Span::none, |call| call.span.clone());
@@ -223,6 +224,7 @@ pub(super) async fn answer_counted(
     if context.host.entry.sticky {
         response.headers_mut().insert(STICKY, HeaderValue::from_static("1"));
     }
+    run::name(&context.host.content, had_session, &mut response);
     farewell::on_response(&mut response, wants_farewell, activity);
     response.map(|body| RecordedBody {
         body,

@@ -47,6 +47,7 @@ mod proxy;
 mod record;
 mod replay;
 mod roots;
+mod run;
 mod serve;
 mod sessions;
 mod shared;

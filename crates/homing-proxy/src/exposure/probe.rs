@@ -32,6 +32,8 @@ pub(super) struct Upstream {
     pub(super) address: TargetAddress,
     /// Counts the connections that have succeeded.
     connections: Arc<AtomicU64>,
+    /// Counts the times that the server has gone down.
+    outages: Arc<AtomicU64>,
     is_down: watch::Sender<bool>,
 }
 
@@ -70,7 +72,12 @@ pub(super) struct Probes {
 
 impl Upstream {
     pub(super) fn new(address: TargetAddress) -> Self {
-        Self { address, connections: Arc::default(), is_down: watch::Sender::new(false) }
+        Self {
+            address,
+            connections: Arc::default(),
+            outages: Arc::default(),
+            is_down: watch::Sender::new(false),
+        }
     }
 
     /// Connects, and notes the result. Fails with `WouldBlock` if the server is only busy.
@@ -112,7 +119,25 @@ impl Upstream {
     }
 
     fn set_down(&self, is_down: bool) {
-        self.is_down.send_if_modified(|old| std::mem::replace(old, is_down) != is_down);
+        let has_changed =
+            self.is_down.send_if_modified(|old| std::mem::replace(old, is_down) != is_down);
+        self.outages.fetch_add(u64::from(has_changed && is_down), Relaxed);
+    }
+
+    /// Returns a number that changes when the server is seen to have restarted.
+    pub(super) fn run(&self) -> u64 {
+        let listener = match &self.address {
+            TargetAddress::Tcp { host, port } => {
+                let inode = |ip| sockets::listener_inode(SocketAddr::new(ip, *port));
+                if &**host == "localhost" {
+                    inode(Ipv4Addr::LOCALHOST.into()).or_else(|| inode(Ipv6Addr::LOCALHOST.into()))
+                } else {
+                    host.parse().ok().filter(IpAddr::is_loopback).and_then(inode)
+                }
+            }
+            TargetAddress::Unix { .. } | TargetAddress::Program(_) => None,
+        };
+        listener.map_or_else(|| self.outages.load(Relaxed), u64::from)
     }
 
     /// Finds out without connecting whether something listens; `None` if that is not possible.

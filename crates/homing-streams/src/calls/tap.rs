@@ -13,7 +13,8 @@ use homing_api::streams::Protocol;
 use homing_base::permit::{Ask, McpAsk};
 use homing_core::replicas::Outcome;
 use homing_mcp::headers::SESSION_ID;
-use homing_mcp::observe::{Framing, Observer, Seen};
+use homing_mcp::observe::shared::{Reading, Readings, SharedObserver};
+use homing_mcp::observe::{Framing, Seen};
 use hyper::header::{HeaderName, HeaderValue};
 use hyper::{HeaderMap, Method, StatusCode};
 
@@ -46,6 +47,16 @@ impl std::fmt::Debug for Tap {
 }
 
 impl Tap {
+    /// Notes that an HTTP/1 request comes next, whose JSON the gateway reads too.
+    pub(crate) fn share_readings(&mut self, readings: Readings) {
+        if let Self::Waiting(source) = self {
+            *self = Self::Http(Box::new(Http::new(source.clone())));
+        }
+        if let Self::Http(http) = self {
+            http.readings = Some(readings);
+        }
+    }
+
     pub(crate) fn on_sent(&mut self, bytes: &[u8]) {
         if let (Self::Waiting(source), Some(first)) = (&*self, bytes.trim_ascii_start().first()) {
             let source = source.clone();
@@ -56,9 +67,9 @@ impl Tap {
             };
         }
         match self {
-            Self::Http(http) => {
-                http.requests.push(bytes, &mut Requests(&http.source, &mut http.open))
-            }
+            Self::Http(http) => http
+                .requests
+                .push(bytes, &mut Requests(&http.source, &mut http.open, &mut http.readings)),
             Self::Lines(exchange) => exchange.on_sent(bytes),
             Self::Waiting(_) | Self::Off => {}
         }
@@ -139,13 +150,15 @@ pub(crate) struct Http {
     responses: Reader,
     /// The requests whose responses have not ended, oldest first.
     open: VecDeque<Exchange>,
+    /// What the gateway reads of the next request.
+    readings: Option<Readings>,
 }
 
 impl Http {
     fn new(source: Arc<CallSource>) -> Self {
         let (requests, responses) = (Reader::of_requests(), Reader::of_responses());
         // Few clients pipeline, and the first push would make room for four.
-        Self { source, requests, responses, open: VecDeque::with_capacity(1) }
+        Self { source, requests, responses, open: VecDeque::with_capacity(1), readings: None }
     }
 }
 
@@ -155,8 +168,10 @@ pub(crate) struct Exchange {
     /// `None` for lines.
     method: Option<Method>,
     is_rest: bool,
-    sent: Option<Observer>,
-    received: Option<Observer>,
+    sent: Option<SharedObserver>,
+    received: Option<SharedObserver>,
+    /// The reading of the response, if the gateway shares it.
+    reading: Option<Reading>,
     feed: Option<Box<Feed>>,
     /// What it says about a replica if it ends now.
     outcome: Option<Outcome>,
@@ -164,9 +179,18 @@ pub(crate) struct Exchange {
 
 impl Exchange {
     fn of_lines(source: Arc<CallSource>) -> Self {
-        let [sent, received] = [(); 2].map(|()| Some(Observer::new(Framing::Lines)));
+        let [sent, received] = [(); 2].map(|()| Some(Reading::default().observer(Framing::Lines)));
         let origin = Origin::new(source, None, Arc::default(), None);
-        Self { origin, method: None, is_rest: false, sent, received, feed: None, outcome: None }
+        Self {
+            origin,
+            method: None,
+            is_rest: false,
+            sent,
+            received,
+            reading: None,
+            feed: None,
+            outcome: None,
+        }
     }
 
     pub(crate) fn of_request(
@@ -174,13 +198,16 @@ impl Exchange {
         method: &str,
         target: &str,
         head: &Head<'_>,
+        readings: Option<Readings>,
     ) -> Self {
         let (mut call, traceparent) = (source.begin(CallKind::Http), head.header("traceparent"));
         call.set_request(method, target);
         call.trace(traceparent);
         let headers = body_headers(head);
         let rest = call.path.as_deref().and_then(|path| Seen::of_rest(method, path, &headers));
-        let sent = if method == "POST" { Framing::of(&headers).map(Observer::new) } else { None };
+        let (request, reading) = readings.map(|it| (it.request, it.response)).unzip();
+        let framing = Framing::of(&headers).filter(|_| method == "POST");
+        let sent = framing.map(|framing| request.unwrap_or_default().observer(framing));
         if let Some(id) = head.header(SESSION_ID.as_str()) {
             source.set_session(&mut call, id.as_bytes());
         } else if sent.is_some() {
@@ -196,6 +223,7 @@ impl Exchange {
             is_rest: rest.is_some(),
             sent,
             received: None,
+            reading,
             feed,
             outcome: Some(Outcome::Failed),
         };
@@ -254,8 +282,10 @@ impl Exchange {
                 self.feed = Some(Feed::unknown(&self.origin.source));
             }
         }
+        let reading = self.reading.take();
         if !self.origin.pending.is_empty() {
-            self.received = Framing::of(&body_headers(head)).map(Observer::new);
+            let framing = Framing::of(&body_headers(head));
+            self.received = framing.map(|framing| reading.unwrap_or_default().observer(framing));
             self.origin.pending.on_status(status, self.received.is_some());
             if let Some((code, rule)) = refusal.filter(|_| !status.is_success()) {
                 self.origin.pending.refuse_all(code, rule);
@@ -313,14 +343,14 @@ fn body_headers(head: &Head<'_>) -> HeaderMap {
     present.filter_map(|name| Some((HeaderName::from_static(name), value(name)?))).collect()
 }
 
-struct Requests<'a>(&'a Arc<CallSource>, &'a mut VecDeque<Exchange>);
+struct Requests<'a>(&'a Arc<CallSource>, &'a mut VecDeque<Exchange>, &'a mut Option<Readings>);
 
 impl Parts for Requests<'_> {
     fn on_head(&mut self, head: &Head<'_>) -> Next {
         let Some((method, target)) = head.request.filter(|_| self.1.len() < PIPELINE_MAX) else {
             return Next::Stop;
         };
-        self.1.push_back(Exchange::of_request(self.0, method, target, head));
+        self.1.push_back(Exchange::of_request(self.0, method, target, head, self.2.take()));
         if method == "CONNECT" { Next::Stop } else { Next::Body }
     }
 

@@ -105,6 +105,14 @@ impl Dialer {
         Ok((lease, stream))
     }
 
+    /// Lists the members that may offer a service and are not offline.
+    #[boxed]
+    pub async fn running_members(&self, tag: &TagRef, service: &Service) -> Vec<NodeId> {
+        let set = self.replica_set(tag, Some(service));
+        self.refresh(&set, CallLimit::PATIENT.timeout).await.ok();
+        set.running()
+    }
+
     /// Lists the members that have the same rules for this agent as the leased one.
     #[boxed]
     pub async fn members_like(&self, lease: &Lease, service: &Service) -> Vec<NodeId> {

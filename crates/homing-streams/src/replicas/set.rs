@@ -221,6 +221,12 @@ impl ReplicaSet {
         explain::shortage(&self.tag, self.service.as_ref(), &self.state.lock().chooser)
     }
 
+    pub(super) fn running(&self) -> Vec<NodeId> {
+        let chooser = &self.state.lock().chooser;
+        let offering = chooser.replicas().filter(|it| chooser.may_offer(it));
+        offering.filter(|it| it.health != ReplicaHealth::Offline).map(|it| it.peer).collect()
+    }
+
     fn has_ready_member(&self) -> bool {
         let chooser = &self.state.lock().chooser;
         chooser.replicas().any(|it| it.health == ReplicaHealth::Ready && chooser.may_offer(it))

@@ -9,6 +9,7 @@ use homing_api::calls::{CallKind, CallOutcome, Direction};
 use homing_api::streams::{Handling, Protocol, StreamState};
 use homing_base::{InstanceId, NodeId, Service};
 use homing_core::replicas::Outcome::{Failed, Served};
+use homing_mcp::observe::shared::Readings;
 use homing_transport::lanes::Switch;
 use homing_transport::reset::ResetCause;
 use parking_lot::Mutex;
@@ -123,6 +124,10 @@ impl Entry {
         if let Some(call) = &mut *self.record.lock() {
             call.backdate(by);
         }
+    }
+
+    pub(super) fn share_readings(&self, readings: Readings) {
+        self.tap.lock().share_readings(readings);
     }
 
     pub(super) fn stop_watching(&self) {

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Weak};
 
+use homing_mcp::observe::shared::Readings;
 use httparse::Header;
 use hyper::http::request::Parts;
 use hyper::{HeaderMap, StatusCode};
@@ -22,9 +23,16 @@ pub struct SharedCall {
 }
 
 impl SharedCalls {
-    /// Returns `None` unless the stream's host has offered to share it.
-    pub fn of(stream: &Stream) -> Option<Self> {
-        stream.is_shareable().then(|| Self(Arc::downgrade(&stream.open.entry)))
+    /// Returns the handle for a stream.
+    pub fn of(stream: &Stream) -> Self {
+        Self(Arc::downgrade(&stream.open.entry))
+    }
+
+    /// Spares the tap a second reading of the next request, while the stream is not shared.
+    pub fn share_readings(&self, readings: Readings) {
+        if let Some(entry) = self.0.upgrade() {
+            entry.share_readings(readings);
+        }
     }
 
     /// Notes that from now on, requests are reported with [`Self::begin`].
@@ -40,16 +48,22 @@ impl SharedCalls {
     }
 
     /// Begins the record of a request, unless the stream has ended.
-    pub fn begin(&self, request: &Parts) -> Option<SharedCall> {
+    pub fn begin(&self, request: &Parts, readings: Option<Readings>) -> Option<SharedCall> {
         let entry = self.0.upgrade()?;
         let head = Head { request: None, status: None, headers: &fields(&request.headers) };
         let method = request.method.as_str();
-        let exchange = Exchange::of_request(&entry.calls, method, request.uri.path(), &head);
+        let target = request.uri.path_and_query().map_or("/", |target| target.as_str());
+        let exchange = Exchange::of_request(&entry.calls, method, target, &head, readings);
         Some(SharedCall { entry, exchange: Mutex::new(exchange) })
     }
 }
 
 impl SharedCall {
+    /// Leaves no record.
+    pub fn discard(&self) {
+        self.exchange.lock().discard();
+    }
+
     /// Notes a piece of the request's body.
     pub fn on_sent(&self, bytes: &[u8]) {
         self.exchange.lock().on_sent(bytes);

@@ -17,27 +17,31 @@ const STATELESS: &str = "2026-07-28";
 
 /// A client that writes its own HTTP.
 #[derive(Clone)]
-struct Client {
+pub(super) struct Client {
     url: String,
     headers: Vec<(&'static str, String)>,
 }
 
-struct Response {
-    status: u16,
-    session: Option<String>,
+pub(super) struct Response {
+    pub(super) status: u16,
+    pub(super) session: Option<String>,
     body: BufReader<TcpStream>,
 }
 
 impl Client {
     fn of(home: &Home, service: &str) -> Self {
-        let url = home.json(&["url", "agent-b", service])["url"].as_str().unwrap().to_owned();
+        Self::to(home, "agent-b", service)
+    }
+
+    pub(super) fn to(home: &Home, peer: &str, service: &str) -> Self {
+        let url = home.json(&["url", peer, service])["url"].as_str().unwrap().to_owned();
         let accept = "application/json, text/event-stream";
         Self { url, headers: Vec::new() }
             .with("accept", accept)
             .with("content-type", "application/json")
     }
 
-    fn with(&self, name: &'static str, value: &str) -> Self {
+    pub(super) fn with(&self, name: &'static str, value: &str) -> Self {
         let mut client = self.clone();
         client.headers.retain(|(other, _)| *other != name);
         client.headers.push((name, value.to_owned()));
@@ -55,7 +59,7 @@ impl Client {
         stream
     }
 
-    fn send(&self, method: &str, body: &str) -> Response {
+    pub(super) fn send(&self, method: &str, body: &str) -> Response {
         let mut body = BufReader::new(self.begin(method, body));
         let head: Vec<_> =
             (&mut body).lines().map(Result::unwrap).take_while(|l| !l.is_empty()).collect();
@@ -63,15 +67,15 @@ impl Client {
         Response { status: head[0][9..12].parse().unwrap(), session: session.map(Into::into), body }
     }
 
-    fn post(&self, message: &Value) -> Response {
+    pub(super) fn post(&self, message: &Value) -> Response {
         self.send("POST", &message.to_string())
     }
 
-    fn initialize(&self) -> Response {
+    pub(super) fn initialize(&self) -> Response {
         self.post(&request(0, "initialize", json!({ "protocolVersion": "2025-06-18" })))
     }
 
-    fn open_session(&self) -> Self {
+    pub(super) fn open_session(&self) -> Self {
         self.with("mcp-session-id", &self.initialize().session.unwrap())
     }
 
@@ -99,11 +103,11 @@ impl Iterator for Response {
     }
 }
 
-fn request(id: u32, method: &str, params: Value) -> Value {
+pub(super) fn request(id: u32, method: &str, params: Value) -> Value {
     json!({ "jsonrpc": "2.0", "id": id, "method": method, "params": params })
 }
 
-fn call(id: u32, tool: &str) -> Value {
+pub(super) fn call(id: u32, tool: &str) -> Value {
     request(id, "tools/call", json!({ "name": tool }))
 }
 
@@ -217,7 +221,7 @@ fn a_session_has_its_own_process_and_belongs_to_one_peer() {
         (&error["id"], &error["error"]["data"]["code"]),
         (&json!(2), &json!("stream_broken"))
     );
-    assert_eq!(second.post(&call(3, "state")).status, 404);
+    assert_ne!(second.state()["pid"].as_u64().unwrap(), other["pid"], "a new process goes on");
     until_exit(&strangers);
     let last = client.open_session().state();
     b.json(&["expose", "rm", "docs"]);

@@ -23,6 +23,7 @@ mod relays;
 mod removals;
 mod routes;
 mod scale;
+mod sessions;
 mod slow_disks;
 mod tags;
 mod token_files;
