@@ -28,7 +28,7 @@ class Call:
         return (BEGUN / self.name).exists()
 
     def release(self) -> None:
-        (HOLDS / self.name).unlink()
+        (HOLDS / self.name).unlink(missing_ok=True)
 
     def servers(self, suffix: str = "") -> list[str]:
         """Returns a server's name for each time that the call ran."""

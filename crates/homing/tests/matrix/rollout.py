@@ -14,8 +14,8 @@ from fleet import Caller, Replica
 from processes import WAIT_LIMIT_SECONDS
 
 LONG_KINDS = ["progress", "question", "task"]
-# Longer than the silence after which a drain takes a stream for idle, and than any client's poll.
-HOLD_SECONDS = 5.5
+# Longer than the silence after which a drain takes a stream for idle.
+SILENCE_SECONDS = 3
 
 
 def say(text: str) -> None:
@@ -56,12 +56,12 @@ class Rollout:
         await self.connect()
         held = await self.hold(self.cells, f"across the stop of {first.name}")
         await self.join(others, ready=3)
-        await self.replace(first, self.cells, held)
+        await self.replace(first, self.cells, held, last="progress")
 
         by_tag = [cell for cell in self.lasting if cell.is_by_tag]
-        for replica in others:
+        for replica, last in zip(others, ["question", "task"], strict=True):
             held = await self.hold(by_tag, f"across the stop of {replica.name}")
-            await self.replace(replica, by_tag, held)
+            await self.replace(replica, by_tag, held, last)
 
         await self.release(await self.hold(self.lasting, "after the restarts"))
         await self.check_rules()
@@ -84,7 +84,8 @@ class Rollout:
             call.release()
         await until_ended(held)
 
-    async def replace(self, old: Replica, cells: list[Cell], held: list[Call]) -> None:
+    async def replace(self, old: Replica, cells: list[Cell], held: list[Call], last: str) -> None:
+        """Replaces a daemon and its servers. In the end, only `last` calls hold up its stop."""
         new = Replica(old.name, 2, f"{old.name}-moved" if self.is_takeover else old.home)
         await new.start_servers()
         when = f"during the stop of {old.name}"
@@ -96,7 +97,12 @@ class Rollout:
             await self.caller.until_reaches(new)
         stop = asyncio.create_task(old.stop())
         await self.caller.until_ready(3 if self.is_takeover else 2)
-        begun = await self.work_during_drain(cells, held, when)
+        begun = await self.work_during_drain(cells, held, last, when)
+        await asyncio.wait([stop], timeout=WAIT_LIMIT_SECONDS)
+        if not stop.done():
+            # The stop then names what it was still waiting for.
+            self.faults.append(f"{old.name} went on draining after its work had ended")
+            old.daemon.terminate()
         printed = await asyncio.wait_for(stop, WAIT_LIMIT_SECONDS)
         say(printed.strip())
         if not printed.startswith("✓"):
@@ -109,17 +115,19 @@ class Rollout:
             if old.server_name in call.servers():
                 call.result = "ran on the replica that was draining"
 
-    async def work_during_drain(self, cells: list[Cell], held: list[Call], when: str) -> list[Call]:
+    async def work_during_drain(self, cells: list[Cell], held: list[Call], last: str, when: str) -> list[Call]:
         """Begins new calls while the held ones are open, then ends those. Returns the new ones."""
         by_tag = [cell for cell in cells if cell.is_by_tag]
         moved = self.calls.begin_each(by_tag, ["plain", "question"], when)
-        await asyncio.gather(until_ended(moved), asyncio.sleep(HOLD_SECONDS))
-        await self.release([call for call in held if call.cell.is_by_tag])
+        await until_ended(moved)
+        await self.release([call for call in held if call.cell.is_by_tag and call.kind != last])
 
-        # Calls by name wait for the successor, but only for 30 s, so they begin last.
+        # Calls by name wait for the successor, but only for 30 s, so they begin late.
         by_name = [cell for cell in cells if not cell.is_by_tag]
         waiting = self.calls.begin_each(by_name, ["plain"], when)
-        await self.release([call for call in held if not call.cell.is_by_tag])
+        await self.release([call for call in held if call.kind != last])
+        await asyncio.sleep(SILENCE_SECONDS)
+        await self.release(held)
         return moved + waiting
 
     async def call_steadily(self, when: str) -> None:
