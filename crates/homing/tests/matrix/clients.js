@@ -50,7 +50,9 @@ async function typescript2025(address) {
 async function typescript2026(address) {
   const { Client, StreamableHTTPClientTransport } = require("@modelcontextprotocol/client");
   const { StdioClientTransport } = require("@modelcontextprotocol/client/stdio");
-  const client = new Client(INFO, { capabilities, versionNegotiation: { mode: "auto" } });
+  // This keeps a subscription open, which must not hold up a stop.
+  const listChanged = { tools: { onChanged() {} } };
+  const client = new Client(INFO, { capabilities, listChanged, versionNegotiation: { mode: "auto" } });
   client.setRequestHandler("elicitation/create", answer);
   await connect(client, address, StdioClientTransport, StreamableHTTPClientTransport);
   assert.equal(client.getNegotiatedProtocolVersion(), "2026-07-28");

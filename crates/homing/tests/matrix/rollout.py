@@ -115,7 +115,9 @@ class Rollout:
             if old.server_name in call.servers():
                 call.result = "ran on the replica that was draining"
 
-    async def work_during_drain(self, cells: list[Cell], held: list[Call], last: str, when: str) -> list[Call]:
+    async def work_during_drain(
+        self, cells: list[Cell], held: list[Call], last: str, when: str
+    ) -> list[Call]:
         """Begins new calls while the held ones are open, then ends those. Returns the new ones."""
         by_tag = [cell for cell in cells if cell.is_by_tag]
         moved = self.calls.begin_each(by_tag, ["plain", "question"], when)

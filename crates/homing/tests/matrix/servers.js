@@ -44,9 +44,12 @@ function createServer() {
     return call;
   });
   tool("question", async (call, extra) => {
-    const options = { relatedRequestId: extra.requestId, timeout: HOUR_MS };
-    const answer = await server.server.elicitInput({ message: call, requestedSchema: FORM }, options);
-    return answer.content.value;
+    const ask = (options) =>
+      server.server.elicitInput({ message: call, requestedSchema: FORM }, { ...options, timeout: HOUR_MS });
+    // Over HTTP, the first question is part of the call's response, and the second takes the GET stream.
+    const first = await ask({ relatedRequestId: extra.requestId });
+    const second = await ask({});
+    return first.content.value === call ? second.content.value : "the answer to another question";
   });
   server.experimental.tasks.registerToolTask("task", TOOL, {
     async createTask({ call }, { taskStore }) {
