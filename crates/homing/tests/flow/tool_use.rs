@@ -37,6 +37,7 @@ fn answer(origin: &str, path: &str, asked: &Value) -> (u16, Value) {
     });
     match (path, result(asked)) {
         ("/mcp", _) if asked.is_null() => (405, Value::Null),
+        ("/sse", _) => (405, Value::Null),
         ("/mcp", Some(result)) => (200, json!({ "id": asked["id"], "result": result })),
         ("/mcp", None) => (404, json!({ "id": asked["id"], "error": { "code": -32_601 } })),
         ("/.well-known/oauth-protected-resource/mcp", _) => (200, json!({ "resource": origin })),
@@ -100,7 +101,7 @@ fn a_rate_spares_the_handshake_and_one_answer_but_only_at_an_mcp_server() {
     let root = root(&a);
     let initialize = request(1, "initialize", json!({})).to_string();
     let status = |path| send(&format!("{root}{path}"), "POST", "", &initialize).0[9..12].to_owned();
-    assert_eq!(["/mcp", "/mcp", "/"].map(status), ["200"; 3]);
+    assert_eq!(["/sse", "/mcp", "/mcp", "/"].map(status), ["405", "200", "200", "200"]);
     assert_eq!(ask(&root, "tools/call", json!({ "name": "ask" }))["result"]["requestState"], "a");
     for (tool, state, is_free) in
         [("ask", "b", false), ("report", "a", false), ("ask", "a", true), ("ask", "a", false)]

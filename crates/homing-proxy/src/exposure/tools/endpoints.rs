@@ -11,7 +11,8 @@ use homing_base::permit::{Ask, McpAsk};
 use homing_mcp::methods::{Access, Protocol};
 use homing_mcp::observe::Seen;
 use homing_streams::calls::CallSource;
-use hyper::{Method, Request, Uri};
+use hyper::header::AUTHORIZATION;
+use hyper::{Method, Request, StatusCode, Uri};
 use parking_lot::Mutex;
 
 use super::limits::ENDPOINTS_MAX;
@@ -47,6 +48,8 @@ pub(super) struct Trial {
     source: Arc<CallSource>,
     method: Method,
     uri: Uri,
+    /// Whether it is for a usual endpoint, and has neither a query nor credentials.
+    may_be_probe: bool,
     stage: Mutex<Stage>,
 }
 
@@ -67,7 +70,11 @@ impl Trial {
         request: &Request<B>,
     ) -> Self {
         let method = request.method().clone();
-        Self { endpoints, source, method, uri: request.uri().clone(), stage: Stage::Nothing.into() }
+        let uri = request.uri().clone();
+        let may_be_probe = uri.query().is_none()
+            && !request.headers().contains_key(AUTHORIZATION)
+            && source.permit().is_mcp_endpoint(uri.path());
+        Self { endpoints, source, method, uri, may_be_probe, stage: Stage::Nothing.into() }
     }
 
     pub(super) fn on_request(&self, seen: &Seen) {
@@ -85,6 +92,20 @@ impl Trial {
         matches!(*self.stage.lock(), Stage::Session | Stage::Call)
     }
 
+    /// Gives back a failed attempt with which a client looks for the endpoint, its transport, its
+    /// version or the way to sign in.
+    pub(super) fn on_status(&self, status: StatusCode) {
+        let is_probe = match status.as_u16() {
+            307 | 308 | 404 | 405 => true,
+            // At the root, these may be a web server's answer to a guessed password.
+            400 | 401 => self.uri.path().contains(|c| c != '/'),
+            _ => false,
+        };
+        if is_probe && self.may_be_probe && *self.stage.lock() == Stage::Session {
+            self.refund();
+        }
+    }
+
     pub(super) fn on_response(&self, seen: &Seen) {
         let answers_call = seen.has_content || seen.needs_input || seen.task.is_some();
         let stage = *self.stage.lock();
@@ -98,8 +119,12 @@ impl Trial {
 
     /// Notes that the request has turned out to be part of an MCP session, and not a call.
     pub(super) fn on_session(&self) {
-        *self.stage.lock() = Stage::Over;
         self.endpoints.insert(&self.uri);
+        self.refund();
+    }
+
+    fn refund(&self) {
+        *self.stage.lock() = Stage::Over;
         let http = Some((self.method.as_str(), self.uri.path()));
         self.source.refund(&Ask { http, mcp: Some(McpAsk::Session) });
     }

@@ -78,6 +78,9 @@ impl Exchange {
             }
             return response.map(Either::Left);
         }
+        if let Some(trial) = &self.dialogue.trial {
+            trial.on_status(status);
+        }
         if admission.needs_metadata && status.is_success() {
             return metadata(response.map(B::boxed_unsync), scope).await.map(Either::Right);
         }

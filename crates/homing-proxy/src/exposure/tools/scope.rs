@@ -57,10 +57,10 @@ impl<'a> Scope<'a> {
         let uri = request.uri();
         let is_exposed_endpoint = matches!(
             permit.backend(),
-            Some(Backend::Web { base, .. }) if base.ends_with("/mcp") && uri.path() == "/"
+            Some(Backend::Web { base, .. }) if base.ends_with("/mcp") || base.ends_with("/sse")
         );
         let signs_in = || self.state.sign_in.lock().step(request.method(), uri).is_some();
-        is_exposed_endpoint
+        (is_exposed_endpoint && uri.path() == "/")
             || (self.is_mcp && (permit.is_mcp_endpoint(uri.path()) || signs_in()))
             || self.state.endpoints.contains(uri)
             || self.state.feeds.find(self.peer, uri).is_some()
