@@ -108,7 +108,7 @@ impl SignIn {
 
 /// The path of a resource or issuer may follow, but nothing that could lead out of the folder.
 fn is_well_known(path: &str) -> bool {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/-_.~@".contains(&byte);
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/-_.~@:".contains(&byte);
     DOCUMENTS.iter().filter_map(|name| path.strip_prefix(name)).any(|rest| {
         (rest.is_empty() || rest.starts_with('/'))
             && rest.bytes().all(is_plain)

@@ -280,7 +280,7 @@ fn signing_in_covers_only_metadata_and_the_servers_own_endpoints() {
     assert!(sign_in.on_metadata(issuer.to_string().as_bytes()));
     assert!(!sign_in.on_metadata(b"[]"));
     for (method, path, expected) in [
-        (Method::GET, "/.well-known/oauth-protected-resource/mcp", true),
+        (Method::GET, "/.well-known/oauth-protected-resource/@tag:a/mcp", true),
         (Method::GET, "/.well-known/oauth-protected-resource/../../admin", false),
         (Method::GET, "/.well-known/oauth-protected-resource/%2e%2e", false),
         (Method::GET, "/.well-known/oauth-protected-resource?page=admin", false),
