@@ -4,6 +4,7 @@
 
 pub mod handshake;
 pub mod headers;
+pub mod message;
 pub mod methods;
 pub mod observe;
 pub mod renumber;

@@ -6,6 +6,7 @@
 
 mod digest;
 mod members;
+pub(crate) mod parts;
 mod rest;
 pub mod roots;
 mod seen;
@@ -151,6 +152,8 @@ struct Scanner {
     /// Reads a `requestState`, which is too long to keep.
     digest: Digest,
     draft: Draft,
+    /// `None` unless the whole text is held.
+    parts: Option<parts::Parts>,
 }
 
 impl Scanner {
@@ -186,6 +189,9 @@ impl Scanner {
     }
 
     fn on_inner_byte(&mut self, byte: u8, found: &mut impl FnMut(Seen)) {
+        if let Some(parts) = self.parts.as_mut().filter(|_| self.skipped == 0) {
+            parts.on_byte(byte, self.draft.seen.bytes as usize);
+        }
         match (byte, self.member()) {
             (b'"', _) => {
                 self.is_in_string = true;
@@ -248,6 +254,9 @@ impl Scanner {
             let mut text = String::from_utf8_lossy(&self.text);
             if text.contains('\\') {
                 text = serde_json::from_str(&format!("\"{text}\"")).map_or(text, Cow::Owned);
+            }
+            if let (Some(parts), Some((place, None))) = (&mut self.parts, self.objects.last()) {
+                parts.on_key(*place, &text);
             }
             match self.objects.last_mut() {
                 Some((_, Some(member))) => self.draft.on_value(*member, Value::from(text)),

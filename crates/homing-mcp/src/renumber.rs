@@ -44,7 +44,7 @@ pub fn unmark(text: &str, seen: &Seen) -> Option<(u32, String)> {
 }
 
 /// Replaces the value at `path` by the JSON text `new`. All other values keep their text.
-fn replaced(json: &str, path: &[&str], new: &str) -> Option<String> {
+pub(crate) fn replaced(json: &str, path: &[&str], new: &str) -> Option<String> {
     let Some((key, rest)) = path.split_first() else { return Some(new.to_owned()) };
     let mut members: BTreeMap<String, &RawValue> = serde_json::from_str(json).ok()?;
     let inner = RawValue::from_string(replaced(members.get(*key)?.get(), rest, new)?).ok()?;

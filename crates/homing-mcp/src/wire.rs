@@ -26,7 +26,7 @@ pub const INVALID_PARAMS: i64 = -32_602;
 /// The error code for missing or wrong `Mcp-*` headers (MCP 2026-07-28).
 pub const HEADER_MISMATCH: i64 = -32_020;
 /// The first implementation-defined code; MCP's SDKs use it for a closed connection.
-const CONNECTION_CLOSED: i64 = -32_000;
+pub(crate) const CONNECTION_CLOSED: i64 = -32_000;
 
 /// The method with which a client begins a session.
 pub const INITIALIZE: &str = "initialize";

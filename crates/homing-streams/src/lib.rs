@@ -14,6 +14,7 @@ pub mod drain;
 pub mod failed_calls;
 pub mod forward;
 pub mod http1;
+pub mod lines;
 pub mod local;
 mod predecessors;
 pub mod replicas;
