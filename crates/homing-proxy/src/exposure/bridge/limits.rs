@@ -4,6 +4,10 @@ use std::time::Duration;
 
 /// How long a session without requests and event streams keeps its process.
 pub(super) const SESSION_IDLE_MAX: Duration = Duration::from_secs(30 * 60);
+/// The same for one with an unfinished task or question, which would end with the process.
+pub(super) const WORK_IDLE_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+/// The unfinished tasks and questions that are remembered per process. The oldest is forgotten.
+pub(super) const WORK_MAX: usize = 1_024;
 /// How often a session checks whether it has expired or its peer has lost trust.
 pub(super) const CHECK_PERIOD: Duration = Duration::from_secs(2);
 /// How long a cancelled request counts as a possible cause of log messages.

@@ -14,6 +14,7 @@ mod request;
 mod response;
 mod routes;
 mod session;
+mod work;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -21,11 +22,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use data_encoding::HEXLOWER;
 use homing_base::NodeId;
 use homing_control::agent::AgentHandle;
-use homing_mcp::headers::{SESSION_ID, stateless_version};
-use homing_mcp::wire::{INITIALIZE, Message};
+use homing_mcp::handshake::Handshake;
+use homing_mcp::headers::SESSION_ID;
+use homing_mcp::message::{Message, NO_ID, Part};
 use homing_system::random::random_seed;
 use hyper::{HeaderMap, Method, Request, StatusCode};
-use serde_json::Value;
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::timeout;
 use tracing::{debug, warn};
@@ -79,7 +80,7 @@ impl Bridge {
         request: Request<impl PostBody>,
         caller: Caller<'_>,
     ) -> Response {
-        self.dispatch(request, caller).await.unwrap_or_else(|e| e.into_response(&Value::Null))
+        self.dispatch(request, caller).await.unwrap_or_else(|e| e.into_response(NO_ID))
     }
 
     async fn dispatch(
@@ -99,7 +100,7 @@ impl Bridge {
             Method::POST => {
                 debug!("waiting for the request's body");
                 let post = Post::read(headers, body, &self.budget).await?;
-                let id = post.single().and_then(Message::request_id).cloned().unwrap_or_default();
+                let id = post.single().and_then(Message::request_id).unwrap_or(NO_ID).to_owned();
                 Ok(self.post(headers, post, caller).await.unwrap_or_else(|e| e.into_response(&id)))
             }
             Method::GET if headers.contains_key(SESSION_ID) => {
@@ -125,8 +126,8 @@ impl Bridge {
     ) -> Result<Response, Rejection> {
         if let Some(message) = post.single() {
             let by_header = request::other_version(headers).is_some();
-            let by_body = stateless_version(message).is_some();
-            if message.method() == Some(INITIALIZE) && !(by_header && by_body) {
+            let by_body = message.seen.version.is_some();
+            if Handshake::begins(&message.seen) && !(by_header && by_body) {
                 return self.initialize(post, caller).await;
             }
             if !headers.contains_key(SESSION_ID) && (by_header || by_body) {
@@ -173,7 +174,7 @@ impl Bridge {
         Ok(match first {
             Some(reply) if reply.response_id().is_some() => {
                 self.note_reply(&reply);
-                let code = reply.value["error"]["code"].as_i64();
+                let code = reply.seen.error_code;
                 response::json(code.map_or(StatusCode::OK, response::status_of), reply.line)
             }
             first => response::events(first, outlet),
@@ -182,7 +183,7 @@ impl Bridge {
 
     /// Returns whether a response is a result, which shows that the command is an MCP server.
     fn note_reply(&self, reply: &Message) -> bool {
-        let is_result = reply.value.get("result").is_some();
+        let is_result = reply.has(Part::Result);
         self.has_answered.fetch_or(is_result, Ordering::Relaxed);
         is_result
     }

@@ -3,10 +3,11 @@
 use std::fmt::Display;
 use std::sync::Arc;
 
-use homing_mcp::headers::{VERSION, mirrored, represents, stateless_version};
+use homing_mcp::handshake::Handshake;
+use homing_mcp::headers::{VERSION, represents};
+use homing_mcp::message::{Frame, Message};
 use homing_mcp::wire::{
-    Frame, HEADER_MISMATCH, INITIALIZE, INVALID_PARAMS, MESSAGE_BYTES_MAX, METHOD_NOT_FOUND,
-    Message, PARSE_ERROR, too_large,
+    HEADER_MISMATCH, INVALID_PARAMS, MESSAGE_BYTES_MAX, METHOD_NOT_FOUND, PARSE_ERROR, too_large,
 };
 use http_body_util::BodyExt;
 use hyper::body::{Body, Bytes};
@@ -53,7 +54,7 @@ impl Post {
         if let Some(defect) = defect {
             return Err(Rejection::with_code(PARSE_ERROR, defect.message));
         }
-        if messages.is_empty() || !messages.iter().all(is_well_formed) {
+        if messages.is_empty() || !messages.iter().all(Message::is_well_formed) {
             return Err(Rejection::new(StatusCode::BAD_REQUEST, "expected a JSON-RPC 2.0 message"));
         }
         let accepts_events = media_types(headers, ACCEPT).any(|kind| kind == EVENT_STREAM);
@@ -91,15 +92,6 @@ async fn collect(
     Ok((bytes, memory))
 }
 
-/// Returns whether a server can be expected to answer or accept the message (JSON-RPC 2.0 §4, §5).
-fn is_well_formed(message: &Message) -> bool {
-    let has = |key| message.value.get(key).is_some();
-    let is_call = message.method().is_some()
-        && message.request_id().is_none_or(|id| id.is_string() || id.is_i64() || id.is_u64());
-    let is_response = message.response_id().is_some() && (has("result") || has("error"));
-    message.value["jsonrpc"] == "2.0" && (is_call || is_response)
-}
-
 fn media_types(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = String> {
     let lists = headers.get_all(name).into_iter().filter_map(|value| value.to_str().ok());
     let kinds = lists.flat_map(|list| list.split(',')).filter_map(|item| item.split(';').next());
@@ -122,18 +114,18 @@ pub(super) fn other_version(headers: &HeaderMap) -> Option<&str> {
 
 /// Checks that the headers of a stateless request agree with its body (MCP 2026-07-28).
 pub(super) fn check_stateless(headers: &HeaderMap, request: &Message) -> Result<(), Rejection> {
-    if stateless_version(request).is_none() {
+    if request.seen.version.is_none() {
         let why = "a request without a session must name its protocol version in params._meta";
         return Err(Rejection::with_code(INVALID_PARAMS, why));
     }
-    for (name, text) in mirrored(request) {
+    for (name, text) in request.mirrored() {
         let values: Vec<_> = headers.get_all(&name).iter().collect();
-        if !matches!(values[..], [value] if represents(value, text)) {
+        if !matches!(values[..], [value] if represents(value, &text)) {
             let why = format!("the header {name} is missing or differs from the body");
             return Err(Rejection::with_code(HEADER_MISMATCH, why));
         }
     }
-    if request.method() == Some(INITIALIZE) {
+    if Handshake::begins(&request.seen) {
         return Err(Rejection::with_code(METHOD_NOT_FOUND, "this version has no handshake"));
     }
     Ok(())

@@ -2,15 +2,16 @@
 
 use futures_util::stream::{self, StreamExt};
 use homing_api::{ApiError, Code};
+use homing_mcp::message::Message;
 use homing_mcp::wire::{
-    HEADER_MISMATCH, INVALID_PARAMS, INVALID_REQUEST, METHOD_NOT_FOUND, Message, PARSE_ERROR,
+    HEADER_MISMATCH, INVALID_PARAMS, INVALID_REQUEST, METHOD_NOT_FOUND, PARSE_ERROR,
 };
 use http_body_util::combinators::BoxBody;
 use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::StatusCode;
 use hyper::body::{Bytes, Frame};
 use hyper::header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::time::timeout;
 use tracing::debug;
 
@@ -43,7 +44,7 @@ impl Rejection {
     }
 
     /// Builds the response for the request `id`, which is `null` if it is unknown.
-    pub(super) fn into_response(self, id: &Value) -> Response {
+    pub(super) fn into_response(self, id: &str) -> Response {
         debug!(reason = self.message, "answering with an error");
         let error = json!({ "code": self.code, "message": self.message });
         let mut response = json(self.status, Message::error_response(id, &error).line);

@@ -14,19 +14,18 @@ use std::collections::{BTreeMap, VecDeque};
 
 use homing_api::{ApiError, Code};
 use homing_base::Mono;
-use homing_mcp::wire::{CANCELLED, INITIALIZE, LISTEN, METHOD_NOT_FOUND, Message};
-use serde_json::{Value, json};
+use homing_mcp::message::{Message, Part};
+use homing_mcp::methods::Effect;
+use homing_mcp::wire::METHOD_NOT_FOUND;
+use serde_json::json;
 use tokio::sync::mpsc::Sender;
 
-use super::limits::{AFTERMATH_MAX, BACKLOG_MAX, PENDING_MAX, SESSION_IDLE_MAX};
+use super::limits::{AFTERMATH_MAX, BACKLOG_MAX, PENDING_MAX, SESSION_IDLE_MAX, WORK_IDLE_MAX};
+use super::work::Work;
 
-const SUBSCRIPTION_ID: &str = "io.modelcontextprotocol/subscriptionId";
-const LOG_LEVEL: &str = "io.modelcontextprotocol/logLevel";
-const LOG: &str = "notifications/message";
 /// The levels of log messages, in rising severity (RFC 5424).
 const LEVELS: [&str; 8] =
     ["debug", "info", "notice", "warning", "error", "critical", "alert", "emergency"];
-const PROGRESS_TOKEN: &str = "progressToken";
 
 /// The open HTTP responses of one process.
 #[derive(Debug)]
@@ -39,6 +38,7 @@ pub(super) struct Routes {
     /// The GET streams, oldest first.
     listeners: Vec<Route>,
     backlog: VecDeque<Message>,
+    work: Work,
     next_id: u64,
     last_use: Mono,
     /// Whether the session has got past a client's opening request.
@@ -60,17 +60,17 @@ pub(super) struct Route {
 #[derive(Debug)]
 struct Pending {
     route: Route,
-    method: String,
-    client_id: Value,
-    server_id: Value,
-    client_token: Option<Value>,
+    effect: Effect,
+    client_id: String,
+    server_id: String,
+    client_token: Option<String>,
     /// The lowest severity of the log messages that the request has asked for.
     log_level: Option<usize>,
 }
 
 #[derive(Debug)]
 struct Abandoned {
-    server_id: Value,
+    server_id: String,
     log_level: Option<usize>,
     since: Mono,
 }
@@ -90,6 +90,7 @@ impl Routes {
             abandoned: VecDeque::new(),
             listeners: Vec::new(),
             backlog: VecDeque::new(),
+            work: Work::default(),
             next_id: 0,
             last_use: now,
             is_established: false,
@@ -103,32 +104,35 @@ impl Routes {
         route: &Route,
         message: &mut Message,
     ) -> Result<(), ApiError> {
-        let (Some(method), Some(client_id)) = (message.method(), message.request_id().cloned())
-        else {
-            if message.method() == Some(CANCELLED) {
+        let Some(client_id) = message.request_id().map(str::to_owned) else {
+            if let Some(id) = &message.seen.cancels {
                 // A server does not have to respond to a cancelled request.
-                self.requests.remove(&message.params()["requestId"].to_string());
+                self.requests.remove(id);
             }
             return Ok(());
         };
         self.check_room()?;
-        self.is_established |= ![INITIALIZE, "server/discover"].contains(&method);
-        let method = method.to_owned();
-        let client_token = message.params()["_meta"].get(PROGRESS_TOKEN).cloned();
-        let log_level = severity(&message.params()["_meta"][LOG_LEVEL]);
-        let mut server_id = client_id.clone();
+        self.is_established |= !message.is_greeting();
+        self.work.on_request(&message.seen);
+        let mut pending = Pending {
+            route: route.clone(),
+            effect: message.seen.effect(),
+            server_id: client_id.clone(),
+            client_id,
+            client_token: message.seen.progress_token.clone(),
+            log_level: severity(message, Part::WantedLevel),
+        };
         if self.is_stateless {
             self.next_id += 1;
-            server_id = self.next_id.into();
-            message.replace(&["id"], &server_id);
-            message.replace(&["params", "_meta", PROGRESS_TOKEN], &server_id);
+            pending.server_id = self.next_id.to_string();
+            pending.client_token = message.json(Part::WantedProgress).map(str::to_owned);
+            message.replace(Part::Id, &pending.server_id);
+            message.replace(Part::WantedProgress, &pending.server_id);
         }
-        let key = server_id.to_string();
+        let key = pending.server_id.clone();
         if self.requests.contains_key(&key) {
             return Err(ApiError::new(Code::Usage, format!("request {key} is still pending")));
         }
-        let pending =
-            Pending { route: route.clone(), method, client_id, server_id, client_token, log_level };
         self.requests.insert(key, pending);
         Ok(())
     }
@@ -160,10 +164,8 @@ impl Routes {
         let mut cancellations = Vec::new();
         self.requests.retain(|_, pending| {
             if pending.route.number == number && self.is_stateless {
-                let params = json!({ "requestId": pending.server_id });
-                let cancel = json!({ "jsonrpc": "2.0", "method": CANCELLED, "params": params });
-                cancellations.push(Message::new(cancel));
-                if pending.method != LISTEN {
+                cancellations.push(Message::cancellation(&pending.server_id));
+                if pending.effect != Effect::Listens {
                     let server_id = pending.server_id.clone();
                     self.abandoned.push_back(Abandoned {
                         server_id,
@@ -186,12 +188,13 @@ impl Routes {
     /// Routes a server's message. Returns `None` if it was dropped or put in the backlog.
     pub(super) fn on_output(&mut self, mut message: Message) -> Option<Delivery> {
         if let Some(id) = message.response_id() {
-            self.abandoned.retain(|request| request.server_id != *id);
-            let pending = self.requests.remove(&id.to_string())?;
+            self.abandoned.retain(|request| request.server_id != id);
+            let pending = self.requests.remove(id)?;
             self.on_response(&pending, &mut message);
             return Some(Delivery::Client(pending.route, message));
         }
-        let route = if message.method()? == "notifications/progress" {
+        message.seen.method.as_ref()?;
+        let route = if message.seen.id.is_none() && message.seen.effect() == Effect::Continues {
             self.route_progress(&mut message)?
         } else if self.is_stateless {
             return self.route_stateless(message);
@@ -208,32 +211,36 @@ impl Routes {
     }
 
     fn on_response(&mut self, pending: &Pending, response: &mut Message) {
-        self.is_established |= response.value.get("result").is_some();
-        if pending.method == INITIALIZE {
-            self.version = response.value["result"]["protocolVersion"].as_str().map(str::to_owned);
+        self.is_established |= response.has(Part::Result);
+        self.work.on_response(&response.seen);
+        if pending.effect == Effect::Opens {
+            self.version = response.text(Part::Negotiated);
         }
         if self.is_stateless {
-            response.replace(&["id"], &pending.client_id);
-            response.replace(&["result", "_meta", SUBSCRIPTION_ID], &pending.client_id);
+            response.replace(Part::Id, &pending.client_id);
+            if pending.effect == Effect::Listens {
+                response.replace_ended_subscription(&pending.client_id);
+            }
         }
     }
 
     fn route_progress(&self, progress: &mut Message) -> Option<Route> {
-        let token = &progress.params()[PROGRESS_TOKEN];
+        let token = progress.seen.progress_token.as_ref()?;
         if !self.is_stateless {
             let own = self.posts().find(|pending| pending.client_token.as_ref() == Some(token));
             // The progress of a task goes on after the response that created it.
             return own.map(|pending| &pending.route).or(self.listeners.last()).cloned();
         }
         let pending = self.posts().find(|pending| pending.server_id == *token)?;
-        progress.replace(&["params", PROGRESS_TOKEN], pending.client_token.as_ref()?);
+        progress.replace(Part::Progress, pending.client_token.as_ref()?);
         Some(pending.route.clone())
     }
 
     fn route_in_session(&self, message: &Message) -> Option<Route> {
-        let (post, get) = (self.newest_post(), self.listeners.last());
+        let post = self.newest_post();
+        let get = self.listeners.last();
         let is_about_a_request =
-            message.request_id().is_some() || matches!(message.method(), Some(LOG | CANCELLED));
+            message.request_id().is_some() || message.is_log() || message.seen.cancels.is_some();
         if is_about_a_request { post.or(get) } else { get.or(post) }.cloned()
     }
 
@@ -243,31 +250,31 @@ impl Routes {
             let error = json!({ "code": METHOD_NOT_FOUND, "message": why });
             return Some(Delivery::Server(Message::error_response(id, &error)));
         }
-        if message.method() == Some(CANCELLED) {
+        if let Some(id) = &message.seen.cancels {
             // This is how a server ends a subscription.
-            self.requests.remove(&message.params()["requestId"].to_string());
+            self.requests.remove(id);
             return None;
         }
-        let Some(id) = message.params()["_meta"].get(SUBSCRIPTION_ID) else {
+        let Some(id) = message.json(Part::Subscription) else {
             return Some(Delivery::Client(self.only_cause(&message)?.clone(), message));
         };
-        let pending = self.posts().find(|pending| pending.server_id == *id)?;
-        message.replace(&["params", "_meta", SUBSCRIPTION_ID], &pending.client_id);
+        let pending = self.posts().find(|pending| pending.server_id == id)?;
+        message.replace(Part::Subscription, &pending.client_id);
         Some(Delivery::Client(pending.route.clone(), message))
     }
 
     /// Returns the response to the one stateless request that can have caused a notification.
     fn only_cause(&self, notification: &Message) -> Option<&Route> {
-        let method = notification.method()?;
-        // These outlast the request that asked for them, so only a subscription receives them.
-        let lasting = ["resources/", "tasks", "elicitation/"];
-        let subject = method.trim_start_matches("notifications/");
-        if method.ends_with("/list_changed") || lasting.iter().any(|s| subject.starts_with(s)) {
+        let is_log = notification.is_log();
+        // MCP's other notifications outlast the request that asked for them, so only a
+        // subscription receives them.
+        if !is_log && notification.seen.entry().is_some() {
             return None;
         }
-        let level = severity(&notification.params()["level"]).unwrap_or(LEVELS.len());
-        let fits = |asked: Option<usize>| method != LOG || asked.is_some_and(|l| l <= level);
-        let mut causes = self.requests.values().filter(|p| p.method != LISTEN && fits(p.log_level));
+        let level = severity(notification, Part::Level).unwrap_or(LEVELS.len());
+        let fits = |asked: Option<usize>| !is_log || asked.is_some_and(|l| l <= level);
+        let mut causes =
+            self.requests.values().filter(|p| p.effect != Effect::Listens && fits(p.log_level));
         let route = &causes.next()?.route;
         let is_only = causes.next().is_none() && !self.abandoned.iter().any(|a| fits(a.log_level));
         (is_only && route.has_events).then_some(route)
@@ -279,7 +286,7 @@ impl Routes {
     }
 
     fn newest_post(&self) -> Option<&Route> {
-        let calls = self.posts().filter(|pending| pending.method != LISTEN);
+        let calls = self.posts().filter(|pending| pending.effect != Effect::Listens);
         calls.map(|pending| &pending.route).max_by_key(|route| route.number)
     }
 
@@ -292,18 +299,31 @@ impl Routes {
             .collect()
     }
 
-    /// Returns when the last response ended, or `None` while one is open.
-    pub(super) fn idle_since(&self) -> Option<Mono> {
-        (self.requests.is_empty() && self.listeners.is_empty()).then_some(self.last_use)
+    /// Returns whether no response is open.
+    pub(super) fn is_idle(&self) -> bool {
+        self.requests.is_empty() && self.listeners.is_empty()
     }
 
     pub(super) fn is_expired(&self, now: Mono) -> bool {
-        self.idle_since().is_some_and(|since| now.since(since) >= SESSION_IDLE_MAX)
+        let limit = if self.work.is_empty() { SESSION_IDLE_MAX } else { WORK_IDLE_MAX };
+        self.is_idle() && now.since(self.last_use) >= limit
+    }
+
+    /// Ranks the session's claim to its process, or returns `None` if it must not be ended.
+    ///
+    /// A client that has forgotten a session may leave a stream or a task behind, so these protect
+    /// it only for a while.
+    pub(super) fn claim(&self, now: Mono) -> Option<(bool, Mono)> {
+        let is_running = self.requests.values().any(|pending| pending.effect != Effect::Listens);
+        let is_attended = !self.is_idle() || !self.work.is_empty();
+        let is_protected = is_attended && now.since(self.last_use) < SESSION_IDLE_MAX;
+        (!is_running && !is_protected).then_some((is_attended, self.last_use))
     }
 }
 
-fn severity(level: &Value) -> Option<usize> {
-    LEVELS.iter().position(|name| level.as_str() == Some(*name))
+fn severity(message: &Message, part: Part) -> Option<usize> {
+    let level = message.text(part)?;
+    LEVELS.iter().position(|name| *name == level)
 }
 
 #[cfg(test)]

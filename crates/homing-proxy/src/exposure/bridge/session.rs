@@ -12,7 +12,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use homing_api::{ApiError, Code};
 use homing_base::NodeId;
 use homing_control::agent::AgentHandle;
-use homing_mcp::wire::{self, Frame, Message};
+use homing_mcp::message::Message;
+use homing_streams::lines;
 use homing_system::task;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, BufReader};
@@ -56,20 +57,23 @@ pub(super) struct Outlet {
     pub(super) messages: mpsc::Receiver<Message>,
 }
 
-/// Takes a slot for a process. At a limit, it first ends the session that has been idle the longest.
+/// Takes a slot for a process. At a limit, it first ends the session that is least likely to be missed.
 pub(crate) async fn reserve_slot(slots: &Slots, peer: NodeId) -> Result<Slot, ProcessLimit> {
-    let limit = match slots.take(peer) {
-        Ok(slot) => return Ok(slot),
-        Err(limit) => limit,
-    };
-    let candidates =
-        Session::all(|key| matches!(limit, ProcessLimit::Total(_)) || key.peer == peer);
-    let idle = candidates.iter().filter_map(|s| Some((s.routes().idle_since()?, s)));
-    let (_, oldest) = idle.min_by_key(|(since, _)| *since).ok_or(limit)?;
-    debug!(reason = %limit, "waiting for an idle MCP session to end");
-    oldest.close();
-    oldest.running.clone().changed().await.ok();
-    slots.take(peer)
+    // Another request may take the slot that this one has freed. Each round ends one session.
+    loop {
+        let limit = match slots.take(peer) {
+            Ok(slot) => return Ok(slot),
+            Err(limit) => limit,
+        };
+        let candidates =
+            Session::all(|key| matches!(limit, ProcessLimit::Total(_)) || key.peer == peer);
+        let idle =
+            candidates.iter().filter_map(|s| Some((s.routes().claim(s.agent.clock.mono())?, s)));
+        let (_, weakest) = idle.min_by_key(|(claim, _)| *claim).ok_or(limit)?;
+        debug!(reason = %limit, "waiting for an idle MCP session to end");
+        weakest.close();
+        weakest.running.clone().changed().await.ok();
+    }
 }
 
 impl Session {
@@ -140,7 +144,7 @@ impl Session {
         let mut routes = self.routes();
         let cancellations = routes.release(self.agent.clock.mono(), number);
         // The client was refused or has left, and nobody else knows this session.
-        let is_abandoned = !routes.is_established && routes.idle_since().is_some();
+        let is_abandoned = !routes.is_established && routes.is_idle();
         drop(routes);
         for cancellation in cancellations {
             self.tell(cancellation);
@@ -191,20 +195,16 @@ impl Session {
     /// Delivers the server's output until it ends.
     async fn read(&self, stdout: impl AsyncRead + Unpin) {
         let mut stdout = BufReader::new(stdout);
-        while let Ok(Some(Frame { messages, defect, .. })) = wire::read_frame(&mut stdout).await {
-            let Some(defect) = defect else {
-                for message in messages {
-                    self.deliver(message).await;
-                }
-                continue;
-            };
-            debug!(error = %defect, "dropped output of an MCP server");
-            for envelope in messages {
-                if let Some(id) = envelope.request_id() {
-                    self.tell(Message::failure(id, &defect));
-                } else if let Some(id) = envelope.response_id() {
-                    self.deliver(Message::failure(id, &defect)).await;
-                }
+        while let Ok(Some(frame)) = lines::read_frame(&mut stdout).await {
+            if let Some(error) = &frame.defect {
+                debug!(%error, "dropped output of an MCP server");
+            }
+            let (onward, back) = frame.into_deliveries();
+            for reply in back {
+                self.tell(reply);
+            }
+            for message in onward {
+                self.deliver(message).await;
             }
         }
     }
@@ -254,7 +254,7 @@ async fn write(
     loop {
         let (line, _memory) = queue.recv().await.expect("the session owns a sender");
         // If the process has exited, the end of its output says so.
-        wire::write_line(stdin, line).await.ok();
+        lines::write_line(stdin, line).await.ok();
     }
 }
 

@@ -1,8 +1,14 @@
+use homing_mcp::wire::LISTEN;
+use serde_json::Value;
 use tokio::sync::mpsc::channel;
 
 use super::*;
 
 const START: Mono = Mono(0);
+const SUBSCRIPTION_ID: &str = "io.modelcontextprotocol/subscriptionId";
+const LOG_LEVEL: &str = "io.modelcontextprotocol/logLevel";
+const LOG: &str = "notifications/message";
+const PROGRESS_TOKEN: &str = "progressToken";
 
 fn route(number: u64) -> Route {
     Route { number, output: channel(1).0, has_events: true }
@@ -11,14 +17,14 @@ fn route(number: u64) -> Route {
 /// Posts a request with ID 1 and progress token "t", and returns what the server receives.
 fn post(routes: &mut Routes, number: u64, method: &str) -> Result<Value, ApiError> {
     let params = json!({ "_meta": { PROGRESS_TOKEN: "t" } });
-    let mut request = Message::new(json!({ "id": 1, "method": method, "params": params }));
+    let mut request = Message::new(&json!({ "id": 1, "method": method, "params": params }));
     routes.on_input(&route(number), &mut request)?;
     Ok(serde_json::from_str(&request.line).unwrap())
 }
 
 /// Returns the number of the response that gets a server's message, and the message as sent.
 fn output(routes: &mut Routes, value: Value) -> Option<(u64, Value)> {
-    match routes.on_output(Message::new(value))? {
+    match routes.on_output(Message::new(&value))? {
         Delivery::Client(to, message) => {
             Some((to.number, serde_json::from_str(&message.line).unwrap()))
         }
@@ -40,9 +46,9 @@ fn stateless_clients_that_use_the_same_id_and_token_get_their_own_messages() {
     assert_eq!(output(&mut routes, progress(token)), Some((2, progress(&json!("t")))));
     assert_eq!(output(&mut routes, event(&sent[2]["id"])), Some((3, event(&json!(1)))));
     assert_eq!(output(&mut routes, response(&sent[1]["id"])), Some((2, response(&json!(1)))));
-    assert_eq!(routes.release(START, 1)[0].params()["requestId"], sent[0]["id"]);
+    assert_eq!(routes.release(START, 1)[0].to_value()["params"]["requestId"], sent[0]["id"]);
     assert!(routes.release(START, 2).is_empty(), "an answered request is not cancelled");
-    let request = Message::new(json!({ "id": 1, "method": "roots/list" }));
+    let request = Message::new(&json!({ "id": 1, "method": "roots/list" }));
     assert!(matches!(routes.on_output(request), Some(Delivery::Server(_))));
 }
 
@@ -54,7 +60,10 @@ fn a_session_keeps_the_latest_notifications_until_a_stream_opens() {
     }
     let (sender, mut events) = channel(BACKLOG_MAX);
     routes.listen(Route { output: sender, ..route(1) }).unwrap();
-    assert_eq!((events.len(), events.try_recv().unwrap().params()), (BACKLOG_MAX, &json!(1)));
+    assert_eq!(
+        (events.len(), &events.try_recv().unwrap().to_value()["params"]),
+        (BACKLOG_MAX, &json!(1))
+    );
 
     post(&mut routes, 2, "tools/call").unwrap();
     assert_eq!(post(&mut routes, 3, "ping").unwrap_err().code, Code::Usage);
@@ -87,7 +96,7 @@ fn a_stateless_client_gets_no_notification_that_could_be_anothers() {
     let mut routes = Routes::new(START, true);
     let ask = |routes: &mut Routes, number, level: &str| {
         let params = json!({ "_meta": { LOG_LEVEL: level } });
-        let mut request = Message::new(json!({ "id": 1, "method": "m", "params": params }));
+        let mut request = Message::new(&json!({ "id": 1, "method": "m", "params": params }));
         routes.on_input(&route(number), &mut request).unwrap();
     };
     let receiver = |routes: &mut Routes, method: &str, level: &str| {
@@ -108,4 +117,26 @@ fn a_stateless_client_gets_no_notification_that_could_be_anothers() {
     assert_eq!(receiver(&mut routes, LOG, "error"), None, "the cancelled call may still log");
     routes.forget_abandoned(START.after(AFTERMATH_MAX));
     assert_eq!(receiver(&mut routes, LOG, "error"), Some(3));
+}
+
+#[test]
+fn a_process_outlives_its_tasks_and_questions() {
+    let later = START.after(SESSION_IDLE_MAX);
+    let task = |status: &str| json!({ "taskId": "t", "status": status });
+    let state = json!({ "requestState": "s" });
+    for (begun, method, end) in
+        [(task("working"), "tasks/get", task("completed")), (state, "tools/call", json!({}))]
+    {
+        let mut routes = Routes::new(START, true);
+        post(&mut routes, 1, "tools/call").unwrap();
+        assert_eq!(routes.claim(later), None);
+        output(&mut routes, json!({ "id": 1, "result": begun }));
+        assert!(!routes.is_expired(later) && routes.is_expired(START.after(WORK_IDLE_MAX)));
+        assert_eq!((routes.claim(START), routes.claim(later)), (None, Some((true, START))));
+
+        let mut next = Message::new(&json!({ "id": 1, "method": method, "params": begun }));
+        routes.on_input(&route(2), &mut next).unwrap();
+        output(&mut routes, json!({ "id": 2, "result": end }));
+        assert!(routes.is_expired(later) && routes.claim(START).is_some());
+    }
 }
