@@ -7,6 +7,7 @@
 //! It supports A2A 1.0 (§9 JSON-RPC, §11 HTTP+JSON) and JSON-RPC of 0.3, but not gRPC or push
 //! notifications. Cards are created and signed in [`super::card`].
 
+mod agent;
 mod call;
 mod dialect;
 mod expose;

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! MCP client ──stdio──► mcp connect ──stream──► peer's daemon ─┬─► stdio server     (stdio)
-//!             (local)               (remote)                   ├─► Streamable HTTP  (streamable)
+//!             (local)  (router)     (remote)                   ├─► Streamable HTTP  (streamable)
 //!                                                              └─► HTTP+SSE         (http_sse)
 //! MCP client ──stdio──► mcp serve ──local API──► this daemon                        (serve)
 //! ```
@@ -11,15 +11,19 @@
 
 mod clients;
 mod connect;
+mod driver;
 mod expose;
 mod headers;
 mod http;
+mod http_session;
 mod http_sse;
 mod install;
+mod leg;
 mod limits;
 mod local;
 mod remote;
 mod requests;
+mod router;
 mod serve;
 mod settings;
 mod stdio;
@@ -31,7 +35,6 @@ use std::str::FromStr;
 use clap::Subcommand;
 use homing_api::{ApiError, Code};
 use homing_base::Service;
-use homing_node::mcp::wire;
 
 use super::Outcome;
 use crate::session::Session;

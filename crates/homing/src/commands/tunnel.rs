@@ -2,17 +2,20 @@
 //!
 //! Each request opens its own stream, which takes one round trip. Dropping the response cancels it.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use homing_api::client::RawStream;
 use homing_api::streams::{Protocol, StreamState};
 use homing_api::{ApiError, Client, Code, HOMING};
 use homing_base::Service;
+use homing_gateway::hop::UNPROCESSED;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{CONTENT_TYPE, HOST, HeaderValue};
 use hyper::{Request, Response};
 
+use crate::pipes::dial::is_outage;
 use crate::session::Session;
 
 /// The maximum size of a buffered body.
@@ -29,6 +32,26 @@ pub(crate) struct Tunnel {
     pub(crate) timeout: Duration,
 }
 
+/// The run of an agent that holds a session or a task.
+#[derive(Debug)]
+pub(crate) struct Holder {
+    /// The agent's node ID or name.
+    pub(crate) member: String,
+    /// The latest stream to it, by which the daemon knows the run. It forgets old streams.
+    stream_id: AtomicU64,
+}
+
+impl Holder {
+    pub(crate) fn of(stream: &RawStream) -> Self {
+        Self { member: stream.peer.clone(), stream_id: stream.id.into() }
+    }
+
+    /// Stands for an agent's current run. No stream has this ID.
+    pub(crate) fn named(peer: &str) -> Self {
+        Self { member: peer.to_owned(), stream_id: u64::MAX.into() }
+    }
+}
+
 impl Tunnel {
     pub(crate) fn new(session: &Session, peer: &str, service: &Service) -> Result<Self, ApiError> {
         let (client, timeout) = (session.client()?.clone(), session.answer_timeout());
@@ -37,14 +60,25 @@ impl Tunnel {
 
     /// Opens a stream to the service.
     pub(crate) async fn open(&self) -> Result<RawStream, ApiError> {
-        self.open_to(&self.peer).await
-    }
-
-    /// Opens a stream to the service on `member`, which was chosen for this tunnel's tag.
-    pub(crate) async fn open_to(&self, member: &str) -> Result<RawStream, ApiError> {
-        let stream = self.client.connect(member, &self.service, self.timeout).await?;
+        let stream = self.client.connect(&self.peer, &self.service, self.timeout).await?;
         check_protocol(&self.peer, &self.service, stream.protocol)?;
         Ok(stream)
+    }
+
+    /// Opens a stream to a holder, even while it drains. It then leaves new work [unread](is_unread).
+    pub(crate) async fn open_at(&self, holder: &Holder) -> Result<RawStream, ApiError> {
+        let Self { client, service, timeout, .. } = self;
+        let earlier = holder.stream_id.load(Ordering::Relaxed);
+        let stream = client.connect_continuing(&holder.member, service, *timeout, earlier).await?;
+        holder.stream_id.store(stream.id, Ordering::Relaxed);
+        check_protocol(&self.peer, service, stream.protocol)?;
+        Ok(stream)
+    }
+
+    /// Builds the error for work that a draining host does not take.
+    pub(crate) fn host_is_leaving(&self) -> ApiError {
+        let message = format!("the host of the session with {} is stopping", self.peer);
+        ApiError::new(Code::StreamBroken, message)
     }
 
     /// Sends a request on an open stream and waits for the response headers.
@@ -93,6 +127,18 @@ impl Tunnel {
         let body = Limited::new(response.into_body(), BODY_BYTES_MAX).collect().await;
         body.map(http_body_util::Collected::to_bytes).map_err(|e| self.broken(&e))
     }
+}
+
+/// Returns whether a holder cannot be reached, or no longer serves this agent.
+pub(crate) fn is_gone(error: &ApiError) -> bool {
+    is_outage(error)
+        || error.code.denies_access()
+        || matches!(error.code, Code::NoSuchService | Code::NotFound | Code::DaemonNotRunning)
+}
+
+/// Returns whether a host has not passed a request on, because it drains or its program is down.
+pub(crate) fn is_unread(response: &Response<Incoming>) -> bool {
+    response.status().is_server_error() && response.headers().contains_key(UNPROCESSED)
 }
 
 /// Fails if a service has a protocol that no HTTP or MCP client speaks.

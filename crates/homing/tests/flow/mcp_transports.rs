@@ -18,13 +18,13 @@ use crate::support::{Home, Running, agent, relay};
 const PYTHON_SESSION_LOST: &str = "Bad Request: No valid session ID provided";
 const OVERSIZED_BYTES: usize = 17_000_000;
 
-struct Client {
+pub(super) struct Client {
     process: Running,
     lines: Receiver<String>,
 }
 
 impl Client {
-    fn start(home: &Home, args: &[&str]) -> Self {
+    pub(super) fn start(home: &Home, args: &[&str]) -> Self {
         let mut command = home.command(&[&["mcp", "--timeout", "30s"], args].concat());
         let mut process =
             Running(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap());
@@ -34,13 +34,13 @@ impl Client {
         Self { process, lines }
     }
 
-    fn send(&mut self, message: impl ToString) {
+    pub(super) fn send(&mut self, message: impl ToString) {
         let line = message.to_string() + "\n";
         self.process.0.stdin.as_mut().unwrap().write_all(line.as_bytes()).unwrap();
     }
 
     /// Sends both opening messages without waiting in between, as a script would.
-    fn send_handshake(&mut self) {
+    pub(super) fn send_handshake(&mut self) {
         let mut initialize = request(0, "initialize");
         initialize["params"] = json!({
             "protocolVersion": "2025-03-26",
@@ -55,12 +55,12 @@ impl Client {
         self.lines.recv_timeout(WAIT_LIMIT).unwrap()
     }
 
-    fn receive(&self) -> Value {
+    pub(super) fn receive(&self) -> Value {
         serde_json::from_str(&self.line()).unwrap()
     }
 
     #[track_caller]
-    fn expect_error(&self, id: u32, code: &str) {
+    pub(super) fn expect_error(&self, id: u32, code: &str) {
         let response = self.receive();
         assert_eq!(
             (&response["id"], &response["error"]["data"]["code"]),
@@ -76,25 +76,25 @@ impl Client {
         kill(Pid::from_raw(self.process.0.id().try_into().unwrap()), Signal::SIGTERM).unwrap();
     }
 
-    fn exit_code(mut self) -> i32 {
+    pub(super) fn exit_code(mut self) -> i32 {
         until("the client exits", || self.process.0.try_wait().unwrap()).code().unwrap()
     }
 }
 
 /// An exposed HTTP server whose every response is written by the test.
-struct Server {
+pub(super) struct Server {
     listener: TcpListener,
     backlog: Vec<Exchange>,
 }
 
-struct Exchange {
+pub(super) struct Exchange {
     /// The request's head and body.
     text: String,
     stream: TcpStream,
 }
 
 impl Server {
-    fn expose(home: &Home, path: &str) -> Self {
+    pub(super) fn expose(home: &Home, path: &str) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         listener.set_nonblocking(true).unwrap();
         home.json(&[
@@ -108,7 +108,7 @@ impl Server {
 
     /// Returns the next request that contains all of `parts`.
     #[track_caller]
-    fn expect(&mut self, parts: &[&str]) -> Exchange {
+    pub(super) fn expect(&mut self, parts: &[&str]) -> Exchange {
         until("a request arrives", || {
             self.backlog.extend(self.listener.accept().ok().and_then(|(s, _)| Exchange::read(s)));
             let matches =
@@ -139,22 +139,22 @@ impl Exchange {
     }
 
     /// Starts a response, which ends when the returned stream is dropped.
-    fn respond(mut self, head: &str, body: impl std::fmt::Display) -> TcpStream {
+    pub(super) fn respond(mut self, head: &str, body: impl std::fmt::Display) -> TcpStream {
         let response = format!("HTTP/1.1 {head}\r\nconnection: close\r\n\r\n{body}");
         self.stream.write_all(response.as_bytes()).unwrap();
         self.stream
     }
 
-    fn events(self, body: impl std::fmt::Display) -> TcpStream {
+    pub(super) fn events(self, body: impl std::fmt::Display) -> TcpStream {
         self.respond("200 OK\r\ncontent-type: text/event-stream", body)
     }
 }
 
-fn request(id: u32, method: &str) -> Value {
+pub(super) fn request(id: u32, method: &str) -> Value {
     json!({ "jsonrpc": "2.0", "id": id, "method": method })
 }
 
-fn result(id: u32) -> Value {
+pub(super) fn result(id: u32) -> Value {
     json!({ "jsonrpc": "2.0", "id": id, "result": {} })
 }
 
@@ -162,11 +162,11 @@ fn cancel(id: u32) -> Value {
     json!({ "jsonrpc": "2.0", "method": "notifications/cancelled", "params": { "requestId": id } })
 }
 
-fn event(message: &Value) -> String {
+pub(super) fn event(message: &Value) -> String {
     format!("event: message\r\ndata: {message}\r\n\r\n")
 }
 
-fn connect(home: &Home, server: &mut Server) -> Client {
+pub(super) fn connect(home: &Home, server: &mut Server) -> Client {
     let mut client = Client::start(home, &["connect", "agent-b"]);
     client.send_handshake();
     server.open_session("first");

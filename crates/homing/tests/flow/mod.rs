@@ -34,6 +34,7 @@ mod local_servers;
 mod matrix;
 mod mcp;
 mod mcp_bridge;
+mod mcp_moves;
 mod mcp_transports;
 mod messages;
 mod monitoring;

@@ -10,6 +10,7 @@ use homing_api::peers::PeerSummary;
 use homing_api::sse::SseDecoder;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::Service;
+use homing_mcp::observe::TaskState;
 use homing_node::spelling::is_tag;
 use homing_registry::cards::{Card, Dialect, WELL_KNOWN_PATH, WELL_KNOWN_PATH_OLD};
 use http_body_util::{BodyExt, Full};
@@ -19,11 +20,12 @@ use serde::Serialize;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
+use super::agent::Agent;
 use super::dialect::{Interface, Question};
 use super::reply::{Kind, Reply, is_failure, is_settled};
 use super::transcript::Transcript;
 use crate::commands::tunnel::{BODY_BYTES_MAX, Tunnel, media_type};
-use crate::commands::{OK, Outcome, card, replica};
+use crate::commands::{OK, Outcome, card};
 use crate::output;
 use crate::session::{Session, read_stdin};
 
@@ -90,33 +92,30 @@ struct Event<'a> {
 /// One call to an agent.
 struct Call<'s> {
     session: &'s Session,
-    /// The peer as the user gave it.
-    asked: &'s str,
-    /// The member that was chosen, if that is a tag.
-    member: Option<PeerSummary>,
-    tunnel: Tunnel,
+    agent: Agent<'s>,
     interface: Interface,
     /// The task's ID, as soon as it is known.
     task: Option<String>,
 }
 
 pub(super) async fn run(session: &Session, args: &CallArgs) -> Outcome {
-    let mut tunnel = Tunnel::new(session, &args.peer, &args.service)?;
+    let tunnel = Tunnel::new(session, &args.peer, &args.service)?;
     let question = args.text.as_deref().map(text).transpose()?.map(|text| Question {
         id: message_id(),
         text,
         context: args.context.clone(),
         task: args.task.clone(),
     });
-    let member = choose_member(session, args, &mut tunnel).await?;
-    let card = find_card(session, &tunnel).await?;
+    check_peer(args)?;
+    let agent = Agent::find(session, tunnel, args.task.is_some()).await?;
+    let card = find_card(session, &agent).await?;
     let streams = card.fields().get("capabilities").is_some_and(|c| c["streaming"] == true);
     if args.stream && !streams && question.is_some() {
         output::inform("note: the agent does not support streaming; waiting for the full reply");
     }
     let interface = Interface::choose(&card)?;
     let task = args.task.clone();
-    let mut call = Call { session, asked: &args.peer, member, tunnel, interface, task };
+    let mut call = Call { session, agent, interface, task };
     let mut transcript = Transcript::default();
     let stream = args.stream && (streams || question.is_none());
     let outcome = tokio::select! {
@@ -131,41 +130,30 @@ pub(super) async fn run(session: &Session, args: &CallArgs) -> Outcome {
     outcome.map_err(|error| call.with_task(error))
 }
 
-/// Points the tunnel of a tag at one member, because the card and the task belong to that member.
-async fn choose_member(
-    session: &Session,
-    args: &CallArgs,
-    tunnel: &mut Tunnel,
-) -> Result<Option<PeerSummary>, ApiError> {
-    if !is_tag(&args.peer) {
-        return Ok(None);
-    }
-    if args.task.is_some() || args.context.is_some() {
+fn check_peer(args: &CallArgs) -> Result<(), ApiError> {
+    if is_tag(&args.peer) && (args.task.is_some() || args.context.is_some()) {
         let message = format!("--task and --context need one member, not {}", args.peer);
         return Err(ApiError::new(Code::Usage, message)
             .why("only the member that began a task or conversation knows it")
             .hint("replace the tag with the node ID that the first call printed"));
     }
-    let stream = tunnel.open().await?;
-    let member = tunnel.client.stream_outcome(stream.id).await?.peer;
-    session.out.advise(&replica::note(&args.peer, &member));
-    tunnel.peer = member.node_id.to_string();
-    Ok(Some(member))
+    Ok(())
 }
 
 /// Returns the card in the peer's record or, failing that, the one that the service itself serves.
 ///
 /// A record holds only one card, so the order is reversed for a non-default service.
-async fn find_card(session: &Session, tunnel: &Tunnel) -> Result<Card, ApiError> {
+async fn find_card(session: &Session, agent: &Agent<'_>) -> Result<Card, ApiError> {
+    let tunnel = &agent.tunnel;
     if tunnel.service != super::SERVICE
-        && let Some(Ok(card)) = served_card(tunnel).await?.as_deref().map(Card::parse)
+        && let Some(Ok(card)) = served_card(agent).await?.as_deref().map(Card::parse)
     {
         return Ok(card);
     }
     let bytes = match card::of_trusted_peer(session, &tunnel.peer).await {
         Err(error) if error.code == Code::NotFound => {
             let hint = format!("on {}: homing a2a expose URL", tunnel.peer);
-            served_card(tunnel).await?.ok_or(error.hint(hint))?
+            served_card(agent).await?.ok_or(error.hint(hint))?
         }
         found => found?,
     };
@@ -175,12 +163,12 @@ async fn find_card(session: &Session, tunnel: &Tunnel) -> Result<Card, ApiError>
     })
 }
 
-async fn served_card(tunnel: &Tunnel) -> Result<Option<Vec<u8>>, ApiError> {
+async fn served_card(agent: &Agent<'_>) -> Result<Option<Vec<u8>>, ApiError> {
     for path in [WELL_KNOWN_PATH, WELL_KNOWN_PATH_OLD] {
         let request = Request::builder().uri(path).body(Full::default());
-        let response = tunnel.send(request.expect("a valid path")).await?;
+        let response = agent.send(request.expect("a valid path")).await?;
         if response.status().is_success() {
-            return Ok(Some(tunnel.whole(response).await?.to_vec()));
+            return Ok(Some(agent.tunnel.whole(response).await?.to_vec()));
         }
     }
     Ok(None)
@@ -198,7 +186,10 @@ impl Call<'_> {
             Some(question) => self.interface.message_request(question, stream),
             None => self.interface.task_request(self.task.as_deref().unwrap_or_default()),
         };
-        let response = self.tunnel.send(request).await?;
+        let response = match self.task {
+            Some(_) => self.agent.send(request).await?,
+            None => self.agent.begin(request).await?,
+        };
         if media_type(&response) != "text/event-stream" {
             let mut reply = self.read(response).await?;
             self.task = reply.task_id().map(str::to_owned);
@@ -241,7 +232,7 @@ impl Call<'_> {
         let mut last_reply = Instant::now();
         loop {
             sleep(POLL_INTERVAL).await;
-            let response = self.tunnel.send(self.interface.task_request(task)).await;
+            let response = self.agent.send(self.interface.task_request(task)).await;
             let unavailable =
                 response.as_ref().is_ok_and(|r| matches!(r.status().as_u16(), 429 | 502..=504));
             match async { self.read(response?).await }.await.inspect(&mut on_update) {
@@ -255,7 +246,7 @@ impl Call<'_> {
 
     async fn read(&self, response: Response<Incoming>) -> Result<Reply, ApiError> {
         let status = response.status();
-        let body = self.tunnel.whole(response).await?;
+        let body = self.agent.tunnel.whole(response).await?;
         Reply::read(self.interface.binding, &body).map_err(|error| {
             if status.is_success() {
                 return error;
@@ -278,15 +269,15 @@ impl Call<'_> {
         let (mut body, mut events) = (response.into_body(), SseDecoder::with_limit(BODY_BYTES_MAX));
         let mut state: Option<String> = None;
         while let Some(frame) = body.frame().await {
-            let frame = frame.map_err(|e| self.tunnel.broken(&e))?;
+            let frame = frame.map_err(|e| self.agent.tunnel.broken(&e))?;
             let Some(bytes) = frame.data_ref() else { continue };
-            events.push(bytes).map_err(|e| self.tunnel.broken(&e))?;
+            events.push(bytes).map_err(|e| self.agent.tunnel.broken(&e))?;
             while let Some(event) = events.poll_event() {
                 let reply = Reply::read(self.interface.binding, event.data.as_bytes())?;
                 (state, *seen) = (reply.state().or(state), true);
                 self.task = reply.task_id().map(str::to_owned).or(self.task.take());
                 self.print_event(&reply, transcript);
-                if state.as_deref().is_some_and(|state| state == "completed" || is_failure(state)) {
+                if state.as_deref().and_then(TaskState::named).is_some_and(TaskState::is_final) {
                     return Ok(exit(state.as_deref()));
                 }
             }
@@ -294,14 +285,14 @@ impl Call<'_> {
         if *seen && state.as_deref().is_none_or(is_settled) {
             return Ok(OK);
         }
-        Err(self.tunnel.broken(&"the stream ended before the reply was complete"))
+        Err(self.agent.tunnel.broken(&"the stream ended before the reply was complete"))
     }
 
     fn print_event(&self, reply: &Reply, transcript: &mut Transcript) {
         if self.session.out.format.is_json() {
             let (kind, state, text) = (reply.kind, reply.state(), reply.text());
             let (schema, event) = ("homing.a2a_event/v1", &reply.body);
-            let member = self.member.as_ref();
+            let member = self.agent.member.as_ref();
             return self.session.out.line(&Event { schema, kind, state, text, event, member });
         }
         transcript.print(reply);
@@ -311,8 +302,8 @@ impl Call<'_> {
     fn print(&self, reply: &Reply) {
         let answer = Answer {
             schema: "homing.a2a_answer/v1",
-            peer: self.asked,
-            member: self.member.as_ref(),
+            peer: &self.agent.asked.peer,
+            member: self.agent.member.as_ref(),
             binding: self.interface.binding.as_str(),
             protocol: match self.interface.dialect {
                 Dialect::V1 => "1.0",
@@ -359,7 +350,7 @@ impl Call<'_> {
         // The ID comes from the peer, and the user will paste it into a shell.
         let is_safe = |c: char| c.is_ascii_alphanumeric() || "-_.:/=+".contains(c);
         let task = self.task.as_deref().filter(|task| task.chars().all(is_safe)).unwrap_or("ID");
-        let Tunnel { peer, service, .. } = &self.tunnel;
+        let Tunnel { peer, service, .. } = &self.agent.tunnel;
         let flag =
             if service == super::SERVICE { String::new() } else { format!(" --service {service}") };
         format!("{HOMING} a2a call {peer}{flag} --task {task}")

@@ -4,6 +4,7 @@
 //! interpreted.
 
 use homing_api::{ApiError, Code};
+use homing_mcp::observe::TaskState;
 use homing_node::mcp::scan::replace_lone_surrogates;
 use serde::Serialize;
 use serde_json::Value;
@@ -106,12 +107,12 @@ impl Reply {
 
 /// Returns whether a task in this state has ended or is waiting for the user.
 pub(super) fn is_settled(state: &str) -> bool {
-    is_failure(state) || matches!(state, "completed" | "input_required" | "auth_required")
+    TaskState::named(state).is_some_and(|state| state != TaskState::Working)
 }
 
 /// Returns whether a task in this state has ended without success.
 pub(super) fn is_failure(state: &str) -> bool {
-    matches!(state, "failed" | "canceled" | "cancelled" | "rejected")
+    matches!(TaskState::named(state), Some(TaskState::Failed | TaskState::Cancelled))
 }
 
 fn parts(list: &Value) -> String {

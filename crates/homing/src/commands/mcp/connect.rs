@@ -1,17 +1,15 @@
-//! `mcp connect`: chooses the transport to a peer's MCP server and releases the server on exit.
+//! `mcp connect`: serves a local client from a peer's MCP server, and releases the server on exit.
 
 use std::sync::Arc;
 
 use clap::Args;
 use homing_api::Code;
-use homing_api::streams::Protocol;
 use tokio::time::timeout;
 
+use super::driver::Driver;
 use super::limits::SHUTDOWN_TIMEOUT;
 use super::local::LocalClient;
 use super::remote::Remote;
-use super::stdio::Stdio;
-use super::streamable::Streamable;
 use super::{Target, http};
 use crate::commands::tunnel::Tunnel;
 use crate::commands::{OK, Outcome};
@@ -50,26 +48,12 @@ pub(super) async fn run(session: &Session, args: &ConnectArgs) -> Outcome {
     let mut terminate = signals::terminate()?;
     let client = LocalClient::start();
     let remote = Arc::new(Remote::new(tunnel, client.clone(), args.retry, session.timeout));
-    let mut stdio = Stdio::new(remote.clone());
-    let streamable = Streamable::new(remote.clone(), args.transport.path.clone());
-    let transport = async {
-        let stream = remote.open().await?;
-        let TransportArgs { http, path } = &args.transport;
-        if !http && path.is_none() && stream.protocol != Protocol::Http {
-            return stdio.run(stream).await;
-        }
-        // HTTP servers close idle connections, so each request opens its own.
-        drop(stream);
-        streamable.run().await
-    };
+    let mut driver = Driver::new(remote, &args.transport);
     let forwarding = async {
         let result = tokio::select! {
-            result = transport => result,
+            result = driver.run() => result,
             () = client.gone() => Ok(()),
         };
-        if let Err(error) = &result {
-            client.fail_sent(error, None).await;
-        }
         client.finish().await;
         result.map(|()| OK)
     };
@@ -78,6 +62,6 @@ pub(super) async fn run(session: &Session, args: &ConnectArgs) -> Outcome {
         _ = terminate.recv() => Ok(signals::TERMINATED),
         _ = tokio::signal::ctrl_c() => Ok(Code::Interrupted.exit()),
     };
-    timeout(SHUTDOWN_TIMEOUT, async { tokio::join!(stdio.close(), streamable.close()) }).await.ok();
+    timeout(SHUTDOWN_TIMEOUT, driver.close()).await.ok();
     outcome
 }

@@ -4,11 +4,11 @@
 
 use std::collections::BTreeMap;
 
-use homing_node::mcp::headers::{field_value, mirrored};
+use homing_mcp::headers::field_value;
+use homing_mcp::message::Message;
 use hyper::header::{HeaderName, HeaderValue};
 use serde_json::Value;
 
-use super::wire::Message;
 use crate::output;
 
 /// The maximum number of tools whose annotations are cached.
@@ -30,8 +30,9 @@ pub(super) struct ToolHeaders(BTreeMap<String, Vec<Annotation>>);
 
 impl ToolHeaders {
     /// Records the annotations in a `tools/list` response and removes tools with invalid ones.
-    pub(super) fn learn(&mut self, mut response: Message) -> Message {
-        let Some(Value::Array(tools)) = response.value.pointer_mut("/result/tools") else {
+    pub(super) fn learn(&mut self, response: Message) -> Message {
+        let mut value = response.to_value();
+        let Some(Value::Array(tools)) = value.pointer_mut("/result/tools") else {
             return response;
         };
         let count = tools.len();
@@ -47,16 +48,20 @@ impl ToolHeaders {
             }
             true
         });
-        if tools.len() == count { response } else { Message::new(response.value) }
+        if tools.len() == count { response } else { Message::new(&value) }
     }
 
-    fn of_call(&self, params: &Value) -> Vec<(HeaderName, HeaderValue)> {
-        let annotations = params["name"].as_str().and_then(|name| self.0.get(name));
+    fn of_call(&self, call: &Message) -> Vec<(HeaderName, HeaderValue)> {
+        // Only the arguments of a tool with annotations are worth parsing.
+        let Some(annotations) = call.seen.tool.as_ref().and_then(|name| self.0.get(name)) else {
+            return Vec::new();
+        };
+        let params = &call.to_value()["params"];
         let value = |(header, path): &Annotation| {
             let at = path.iter().try_fold(&params["arguments"], |value, key| value.get(key))?;
             Some((header.clone(), field_value(&text_of(at)?)))
         };
-        annotations.into_iter().flatten().filter_map(value).collect()
+        annotations.iter().filter_map(value).collect()
     }
 }
 
@@ -102,12 +107,8 @@ pub(super) fn of_stateless(
     message: &Message,
     tools: &ToolHeaders,
 ) -> Vec<(HeaderName, HeaderValue)> {
-    let mut headers: Vec<_> =
-        mirrored(message).map(|(name, text)| (name, field_value(text))).collect();
-    if message.method() == Some("tools/call") {
-        headers.extend(tools.of_call(message.params()));
-    }
-    headers
+    let mirrored = message.mirrored().map(|(name, text)| (name, field_value(&text)));
+    mirrored.chain(tools.of_call(message)).collect()
 }
 
 fn text_of(value: &Value) -> Option<String> {
@@ -123,10 +124,6 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    fn message(value: &Value) -> Message {
-        Message::new(value.clone())
-    }
-
     fn text(headers: &[(HeaderName, HeaderValue)]) -> Vec<(&str, &str)> {
         headers.iter().map(|(n, v)| (n.as_str(), v.to_str().unwrap())).collect()
     }
@@ -135,12 +132,13 @@ mod tests {
     fn a_stateless_call_repeats_method_name_and_annotated_arguments() {
         let mut tools = ToolHeaders::default();
         tools.learn(Message::new(
-            json!({ "result": { "tools": [{ "name": "run", "inputSchema": { "properties": {
+            &json!({ "result": { "tools": [{ "name": "run", "inputSchema": { "properties": {
             "region": { "type": "string", "x-mcp-header": "Region" },
             "deep": { "properties": { "n": { "type": "integer", "x-mcp-header": "N" } } },
             "plain": { "type": "string" } } } }] } }),
         ));
-        let call = message(&json!({ "jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": {
+        let call =
+            Message::new(&json!({ "jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": {
             "name": "run", "arguments": { "region": "süd", "deep": { "n": 7 }, "plain": "x" },
             "_meta": { "io.modelcontextprotocol/protocolVersion": "2026-07-28" } } }));
         let headers = of_stateless(&call, &tools);
@@ -169,7 +167,8 @@ mod tests {
             json!({ "a": { "anyOf": [{ "properties": { "b": header("B", "string") } }] } }),
         ];
         let tools = schemas.map(|s| json!({ "name": "t", "inputSchema": { "properties": s } }));
-        let list = ToolHeaders::default().learn(message(&json!({ "result": { "tools": tools } })));
+        let list =
+            ToolHeaders::default().learn(Message::new(&json!({ "result": { "tools": tools } })));
         assert_eq!(list.line, json!({ "result": { "tools": [tools[0]] } }).to_string());
     }
 }

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use homing_api::sse::SseDecoder;
 use homing_api::{ApiError, Code};
-use homing_node::mcp::scan::Outline;
+use homing_mcp::message::{Envelopes, Frame, Message};
+use homing_mcp::wire::{self, MESSAGE_BYTES_MAX};
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderValue, LOCATION};
@@ -13,10 +14,10 @@ use hyper::{HeaderMap, Method, Request, Response, StatusCode};
 use serde_json::Value;
 use url::{Position, Url};
 
+use super::leg::Leg;
 use super::limits::{REDIRECTS_MAX, RESUME_DELAY, RESUME_DELAY_MAX, RESUME_DELAY_MIN};
 use super::remote::Remote;
-use super::wire::{self, Frame, MESSAGE_BYTES_MAX};
-use crate::commands::tunnel::media_type;
+use crate::commands::tunnel::{Holder, is_gone, is_unread, media_type};
 
 /// An HTTP response with either an open event stream or a complete body.
 pub(super) struct Reply {
@@ -29,39 +30,72 @@ pub(super) struct Reply {
     media_type: String,
 }
 
-/// Sends a request, following redirects that keep the method and stay within the service.
-pub(super) async fn send(
-    remote: &Remote,
-    method: Method,
-    path: &str,
-    mut headers: HeaderMap,
-    body: &str,
-) -> Result<Reply, ApiError> {
-    if method == Method::POST {
-        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-        headers.insert(ACCEPT, HeaderValue::from_static("application/json, text/event-stream"));
-    } else {
-        headers.insert(ACCEPT, HeaderValue::from_static("text/event-stream"));
-    }
-    let (mut path, mut redirects) = (path.to_owned(), 0);
-    loop {
-        let request = Request::builder().method(&method).uri(&path);
-        let mut request = request.body(Full::from(body.to_owned())).map_err(|e| {
-            ApiError::new(Code::Usage, format!("{path:?} is not a valid path")).why(e.to_string())
-        })?;
-        *request.headers_mut() = headers.clone();
-        let response = remote.tunnel.exchange(remote.open().await?, request).await?;
-        match redirect(&path, &response) {
-            Some(next) if redirects < REDIRECTS_MAX => (path, redirects) = (next, redirects + 1),
-            _ => return Reply::read(remote, path, response).await,
-        }
+/// Why a request has no reply from the server.
+pub(super) enum Failure {
+    /// The server has not acted on it, and will take no new work.
+    Unread(ApiError),
+    Other(ApiError),
+}
+
+impl From<ApiError> for Failure {
+    fn from(error: ApiError) -> Self {
+        Self::Other(error)
     }
 }
 
-/// Returns whether a body is the problem document with which a daemon reports a stopped server.
-fn is_target_down(body: &[u8]) -> bool {
-    serde_json::from_slice::<Value>(body)
-        .is_ok_and(|body| body["code"] == Code::TargetDown.as_str())
+/// The way to one host's server.
+#[derive(Clone, Copy)]
+pub(super) struct Route<'a> {
+    pub(super) remote: &'a Remote,
+    pub(super) holder: &'a Holder,
+    /// Whether any other server could take the request.
+    pub(super) is_free: bool,
+}
+
+impl Route<'_> {
+    /// Sends a request, following redirects that keep the method and stay within the service.
+    pub(super) async fn send(
+        self,
+        method: Method,
+        path: &str,
+        mut headers: HeaderMap,
+        body: &str,
+    ) -> Result<Reply, Failure> {
+        if method == Method::POST {
+            headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+            headers.insert(ACCEPT, HeaderValue::from_static("application/json, text/event-stream"));
+        } else {
+            headers.insert(ACCEPT, HeaderValue::from_static("text/event-stream"));
+        }
+        let mut path = path.to_owned();
+        let mut redirects = 0;
+        loop {
+            let request = Request::builder().method(&method).uri(&path);
+            let mut request = request.body(Full::from(body.to_owned())).map_err(|e| {
+                ApiError::new(Code::Usage, format!("{path:?} is not a valid path"))
+                    .why(e.to_string())
+            })?;
+            *request.headers_mut() = headers.clone();
+            let stream = self.remote.open_at(self.holder, self.is_free).await.map_err(|error| {
+                if is_gone(&error) { Failure::Unread(error) } else { Failure::Other(error) }
+            })?;
+            let response = self.remote.tunnel.exchange(stream, request).await?;
+            match redirect(&path, &response) {
+                Some(next) if redirects < REDIRECTS_MAX => path = next,
+                _ => return self.read(path, response).await,
+            }
+            redirects += 1;
+        }
+    }
+
+    async fn read(self, path: String, response: Response<Incoming>) -> Result<Reply, Failure> {
+        let is_unread = is_unread(&response);
+        if is_unread && response.status() == StatusCode::SERVICE_UNAVAILABLE {
+            return Err(Failure::Unread(self.remote.tunnel.host_is_leaving()));
+        }
+        let reply = Reply::read(self.remote, path, response).await?;
+        if is_unread { Err(Failure::Unread(reply.unexpected())) } else { Ok(reply) }
+    }
 }
 
 fn redirect(path: &str, response: &Response<Incoming>) -> Option<String> {
@@ -100,17 +134,14 @@ impl Reply {
                 Err(error) => return Err(remote.tunnel.broken(&error)),
             },
         };
-        if head.status == StatusCode::BAD_GATEWAY && is_target_down(&body) {
-            remote.release_member().await;
-        }
         Ok(Self { path, status: head.status, headers: head.headers, events, body, media_type })
     }
 
     /// Returns the JSON-RPC error object in the body, if there is one.
     pub(super) fn rpc_error(&self) -> Option<Value> {
-        let message = Frame::parse(&self.body).messages.pop()?;
-        let is_rpc = message.value.get("jsonrpc").or(message.value.get("id")).is_some();
-        message.value.get("error").filter(|error| is_rpc && error["code"].is_i64()).cloned()
+        let message = Frame::parse(&self.body).messages.pop()?.to_value();
+        let is_rpc = message.get("jsonrpc").or(message.get("id")).is_some();
+        message.get("error").filter(|error| is_rpc && error["code"].is_i64()).cloned()
     }
 
     /// Returns whether this response to a POST shows that the path is not a Streamable HTTP endpoint.
@@ -142,6 +173,11 @@ impl Reply {
             || text.contains("not initialized")
     }
 
+    /// Fails unless the server has accepted a message that gets no response here.
+    pub(super) fn accepted(&self) -> Result<(), Failure> {
+        if self.status.is_success() { Ok(()) } else { Err(self.unexpected().into()) }
+    }
+
     /// Describes a reply that lacks the expected message.
     pub(super) fn unexpected(&self) -> ApiError {
         let message = format!("the server returned HTTP {} without an MCP response", self.status);
@@ -169,19 +205,20 @@ pub(super) enum Event {
 pub(super) struct EventStream {
     body: Incoming,
     decoder: SseDecoder,
-    outline: Outline,
+    envelopes: Envelopes,
     oversized: VecDeque<Frame>,
 }
 
 impl EventStream {
     pub(super) fn new(body: Incoming) -> Self {
         let decoder = SseDecoder::with_limit(MESSAGE_BYTES_MAX);
-        Self { body, decoder, outline: Outline::default(), oversized: VecDeque::new() }
+        Self { body, decoder, envelopes: Envelopes::default(), oversized: VecDeque::new() }
     }
 
     /// Continues with a new response, discarding any partial event.
     pub(super) fn resume(&mut self, body: Incoming) {
-        (self.body, self.outline) = (body, Outline::default());
+        self.body = body;
+        self.envelopes = Envelopes::default();
         self.decoder.restart();
     }
 
@@ -211,23 +248,19 @@ impl EventStream {
             }
             let Ok(bytes) = self.body.frame().await?.ok()?.into_data() else { continue };
             self.decoder.push_with_overflow(&bytes, |data| match data {
-                Some(data) => self.outline.push(data),
+                Some(data) => self.envelopes.push(data),
                 None => {
-                    self.oversized.push_back(Frame::oversized(std::mem::take(&mut self.outline)))
+                    self.oversized.push_back(std::mem::take(&mut self.envelopes).into_oversized())
                 }
             });
         }
     }
 
     /// Delivers messages to the client until the HTTP response ends or `awaited` is answered.
-    pub(super) async fn forward(
-        &mut self,
-        remote: &Remote,
-        awaited: Option<&Value>,
-    ) -> Option<wire::Message> {
+    pub(super) async fn forward(&mut self, leg: &Leg, awaited: Option<&str>) -> Option<Message> {
         loop {
             if let Event::Frame(frame) = self.next().await?
-                && let Some(response) = remote.client.receive(*frame, awaited).await
+                && let Some(response) = leg.receive(*frame, awaited).await
             {
                 return Some(response);
             }

@@ -12,8 +12,21 @@ pub(super) const REDIRECTS_MAX: usize = 3;
 pub(super) const TOOL_PAGES_MAX: usize = 100;
 /// How many times in a row resuming a response stream may fail before the request fails.
 pub(super) const RESUME_FAILURES_MAX: u32 = 10;
-/// How many times in a row the server may exit without output before `--retry` gives up.
-pub(super) const SILENT_EXITS_MAX: u32 = 5;
+/// How many servers in a row may be lost without any output before `--retry` gives up.
+pub(super) const SILENT_LEGS_MAX: u32 = 5;
+/// How often a request is sent, if no server reads it or it starts no work.
+pub(super) const SENDS_MAX: u32 = 8;
+/// The servers at which a session can have work. The oldest is closed, an idle one first.
+pub(super) const LEGS_MAX: usize = 8;
+/// The tasks and open questions whose servers are remembered. The oldest is forgotten.
+pub(super) const HANDLES_MAX: usize = 4_096;
+/// The messages that may wait for a server. Further ones block the client.
+pub(super) const BACKLOG_MAX: usize = 4 * IN_FLIGHT_MAX;
+/// The queue length to one server: the backlog, and the requests that other servers hand back.
+pub(super) const LEG_QUEUE_MAX: usize = 2 * BACKLOG_MAX;
+
+// Requests that wait for a successor must not block the replies that its predecessor waits for.
+const _: () = assert!(IN_FLIGHT_MAX < BACKLOG_MAX && BACKLOG_MAX + IN_FLIGHT_MAX < LEG_QUEUE_MAX);
 
 /// The first delay of `--retry`; it doubles with each attempt.
 pub(super) const RETRY_DELAY: Duration = Duration::from_millis(200);
@@ -38,6 +51,4 @@ pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a new stdio server may stay silent before the user gets a hint.
 pub(super) const SILENCE_NOTICE_DELAY: Duration = Duration::from_secs(5);
 /// The shortest interval between checks whether a stdio server's host is about to stop.
-pub(super) const LEAVING_CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// How long a new request then waits for earlier ones, so that the session can move between them.
-pub(super) const MOVE_WAIT: Duration = Duration::from_secs(2);
+pub(super) const LEAVING_CHECK_INTERVAL: Duration = Duration::from_millis(50);

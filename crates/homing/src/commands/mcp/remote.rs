@@ -1,23 +1,22 @@
 //! Opens streams to the peer's MCP service, applying the policy of `--retry`.
-//!
-//! For a tag, all streams go to one member, which has the session. When that member takes no more
-//! streams, another is chosen, and the transports treat this like a restart of the server.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use homing_api::client::RawStream;
+use homing_api::streams::StreamState;
 use homing_api::trust::TrustState;
 use homing_api::{ApiError, Code};
 use homing_node::spelling::is_tag;
-use tokio::sync::Mutex;
+use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
+use super::headers::ToolHeaders;
 use super::limits::{APPROVAL_TIMEOUT, MEMBER_TIMEOUT, RETRY_DELAY, RETRY_DELAY_MAX};
 use super::local::LocalClient;
 use crate::commands::replica;
-use crate::commands::tunnel::Tunnel;
+use crate::commands::tunnel::{Holder, Tunnel};
 use crate::output;
 use crate::pipes::dial::is_outage;
 
@@ -26,11 +25,10 @@ use crate::pipes::dial::is_outage;
 pub(super) struct Remote {
     pub(super) tunnel: Tunnel,
     pub(super) client: Arc<LocalClient>,
-    retry: bool,
+    pub(super) retry: bool,
+    pub(super) tools: Mutex<ToolHeaders>,
     timeout: Option<Duration>,
     has_connected: AtomicBool,
-    /// The node ID of the member that stands for a tag. It is locked while one is being chosen.
-    member: Mutex<Option<String>>,
 }
 
 impl Remote {
@@ -40,17 +38,24 @@ impl Remote {
         retry: bool,
         timeout: Option<Duration>,
     ) -> Self {
-        let (has_connected, member) = (AtomicBool::new(false), Mutex::new(None));
-        Self { tunnel, client, retry, timeout, has_connected, member }
+        Self {
+            tunnel,
+            client,
+            retry,
+            tools: Mutex::default(),
+            timeout,
+            has_connected: AtomicBool::new(false),
+        }
     }
 
     /// Opens a stream; with `--retry`, waits for the peer to become reachable or to approve.
     pub(super) async fn open(&self) -> Result<RawStream, ApiError> {
         let (started, mut delay) = (Instant::now(), RETRY_DELAY);
         loop {
-            let error = match self.open_once().await {
+            let error = match self.tunnel.open().await {
                 Ok(stream) => {
                     self.has_connected.store(true, Ordering::Relaxed);
+                    replica::announce(&self.tunnel.client, &self.tunnel.peer, stream.id).await;
                     return Ok(stream);
                 }
                 Err(error) => error,
@@ -72,39 +77,37 @@ impl Remote {
         }
     }
 
-    /// Returns whether `--retry` was given and the other end of a stream is about to stop.
+    /// Opens another stream to a host. For a request that `is_free`, a silent member is left soon.
+    pub(super) async fn open_at(
+        &self,
+        holder: &Holder,
+        is_free: bool,
+    ) -> Result<RawStream, ApiError> {
+        let opening = self.tunnel.open_at(holder);
+        if !is_free || !is_tag(&self.tunnel.peer) {
+            return opening.await;
+        }
+        timeout(MEMBER_TIMEOUT, opening).await.unwrap_or_else(|_| {
+            let message = format!("the session's member of {} is not answering", self.tunnel.peer);
+            Err(ApiError::new(Code::PeerOffline, message))
+        })
+    }
+
+    /// Returns whether the other end of a stream is about to stop, or has just done so.
     pub(super) async fn is_leaving(&self, stream_id: u64) -> bool {
-        let outcome = self.tunnel.client.full_stream_outcome(stream_id);
-        self.retry && outcome.await.is_ok_and(|outcome| outcome.peer_is_leaving)
+        let report = self.tunnel.client.full_stream_outcome(stream_id).await;
+        report.is_ok_and(|it| it.peer_is_leaving || it.outcome.state != StreamState::Open)
     }
 
-    /// Lets the next stream go to any member of the tag, because the session is over.
-    pub(super) async fn release_member(&self) {
-        *self.member.lock().await = None;
+    /// Returns whether a stream's service was exposed with `--sticky`.
+    pub(super) async fn is_sticky(&self, stream_id: u64) -> bool {
+        self.tunnel.client.stream_report(stream_id).await.is_ok_and(|report| report.sticky)
     }
 
-    async fn open_once(&self) -> Result<RawStream, ApiError> {
-        if !is_tag(&self.tunnel.peer) {
-            return self.tunnel.open().await;
-        }
-        let current = self.member.lock().await.clone();
-        if let Some(current) = &current {
-            match timeout(MEMBER_TIMEOUT, self.tunnel.open_to(current)).await {
-                Ok(Err(error)) if !is_lost(&error) => return Err(error),
-                Ok(Ok(stream)) => return Ok(stream),
-                Ok(Err(_)) | Err(_) => {}
-            }
-        }
-        let mut member = self.member.lock().await;
-        // Parallel requests must end up with the same member.
-        if let Some(chosen) = member.clone().filter(|chosen| Some(chosen) != current.as_ref()) {
-            drop(member);
-            return self.tunnel.open_to(&chosen).await;
-        }
-        let stream = self.tunnel.open().await?;
-        *member = Some(stream.peer.clone());
-        replica::announce(&self.tunnel.client, &self.tunnel.peer, stream.id).await;
-        Ok(stream)
+    /// Returns whether an idle session looks for another host after this error, or waits for its own.
+    pub(super) fn looks_elsewhere(&self, error: &ApiError) -> bool {
+        let may_have_other = self.retry || is_tag(&self.tunnel.peer);
+        error.code.denies_access() || (may_have_other && is_outage(error))
     }
 
     /// Returns whether `--retry` was given and the first stream failed only because the answer to
@@ -127,13 +130,6 @@ impl Remote {
             error.code == Code::DaemonNotRunning && self.has_connected.load(Ordering::Relaxed);
         self.retry && (is_outage(error) || is_restarting)
     }
-}
-
-/// Returns whether the member that has the session is gone, or no longer serves this agent.
-fn is_lost(error: &ApiError) -> bool {
-    is_outage(error)
-        || error.code.denies_access()
-        || matches!(error.code, Code::NoSuchService | Code::NotFound)
 }
 
 /// Returns whether every later message would fail in the same way, so that the command should exit.

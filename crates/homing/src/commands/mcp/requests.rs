@@ -6,27 +6,20 @@
 use std::collections::BTreeMap;
 
 use homing_api::{ApiError, Code};
-use serde_json::{Value, json};
+use homing_mcp::message::{Frame, Message, NO_ID};
+use homing_mcp::wire::{INVALID_REQUEST, PARSE_ERROR};
+use serde_json::json;
 
 use super::limits::IN_FLIGHT_MAX;
-use super::wire::{CANCELLED, Frame, INVALID_REQUEST, LISTEN, Message, PARSE_ERROR};
 
 #[derive(Debug, Default)]
 pub(super) struct Requests {
-    /// Keyed by the ID as JSON text, so that `1` and `"1"` differ.
-    pending: BTreeMap<String, Pending>,
+    /// The number of the frame in which each request came, by its ID.
+    pending: BTreeMap<String, u64>,
     /// The responses collected so far for each incomplete batch.
     batches: BTreeMap<u64, Vec<String>>,
     frames: u64,
     output: Vec<String>,
-}
-
-#[derive(Debug)]
-struct Pending {
-    id: Value,
-    frame: u64,
-    sent: bool,
-    is_subscription: bool,
 }
 
 impl Requests {
@@ -44,7 +37,7 @@ impl Requests {
         let mut forward = Vec::new();
         for message in frame.messages {
             match (&frame.defect, message.request_id()) {
-                _ if !message.value.is_object() => {
+                (None, _) if !message.is_object() => {
                     self.respond(self.frames, rejection(INVALID_REQUEST, "expected a JSON object"));
                 }
                 (Some(defect), Some(id)) => self.respond(self.frames, Message::failure(id, defect)),
@@ -66,35 +59,18 @@ impl Requests {
 
     fn track(&mut self, message: &Message) {
         if let Some(id) = message.request_id() {
-            let is_subscription = message.method() == Some(LISTEN);
-            let pending =
-                Pending { id: id.clone(), frame: self.frames, sent: false, is_subscription };
-            self.pending.insert(id.to_string(), pending);
-        } else if message.method() == Some(CANCELLED) {
+            self.pending.insert(id.to_owned(), self.frames);
+        } else if let Some(id) = &message.seen.cancels {
             // A server does not have to respond to a cancelled request.
-            self.pending.remove(&message.params()["requestId"].to_string());
-        }
-    }
-
-    pub(super) fn on_sent(&mut self, id: &Value) {
-        if let Some(pending) = self.pending.get_mut(&id.to_string()) {
-            pending.sent = true;
+            self.pending.remove(id);
         }
     }
 
     /// Queues a message from the server for the client.
     pub(super) fn on_output(&mut self, message: Message) {
-        match message.response_id().and_then(|id| self.pending.remove(&id.to_string())) {
-            Some(pending) => self.respond(pending.frame, message),
+        match message.response_id().and_then(|id| self.pending.remove(id)) {
+            Some(frame) => self.respond(frame, message),
             None => self.output.push(message.line),
-        }
-    }
-
-    /// Fails every request that may have reached the server, other than `except`.
-    pub(super) fn fail_sent(&mut self, error: &ApiError, except: Option<&Value>) {
-        let lost = self.pending.values().filter(|p| p.sent && Some(&p.id) != except);
-        for failure in lost.map(|p| Message::failure(&p.id, error)).collect::<Vec<_>>() {
-            self.on_output(failure);
         }
     }
 
@@ -105,7 +81,7 @@ impl Requests {
     /// Takes the lines that are ready for the client, including completed batches.
     pub(super) fn take_output(&mut self) -> Vec<String> {
         self.batches.retain(|frame, responses| {
-            let incomplete = self.pending.values().any(|pending| pending.frame == *frame);
+            let incomplete = self.pending.values().any(|pending| pending == frame);
             if !incomplete && !responses.is_empty() {
                 self.output.push(format!("[{}]", responses.join(",")));
             }
@@ -113,28 +89,17 @@ impl Requests {
         });
         std::mem::take(&mut self.output)
     }
-
-    pub(super) fn is_pending(&self, id: &Value) -> bool {
-        self.pending.contains_key(&id.to_string())
-    }
-
-    /// Returns whether no response is due. Subscriptions do not count: they last as long as the client.
-    pub(super) fn is_idle(&self) -> bool {
-        self.pending.values().all(|pending| pending.is_subscription)
-    }
-
-    /// Works like [`Self::is_idle`], but ignores the requests that have not been sent yet.
-    pub(super) fn is_answered(&self) -> bool {
-        self.pending.values().all(|pending| pending.is_subscription || !pending.sent)
-    }
 }
 
 fn rejection(code: i64, message: &str) -> Message {
-    Message::error_response(&Value::Null, &json!({ "code": code, "message": message }))
+    Message::error_response(NO_ID, &json!({ "code": code, "message": message }))
 }
 
 #[cfg(test)]
 mod tests {
+    use homing_mcp::wire::CANCELLED;
+    use serde_json::Value;
+
     use super::*;
 
     fn input(requests: &mut Requests, value: Value) -> usize {
@@ -167,7 +132,7 @@ mod tests {
     fn a_batch_completes_when_each_request_is_answered_or_cancelled() {
         let mut requests = Requests::default();
         assert_eq!(input(&mut requests, json!([ping(1), 7, ping(2), { "method": "note" }])), 3);
-        requests.on_output(Message::new(json!({ "id": 2, "result": {} })));
+        requests.on_output(Message::new(&json!({ "id": 2, "result": {} })));
         assert!(requests.take_output().is_empty());
         input(&mut requests, json!([cancel(1)]));
         let batch = only_output(&mut requests);
@@ -177,15 +142,5 @@ mod tests {
             requests.on_input(Frame::parse(line.as_bytes()));
             assert_eq!(only_output(&mut requests)["error"]["code"], code);
         }
-    }
-
-    #[test]
-    fn a_lost_connection_fails_neither_the_handshake_nor_unsent_requests() {
-        let mut requests = Requests::default();
-        (0..3).for_each(|id| assert_eq!(input(&mut requests, ping(id)), 1));
-        (0..2).for_each(|id| requests.on_sent(&json!(id)));
-        requests.fail_sent(&ApiError::new(Code::StreamBroken, "gone"), Some(&json!(0)));
-        assert_eq!(only_output(&mut requests)["id"], 1);
-        assert!(requests.is_pending(&json!(0)) && requests.is_pending(&json!(2)));
     }
 }

@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use clap::Args;
 use homing_api::{ApiError, Client, Code};
+use homing_mcp::message::Message;
+use homing_streams::lines;
 use rmcp::handler::server::router::tool::ToolRouter;
 use rmcp::handler::server::tool::ToolCallContext;
 use rmcp::model::{
@@ -21,8 +23,7 @@ use serde::Serialize;
 use tokio::io::{AsyncWriteExt, BufReader};
 use tokio::sync::Mutex;
 
-use super::local::LocalClient;
-use super::wire;
+use super::local::{LocalClient, deliveries};
 use crate::commands::trust::Shown;
 use crate::commands::{OK, Outcome};
 use crate::session::Session;
@@ -52,13 +53,21 @@ pub(super) async fn run(session: &Session, args: &ServeArgs) -> Outcome {
     tokio::spawn(async move {
         while let Some(message) = input.next().await {
             // The parsed value is free of lone surrogates, which `rmcp` cannot read.
-            wire::write_line(&mut writer, message.value.to_string()).await.ok();
+            let value = message.to_value();
+            if value.is_object() {
+                lines::write_line(&mut writer, value.to_string()).await.ok();
+            } else if let Some(id) = message.request_id() {
+                let why = "the request is nested too deeply, or has too large a number";
+                input.deliver(Message::failure(id, &ApiError::new(Code::AgentFailed, why))).await;
+            }
         }
         writer.shutdown().await.ok();
     });
     let mut reader = BufReader::new(reader);
-    while let Some(frame) = wire::read_frame(&mut reader).await? {
-        client.receive(frame, None).await;
+    while let Some(frame) = lines::read_frame(&mut reader).await? {
+        for message in deliveries(frame).0 {
+            client.deliver(message).await;
+        }
     }
     client.finish().await;
     server.await.map_err(|e| ApiError::new(Code::Internal, e.to_string()))?

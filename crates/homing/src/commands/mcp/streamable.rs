@@ -1,191 +1,278 @@
 //! The Streamable HTTP transport: MCP 2025-03-26 to 2025-11-25 (sessions) and 2026-07-28 (stateless).
 //!
 //! ```text
-//! message            ──► POST; the response is JSON or an event stream
-//! handshake complete ──► GET: the server's own notifications and requests
-//! session lost       ──► replay the handshake, resend the message, reopen the GET stream
-//! event stream ends  ──► GET with Last-Event-ID
-//! end of input       ──► wait for pending requests, then DELETE
+//! message                    ──► POST; the response is JSON or an event stream
+//! no endpoint for initialize ──► HTTP+SSE instead
+//! handshake complete         ──► GET: the server's own notifications and requests
+//! event stream ends          ──► GET with Last-Event-ID
+//! session lost, host leaving ──► the message goes back to the router
 //! ```
-//! A request is resent only if the server rejected it unprocessed. OAuth is not supported, because peer
-//! trust controls access.
+//! OAuth is not supported, because peer trust controls access.
 
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
+use homing_api::client::RawStream;
 use homing_api::{ApiError, Code};
-use homing_node::mcp::headers::{SESSION_ID, VERSION, stateless_version};
+use homing_mcp::handshake::Handshake;
+use homing_mcp::headers::{SESSION_ID, VERSION};
+use homing_mcp::message::{Frame, Message, Part};
+use homing_mcp::methods::Effect;
+use homing_mcp::wire::{HEADER_MISMATCH, LIST_TOOLS};
 use hyper::header::HeaderName;
 use hyper::{HeaderMap, Method, StatusCode};
-use serde_json::{Value, json};
-use tokio::sync::{Mutex, watch};
-use tokio::task::JoinSet;
+use serde_json::json;
+use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
-use super::headers::{self, ToolHeaders};
-use super::http::{self, EventStream, Reply};
-use super::http_sse::SseSession;
+use super::http::{EventStream, Failure, Reply, Route};
+use super::http_session::{Feed, HttpSession, Terms};
+use super::leg::{Event, Input, Inputs, Leg};
 use super::limits::{
-    HANDSHAKE_TIMEOUT, RESUME_DELAY, RESUME_DELAY_MAX, RESUME_FAILURES_MAX, RETRY_DELAY_MAX,
-    TOOL_PAGES_MAX,
+    HANDSHAKE_TIMEOUT, RESUME_DELAY, RESUME_DELAY_MAX, RESUME_FAILURES_MAX, RETRY_DELAY,
+    RETRY_DELAY_MAX, TOOL_PAGES_MAX,
 };
-use super::remote::{Remote, is_fatal};
-use super::wire::{CANCELLED, Frame, HEADER_MISMATCH, INITIALIZE, INITIALIZED, Message};
+use super::remote::is_fatal;
+use super::router::Letter;
+use super::{headers, http_sse};
+use crate::commands::tunnel::Holder;
+use crate::output;
 
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
-/// The paths tried without `--path`: the exposed URL itself, then the defaults of the SDKs.
-const DEFAULT_PATHS: [&str; 3] = ["/", "/mcp", "/sse"];
 
-pub(super) struct Streamable {
-    remote: Arc<Remote>,
-    candidate_paths: Vec<String>,
-    /// The candidate that turned out to be the MCP endpoint.
-    path: OnceLock<String>,
-    session: watch::Sender<McpSession>,
-    /// Held during a renewal, so that parallel requests share one new session.
-    renewal: Mutex<()>,
-    tools: Mutex<ToolHeaders>,
+/// The tasks of a leg. One that fails ends the leg.
+type Tasks = JoinSet<Result<(), ApiError>>;
+
+struct Streamable {
+    leg: Leg,
+    holder: Holder,
+    session: Arc<HttpSession>,
+    /// Why the leg takes no new work.
+    departure: OnceLock<ApiError>,
 }
 
-#[derive(Clone, Default)]
-struct McpSession {
-    /// The session ID and protocol version, as far as they were negotiated.
-    headers: HeaderMap,
-    /// Counts handshakes, because a restarted server may issue the same ID again.
-    generation: u64,
-    initialized: bool,
+/// Forwards messages to the host of `stream` until the leg is closed.
+pub(super) async fn run(
+    leg: Leg,
+    stream: RawStream,
+    session: Arc<HttpSession>,
+    mut inputs: Inputs,
+) {
+    let transport = Arc::new(Streamable {
+        leg: leg.clone(),
+        holder: Holder::of(&stream),
+        session: session.clone(),
+        departure: OnceLock::new(),
+    });
+    // HTTP servers close idle connections, so each request opens its own.
+    drop(stream);
+    let mut tasks = Tasks::new();
+    let result = transport.forward(&mut inputs, &mut tasks).await;
+    tasks.shutdown().await;
+    session.release(&leg.remote).await;
+    leg.report(Event::Ended(result, inputs)).await;
 }
 
 impl Streamable {
-    pub(super) fn new(remote: Arc<Remote>, path: Option<String>) -> Arc<Self> {
-        Arc::new(Self {
-            remote,
-            candidate_paths: path
-                .map_or_else(|| DEFAULT_PATHS.map(String::from).into(), |p| vec![p]),
-            path: OnceLock::new(),
-            session: watch::Sender::new(McpSession::default()),
-            renewal: Mutex::new(()),
-            tools: Mutex::default(),
-        })
-    }
-
-    /// Forwards messages until the client's input ends or the peer denies access.
-    pub(super) async fn run(self: &Arc<Self>) -> Result<(), ApiError> {
-        let client = &self.remote.client;
-        let (mut tasks, mut input_ended) = (JoinSet::new(), false);
+    async fn forward(
+        self: Arc<Self>,
+        inputs: &mut Inputs,
+        tasks: &mut Tasks,
+    ) -> Result<(), ApiError> {
+        let mut requests = BTreeMap::<String, AbortHandle>::new();
         tasks.spawn(self.clone().listen());
         loop {
-            let message = tokio::select! { biased;
-                Some(Ok(result)) = tasks.join_next() => {
-                    result?;
+            let letter = tokio::select! { biased;
+                Some(ended) = tasks.join_next() => {
+                    ended.unwrap_or(Ok(()))?;
+                    requests.retain(|_, task| !task.is_finished());
                     continue;
                 }
-                message = client.next(), if !input_ended => message,
-                () = client.idle(), if input_ended => return Ok(()),
+                input = inputs.recv() => match input {
+                    Some(Input::Letter(letter)) => letter,
+                    Some(Input::End) => continue,
+                    None => return Ok(()),
+                },
             };
-            let Some(message) = message else {
-                input_ended = true;
-                continue;
-            };
-            let Some(id) = message.request_id().cloned() else {
-                // Notifications and responses are sent in order.
-                if let Err(error) = self.notify(&message).await {
-                    self.report(&message, Err(error)).await?;
+            let message = &letter.message;
+            if let Some(why) = self.departure.get().filter(|_| letter.is_free) {
+                self.leave(Some(letter.message), why.clone()).await;
+            } else if Handshake::begins(&message.seen) {
+                self.initialize(letter, tasks).await?;
+            } else if let Some(id) = message.request_id().map(str::to_owned) {
+                requests.insert(id, tasks.spawn(self.clone().serve_request(letter)));
+            } else {
+                // This closes the request's stream, which is how a stateless request is cancelled.
+                if let Some(task) = message.seen.cancels.as_ref().and_then(|id| requests.remove(id))
+                {
+                    task.abort();
                 }
-                continue;
-            };
-            if message.method() != Some(INITIALIZE) {
-                tasks.spawn(self.clone().serve_request(message, id));
-                continue;
-            }
-            let reply = self.post(&message, &McpSession::default()).await;
-            if reply.as_ref().is_ok_and(Reply::is_wrong_endpoint) {
-                for path in &self.candidate_paths {
-                    if let Ok(session) = SseSession::open(&self.remote, path).await {
-                        return session.run(&self.remote, message).await;
-                    }
+                // Notifications and replies are sent in order.
+                let result = self.notify(&letter).await;
+                if letter.message.response_id().is_some() && self.is_outage(&result) {
+                    tasks.spawn(self.clone().repeat_reply(letter));
+                } else {
+                    self.report(letter.message, result.map(|()| None)).await?;
                 }
             }
-            tasks.spawn(self.clone().serve_initialize(message, reply));
-            // A script may send more messages without waiting, and they need the session too.
-            timeout(HANDSHAKE_TIMEOUT, client.settled(&id)).await.ok();
         }
     }
 
-    /// Asks the server to release the session.
-    pub(super) async fn close(&self) {
-        let headers = self.session().headers;
-        if headers.contains_key(SESSION_ID) {
-            http::send(&self.remote, Method::DELETE, self.path(), headers, "").await.ok();
-        }
-    }
-
-    async fn serve_initialize(
-        self: Arc<Self>,
-        request: Message,
-        reply: Result<Reply, ApiError>,
+    async fn initialize(
+        self: &Arc<Self>,
+        letter: Letter,
+        tasks: &mut Tasks,
     ) -> Result<(), ApiError> {
-        let negotiation = async {
-            let (session, response) = self.negotiate(&request, reply?).await?;
-            self.session.send_replace(session);
-            Ok(response)
+        let reply = match self.find_endpoint(&letter, tasks).await {
+            Ok(Some(reply)) => reply,
+            Ok(None) => return self.clone().serve_request(letter).await,
+            Err(failure) => return self.report(letter.message, Err(failure)).await,
         };
-        self.report(&request, negotiation.await).await
+        let (done, negotiated) = tokio::sync::oneshot::channel::<()>();
+        let this = self.clone();
+        tasks.spawn(async move {
+            let result = this.negotiate(&letter.message, reply).await;
+            drop(done);
+            this.report(letter.message, result.map(Some).map_err(Failure::from)).await
+        });
+        // A script may send more messages without waiting, and they need the session too.
+        timeout(HANDSHAKE_TIMEOUT, negotiated).await.ok();
+        Ok(())
     }
 
-    async fn serve_request(self: Arc<Self>, request: Message, id: Value) -> Result<(), ApiError> {
-        tokio::select! {
-            result = self.call_with_headers(&request) => self.report(&request, result).await,
-            // Dropping the call closes its stream, which is how a stateless request is cancelled.
-            () = self.remote.client.settled(&id) => Ok(()),
+    /// Posts the first message of a session. Returns no reply if the server uses HTTP+SSE.
+    async fn find_endpoint(
+        &self,
+        letter: &Letter,
+        tasks: &mut Tasks,
+    ) -> Result<Option<Reply>, Failure> {
+        if self.session.sse_endpoint.get().is_some() {
+            return Ok(None);
         }
+        let reply = self.post(letter, &HeaderMap::new()).await?;
+        if !reply.is_wrong_endpoint() {
+            return Ok(Some(reply));
+        }
+        for path in self.session.paths() {
+            let (endpoint, mut events) = match http_sse::open(self.route(true), path).await {
+                Ok(opened) => opened,
+                Err(Failure::Other(_)) => continue,
+                Err(unread) => return Err(unread),
+            };
+            self.session.sse_endpoint.get_or_init(|| endpoint);
+            let leg = self.leg.clone();
+            tasks.spawn(async move {
+                events.forward(&leg, None).await;
+                Err(leg.remote.tunnel.broken(&"the server closed its event stream"))
+            });
+            return Ok(None);
+        }
+        Ok(Some(reply))
     }
 
-    /// Passes the result of `message` to the client, and returns an error only if it is fatal.
+    /// Reads the reply to `initialize`, and takes the session that it opens.
+    async fn negotiate(&self, initialize: &Message, reply: Reply) -> Result<Message, ApiError> {
+        let mut headers = HeaderMap::new();
+        headers.extend(reply.headers.get(SESSION_ID).map(|id| (SESSION_ID, id.clone())));
+        let response = self.read_response(initialize, reply, &headers).await?;
+        if let Some(Ok(version)) = response.text(Part::Negotiated).as_deref().map(str::parse) {
+            headers.insert(VERSION, version);
+        }
+        *self.session.feed.lock() = Feed::default();
+        self.session.terms.send_replace(Terms { headers, is_initialized: false });
+        Ok(response)
+    }
+
+    async fn serve_request(self: Arc<Self>, letter: Letter) -> Result<(), ApiError> {
+        let route = self.route(letter.is_free);
+        let result = match self.session.sse_endpoint.get() {
+            Some(endpoint) => http_sse::post(route, endpoint, &letter.message).await.map(|()| None),
+            None => self.call_with_headers(&letter).await.map(Some),
+        };
+        if result.is_err() && letter.message.seen.effect() == Effect::Listens {
+            // A server that ends each subscription at once must not cause a busy loop.
+            sleep(RETRY_DELAY).await;
+        }
+        self.report(letter.message, result).await
+    }
+
+    /// Reports what became of `message`, and returns an error only if it is fatal.
     async fn report(
         &self,
-        message: &Message,
-        result: Result<Message, ApiError>,
+        message: Message,
+        result: Result<Option<Message>, Failure>,
     ) -> Result<(), ApiError> {
         match result {
-            Ok(response) => self.remote.client.deliver(response).await,
-            Err(error) if is_fatal(&error) => return Err(error),
-            Err(error) => self.remote.client.fail(message, &error).await,
+            Ok(Some(response)) => self.leg.report(Event::Output(response)).await,
+            Ok(None) => {}
+            Err(Failure::Unread(error)) => self.leave(Some(message), error).await,
+            Err(Failure::Other(error)) if is_fatal(&error) => return Err(error),
+            Err(Failure::Other(error)) => match message.request_id() {
+                Some(id) => self.leg.report(Event::Failure(id.to_owned(), error)).await,
+                None => output::inform(&format!("warning: a message was not delivered: {error}")),
+            },
         }
         Ok(())
     }
 
-    async fn notify(&self, message: &Message) -> Result<(), ApiError> {
-        let session = self.session();
-        let reply = match message.method() {
-            Some(CANCELLED) if session.headers.is_empty() => return Ok(()),
-            // Responses and cancellations have no meaning in a new session.
-            None | Some(CANCELLED) => self.post(message, &session).await?,
-            Some(_) => self.post_in_session(message).await?.0,
-        };
-        if message.method() == Some(INITIALIZED) {
-            self.session.send_modify(|session| session.initialized = true);
+    async fn leave(&self, unread: Option<Message>, why: ApiError) {
+        self.departure.get_or_init(|| why.clone());
+        self.leg.report(Event::Left(unread, why)).await;
+    }
+
+    /// Sends a notification or a reply.
+    async fn notify(&self, letter: &Letter) -> Result<(), Failure> {
+        let seen = &letter.message.seen;
+        if let Some(endpoint) = self.session.sse_endpoint.get() {
+            return http_sse::post(self.route(letter.is_free), endpoint, &letter.message).await;
         }
-        if reply.status.is_success() { Ok(()) } else { Err(reply.unexpected()) }
+        if seen.cancels.is_some() && self.session.headers().is_empty() {
+            return Ok(());
+        }
+        let reply = self.post(letter, &self.headers(&letter.message)).await?;
+        if seen.effect() == Effect::Opens {
+            self.session.terms.send_modify(|terms| terms.is_initialized = true);
+        }
+        reply.accepted()
+    }
+
+    /// Waits out an outage with a reply, which no other server could take.
+    async fn repeat_reply(self: Arc<Self>, letter: Letter) -> Result<(), ApiError> {
+        let mut result = Ok(());
+        for _ in 0..RESUME_FAILURES_MAX {
+            sleep(RESUME_DELAY).await;
+            result = self.notify(&letter).await;
+            if !self.is_outage(&result) {
+                break;
+            }
+        }
+        self.report(letter.message, result.map(|()| None)).await
+    }
+
+    fn is_outage(&self, result: &Result<(), Failure>) -> bool {
+        matches!(result, Err(Failure::Unread(error)) if self.leg.remote.retries(error))
     }
 
     /// Sends a request; after a header mismatch, reloads the tool's annotations and retries once.
-    async fn call_with_headers(&self, request: &Message) -> Result<Message, ApiError> {
-        let response = self.call(request).await?;
-        let mismatch = response.value["error"]["code"] == HEADER_MISMATCH
-            && request.method() == Some("tools/call")
-            && stateless_version(request).is_some();
-        if !mismatch {
+    async fn call_with_headers(&self, letter: &Letter) -> Result<Message, Failure> {
+        let response = self.call(letter).await?;
+        let seen = &letter.message.seen;
+        let is_mismatch = response.seen.error_code == Some(HEADER_MISMATCH);
+        if !is_mismatch || !seen.is_tool_call() || seen.version.is_none() {
             return Ok(response);
         }
-        let mut params = json!({ "_meta": request.params()["_meta"] });
+        let request = letter.message.to_value();
+        let mut params = json!({ "_meta": request["params"]["_meta"] });
         for _ in 0..TOOL_PAGES_MAX {
-            let id = format!("homing-tools-{}", request.value["id"]);
+            let id = format!("homing-tools-{}", request["id"]);
             let list =
-                json!({ "jsonrpc": "2.0", "id": id, "method": "tools/list", "params": params });
-            let page = self.call(&Message::new(list)).await?.value;
+                json!({ "jsonrpc": "2.0", "id": id, "method": LIST_TOOLS, "params": params });
+            let list = Letter { message: Message::new(&list), is_free: letter.is_free };
+            let page = self.call(&list).await?.to_value();
             let mut tools = page["result"]["tools"].as_array().into_iter().flatten();
-            if tools.any(|tool| tool["name"] == request.params()["name"]) {
-                return self.call(request).await;
+            if tools.any(|tool| tool["name"] == request["params"]["name"]) {
+                return self.call(letter).await;
             }
             let Some(cursor) = page["result"]["nextCursor"].as_str() else { break };
             params["cursor"] = cursor.into();
@@ -193,69 +280,22 @@ impl Streamable {
         Ok(response)
     }
 
-    async fn call(&self, request: &Message) -> Result<Message, ApiError> {
-        let (reply, session) = self.post_in_session(request).await?;
-        let response = self.read_response(request, reply, &session).await?;
-        if request.method() == Some("tools/list") && stateless_version(request).is_some() {
-            return Ok(self.tools.lock().await.learn(response));
+    async fn call(&self, letter: &Letter) -> Result<Message, Failure> {
+        let request = &letter.message;
+        let headers = self.headers(request);
+        let reply = self.post(letter, &headers).await?;
+        let response = self.read_response(request, reply, &headers).await?;
+        if request.lists_tools() && request.seen.version.is_some() {
+            return Ok(self.leg.remote.tools.lock().learn(response));
         }
         Ok(response)
     }
 
-    /// Posts a message in the current session, or in a new one if the server has lost it.
-    async fn post_in_session(&self, message: &Message) -> Result<(Reply, McpSession), ApiError> {
-        let mut session = self.session();
-        if stateless_version(message).is_some() {
-            let tools = self.tools.lock().await;
-            session.headers = headers::of_stateless(message, &tools).into_iter().collect();
+    fn headers(&self, message: &Message) -> HeaderMap {
+        if message.seen.version.is_none() {
+            return self.session.headers();
         }
-        let reply = self.post(message, &session).await?;
-        if !session.headers.contains_key(SESSION_ID) || !reply.is_session_lost() {
-            return Ok((reply, session));
-        }
-        self.renew(&session).await?;
-        let session = self.session();
-        Ok((self.post(message, &session).await?, session))
-    }
-
-    /// Replaces the session `lost`, unless another task has already done so.
-    async fn renew(&self, lost: &McpSession) -> Result<(), ApiError> {
-        let _renewal = self.renewal.lock().await;
-        let handshake = self.remote.client.handshake();
-        let is_current = self.session().generation == lost.generation;
-        let Some(initialize) = handshake.initialize.filter(|_| is_current) else { return Ok(()) };
-        let reply = self.post(&initialize, &McpSession::default()).await?;
-        let (mut session, response) = self.negotiate(&initialize, reply).await?;
-        if let Some(why) = response.value["error"]["message"].as_str() {
-            let message = "the server lost the session and refused to open a new one";
-            return Err(ApiError::new(Code::StreamBroken, message).why(why));
-        }
-        if let Some(initialized) = handshake.initialized {
-            self.post(&initialized, &session).await?;
-            session.initialized = true;
-        }
-        self.session.send_replace(session);
-        Ok(())
-    }
-
-    /// Reads the reply to `initialize` and returns the session that it opens.
-    async fn negotiate(
-        &self,
-        initialize: &Message,
-        reply: Reply,
-    ) -> Result<(McpSession, Message), ApiError> {
-        let generation = self.session().generation + 1;
-        let mut session = McpSession { generation, ..McpSession::default() };
-        if let Some(id) = reply.headers.get(SESSION_ID) {
-            session.headers.insert(SESSION_ID, id.clone());
-        }
-        let response = self.read_response(initialize, reply, &session).await?;
-        if let Some(Ok(version)) =
-            response.value["result"]["protocolVersion"].as_str().map(str::parse)
-        {
-            session.headers.insert(VERSION, version);
-        }
-        Ok((session, response))
+        headers::of_stateless(message, &self.leg.remote.tools.lock()).into_iter().collect()
     }
 
     /// Returns the response to `request`, delivering any other messages that come with it.
@@ -263,33 +303,37 @@ impl Streamable {
         &self,
         request: &Message,
         mut reply: Reply,
-        session: &McpSession,
+        headers: &HeaderMap,
     ) -> Result<Message, ApiError> {
-        let id = &request.value["id"];
+        let id = request.request_id();
         if let Some(body) = reply.events.take() {
             let mut events = EventStream::new(body);
             loop {
-                match events.forward(&self.remote, Some(id)).await {
+                match events.forward(&self.leg, id).await {
                     Some(response) => return Ok(response),
-                    None => self.resume(&mut events, session).await?,
+                    None => self.resume(&mut events, headers.clone()).await?,
                 }
             }
         }
         let frame = Frame::parse(&reply.body);
-        let response = if frame.messages.iter().any(|message| message.response_id() == Some(id)) {
-            self.remote.client.receive(frame, Some(id)).await
+        let response = if frame.messages.iter().any(|message| message.response_id() == id) {
+            self.leg.receive(frame, id).await
         } else {
             // The server rejected the request before reading its ID.
-            reply.rpc_error().map(|error| Message::error_response(id, &error))
+            id.zip(reply.rpc_error()).map(|(id, error)| Message::error_response(id, &error))
         };
         response.ok_or_else(|| reply.unexpected())
     }
 
     /// Reopens a response stream. A server may close it any number of times to make the client poll.
-    async fn resume(&self, events: &mut EventStream, session: &McpSession) -> Result<(), ApiError> {
-        let ended = self.remote.tunnel.broken(&"the event stream ended before the response");
+    async fn resume(
+        &self,
+        events: &mut EventStream,
+        mut headers: HeaderMap,
+    ) -> Result<(), ApiError> {
+        let ended = self.leg.remote.tunnel.broken(&"the event stream ended before the response");
         let Some(last_id) = events.last_id() else { return Err(ended) };
-        let (mut headers, mut delay) = (session.headers.clone(), events.resume_delay());
+        let mut delay = events.resume_delay();
         headers.insert(LAST_EVENT_ID, last_id);
         for _ in 0..RESUME_FAILURES_MAX {
             sleep(delay).await;
@@ -299,31 +343,42 @@ impl Streamable {
                     return Ok(());
                 }
                 Ok(reply) if !matches!(reply.status.as_u16(), 408 | 409 | 429 | 500..) => break,
-                Err(error) if is_fatal(&error) => return Err(error),
+                Err(Failure::Unread(error) | Failure::Other(error))
+                    if error.code.denies_access() =>
+                {
+                    return Err(error);
+                }
                 _ => delay = delay.max(RESUME_DELAY),
             }
         }
         Err(ended)
     }
 
-    /// Keeps the server's own event stream open for each successive session.
+    /// Keeps the server's own event stream open after each handshake.
     async fn listen(self: Arc<Self>) -> Result<(), ApiError> {
-        let mut sessions = self.session.subscribe();
+        let mut changes = self.session.terms.subscribe();
         loop {
-            let session = sessions.borrow_and_update().clone();
+            let terms = changes.borrow_and_update().clone();
             tokio::select! {
-                Err(error) = self.listen_in(&session), if session.initialized => return Err(error),
-                _ = sessions.changed() => {}
+                Some(why) = self.listen_with(&terms.headers), if terms.is_initialized => {
+                    self.leave(None, why).await;
+                    return Ok(());
+                }
+                _ = changes.changed() => {}
             }
         }
     }
 
-    /// Forwards the server's own messages; returns `Ok` if it offers no stream for them.
-    async fn listen_in(&self, session: &McpSession) -> Result<(), ApiError> {
-        let (mut headers, mut delay) = (session.headers.clone(), RESUME_DELAY / 2);
+    /// Forwards the server's own messages. Returns why the session must move, if it must.
+    async fn listen_with(&self, headers: &HeaderMap) -> Option<ApiError> {
+        let feed = &self.session.feed;
+        let mut delay = RESUME_DELAY / 2;
         let mut stream: Option<EventStream> = None;
-        loop {
-            match self.get(headers.clone()).await {
+        // A server has one such stream for a session, and the next leg may need it.
+        while self.departure.get().is_none() {
+            let mut headers = headers.clone();
+            headers.extend(feed.lock().last_id.clone().map(|id| (LAST_EVENT_ID, id)));
+            match self.get(headers).await {
                 Ok(Reply { events: Some(body), .. }) => {
                     let events = match &mut stream {
                         Some(events) => {
@@ -332,39 +387,51 @@ impl Streamable {
                         }
                         none => none.insert(EventStream::new(body)),
                     };
-                    events.forward(&self.remote, None).await;
-                    headers.remove(LAST_EVENT_ID);
-                    headers.extend(events.last_id().map(|id| (LAST_EVENT_ID, id)));
+                    // If the leg closes meanwhile, this ID would repeat events.
+                    *feed.lock() = Feed { has_worked: true, last_id: None };
+                    events.forward(&self.leg, None).await;
+                    feed.lock().last_id = events.last_id();
                     delay = events.resume_delay();
                 }
-                Ok(reply) if reply.status == StatusCode::METHOD_NOT_ALLOWED => return Ok(()),
+                Ok(reply) if reply.status == StatusCode::METHOD_NOT_ALLOWED => break,
+                // The leg before still has the stream.
+                Ok(reply) if reply.status == StatusCode::CONFLICT => delay = RESUME_DELAY,
+                // A server without a GET route also returns 404, so the stream must have worked before.
+                Ok(reply) if reply.is_session_lost() && feed.lock().has_worked => {
+                    return Some(self.lose_session(&reply));
+                }
                 Ok(reply) if !reply.status.is_server_error() => {
-                    // A server without a GET route also returns 404, so the stream must have worked before.
-                    if stream.is_some() && reply.is_session_lost() {
-                        self.renew(session).await.ok();
-                    } else if reply.status == StatusCode::BAD_REQUEST {
+                    if reply.status == StatusCode::BAD_REQUEST {
                         // The event may have expired.
-                        headers.remove(LAST_EVENT_ID);
+                        feed.lock().last_id = None;
                     }
                     delay = (delay * 2).min(RESUME_DELAY_MAX);
                 }
-                Err(error) if is_fatal(&error) && !error.retryable => return Err(error),
+                Err(Failure::Unread(error)) if self.leg.remote.looks_elsewhere(&error) => {
+                    // The next leg may fare no better.
+                    sleep(RESUME_DELAY).await;
+                    return Some(error);
+                }
                 _ => delay = (delay * 2).min(RETRY_DELAY_MAX),
             }
             sleep(delay).await;
         }
+        None
     }
 
     /// Posts a message, trying each candidate path until the endpoint is known.
-    async fn post(&self, message: &Message, session: &McpSession) -> Result<Reply, ApiError> {
+    async fn post(&self, letter: &Letter, headers: &HeaderMap) -> Result<Reply, Failure> {
+        let route = self.route(letter.is_free);
         let mut first = None;
-        for path in self.path.get().map_or(&self.candidate_paths[..], std::slice::from_ref) {
-            let headers = session.headers.clone();
+        for path in self.session.paths() {
             let reply =
-                http::send(&self.remote, Method::POST, path, headers, &message.line).await?;
+                route.send(Method::POST, path, headers.clone(), &letter.message.line).await?;
+            if headers.contains_key(SESSION_ID) && reply.is_session_lost() {
+                return Err(Failure::Unread(self.lose_session(&reply)));
+            }
             if !reply.is_wrong_endpoint() {
                 if reply.status.is_success() {
-                    self.path.get_or_init(|| reply.path.clone());
+                    self.session.path.get_or_init(|| reply.path.clone());
                 }
                 return Ok(reply);
             }
@@ -373,15 +440,17 @@ impl Streamable {
         Ok(first.expect("there is at least one path"))
     }
 
-    async fn get(&self, headers: HeaderMap) -> Result<Reply, ApiError> {
-        http::send(&self.remote, Method::GET, self.path(), headers, "").await
+    fn lose_session(&self, reply: &Reply) -> ApiError {
+        self.session.is_lost.store(true, Ordering::Relaxed);
+        let error = ApiError::new(Code::AgentFailed, "the server has lost the session");
+        error.why(format!("it returned HTTP {}", reply.status))
     }
 
-    fn path(&self) -> &str {
-        self.path.get().unwrap_or(&self.candidate_paths[0])
+    async fn get(&self, headers: HeaderMap) -> Result<Reply, Failure> {
+        self.route(false).send(Method::GET, &self.session.paths()[0], headers, "").await
     }
 
-    fn session(&self) -> McpSession {
-        self.session.borrow().clone()
+    fn route(&self, is_free: bool) -> Route<'_> {
+        Route { remote: &self.leg.remote, holder: &self.holder, is_free }
     }
 }
