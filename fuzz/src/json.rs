@@ -1,5 +1,6 @@
 //! Compares the readers of JSON-RPC with `serde_json`, on the same bytes.
 
+use homing_mcp::message::{self, Part};
 use homing_mcp::observe::roots::RootsFilter;
 use homing_mcp::observe::{Framing, Observer, Seen, TEXT_BYTES_MAX};
 use homing_mcp::rules::sieve::RESULT_HELD_BYTES_MAX;
@@ -69,10 +70,18 @@ pub fn json_scan(data: &[u8]) {
     let repaired = replace_lone_surrogates(&String::from_utf8_lossy(data));
     assert_eq!(replace_lone_surrogates(&repaired), repaired);
     let frame = Frame::parse(data);
+    let whole_messages = message::Frame::parse(data).messages;
     let Some(value) = parse(data).filter(|_| data.len() <= OUTLINE_BYTES_MAX) else { return };
     assert_eq!(repaired.as_bytes(), data);
     assert!(frame.defect.is_none());
     assert!(frame.messages.iter().map(|message| &message.value).eq(messages(&value)));
+    for (mut message, mut expected) in whole_messages.into_iter().zip(messages(&value).to_vec()) {
+        message.replace(Part::Id, "7");
+        if let Some(id) = expected.get_mut("id") {
+            *id = 7.into();
+        }
+        assert_eq!(message.to_value(), expected);
+    }
     let outlined = parse(&whole).expect("still JSON");
     assert_eq!(outlined["id"].as_i64(), value["id"].as_i64());
     // No string of a short input is cut.

@@ -10,9 +10,6 @@
 use data_encoding::BASE64;
 use hyper::header::{HeaderName, HeaderValue};
 
-use crate::methods::Method;
-use crate::wire::Message;
-
 /// The header that names the session to which a request belongs.
 pub const SESSION_ID: HeaderName = HeaderName::from_static("mcp-session-id");
 /// The header that states which revision of MCP a request uses.
@@ -21,19 +18,6 @@ pub const VERSION: HeaderName = HeaderName::from_static("mcp-protocol-version");
 pub const METHOD: HeaderName = HeaderName::from_static("mcp-method");
 /// The header that repeats the tool, prompt or resource that the body names.
 pub const NAME: HeaderName = HeaderName::from_static("mcp-name");
-
-/// Returns the protocol version of a stateless message, or `None` for a message in a session.
-pub fn stateless_version(message: &Message) -> Option<&str> {
-    message.params()["_meta"]["io.modelcontextprotocol/protocolVersion"].as_str()
-}
-
-/// Returns the headers that repeat parts of a stateless message, with their text before encoding.
-pub fn mirrored(message: &Message) -> impl Iterator<Item = (HeaderName, &str)> {
-    let key = message.method().and_then(Method::named).and_then(Method::name_key);
-    let name = key.and_then(|key| message.params()[key].as_str());
-    let all = [(VERSION, stateless_version(message)), (METHOD, message.method()), (NAME, name)];
-    all.into_iter().filter_map(|(header, text)| Some((header, text?)))
-}
 
 /// Encodes `text` as a header value.
 pub fn field_value(text: &str) -> HeaderValue {
@@ -56,13 +40,6 @@ fn encoded(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
-
-    #[test]
-    fn a_session_message_carries_no_version() {
-        let call = json!({ "jsonrpc": "2.0", "id": 1, "method": "tools/list", "params": {} });
-        assert_eq!(stateless_version(&Message::new(call)), None);
-    }
 
     #[test]
     fn values_that_are_unsafe_in_a_header_are_base64_encoded() {

@@ -1,6 +1,8 @@
 //! Released names that Homing itself does not use.
 
 pub(crate) mod observe;
+pub(crate) mod outline;
+pub(crate) mod wire;
 
 use std::time::Duration;
 

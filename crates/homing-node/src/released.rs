@@ -177,9 +177,8 @@ pub mod mcp {
 
     /// The request headers of Streamable HTTP.
     pub mod headers {
-        pub use homing_mcp::headers::{
-            SESSION_ID, VERSION, field_value, mirrored, stateless_version,
-        };
+        pub use crate::compat::wire::{mirrored, stateless_version};
+        pub use homing_mcp::headers::{SESSION_ID, VERSION, field_value};
     }
 
     /// Finds MCP tool calls, A2A tasks and their outcomes in bytes that pass by.
@@ -190,16 +189,19 @@ pub mod mcp {
 
     /// Byte-level scans of JSON that `serde_json` rejects or that is too large to hold.
     pub mod scan {
-        pub use homing_mcp::scan::{OUTLINE_BYTES_MAX, Outline, replace_lone_surrogates};
+        pub use crate::compat::outline::{OUTLINE_BYTES_MAX, Outline};
+        pub use homing_mcp::scan::replace_lone_surrogates;
     }
 
     /// JSON-RPC messages and their framing on stdio: one message or batch per line.
     pub mod wire {
+        pub use crate::compat::wire::{Frame, Message, read_frame};
         pub use homing_mcp::wire::{
-            CALL_TOOL, CANCELLED, Frame, HEADER_MISMATCH, INITIALIZE, INITIALIZED, INVALID_PARAMS,
-            INVALID_REQUEST, LIST_TOOLS, LISTEN, MESSAGE_BYTES_MAX, METHOD_NOT_FOUND, Message,
-            PARSE_ERROR, read_frame, too_large, write_line,
+            CALL_TOOL, CANCELLED, HEADER_MISMATCH, INITIALIZE, INITIALIZED, INVALID_PARAMS,
+            INVALID_REQUEST, LIST_TOOLS, LISTEN, MESSAGE_BYTES_MAX, METHOD_NOT_FOUND, PARSE_ERROR,
+            too_large,
         };
+        pub use homing_streams::lines::write_line;
     }
 }
 

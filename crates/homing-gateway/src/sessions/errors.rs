@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use homing_api::{ApiError, Code};
-use homing_mcp::wire::Message;
+use homing_mcp::message::Message;
 use homing_retry::Fate;
 use http_body_util::{BodyExt, Limited};
 use hyper::header::{CONTENT_TYPE, HeaderValue};
@@ -70,5 +70,5 @@ fn cut_off(target: &Target, why: &str) -> ApiError {
 }
 
 fn failure(id: &str, error: &ApiError) -> String {
-    Message::failure(&serde_json::from_str(id).unwrap_or_default(), error).line
+    Message::failure(id, error).line
 }

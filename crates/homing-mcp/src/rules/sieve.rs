@@ -10,14 +10,14 @@ use std::mem::take;
 use homing_api::{ApiError, Code};
 use hyper::body::Bytes;
 use memchr::{memchr, memchr2};
-use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::listeners::Listeners;
 use super::{View, events, joined, keep, offers};
+use crate::message::Message;
 use crate::observe::{Framing, Observer, Seen};
 use crate::scan::replace_lone_surrogates;
-use crate::wire::{MESSAGE_BYTES_MAX, Message, too_large};
+use crate::wire::{MESSAGE_BYTES_MAX, too_large};
 
 /// The most that is held of a tool's result. A smaller one goes on in one piece.
 pub const RESULT_HELD_BYTES_MAX: usize = 4_096;
@@ -264,6 +264,5 @@ fn filter_messages(text: &str, view: &dyn View) -> serde_json::Result<Option<Str
 
 /// Returns the errors that stand in for responses which cannot be checked.
 fn failures(seen: &[Seen], error: &ApiError) -> Vec<String> {
-    let ids = seen.iter().filter_map(|seen| serde_json::from_str(seen.response_id()?).ok());
-    ids.map(|id: Value| Message::failure(&id, error).line).collect()
+    seen.iter().filter_map(Seen::response_id).map(|id| Message::failure(id, error).line).collect()
 }

@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use homing_api::Code;
 use homing_base::permit::{Ask, McpAsk, Permit};
+use homing_mcp::message::{Message, NO_ID};
 use homing_mcp::observe::{Framing, Observer, Seen};
 use homing_mcp::rules::strict::{self, Doubt, Need};
 use homing_mcp::rules::{View, joined, keep, offers};
-use homing_mcp::wire::{INVALID_REQUEST, Message};
+use homing_mcp::wire::INVALID_REQUEST;
 use homing_streams::calls::{CallSource, Denial, Origin};
 use serde_json::{Value, json};
 use tracing::debug;
@@ -132,7 +133,8 @@ fn deny(message: &strict::Message<'_>, denial: &Denial, origin: &mut Origin) -> 
         _ => method.to_owned(),
     };
     let error = error_of(denial, &what);
-    let response = message.id.as_ref().map(|id| Message::error_response(id, &error).line);
+    let response =
+        message.id.as_ref().map(|id| Message::error_response(&id.to_string(), &error).line);
     record(origin, &message.seen, denial, response.as_ref().map_or(0, String::len));
     response
 }
@@ -157,8 +159,7 @@ pub(super) fn refuse(doubt: Doubt, mut seen: Vec<Seen>, origin: &mut Origin) -> 
     }
     let mut responses = Vec::new();
     for seen in &seen {
-        let id = seen.id.as_deref().and_then(|id| serde_json::from_str::<Value>(id).ok());
-        let response = Message::error_response(&id.unwrap_or_default(), &error).line;
+        let response = Message::error_response(seen.id.as_deref().unwrap_or(NO_ID), &error).line;
         // An HTTP request without a recognisable message keeps its own record.
         if seen.method.is_some() || origin.request.is_none() {
             record(origin, seen, &denial, response.len());

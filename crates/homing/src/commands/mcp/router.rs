@@ -269,7 +269,7 @@ impl Router {
             }
             leg.questions.retain(|question| question.id != seen.cancels);
         } else if is_acknowledgement(seen)
-            && let Some(id) = message.json(Part::Subscription)
+            && let Some(id) = &seen.subscription
             && let Some(request) = self.requests.get_mut(id)
         {
             request.sends = 0;
