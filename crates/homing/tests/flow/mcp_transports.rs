@@ -189,9 +189,12 @@ fn a_lost_session_is_renewed_once_for_all_requests_and_for_the_server_stream() {
         ("400 Bad Request", &as_json),
         ("404 Not Found", ""),
     ];
-    for (id, (status, body)) in (1..).zip(rejections) {
+    let pings = [1, 2, 3].map(|id| {
         client.send(request(id, "ping"));
-        server.expect(&["ping", "first"]).respond(status, body);
+        server.expect(&["ping", "first"])
+    });
+    for (ping, (status, body)) in pings.into_iter().zip(rejections) {
+        ping.respond(status, body);
     }
     server.open_session("second");
     for id in 1..=3 {
