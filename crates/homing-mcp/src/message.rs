@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::headers::{METHOD, NAME, VERSION};
 use crate::methods::Method;
 use crate::observe::parts::Parts;
-use crate::observe::{Framing, Observer, Seen, TEXT_BYTES_MAX};
+use crate::observe::{Framing, Observer, Seen, TEXT_BYTES_MAX, read_whole};
 use crate::scan::replace_lone_surrogates;
 use crate::wire::{
     CANCELLED, CONNECTION_CLOSED, INITIALIZE, INVALID_REQUEST, LIST_TOOLS, too_large,
@@ -37,7 +37,7 @@ pub struct Message {
 impl Message {
     /// Reads a text that is known to be valid JSON on one line.
     pub fn of_line(line: String) -> Self {
-        let (seen, parts) = Parts::read(&line);
+        let (seen, parts) = read_whole(&line);
         let mut message = Self { line, seen: Box::new(seen), parts };
         // A response must have the whole ID, which the observer would cut.
         if let Some(id) = message.json(Part::Id).filter(|id| id.len() > TEXT_BYTES_MAX) {
@@ -146,7 +146,7 @@ impl Message {
 
     /// Lists the headers that repeat parts of a stateless request, with their text before encoding.
     pub fn mirrored(&self) -> impl Iterator<Item = (HeaderName, String)> + use<> {
-        let named = self.seen.entry().and_then(Method::name_key).and_then(Part::of_parameter);
+        let named = self.seen.entry().and_then(Method::name_key).and_then(Part::of_subject);
         let all = [
             (VERSION, self.seen.version.clone()),
             (METHOD, self.seen.method.clone()),

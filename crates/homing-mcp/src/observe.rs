@@ -20,6 +20,7 @@ use serde_json::Value;
 
 use self::digest::Digest;
 use self::members::{Draft, Member, Place};
+use self::parts::Parts;
 
 pub use self::seen::{Handle, Refusal, Seen, TaskState};
 
@@ -135,6 +136,16 @@ impl Observer {
     }
 }
 
+/// Reads the whole text of one message. Anything but an object has no members.
+pub(crate) fn read_whole(text: &str) -> (Seen, Parts) {
+    let mut scanner = Scanner { parts: Some(Parts::default()), ..Scanner::default() };
+    let mut message = Seen::default();
+    if text.starts_with('{') {
+        scanner.push(text.as_bytes(), &mut |seen| message = seen);
+    }
+    (message, scanner.parts.unwrap_or_default())
+}
+
 /// Reads one JSON text.
 #[derive(Debug, Default)]
 struct Scanner {
@@ -153,7 +164,7 @@ struct Scanner {
     digest: Digest,
     draft: Draft,
     /// `None` unless the whole text is held.
-    parts: Option<parts::Parts>,
+    parts: Option<Parts>,
 }
 
 impl Scanner {
@@ -256,7 +267,7 @@ impl Scanner {
                 text = serde_json::from_str(&format!("\"{text}\"")).map_or(text, Cow::Owned);
             }
             if let (Some(parts), Some((place, None))) = (&mut self.parts, self.objects.last()) {
-                parts.on_key(*place, &text);
+                parts.on_key(place.part(&text));
             }
             match self.objects.last_mut() {
                 Some((_, Some(member))) => self.draft.on_value(*member, Value::from(text)),

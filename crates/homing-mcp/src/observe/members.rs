@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use super::parts::Part;
 use super::roots;
 use super::seen::{Seen, TaskState};
 use crate::methods::{Effect, Method, Protocol, Subject, Tie};
@@ -113,6 +114,23 @@ impl Place {
             }
             _ => Member::Other,
         }
+    }
+
+    pub(super) fn part(self, key: &str) -> Option<Part> {
+        Some(match (self, key) {
+            (Self::Message, "jsonrpc") => Part::Protocol,
+            (Self::Message, "id") => Part::Id,
+            (Self::Message, "result") => Part::Result,
+            (Self::Message, "error") => Part::Error,
+            (Self::Params, "progressToken") => Part::Progress,
+            (Self::Params, "level") => Part::Level,
+            (Self::Meta, "progressToken") => Part::WantedProgress,
+            (Self::Meta, "io.modelcontextprotocol/logLevel") => Part::WantedLevel,
+            (Self::Meta, "io.modelcontextprotocol/subscriptionId") => Part::Subscription,
+            (Self::Result, "protocolVersion") => Part::Negotiated,
+            (Self::Params, _) => Part::of_subject(key)?,
+            _ => return None,
+        })
     }
 
     /// A2A's REST binding has no envelope, and Protocol Buffers' JSON has two spellings of a key.

@@ -2,9 +2,6 @@
 
 use std::ops::Range;
 
-use super::members::Place;
-use super::{Scanner, Seen};
-
 /// A value that can be read in full, or replaced, without reading the message again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
@@ -37,28 +34,14 @@ pub enum Part {
 }
 
 impl Part {
-    /// Returns the part that a key of `params` names.
-    pub(crate) fn of_parameter(key: &str) -> Option<Self> {
-        Self::of(Place::Params, key)
-    }
-
-    fn of(place: Place, key: &str) -> Option<Self> {
-        Some(match (place, key) {
-            (Place::Message, "jsonrpc") => Self::Protocol,
-            (Place::Message, "id") => Self::Id,
-            (Place::Message, "result") => Self::Result,
-            (Place::Message, "error") => Self::Error,
-            (Place::Params, "name") => Self::Name,
-            (Place::Params, "uri") => Self::Uri,
-            (Place::Params, "taskId") => Self::Task,
-            (Place::Params, "progressToken") => Self::Progress,
-            (Place::Params, "level") => Self::Level,
-            (Place::Meta, "progressToken") => Self::WantedProgress,
-            (Place::Meta, "io.modelcontextprotocol/logLevel") => Self::WantedLevel,
-            (Place::Meta, "io.modelcontextprotocol/subscriptionId") => Self::Subscription,
-            (Place::Result, "protocolVersion") => Self::Negotiated,
-            _ => return None,
-        })
+    /// Returns the parameter with this key, if it names what a request acts on.
+    pub(crate) fn of_subject(key: &str) -> Option<Self> {
+        match key {
+            "name" => Some(Self::Name),
+            "uri" => Some(Self::Uri),
+            "taskId" => Some(Self::Task),
+            _ => None,
+        }
     }
 }
 
@@ -71,16 +54,6 @@ pub(crate) struct Parts {
 }
 
 impl Parts {
-    /// Reads a valid JSON text. Anything but an object has no members.
-    pub(crate) fn read(text: &str) -> (Seen, Self) {
-        let mut scanner = Scanner { parts: Some(Self::default()), ..Scanner::default() };
-        let mut message = Seen::default();
-        if text.starts_with('{') {
-            scanner.push(text.as_bytes(), &mut |seen| message = seen);
-        }
-        (message, scanner.parts.unwrap_or_default())
-    }
-
     pub(crate) fn find(&self, part: Part) -> Option<Range<usize>> {
         self.found.iter().find(|(own, _)| *own == part).map(|(_, bytes)| bytes.clone())
     }
@@ -93,8 +66,7 @@ impl Parts {
         }
     }
 
-    pub(super) fn on_key(&mut self, place: Place, key: &str) {
-        let part = Part::of(place, key);
+    pub(super) fn on_key(&mut self, part: Option<Part>) {
         self.is_open = part.is_some();
         if let Some(part) = part {
             // Most parsers take the last of two equal keys.
