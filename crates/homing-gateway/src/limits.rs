@@ -78,8 +78,9 @@ pub const AFFINITIES_MAX: usize = 65_536;
 pub const SESSIONS_MAX: usize = 16_384;
 /// The same for the paths at which a service has turned out to speak MCP or A2A.
 pub const AGENT_PATHS_MAX: usize = 4_096;
-/// The members that are asked, one after another, for work whose host is not remembered.
-pub const MEMBERS_ASKED_MAX: usize = 64;
+/// The members that are asked for an unknown A2A context, which the client may have just made up.
+/// For other work, all members that the caller knows are asked.
+pub const CONTEXT_ASKS_MAX: usize = 8;
 /// The earlier servers at which a session's work may still run. It is deleted at older ones.
 pub const FORMER_LEGS_MAX: usize = 4;
 /// How long a cancellation or deletion may take at such a server.
@@ -92,7 +93,9 @@ pub const MOVE_MAX: Duration = Duration::from_secs(90);
 pub const BODY_END_WAIT_MAX: Duration = Duration::from_millis(100);
 /// How long calls wait after a move for the standing stream, whose head a server may hold back.
 pub const FEED_WAIT_MAX: Duration = Duration::from_secs(1);
-/// How long a broken stream of events waits for its own host, which may only be restarting.
+/// How long a call whose stream has broken waits for its host, if its server can resume it.
+pub const RESUME_WAIT_MAX: Duration = Duration::from_secs(10);
+/// How long a session's broken standing stream waits for its own host, which may only be restarting.
 pub const RETURN_WAIT_MAX: Duration = Duration::from_secs(3);
 /// The first pause before such a stream is opened again. It grows by a quarter each time.
 pub const REOPEN_PAUSE_FIRST: Duration = Duration::from_millis(250);

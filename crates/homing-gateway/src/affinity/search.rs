@@ -10,7 +10,7 @@ use crate::answer::{Place, Sent};
 use crate::exchange::{Aim, Exchange};
 use crate::failure::Failure;
 use crate::hop::{IF_HELD, LAST_EVENT_ID};
-use crate::limits::MEMBERS_ASKED_MAX;
+use crate::limits::CONTEXT_ASKS_MAX;
 use crate::upstream::Upstream;
 
 /// Sends a request that belongs to no known session.
@@ -69,7 +69,10 @@ async fn ask_members(
     let mut members = upstream.mesh.members(exchange.target).await;
     // An older host takes whatever it is offered, so the same one must not always come first.
     members.sort_by_cached_key(|member| owners.key((member, &conversation.handles)));
-    for member in members.into_iter().take(MEMBERS_ASKED_MAX) {
+    if !has_session && !conversation.continues() {
+        members.truncate(CONTEXT_ASKS_MAX);
+    }
+    for member in members {
         exchange.head.headers.insert(IF_HELD, HeaderValue::from_static("1"));
         let sent = upstream.send(exchange, aim_at(Place { member, endpoint: None })).await;
         exchange.head.headers.remove(IF_HELD);

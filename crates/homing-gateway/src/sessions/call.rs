@@ -15,7 +15,7 @@ use crate::answer::Answer;
 use crate::exchange::Aim;
 use crate::forwarded::Content;
 use crate::hop::LAST_EVENT_ID;
-use crate::limits::{REOPEN_PAUSE_FIRST, RETURN_WAIT_MAX};
+use crate::limits::{REOPEN_PAUSE_FIRST, RESUME_WAIT_MAX};
 use crate::received::BodyError;
 
 struct RunningCalls {
@@ -62,7 +62,7 @@ impl RunningCalls {
             self.is_mended = true;
             let resumed =
                 Box::pin(resume(&self.client, self.source.leg, self.source.last_id.take()));
-            let Ok(Some(answer)) = timeout(RETURN_WAIT_MAX, resumed).await else {
+            let Ok(Some(answer)) = timeout(RESUME_WAIT_MAX, resumed).await else {
                 let awaited = std::mem::take(&mut self.awaited);
                 return Some(Ok(errors::events(&self.client.target, &awaited)));
             };
