@@ -8,8 +8,9 @@
 //! | a WebSocket, another protocol, or what the host would not read as HTTP | no | no |
 
 use homing_api::streams::Reads;
-use homing_mcp::methods::Method;
+use homing_mcp::observe::{Framing, Observer, Seen};
 use httparse::{EMPTY_HEADER, Request, Status};
+use hyper::HeaderMap;
 
 use crate::limits::{DETECTION_BYTES_MAX, DETECTION_FIELDS_MAX};
 use crate::serve::PREFACE;
@@ -59,7 +60,7 @@ pub(super) fn classify(first: &[u8], facts: Facts) -> Option<Traffic> {
         Some(Traffic::Agent)
     } else if is_command {
         Some(Traffic::Bytes)
-    } else if is_a2a(&request) || method_of(body).is_some() {
+    } else if is_a2a(&request) || has_known_method(body) {
         Some(Traffic::Agent)
     } else if body.is_empty() && has_json_coming(&request) {
         None
@@ -87,7 +88,7 @@ fn is_a2a(request: &Request<'_, '_>) -> bool {
     let path = request.path.unwrap_or_default();
     has_field_from(request, "a2a-")
         || path.contains("/.well-known/agent")
-        || path.contains("/message:")
+        || Seen::of_rest(request.method.unwrap_or_default(), path, &HeaderMap::new()).is_some()
 }
 
 /// Many clients write a head and its body separately.
@@ -97,10 +98,12 @@ fn has_json_coming(request: &Request<'_, '_>) -> bool {
         && field(request, "expect").is_empty()
 }
 
-/// Guesses the method from the start of a body. A wrong guess only costs speed.
-fn method_of(body: &[u8]) -> Option<&'static Method> {
-    let mut words = body.split(|byte| *byte == b'"').skip_while(|word| *word != b"method");
-    Method::named(str::from_utf8(words.nth(2)?).ok()?)
+/// Returns whether the start of a body names a method of MCP or A2A.
+fn has_known_method(body: &[u8]) -> bool {
+    let mut observer = Observer::new(Framing::Json);
+    let mut whole = None;
+    observer.push(body, |seen| whole = Some(seen));
+    whole.or_else(|| observer.unfinished()).is_some_and(|seen| seen.entry().is_some())
 }
 
 fn field<'a>(request: &Request<'_, 'a>, name: &str) -> &'a str {
@@ -122,7 +125,7 @@ mod tests {
     fn only_requests_that_the_host_reads_are_taken() {
         let json =
             "POST / HTTP/1.1\r\nContent-Type: application/json\r\nContent-Length: 99\r\n\r\n";
-        let a2a = format!(r#"{json}{{"id": 1, "method": "message/send", "#);
+        let a2a = format!(r#"{json}{{"jsonrpc": "2.0", "id": 1, "method": "message/send", "#);
         let other = format!(r#"{json}{{"method":"eth_call"}}"#);
         let services = [(Reads::Http, true), (Reads::Http, false), (Reads::Mcp, true)];
         for (first, expected) in [

@@ -2,7 +2,7 @@
 //! itself, or over a socket that the caller passes ([`homing_api::handover`]). `connect` also
 //! takes a listening socket ([`homing_streams::forward`]).
 
-mod http_client;
+mod routed;
 
 use std::io::Cursor;
 use std::pin::pin;
@@ -39,6 +39,8 @@ use super::answer::{Answer, ErrorResponse, awaits_evidence, number, parameters};
 use super::state::AppState;
 use crate::node::Node;
 
+/// The header with which a client says that it sends HTTP. Older daemons do not repeat it.
+const HTTP_CLIENT: &str = "homing-http-client";
 /// The default connect timeout.
 const TIMEOUT_DEFAULT_MS: u64 = 10_000;
 /// How long the output of a caller that has gone is still sent. It may have been interrupted.
@@ -54,6 +56,9 @@ struct ConnectQuery {
     peer: String,
     service: String,
     timeout_ms: Option<u64>,
+    /// Whether the connection is treated like one that the listener of `homing forward` accepts.
+    #[serde(default)]
+    forward: bool,
 }
 
 /// Handles `POST /v1/connect`.
@@ -89,10 +94,18 @@ pub(super) async fn connect(
     let attempt = |timeout| {
         dialer.connect_for_user(&wanted.peer, &service, CallLimit { timeout, extensible }, earlier)
     };
-    if request.headers().contains_key(http_client::HEADER) {
-        let server = state.node.shared.tunnels.for_http(&wanted.peer, &service);
+    let tunnels = &state.node.shared.tunnels;
+    if wanted.forward {
+        let server = tunnels.for_forward(&wanted.peer, &service);
         let opening = in_attempts(limit, ATTEMPT_MAX, attempt);
-        return http_client::connect(switch, server, opening, &state.node).await;
+        return routed::connect(switch, server, opening, &state.node).await;
+    }
+    if let Some(value) = request.headers_mut().remove(HTTP_CLIENT) {
+        let server = tunnels.for_http(&wanted.peer, &service);
+        let opening = in_attempts(limit, ATTEMPT_MAX, attempt);
+        let mut response = routed::connect(switch, server, opening, &state.node).await?;
+        response.headers_mut().insert(HTTP_CLIENT, value);
+        return Ok(response);
     }
     let stream = in_attempts(limit, ATTEMPT_MAX, attempt).await?;
     carry(switch, stream, &state.node).await

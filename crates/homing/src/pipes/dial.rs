@@ -3,7 +3,8 @@
 use std::os::fd::BorrowedFd;
 use std::time::Duration;
 
-use homing_api::client::{RawStream, SocketStream};
+use homing_api::client::{RawStream, SocketStream, percent_encode};
+use homing_api::operations::CONNECT;
 use homing_api::trust::TrustState;
 use homing_api::{ApiError, Client, Code};
 use homing_streams::forward::{Reports, expect_bytes};
@@ -56,11 +57,22 @@ impl Dialer {
         attempts(deadline, should_retry, |within| self.once(within)).await
     }
 
-    /// Opens a raw stream for a socket handover, retrying until `deadline`.
+    /// Opens a stream for a socket that `forward` has accepted, retrying until `deadline`.
     pub(crate) async fn socket_until(&self, deadline: Instant) -> Result<SocketStream, ApiError> {
         let PeerService { peer, service } = &self.to;
-        let once = |within| async move {
-            let stream = self.client.connect_socket(peer, service.as_str(), within).await?;
+        let once = |within: Duration| async move {
+            let path = format!(
+                "{CONNECT}?peer={}&service={service}&timeout_ms={}",
+                percent_encode(peer),
+                within.as_millis()
+            );
+            let stream = match self.client.upgrade_socket(&format!("{path}&forward=true")).await {
+                // An older daemon refuses a parameter that it does not know.
+                Err(error) if error.code == Code::Usage => {
+                    self.client.upgrade_socket(&path).await?
+                }
+                opened => opened?,
+            };
             expect_bytes(stream.protocol).map(|()| stream)
         };
         attempts(deadline, is_transient, once).await

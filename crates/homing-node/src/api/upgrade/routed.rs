@@ -1,8 +1,7 @@
-//! Serves `POST /v1/connect` for an HTTP client, whose requests the gateway may route one by one.
+//! Serves `POST /v1/connect` for a connection whose requests the gateway may route one by one.
 
 use std::io;
 
-use axum::http::HeaderValue;
 use axum::response::Response;
 use homing_api::streams::Protocol;
 use homing_api::{ApiError, UPGRADE_SOCKET, handover};
@@ -13,14 +12,12 @@ use homing_system::task;
 use homing_transport::reset::ResetCause;
 use hyper_util::rt::TokioIo;
 use tokio::net::UnixStream;
-use tracing::debug;
+use tracing::{Span, debug};
 
 use super::{PendingUpgrade, carry_for, switching, take_socket};
 use crate::api::answer::ErrorResponse;
 use crate::node::Node;
 
-/// The header with which a client says that it sends HTTP. Older daemons do not repeat it.
-pub(super) const HEADER: &str = "homing-http-client";
 /// The stream ID of a connection that begins without a stream.
 const NO_STREAM: u64 = 0;
 
@@ -39,14 +36,12 @@ pub(super) async fn connect(
     let protocol = stream.as_ref().map_or(Protocol::Http, Stream::protocol);
     let to = switch.to;
     let owner = node.clone();
-    task::spawn(async move {
+    task::spawn_in(stream.as_ref().map_or_else(Span::none, Stream::span), async move {
         if let Err(error) = serve(switch, &*server, stream, &owner).await {
-            debug!(%error, "an HTTP client's connection broke");
+            debug!(%error, "stream broke");
         }
     });
-    let mut response = switching(to, id, peer, protocol, node).await?;
-    response.headers_mut().insert(HEADER, HeaderValue::from_static("1"));
-    Ok(response)
+    switching(to, id, peer, protocol, node).await
 }
 
 async fn serve(
