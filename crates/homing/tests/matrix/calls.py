@@ -90,27 +90,31 @@ class Calls:
         orders.write(json.dumps(order).encode() + b"\n")
         return call
 
-    def begin_each(
+    async def make_each(
         self, cells: list[Cell], kinds: list[str], when: str, *, is_held: bool = False
     ) -> list[Call]:
-        """Begins a call of each kind in each cell whose program has that kind."""
-        return [
-            self.begin(cell, kind, when, is_held=is_held)
-            for cell in cells
-            for kind in kinds
-            if kind in cell.program.kinds
-        ]
+        """Makes the calls that each cell's program has, and waits until they end or are held."""
+        calls: list[Call] = []
+        for cell in cells:
+            own = [kind for kind in kinds if kind in cell.program.kinds]
+            calls += [self.begin(cell, kind, when, is_held=is_held) for kind in own]
+            # On a slow machine, a larger burst would run into the clients' own time limits.
+            await until_ended(calls, or_begun=is_held, but=2 if cell.program.is_command else 6)
+        await until_ended(calls, or_begun=is_held)
+        return calls
 
 
-async def until_ended(calls: Iterable[Call], *, or_begun: bool = False) -> None:
-    """Waits for the calls. They count as hung once none of them has advanced within the limit."""
+async def until_ended(calls: Iterable[Call], *, or_begun: bool = False, but: int = 0) -> None:
+    """Waits for all calls `but` a few. They have hung if none advances within the limit."""
     waiting = list(calls)
     advanced = time.monotonic()
-    while waiting and time.monotonic() - advanced < WAIT_LIMIT_SECONDS:
-        await asyncio.sleep(0.1)
+    while time.monotonic() - advanced < WAIT_LIMIT_SECONDS:
         rest = [c for c in waiting if c.result is None and not (or_begun and c.has_begun())]
+        if len(rest) <= but:
+            return
         if len(rest) < len(waiting):
             advanced = time.monotonic()
         waiting = rest
+        await asyncio.sleep(0.1)
     for call in waiting:
         call.result = "never began" if or_begun else "never ended"

@@ -28,7 +28,7 @@ PROGRAMS = (
     Program("fastmcp", "clients.py", FASTMCP, ROUTES, WITH_TASKS),
     Program("typescript-2025", "clients.js", TYPESCRIPT, ROUTES, WITH_TASKS),
     Program("typescript-2026", "clients.js", FASTMCP, ROUTES, CALLS),
-    Program("inspector", "clients.js", TYPESCRIPT, ROUTES, ("plain", "progress"), is_command=True),
+    Program("inspector", "clients.js", TYPESCRIPT, ROUTES, ("plain", "task"), is_command=True),
     Program("a2a-jsonrpc", "clients.py", ("a2a",), ("path", "proxy"), WITH_TASKS),
     Program("a2a-rest", "clients.py", ("a2a",), ("path", "proxy"), WITH_TASKS),
     Program("grpc", "clients.py", ("grpc",), ("proxy",), CALLS),

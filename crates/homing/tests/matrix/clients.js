@@ -24,6 +24,7 @@ async function answer({ params }) {
 
 async function connect(client, address, Stdio, Http) {
   const transport = Array.isArray(address) ? new Stdio(command(address)) : new Http(new URL(address));
+  client.onerror = (error) => console.error(new Date(), address, error);
   await client.connect(transport, { timeout });
   await client.listTools(undefined, { timeout });
 }
@@ -67,7 +68,7 @@ function inspector(address) {
     fs.writeFileSync(config, JSON.stringify({ mcpServers: { work } }));
     const args = ["--cli", "--config", config, "--server", "work", "--stored-auth-only", "--quiet"];
     args.push("--method", "tools/call", "--tool-name", name, "--tool-arg", `call=${call}`);
-    // It prints no progress, so only the server knows that the call has begun.
+    // It prints only the result, so only the server knows that a task has begun.
     const watch = setInterval(() => hasRun(call) && recordBegun(call), 500);
     try {
       return JSON.parse((await promisify(execFile)(INSPECTOR, args)).stdout);

@@ -57,6 +57,8 @@ class Rollout:
         held = await self.hold(self.cells, f"across the stop of {first.name}")
         await self.join(others, ready=3)
         await self.replace(first, self.cells, held, last="progress")
+        commands = [cell for cell in self.cells if cell.program.is_command and not cell.is_by_tag]
+        await self.calls.make_each(commands, ["plain"], f"after the restart of {first.name}")
 
         by_tag = [cell for cell in self.lasting if cell.is_by_tag]
         for replica, last in zip(others, ["question", "task"], strict=True):
@@ -68,16 +70,11 @@ class Rollout:
 
     async def connect(self) -> None:
         say(f"connecting {len(self.lasting)} clients")
-        # A client whose first request is answered late falls back to the older protocol.
-        for index in range(0, len(self.lasting), 4):
-            few = self.lasting[index : index + 4]
-            await until_ended(self.calls.begin_each(few, ["plain"], "at the start"))
+        await self.calls.make_each(self.lasting, ["plain"], "at the start")
 
     async def hold(self, cells: list[Cell], when: str) -> list[Call]:
-        held = self.calls.begin_each(cells, LONG_KINDS, when, is_held=True)
-        say(f"holding {len(held)} calls {when}")
-        await until_ended(held, or_begun=True)
-        return held
+        say(f"holding calls in {len(cells)} cells {when}")
+        return await self.calls.make_each(cells, LONG_KINDS, when, is_held=True)
 
     async def release(self, held: list[Call]) -> None:
         for call in held:
@@ -120,13 +117,14 @@ class Rollout:
     ) -> list[Call]:
         """Begins new calls while the held ones are open, then ends those. Returns the new ones."""
         by_tag = [cell for cell in cells if cell.is_by_tag]
-        moved = self.calls.begin_each(by_tag, ["plain", "question"], when)
-        await until_ended(moved)
-        await self.release([call for call in held if call.cell.is_by_tag and call.kind != last])
+        moved = await self.calls.make_each(by_tag, ["plain", "question"], when)
+        early = [call for call in held if call.cell.is_by_tag or call.kind != "question"]
+        await self.release([call for call in early if call.kind != last])
 
-        # Calls by name wait for the successor, but only for 30 s, so they begin late.
-        by_name = [cell for cell in cells if not cell.is_by_tag]
-        waiting = self.calls.begin_each(by_name, ["plain"], when)
+        # A call by name waits for the successor, and must not hold back its client's answers.
+        # It begins late, because that wait has a limit.
+        by_name = [cell for cell in cells if not cell.is_by_tag and not cell.program.is_command]
+        waiting = [self.calls.begin(cell, "plain", when) for cell in by_name]
         await self.release([call for call in held if call.kind != last])
         await asyncio.sleep(SILENCE_SECONDS)
         await self.release(held)

@@ -33,13 +33,8 @@ function createServer() {
   tool("plain", (call) => call);
   tool("secret", (call) => call);
   tool("progress", async (call, extra) => {
-    const progressToken = extra._meta?.progressToken;
-    if (progressToken !== undefined) {
-      await extra.sendNotification({
-        method: "notifications/progress",
-        params: { progressToken, progress: 1 },
-      });
-    }
+    const params = { progressToken: extra._meta.progressToken, progress: 1 };
+    await extra.sendNotification({ method: "notifications/progress", params });
     await released(call);
     return call;
   });
