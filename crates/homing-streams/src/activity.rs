@@ -3,7 +3,7 @@
 //! ```text
 //! stream                                running while
 //! HTTP that is served or sent here      a response is incomplete
-//! MCP on stdio, MCP's event streams     never: the service's ledger has their requests
+//! MCP on stdio, MCP's event streams     the service's ledger has a request of theirs
 //! another GET event stream              an event other than a ping has passed within QUIET
 //! datagrams, session                    bytes have moved within QUIET
 //! anything else                         bytes have moved within QUIET, or the caller spoke last
@@ -175,9 +175,15 @@ impl Activity {
     /// While a request `may_cross` the notice of the drain, an idle session is not finished.
     pub(crate) fn load(&self, takes_turns: bool, explained: Explained, may_cross: bool) -> Load {
         let is_recent = |at: &AtomicU64| clock::since_boot().since(Mono(at.load(Relaxed))) < QUIET;
-        let is_settling = may_cross || is_recent(&self.worked_at);
+        let has_worked = is_recent(&self.worked_at);
         if self.is_stdio_session.load(Relaxed) {
-            return Load { running: 0, closing: usize::from(is_settling) };
+            // A large request enters the ledger with its last byte, and a response leaves it before
+            // it is delivered.
+            let is_running = has_worked && explained.requests == 0;
+            return Load {
+                running: usize::from(is_running),
+                closing: usize::from(may_cross || has_worked),
+            };
         }
         if !self.is_http() {
             let is_waiting =
@@ -190,7 +196,7 @@ impl Activity {
         let stays_open = has_feeds || explained.has_idle;
         Load {
             running: requests + usize::from(has_feeds && is_recent(&self.fed_at)),
-            closing: usize::from(is_settling || !stays_open),
+            closing: usize::from(may_cross || has_worked || !stays_open),
         }
     }
 }

@@ -43,6 +43,7 @@ pub(super) enum Member {
     InnerId,
     Context,
     State,
+    PollInterval,
     RequestState,
     ResultType,
     Answers,
@@ -138,6 +139,7 @@ impl Place {
         match (self, key) {
             (_, "taskId" | "task_id") | (Self::Task, "id") => Member::Task,
             (_, "contextId" | "context_id") => Member::Context,
+            (_, "pollInterval" | "pollIntervalMs") => Member::PollInterval,
             (_, "status") => Member::Object(Self::Status),
             (Self::Task | Self::Update, _) => Member::Other,
             (_, "id") => Member::InnerId,
@@ -176,6 +178,7 @@ impl Draft {
                 seen.state = value.as_str().and_then(TaskState::named);
                 self.has_a2a_state = member == Member::State;
             }
+            Member::PollInterval => seen.poll_interval_ms = value.as_f64().map(|ms| ms as u64),
             Member::ResultType => seen.needs_input = value == "input_required",
             Member::FollowsTools => seen.follows_tools = value == true,
             Member::Subscription => seen.subscription = id(&value),

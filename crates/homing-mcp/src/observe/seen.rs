@@ -25,6 +25,8 @@ pub struct Seen {
     pub state: Option<TaskState>,
     /// Whether the message carries the result of that MCP task.
     pub has_result: bool,
+    /// How often the server wants that task to be polled.
+    pub poll_interval_ms: Option<u64>,
     /// The A2A context that a request or response names.
     pub context: Option<String>,
     /// Whether a result asks for input, with which the client then repeats its request.

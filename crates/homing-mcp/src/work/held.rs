@@ -40,6 +40,7 @@ pub(super) struct Entry<C> {
     since: Duration,
     /// When a caller last asked about it, or was told of it.
     touched: Duration,
+    /// The longest time between two polls that was seen or suggested.
     longest_pause: Duration,
     /// The open questions with this handle. A server may give several the same state.
     questions: u32,
@@ -195,6 +196,8 @@ impl<C: Copy + Ord> Held<C> {
 
 impl<C> Entry<C> {
     fn on_state(&mut self, now: Duration, state: TaskState, seen: &Seen) {
+        let suggested = Duration::from_millis(seen.poll_interval_ms.unwrap_or(0));
+        self.longest_pause = self.longest_pause.max(suggested);
         // A2A's tasks always come with their result. In MCP 2025-11-25, it takes another request.
         let is_collected = self.stage == Stage::Done || self.origin.is_a2a() || seen.has_result;
         let stage = match state {

@@ -104,6 +104,9 @@ fn a_task_that_nobody_attends_to_is_reported_but_not_awaited() {
     host.call("tasks/update", &json!({"taskId": "a", "inputResponses": {}}), &json!({}));
     assert_eq!(host.after(1), [Awaited]);
     assert_eq!(host.after(100_000), []);
+    let slow = json!({"taskId": "b", "status": "working", "pollIntervalMs": 20_000});
+    host.call("tools/call", &json!({}), &slow);
+    assert_eq!(host.after(30), [Awaited]);
 }
 
 #[test]
