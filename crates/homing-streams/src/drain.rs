@@ -115,13 +115,20 @@ impl Drain {
         };
         if self.update(|causes| causes.superseded = superseded) && superseded {
             let drain = self.clone();
-            self.agent.spawn(async move {
-                drain.wait(DRAIN.saturating_sub(LAST_LOOK_AHEAD)).await;
-                let is_superseded = drain.causes.lock().superseded;
-                if is_superseded {
-                    log_cut(&drain.unfinished(), "superseded");
-                }
-            });
+            self.agent.spawn(async move { drain.report_takeover().await });
+        }
+    }
+
+    /// Logs the work that is cut when the core ends a superseded instance's streams.
+    async fn report_takeover(&self) {
+        let is_superseded = || self.causes.lock().superseded;
+        let resumed = async {
+            while is_superseded() {
+                sleep(LAST_LOOK_AHEAD).await;
+            }
+        };
+        if timeout(DRAIN.saturating_sub(LAST_LOOK_AHEAD), resumed).await.is_err() {
+            log_cut(&self.unfinished(), "superseded");
         }
     }
 
