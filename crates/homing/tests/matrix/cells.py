@@ -18,7 +18,7 @@ class Program:
     servers: tuple[str, ...]
     routes: tuple[str, ...]
     kinds: tuple[str, ...]
-    # Such a program starts anew for each call, which is too slow to repeat at every stop.
+    # Such a program starts again for each call, which is too slow to repeat at every stop.
     is_command: bool = False
 
 
