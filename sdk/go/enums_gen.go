@@ -36,7 +36,7 @@ const (
 	CallKindStream CallKind = "stream"
 	// An HTTP request that is neither a tool call nor a task.
 	CallKindHTTP CallKind = "http"
-	// A call of an MCP tool.
+	// A call of an MCP tool, or a request for a prompt or resource.
 	CallKindTool CallKind = "tool"
 	// An A2A request that starts, continues or reads a task.
 	CallKindTask CallKind = "task"

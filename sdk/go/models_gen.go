@@ -329,7 +329,13 @@ type Call struct {
 	Path string `json:"path,omitzero"`
 	// The name of the MCP tool.
 	Tool string `json:"tool,omitzero"`
-	// The ID of the A2A task.
+	// The name of the MCP prompt.
+	Prompt string `json:"prompt,omitzero"`
+	// The URI of the MCP resource, without its query and credentials.
+	Resource string `json:"resource,omitzero"`
+	// The JSON-RPC ID of the request.
+	RequestID string `json:"request_id,omitzero"`
+	// The ID of the MCP or A2A task.
 	Task string `json:"task,omitzero"`
 	// The HTTP status.
 	Status *int `json:"status,omitzero"`
@@ -337,6 +343,8 @@ type Call struct {
 	Outcome CallOutcome `json:"outcome"`
 	// The code of the error, such as policy_denied.
 	Error string `json:"error,omitzero"`
+	// The code of the server's JSON-RPC error, or its gRPC status.
+	RpcCode *int64 `json:"rpc_code,omitzero"`
 	// The grant or rule that decided, such as research rule 3.
 	Rule string `json:"rule,omitzero"`
 	// The bytes that this agent received.
@@ -789,12 +797,17 @@ type DrainStatus struct {
 	Draining bool `json:"draining"`
 	// Whether the request changed anything.
 	Changed bool `json:"changed"`
-	// The requests that are still running.
+	// The requests, questions and tasks that a drain is still waiting for.
 	Running uint64 `json:"running"`
-	// The requests that were cut when the daemon stopped.
+	// The unfinished tasks and questions that it does not wait for, because their callers are
+	// idle.
+	Unattended uint64 `json:"unattended"`
+	// The requests, questions and tasks that were cut when the daemon stopped.
 	Cut uint64 `json:"cut"`
 	// The configured grace period, drain.grace.
 	GraceMs uint64 `json:"grace_ms"`
+	// Up to 100 pieces of the work that is unfinished or was cut.
+	Work []Work `json:"work"`
 }
 
 // Event is a change that a user or operator would notice.
@@ -2961,4 +2974,26 @@ type WithheldMembership struct {
 	Tags []string `json:"tags"`
 	// When the membership says that it began.
 	Since time.Time `json:"since"`
+}
+
+// Work is a request, question or task that a stop cuts.
+type Work struct {
+	// What it is: request, question, task, or stream if its bytes are not read.
+	Kind string `json:"kind"`
+	// Whether this agent is the caller.
+	Outgoing bool `json:"outgoing"`
+	// The other side's node ID, if it is known.
+	Peer string `json:"peer,omitzero"`
+	// The other side's alias or name.
+	PeerName string `json:"peer_name,omitzero"`
+	// The service that was called, if it is known.
+	Service string `json:"service,omitzero"`
+	// The MCP or A2A method that began it.
+	Method string `json:"method,omitzero"`
+	// The tool that was called.
+	Tool string `json:"tool,omitzero"`
+	// The task's ID.
+	Task string `json:"task,omitzero"`
+	// Whether its caller has stopped polling or answering, so that a drain does not wait for it.
+	Unattended bool `json:"unattended"`
 }

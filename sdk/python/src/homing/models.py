@@ -190,6 +190,7 @@ __all__ = [
     "VerifiedProof",
     "Version",
     "WithheldMembership",
+    "Work",
 ]
 
 AliasKind = Literal[
@@ -714,14 +715,22 @@ class Call(Model):
     """The HTTP path, without its query."""
     tool: str | None = None
     """The name of the MCP tool."""
+    prompt: str | None = None
+    """The name of the MCP prompt."""
+    resource: str | None = None
+    """The URI of the MCP resource, without its query and credentials."""
+    request_id: str | None = None
+    """The JSON-RPC ID of the request."""
     task: str | None = None
-    """The ID of the A2A task."""
+    """The ID of the MCP or A2A task."""
     status: int | None = None
     """The HTTP status."""
     outcome: CallOutcome
     """What came of it."""
     error: str | None = None
     """The code of the error, such as `policy_denied`."""
+    rpc_code: int | None = None
+    """The code of the server's JSON-RPC error, or its gRPC status."""
     rule: str | None = None
     """The grant or rule that decided, such as `research rule 3`."""
     received_bytes: int
@@ -1179,11 +1188,16 @@ class DrainStatus(Model):
     changed: bool
     """Whether the request changed anything."""
     running: int
-    """The requests that are still running."""
+    """The requests, questions and tasks that a drain is still waiting for."""
+    unattended: int
+    """The unfinished tasks and questions that it does not wait for, because their callers are
+    idle."""
     cut: int
-    """The requests that were cut when the daemon stopped."""
+    """The requests, questions and tasks that were cut when the daemon stopped."""
     grace_ms: int
     """The configured grace period, `drain.grace`."""
+    work: list[Work]
+    """Up to 100 pieces of the work that is unfinished or was cut."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -3261,3 +3275,28 @@ class WithheldMembership(Model):
     """This agent's tags in the fleet."""
     since: datetime
     """When the membership says that it began."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class Work(Model):
+    """A request, question or task that a stop cuts."""
+
+    kind: str
+    """What it is: `request`, `question`, `task`, or `stream` if its bytes are not read."""
+    outgoing: bool
+    """Whether this agent is the caller."""
+    peer: str | None = None
+    """The other side's node ID, if it is known."""
+    peer_name: str | None = None
+    """The other side's alias or name."""
+    service: str | None = None
+    """The service that was called, if it is known."""
+    method: str | None = None
+    """The MCP or A2A method that began it."""
+    tool: str | None = None
+    """The tool that was called."""
+    task: str | None = None
+    """The task's ID."""
+    unattended: bool
+    """Whether its caller has stopped polling or answering, so that a drain does not wait for
+    it."""
