@@ -22,7 +22,8 @@ use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use crate::dialer::Dialer;
-use crate::streams::{Streams, Survey};
+use crate::streams::Streams;
+use crate::streams::survey::Survey;
 
 /// How often a drain checks whether the running requests have ended.
 const CHECK_PERIOD: Duration = Duration::from_millis(20);

@@ -30,7 +30,7 @@ use tokio::sync::Notify;
 use tokio::time::sleep;
 use tracing::{Level, debug};
 
-use super::ending::Failure;
+use super::ending::{Failure, gone};
 use super::{Entry, Stream};
 
 /// The copy buffer: large enough for UDP segmentation offload, small enough for many idle streams.
@@ -169,11 +169,6 @@ impl Stream {
     pub fn cut_with(&self, why: ApiError) {
         self.open.entry.end(Err(why));
     }
-}
-
-/// Builds the error for a local end that closed before the stream ended.
-pub(crate) fn gone() -> ApiError {
-    ApiError::new(Code::StreamBroken, "the local program closed the stream early")
 }
 
 /// The state that both directions of a stream share.

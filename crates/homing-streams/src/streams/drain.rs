@@ -10,7 +10,7 @@ use homing_base::{InstanceId, Service};
 use homing_system::{clock, task};
 use tokio::time::{sleep, timeout};
 
-use super::survey::StreamLoad;
+use super::entry::StreamLoad;
 use super::{Stream, Streams};
 use crate::activity::{Activity, Load, QUIET};
 

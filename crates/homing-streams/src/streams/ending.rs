@@ -4,6 +4,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 
+use homing_api::{ApiError, Code};
 use homing_transport::reset::ResetCause;
 use tokio::sync::Notify;
 
@@ -48,4 +49,9 @@ impl Ending {
         matches!(cause, ResetCause::Exited | ResetCause::Aborted)
             && self.has_given_receipt.load(Relaxed)
     }
+}
+
+/// Builds the error for a local end that closed before the stream ended.
+pub(crate) fn gone() -> ApiError {
+    ApiError::new(Code::StreamBroken, "the local program closed the stream early")
 }

@@ -16,10 +16,9 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tracing::debug;
 
-use super::ending::Ending;
-use super::gone;
+use super::ending::{Ending, gone};
 use super::outcomes::{Facts, Outcome};
-use crate::activity::Activity;
+use crate::activity::{Activity, Load};
 use crate::calls::{CallSource, RunningCall, Tap, is_recorded};
 
 /// What the holder of a stream shares with the table of all streams.
@@ -51,6 +50,20 @@ pub(crate) struct Entry {
     tap: Mutex<Tap>,
     /// Whether the local program has aborted the stream only because it was done with it.
     pub(super) is_dismissed: AtomicBool,
+}
+
+/// A stream's load, with what is needed to name it after the stream has closed.
+#[derive(Debug)]
+pub(super) struct StreamLoad {
+    pub(super) calls: Arc<CallSource>,
+    pub(super) activity: Arc<Activity>,
+    pub(super) load: Load,
+}
+
+impl StreamLoad {
+    pub(super) fn of(entry: &Entry, load: Load) -> Self {
+        Self { calls: entry.calls.clone(), activity: entry.activity.clone(), load }
+    }
 }
 
 impl Entry {

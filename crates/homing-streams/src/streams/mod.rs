@@ -27,7 +27,7 @@ mod permits;
 mod raw;
 mod records;
 pub mod shared;
-mod survey;
+pub mod survey;
 #[cfg(test)]
 mod tests;
 mod traffic;
@@ -58,20 +58,18 @@ use tokio::sync::{Notify, mpsc, watch};
 use tracing::Span;
 
 use crate::calls::{DatedParty, OutcomeSink, Rates, SharedLedger, StreamWork, Unfinished};
-use entry::Entry;
+use entry::{Entry, StreamLoad};
 use outcomes::{Outcome, Outcomes};
 use peers::PeerStreams;
-use survey::StreamLoad;
 use turns::Turns;
 
 pub use crate::activity::Activity;
 pub use crate::activity::RunningRequest;
 pub use carry::LocalKind;
-pub(crate) use carry::gone;
+pub(crate) use ending::gone;
 pub use listener::Group;
 pub use listener::Listener;
 pub use outcomes::OUTCOMES_MAX;
-pub use survey::Survey;
 
 /// The accept queue per listener, sized for a burst of 1,000 streams. Further ones wait for room.
 pub const BACKLOG_MAX: usize = 1_024;

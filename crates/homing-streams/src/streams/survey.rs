@@ -11,9 +11,10 @@ use homing_base::{NodeId, Service};
 use homing_mcp::work::{Item, Weight};
 use homing_system::clock;
 
-use super::{Entry, Streams, Tables};
-use crate::activity::{Activity, Explained, Load};
-use crate::calls::{CallSource, SharedLedger, ledger_time};
+use super::entry::{Entry, StreamLoad};
+use super::{Streams, Tables};
+use crate::activity::{Explained, Load};
+use crate::calls::{SharedLedger, ledger_time};
 
 /// How long idle sessions hold up a drain, since a call may have crossed the notice.
 const CROSSING_TIME: Duration = Duration::from_secs(1);
@@ -32,20 +33,6 @@ pub struct Survey {
     /// Open streams that were admitted during the drain, and that no unfinished work needs.
     pub(crate) optional: usize,
     names_max: usize,
-}
-
-/// A stream's load, with what is needed to name it after the stream has closed.
-#[derive(Debug)]
-pub(super) struct StreamLoad {
-    calls: Arc<CallSource>,
-    activity: Arc<Activity>,
-    load: Load,
-}
-
-impl StreamLoad {
-    pub(super) fn of(entry: &Entry, load: Load) -> Self {
-        Self { calls: entry.calls.clone(), activity: entry.activity.clone(), load }
-    }
 }
 
 impl Survey {
