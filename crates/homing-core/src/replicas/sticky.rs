@@ -6,6 +6,7 @@
 use homing_base::{Mono, NodeId};
 
 use super::Chooser;
+use crate::io::{Replica, ReplicaHealth};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stickiness {
@@ -20,8 +21,11 @@ impl Chooser {
     /// Returns the replica that gets all calls, unless it is draining or gone.
     #[must_use]
     pub fn sticky_member(&self) -> Option<NodeId> {
+        // One that is silent and still has its link may only be slow.
+        let is_slow = |it: &Replica| it.health == ReplicaHealth::Offline && it.link.is_some();
+        let stays = |peer| self.is_usable(peer) || self.replica(peer).is_some_and(is_slow);
         match self.stickiness {
-            Stickiness::With(peer) if self.is_usable(peer) => Some(peer),
+            Stickiness::With(peer) if stays(peer) => Some(peer),
             _ => None,
         }
     }

@@ -56,6 +56,8 @@ fn a_sticky_caller_moves_only_when_its_replica_leaves() {
     chooser.on_failure(LATER, id(first));
     assert_ne!(chooser.choose(LATER, &[id(first)]), Some(id(first)));
     assert_eq!(used(&mut chooser, LATER), [first].into());
+    chooser.update(vec![(id(first), Some(replica(first, ReplicaHealth::Offline)))]);
+    assert_eq!(used(&mut chooser, LATER), [first].into());
 
     chooser.update(vec![(id(first), Some(replica(first, Draining)))]);
     let second = chooser.choose(LATER, &[]).unwrap();

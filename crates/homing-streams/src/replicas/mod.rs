@@ -77,7 +77,9 @@ impl Dialer {
                 sleep(attempt.on_setback(clock.mono(), setback).ok_or(error)?).await;
             }
             if let Some(member) = call.owner() {
-                return set.lease(member).ok_or_else(|| explain::lost(tag, member));
+                let lease =
+                    if attempt.continues() { set.lease_holder(member) } else { set.lease(member) };
+                return lease.ok_or_else(|| explain::lost(tag, member));
             }
             let kept = call.preferred().and_then(|member| set.keep(member));
             if let Some(lease) = kept.or_else(|| set.choose(call.excluded())) {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use homing_api::ApiError;
 use homing_base::fleet::TagRef;
 use homing_base::{InstanceId, Mono, Name, NodeId, Service};
-use homing_core::io::{PeerRef, ReplicaHealth};
+use homing_core::io::{PeerRef, Replica, ReplicaHealth};
 use homing_core::replicas::{Admission, Chooser, OpenCall, Outcome};
 use homing_system::boxed;
 use homing_system::clock::Clock;
@@ -204,13 +204,20 @@ impl ReplicaSet {
         self.state.lock().chooser.sticky_member()
     }
 
-    /// Leases one member, unless it is offline or no longer in the set.
+    /// Leases one member, unless it is lost or no longer in the set.
     pub(super) fn lease(self: &Arc<Self>, peer: NodeId) -> Option<Arc<Lease>> {
+        let mut state = self.state.lock();
+        state.chooser.replica(peer).filter(|replica| !is_lost(replica))?;
+        self.begin(&mut state, peer)
+    }
+
+    /// Leases the member that holds some work. No other can stand in, so even a lost one is dialled.
+    pub(super) fn lease_holder(self: &Arc<Self>, peer: NodeId) -> Option<Arc<Lease>> {
         self.begin(&mut self.state.lock(), peer)
     }
 
     fn begin(self: &Arc<Self>, state: &mut State, peer: NodeId) -> Option<Arc<Lease>> {
-        let replica = state.chooser.replica(peer).filter(|r| r.health != ReplicaHealth::Offline)?;
+        let replica = state.chooser.replica(peer)?;
         let (name, instance) = (replica.name.clone(), state.instances.get(&peer).copied());
         let call = state.chooser.begin(self.clock.mono(), peer);
         Some(Arc::new(Lease { peer, instance, name, set: self.clone(), call }))
@@ -224,7 +231,7 @@ impl ReplicaSet {
     pub(super) fn running(&self) -> Vec<NodeId> {
         let chooser = &self.state.lock().chooser;
         let offering = chooser.replicas().filter(|it| chooser.may_offer(it));
-        offering.filter(|it| it.health != ReplicaHealth::Offline).map(|it| it.peer).collect()
+        offering.filter(|it| !is_lost(it)).map(|it| it.peer).collect()
     }
 
     fn has_ready_member(&self) -> bool {
@@ -235,11 +242,7 @@ impl ReplicaSet {
     /// Resolves when a member has gone offline and its link has ended, and another could stand in.
     /// Until then, its streams lose nothing by waiting for the end of an outage.
     pub(super) async fn lost(&self, peer: NodeId) {
-        let is_lost = || {
-            let state = self.state.lock();
-            let replica = state.chooser.replica(peer);
-            replica.is_some_and(|r| r.health == ReplicaHealth::Offline && r.link.is_none())
-        };
+        let is_lost = || self.state.lock().chooser.replica(peer).is_some_and(is_lost);
         let mut updates = self.state.lock().watch(peer);
         loop {
             let mut pause = LOSS_GRACE;
@@ -253,6 +256,11 @@ impl ReplicaSet {
             let _ = updates.changed().await;
         }
     }
+}
+
+/// A member that still has its link may only be slow, and counts as offline for new calls alone.
+fn is_lost(replica: &Replica) -> bool {
+    replica.health == ReplicaHealth::Offline && replica.link.is_none()
 }
 
 impl Lease {

@@ -228,7 +228,28 @@ fn a_sticky_service_reports_a_lost_session() {
 }
 
 mod timed {
+    use nix::sys::signal::Signal;
+
     use super::*;
+    use crate::flow::stream_failures::signal;
+
+    #[test]
+    fn a_poll_waits_for_a_member_that_has_only_paused() {
+        let fleet = Fleet::new();
+        let one = Worker::new(&fleet, "one", &[]);
+        let any = client(&fleet, TAG);
+        let task = json!({ "taskId": tool(&any, "task")["taskId"] });
+        let _two = Worker::new(&fleet, "two", &[]);
+        signal(&one.home, Signal::SIGSTOP);
+        fleet.admin.until_json(&["status", ONE], |it| it["peers"][0]["presence"] == "offline");
+        let polled = std::thread::scope(|scope| {
+            let poll = scope.spawn(|| ask(&any, "tasks/get", task));
+            std::thread::sleep(std::time::Duration::from_millis(300));
+            signal(&one.home, Signal::SIGCONT);
+            poll.join().unwrap()
+        });
+        assert_eq!(polled, json!({ "name": "one", "found": true }));
+    }
 
     #[test]
     fn a_call_with_numbered_events_gets_its_result_after_its_daemon_restarts() {
