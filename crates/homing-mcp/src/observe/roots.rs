@@ -65,8 +65,16 @@ impl RootsFilter {
 
     /// Reads more bytes, and returns those that may go on.
     pub fn push(&mut self, mut bytes: Vec<u8>) -> Result<Vec<u8>, Unfit> {
-        for pass in &mut self.passes {
-            bytes = pass.push(bytes)?;
+        let is_read_alike = self.passes.len() > 1 && self.is_read_alike(&bytes);
+        let (first, others) = self.passes.split_first_mut().expect("there is a pass");
+        bytes = first.push(bytes)?;
+        for pass in others {
+            if is_read_alike && first.held.is_empty() {
+                pass.is_mcp = first.is_mcp;
+                pass.restart();
+            } else {
+                bytes = pass.push(bytes)?;
+            }
         }
         let is_json = !self.passes[0].scanner.has_given_up;
         let is_body = self.passes.len() == 1;
@@ -77,6 +85,17 @@ impl RootsFilter {
             return Err(Unfit::Mixed);
         }
         Ok(bytes)
+    }
+
+    /// Returns whether the next bytes are one whole line that all passes would read the same way.
+    /// That is the usual input, and one pass is enough for it.
+    fn is_read_alike(&self, bytes: &[u8]) -> bool {
+        let is_at_start = |pass: &Pass| {
+            let Scanner { objects, is_in_string, has_given_up, .. } = &pass.scanner;
+            objects.is_empty() && !is_in_string && !has_given_up && pass.held.is_empty()
+        };
+        matches!(bytes, [b'{', line @ .., b'\n'] if Split::AnyBreak.find(line).is_none())
+            && self.passes.iter().all(|it| is_at_start(it) && it.is_mcp == self.passes[0].is_mcp)
     }
 
     /// Returns what is held at the end of the input, which belongs to an unfinished message.
@@ -190,7 +209,9 @@ impl Field {
 /// Returns a key as lenient servers compare it: Go folds case, including `ſ` to `S`, and Python
 /// also accepts `input_responses`.
 fn folded(key: &str) -> String {
-    key.chars().flat_map(char::to_uppercase).filter(char::is_ascii_alphanumeric).collect()
+    let mut folded = key.to_uppercase();
+    folded.retain(|letter| letter.is_ascii_alphanumeric());
+    folded
 }
 
 /// One way of reading the input. Positions refer to `held`.

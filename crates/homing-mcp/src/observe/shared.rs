@@ -102,6 +102,8 @@ impl SharedObserver {
             *read_bytes += length as u64;
             observer.push(&unread[..length], |seen| {
                 if known.len() < known_max {
+                    // Most bodies have one message, and the first push would make room for four.
+                    known.reserve_exact(usize::from(known.is_empty()));
                     known.push_back((*read_bytes, seen.clone()));
                 }
                 found(seen);

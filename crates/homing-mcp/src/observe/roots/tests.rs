@@ -11,6 +11,11 @@ fn filtered(new: fn(bool) -> RootsFilter, input: &str) -> String {
         output.extend(filter.finish().unwrap());
         String::from_utf8(output).unwrap()
     });
+    let mut filter = new(false);
+    let lines = input.split_inclusive('\n');
+    let mut by_line: Vec<u8> = lines.flat_map(|line| filter.push(line.into()).unwrap()).collect();
+    by_line.extend(filter.finish().unwrap());
+    assert_eq!(by_line, outputs[0].as_bytes());
     assert!(outputs.iter().all(|o| *o == outputs[0] && o.len() == input.len()), "{outputs:?}");
     outputs[0].clone()
 }
@@ -47,6 +52,7 @@ fn no_way_of_splitting_lines_hides_roots() {
         format!("{{\"a\":\r{REPLY}\r}}\n"),
         format!("{{\"params\":{{\"capabilities\":[\n{REPLY}\n"),
         format!("\u{feff}\u{a0}[]{REPLY}{REPLY}"),
+        format!("{REPLY}\n{{\"a\":[\n{REPLY}\n"),
         REPLY.replace('{', "{\n"),
     ] {
         assert!(!filtered(RootsFilter::of_stdio, &input).contains("secret"), "{input}");
