@@ -223,3 +223,20 @@ fn a_port_that_is_taken_is_a_condition_and_setup_prints_what_to_write() {
     let text = setup["files"][0]["text"].as_str().unwrap();
     ok(text, &["DNS=127.0.0.1:5354", "~agent.internal"]);
 }
+
+/// Looks up an address without `dig`, which the gate does not install.
+pub(crate) fn address_of(server: SocketAddr, name: &str) -> std::net::Ipv6Addr {
+    let mut query = vec![0, 1, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0];
+    for label in name.split('.') {
+        query.push(label.len() as u8);
+        query.extend(label.bytes());
+    }
+    // The root, the type AAAA and the class IN.
+    query.extend([0, 0, 28, 0, 1]);
+    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+    socket.set_read_timeout(Some(WAIT_LIMIT)).unwrap();
+    socket.send_to(&query, server).unwrap();
+    let mut answer = [0; 512];
+    let length = socket.recv(&mut answer).unwrap();
+    (*answer[..length].last_chunk::<16>().unwrap()).into()
+}

@@ -10,7 +10,7 @@ use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
 use super::{Fleet, LOOPBACK, invite, member, text};
-use crate::flow::dns::dig;
+use crate::flow::dns::address_of;
 use crate::flow::stream_failures::{expose_echo, signal};
 use crate::support::{Home, Running};
 
@@ -92,10 +92,8 @@ fn check_lookups(caller: &Home, workers: &[Home]) {
     let urls = caller.json(&["url", "tag:worker", "mcp"]);
     assert_eq!(urls["proxied_url"], "http://mcp.worker.tag.agent.internal/");
     let dns = text(&caller.json(&["info"])["dns"]).parse().unwrap();
-    if let Some(found) = dig(dns, &["+short", "AAAA", "mcp.worker.research.tag.agent.internal"]) {
-        let has_it = |worker: &Home| worker.json(&["info"])["address"] == found.trim();
-        assert!(workers.iter().any(has_it), "{found}");
-    }
+    let found = address_of(dns, "mcp.worker.research.tag.agent.internal").to_string();
+    assert!(workers.iter().any(|worker| worker.json(&["info"])["address"] == found), "{found}");
 }
 
 fn check_refusals(caller: &Home) {
