@@ -130,6 +130,14 @@ impl Method {
         self.name == "tasks/result"
     }
 
+    /// Returns whether its responses follow a task until that ends or needs input.
+    pub fn streams(&self) -> bool {
+        matches!(
+            self.name,
+            "SendStreamingMessage" | "SubscribeToTask" | "message/stream" | "tasks/resubscribe"
+        )
+    }
+
     /// Returns whether a request is a call with a row of its own in the call log. The polls of an
     /// MCP task belong to the tool call that returned it.
     pub fn is_call(&self) -> bool {

@@ -210,6 +210,11 @@ impl<C: Copy + Ord> Ledger<C> {
         }
     }
 
+    /// Notes a client's message that does not reach the server.
+    pub fn on_refused(&mut self, caller: C, seen: &Seen) {
+        self.held.on_answers(caller, seen);
+    }
+
     /// Notes a request, which has no ID if it is in A2A's REST binding.
     pub fn add_request(&mut self, now: Duration, id: ChannelId, seen: &Seen) {
         let Some(open) = self.channels.get_mut(&id) else { return };

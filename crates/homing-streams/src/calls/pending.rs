@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use homing_api::Code;
 use homing_api::calls::CallKind;
-use homing_mcp::methods::Effect;
+use homing_mcp::methods::{Effect, Method};
 use homing_mcp::observe::{Seen, TaskState};
 use hyper::StatusCode;
 use parking_lot::Mutex;
@@ -139,6 +139,15 @@ impl Pending {
         }
         self.update(|call| {
             call.status = Some(status.as_u16());
+            if status == StatusCode::NOT_FOUND && call.session.is_some() {
+                // The server has not taken it for a call, and it is made again in a new session.
+                call.kind = CallKind::Http;
+                call.method = Some("POST".to_owned());
+                call.tool = None;
+                call.prompt = None;
+                call.resource = None;
+                call.request_id = None;
+            }
             let is_deferred = status == StatusCode::ACCEPTED && call.session.is_some();
             if !status.is_success() {
                 call.error = None;
@@ -183,7 +192,14 @@ impl Pending {
         let is_last = seen.error_code.is_some() || seen.state.is_some_and(TaskState::is_final);
         if call.kind == CallKind::Task && call.status.is_some() && !is_last {
             // A2A streams a task's updates as further responses, of which the last one counts.
+            let was_running = call.has_running_task;
+            call.has_running_task = seen.state.map_or(was_running, |it| it == TaskState::Working);
             call.on_answer(&seen);
+            let streams =
+                call.method.as_deref().and_then(Method::named).is_some_and(Method::streams);
+            if streams && call.has_running_task {
+                call.set_error(Some(UNANSWERED));
+            }
             self.add(source, id, Request::Call(call));
         } else {
             source.settle(call, &seen);

@@ -110,8 +110,15 @@ impl Origin {
         self.pending.add_call(&self.source, None, call);
     }
 
+    /// Returns the record of a message that is refused. If that is an answer, its call ends with it.
+    pub fn begin_refused(&mut self, seen: &Seen) -> RunningCall {
+        self.source.close_question(seen);
+        let round = self.begin(seen);
+        self.with_earlier_rounds(round, seen)
+    }
+
     /// Starts the record of a message.
-    pub fn begin(&mut self, seen: &Seen) -> RunningCall {
+    fn begin(&mut self, seen: &Seen) -> RunningCall {
         let kind = if seen.is_task_call() { CallKind::Task } else { CallKind::Tool };
         let is_first = self.request.is_some();
         let mut call = self.request.take().unwrap_or_else(|| self.source.begin(kind));

@@ -29,6 +29,8 @@ pub struct RunningCall {
     pub(super) session: Option<Key>,
     /// Whether it is an MCP call that needs no session.
     pub(super) is_stateless: bool,
+    /// Whether the latest state of its A2A task was that it runs.
+    pub(super) has_running_task: bool,
     /// The span in the daemon's log, for a request on a stream.
     pub span: Span,
 }
@@ -50,6 +52,7 @@ impl RunningCall {
             began: now.mono,
             session: None,
             is_stateless: false,
+            has_running_task: false,
             span: Span::none(),
         }
     }

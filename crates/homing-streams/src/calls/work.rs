@@ -129,6 +129,13 @@ impl CallSource {
         self.ask_ledger(|ledger| ledger.answers_question(self.peer, seen)).unwrap_or(false)
     }
 
+    /// Stops waiting for the answer to a question, which has come and was refused.
+    pub(super) fn close_question(&self, answer: &Seen) {
+        if let Some(work) = self.work.get() {
+            work.ledger.lock().on_refused(self.peer, answer);
+        }
+    }
+
     /// Returns whether the service has announced a task, question or context.
     pub fn holds(&self, handle: &Handle) -> bool {
         self.ask_ledger(|ledger| ledger.holds(self.peer, handle)).unwrap_or(false)

@@ -19,17 +19,19 @@ fn mirror(stream: &mut TcpStream) -> std::io::Result<()> {
     let mut reader = BufReader::new(&*stream);
     let mut events = String::new();
     let mut length = 0;
+    let mut status = "200".to_owned();
     for line in reader.by_ref().lines() {
         match line?.split_once(' ') {
             Some(("x-event:", data)) => events += &format!("data: {data}\n\n"),
             Some(("content-length:", bytes)) => length = bytes.parse().unwrap(),
+            Some(("x-status:", code)) => status = code.to_owned(),
             Some(_) => {}
             None => break,
         }
     }
     reader.read_exact(&mut vec![0; length])?;
-    let head = "HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\nconnection: close";
-    write!(stream, "{head}\r\n\r\n{events}")
+    let head = "content-type: text/event-stream\r\nconnection: close";
+    write!(stream, "HTTP/1.1 {status} \r\n{head}\r\n\r\n{events}")
 }
 
 fn event(id: u32, result: &Value) -> String {
@@ -92,6 +94,8 @@ fn a_call_of_several_requests_has_one_record_with_its_last_outcome() {
         &["TASK_STATE_WORKING", "TASK_STATE_FAILED"].map(update),
     );
 
+    ask("SendStreamingMessage", json!({}), &[update("TASK_STATE_WORKING")]);
+
     let begin =
         |id, name| send(&url, "POST", SESSION, &request(id, "tools/call", tool(name)).to_string());
     begin(2, "dropped");
@@ -100,9 +104,19 @@ fn a_call_of_several_requests_has_one_record_with_its_last_outcome() {
     begin(3, "resumed");
     send(&url, "GET", &format!("{SESSION}last-event-id: 1\r\n{}", event(3, &json!({}))), "");
     begin(4, "lost");
+    let unknown = format!("{SESSION}x-status: 404\r\n");
+    send(&url, "POST", &unknown, &request(5, "tools/call", tool("unread")).to_string());
+
+    let question = json!({ "resultType": "input_required", "requestState": "r" });
+    ask("tools/call", tool("banned"), &[question]);
+    host.json(&["approve", &caller.node_id(), "--service", "mcp", "--tool", "job"]);
+    ask("tools/call", json!({ "name": "banned", "requestState": "r" }), &[]);
+    let drain = host.json(&["drain", "--grace", "0"]);
+    assert!(drain["work"].as_array().unwrap().iter().all(|it| it["kind"] != "question"), "{drain}");
 
     let expected = [
         "asks failed tool_error",
+        "banned denied policy_denied",
         "dropped failed cancelled",
         "hides ok",
         "job t1 failed task_failed",
@@ -112,6 +126,7 @@ fn a_call_of_several_requests_has_one_record_with_its_last_outcome() {
         "notes://payroll ok",
         "resumed ok",
         "t4 failed task_failed",
+        "t4 failed unanswered",
     ];
     assert_eq!(rows(&host, expected.len()), expected);
     assert_eq!(rows(&caller, expected.len()), expected);

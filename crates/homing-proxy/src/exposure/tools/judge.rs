@@ -198,7 +198,7 @@ pub(super) fn milliseconds(wait: Duration) -> u64 {
 }
 
 fn record(origin: &mut Origin, seen: &Seen, denial: &Denial, sent_bytes: usize) {
-    let mut call = origin.begin(seen);
+    let mut call = origin.begin_refused(seen);
     call.fail(code_of(denial));
     call.rule = Some(denial.rule.clone());
     call.sent_bytes = sent_bytes as u64;
