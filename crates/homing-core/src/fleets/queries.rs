@@ -283,6 +283,9 @@ impl Fleets {
         let listings = found.into_iter().map(|(_, listing)| listing).collect();
         if let Some(name) = name {
             self.watchers.add(from, id, name);
+        } else if let LookupKey::Name(name) = key {
+            // The caller may find a member that is just joining in another way, and not ask again.
+            self.watchers.add_spare(from, id, name);
         }
         self.send(from, id, Exchange::Members(query, listings));
     }

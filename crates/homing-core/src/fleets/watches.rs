@@ -32,6 +32,14 @@ impl Watchers {
         }
     }
 
+    /// Adds a watch that the peer does not count, and that therefore never displaces another.
+    pub(super) fn add_spare(&mut self, node: NodeId, id: FleetId, subject: Name) {
+        let watches = self.by_peer.entry(node).or_default();
+        if watches.len() < WATCHES_MAX && self.by_subject.insert((id, subject.clone(), node)) {
+            watches.push_back((id, subject));
+        }
+    }
+
     pub(super) fn remove(&mut self, node: NodeId, id: FleetId, subject: &Name) {
         if self.by_subject.remove(&(id, subject.clone(), node))
             && let Some(watches) = self.by_peer.get_mut(&node)

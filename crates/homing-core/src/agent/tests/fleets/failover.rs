@@ -83,6 +83,17 @@ fn a_caller_without_a_link_learns_from_the_relay_that_a_stop_was_planned() {
 }
 
 #[test]
+fn a_caller_that_asked_too_early_still_hears_of_a_names_next_holder() {
+    let (mut fleet, db, _) = Fleet::new(member);
+    assert!(fleet.connect(WORKER, "cache.research", "5432").is_err());
+    fleet.add(TWIN, "cache", &db);
+    fleet.add(TWIN + 1, "cache", &db);
+    fleet.world.run_for(secs(1));
+    let now = fleet.world.clock(WORKER);
+    assert_eq!(fleet.world.agent(WORKER).resolve_locally(now, &name("cache")), Ok(id(TWIN + 1)));
+}
+
+#[test]
 fn the_newest_keeps_a_name_that_no_running_member_claims() {
     let mut fleet = Fleet::with_twins();
     fleet.world.kill(TWIN);
