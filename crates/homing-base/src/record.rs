@@ -405,6 +405,10 @@ impl Record {
     /// Orders two records from one identity: the higher rank wins, then the smaller digest.
     #[must_use]
     pub fn precedence(&self, other: &Record) -> Ordering {
+        // Two copies of one record are the usual case, and need no hashing.
+        if self.bytes == other.bytes {
+            return Ordering::Equal;
+        }
         self.rank().cmp(&other.rank()).then_with(|| other.digest().cmp(&self.digest()))
     }
 

@@ -43,7 +43,7 @@ impl RelayRef {
     #[doc(hidden)]
     #[must_use]
     pub fn is_same_relay(&self, other: &Self) -> bool {
-        self.authority() == other.authority()
+        self.url == other.url || self.authority() == other.authority()
     }
 
     /// Returns whether a URL received from a peer would be accepted by [`FromStr`].

@@ -77,7 +77,14 @@ impl fmt::Display for Wall {
         let (year, month, day) = civil_from_days(days);
         let (h, m) = (day_ms / 3_600_000, day_ms / 60_000 % 60);
         let (s, ms) = (day_ms / 1_000 % 60, day_ms % 1_000);
-        write!(f, "{year:04}-{month:02}-{day:02}T{h:02}:{m:02}:{s:02}.{ms:03}Z")
+        // Every row of the call log has a time, and padding seven numbers is slow.
+        let mut text = *b"-00-00T00:00:00.000Z";
+        for (at, pair) in [(1, month), (4, day), (7, h), (10, m), (13, s), (16, ms / 10)] {
+            text[at] += (pair / 10) as u8;
+            text[at + 1] += (pair % 10) as u8;
+        }
+        text[18] += (ms % 10) as u8;
+        write!(f, "{year}{}", str::from_utf8(&text).expect("it is ASCII"))
     }
 }
 
