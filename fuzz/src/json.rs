@@ -32,7 +32,7 @@ pub fn mcp_roots(data: &[u8]) {
         let mut filter = RootsFilter::of_stdio(true);
         let pieces = data.chunks(piece_bytes).map(|piece| filter.push(piece.to_vec()));
         let Ok(pieces) = pieces.collect::<Result<Vec<_>, _>>() else { return };
-        let Ok(rest) = filter.finish() else { return };
+        let Ok(rest) = filter.finish(&mut drop) else { return };
         let output = [pieces.concat(), rest].concat();
         assert_eq!(output.len(), data.len());
         for breaks in ["", "\n", "\r\n"] {

@@ -10,6 +10,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
+use homing_mcp::endpoint::ENDPOINT_EVENT;
 use hyper::body::{Body, Frame, SizeHint};
 use hyper::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use hyper::{HeaderMap, Uri};
@@ -79,7 +80,7 @@ impl Rewriter {
             output.extend_from_slice(rewritten.as_ref().map_or(&line[..], String::as_bytes));
         }
         if let Some(name) = line.strip_prefix(b"event:") {
-            self.is_endpoint = name.trim_ascii() == b"endpoint";
+            self.is_endpoint = name.trim_ascii() == ENDPOINT_EVENT;
         }
         self.is_done |= line.starts_with(b"data:");
     }

@@ -23,8 +23,6 @@ pub const IF_HELD: HeaderName = HeaderName::from_static("homing-if-held");
 /// Names the run of an MCP server, so that a lost session can be told from one that was ended.
 pub const RUN: HeaderName = HeaderName::from_static("homing-run");
 
-pub(crate) const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
-
 /// What a daemon writes before it closes a kept stream, for a request that may be on its way.
 pub const FAREWELL: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\nhoming-unprocessed: 1\r\n\
                               connection: close\r\ncontent-length: 0\r\n\r\n";
@@ -148,6 +146,8 @@ pub(crate) fn switch(headers: &mut HeaderMap, to: HeaderValue) {
 }
 
 fn end_connection(headers: &mut HeaderMap) {
+    static OF_CONNECTION: [HeaderName; 6] =
+        [CONNECTION, TE, TRANSFER_ENCODING, UPGRADE, KEEP_ALIVE, PROXY_CONNECTION];
     let listed: Vec<HeaderName> = elements(headers, &CONNECTION)
         .filter_map(|name| HeaderName::from_bytes(name).ok())
         // A client must not be able to strip these by listing them.
@@ -156,9 +156,7 @@ fn end_connection(headers: &mut HeaderMap) {
     for name in listed {
         headers.remove(name);
     }
-    for name in [CONNECTION, TE, TRANSFER_ENCODING, UPGRADE, KEEP_ALIVE, PROXY_CONNECTION] {
-        headers.remove(name);
-    }
+    drop_named(headers, |name| OF_CONNECTION.contains(name));
 }
 
 fn names_http2(list: &str) -> bool {

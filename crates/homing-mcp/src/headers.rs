@@ -18,6 +18,8 @@ pub const VERSION: HeaderName = HeaderName::from_static("mcp-protocol-version");
 pub const METHOD: HeaderName = HeaderName::from_static("mcp-method");
 /// The header that repeats the tool, prompt or resource that the body names.
 pub const NAME: HeaderName = HeaderName::from_static("mcp-name");
+/// The header with which a client resumes a stream of events.
+pub const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 
 /// Encodes `text` as a header value.
 pub fn field_value(text: &str) -> HeaderValue {

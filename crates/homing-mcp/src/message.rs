@@ -3,6 +3,8 @@
 //! A message keeps its text, and what the [`Observer`] has seen of it. Arguments and results are
 //! only checked for their syntax. IDs are JSON text, so that `1` and `"1"` differ.
 
+use std::borrow::Cow;
+
 use homing_api::{ApiError, Code};
 use hyper::header::HeaderName;
 use serde_json::value::RawValue;
@@ -11,7 +13,7 @@ use serde_json::{Value, json};
 use crate::headers::{METHOD, NAME, VERSION};
 use crate::methods::Method;
 use crate::observe::parts::Parts;
-use crate::observe::{Framing, Observer, Seen, TEXT_BYTES_MAX, read_whole};
+use crate::observe::{Framing, Observer, Seen, TEXT_BYTES_MAX, read_whole, roots};
 use crate::scan::replace_lone_surrogates;
 use crate::wire::{
     CANCELLED, CONNECTION_CLOSED, INITIALIZE, INVALID_REQUEST, LIST_TOOLS, too_large,
@@ -38,6 +40,15 @@ impl Message {
     /// Reads a text that is known to be valid JSON on one line.
     pub fn of_line(line: String) -> Self {
         let (seen, parts) = read_whole(&line);
+        Self::of_parts(line, seen, parts)
+    }
+
+    fn without_roots(mut line: String) -> Self {
+        let (seen, parts) = roots::read_whole(&mut line);
+        Self::of_parts(line, seen, parts)
+    }
+
+    fn of_parts(line: String, seen: Seen, parts: Parts) -> Self {
         let mut message = Self { line, seen: Box::new(seen), parts };
         // A response must have the whole ID, which the observer would cut.
         if let Some(id) = message.json(Part::Id).filter(|id| id.len() > TEXT_BYTES_MAX) {
@@ -125,7 +136,10 @@ impl Message {
 
     /// Returns a part that is a string.
     pub fn text(&self, part: Part) -> Option<String> {
-        serde_json::from_str(&replace_lone_surrogates(self.json(part)?)).ok()
+        let json = self.json(part)?;
+        serde_json::from_str(json)
+            .or_else(|_| serde_json::from_str(&replace_lone_surrogates(json)))
+            .ok()
     }
 
     /// Replaces a part, if the message has it. All other bytes stay as they are.
@@ -175,9 +189,19 @@ pub struct Frame {
 impl Frame {
     /// Reads a message or batch, and sets `defect` if the JSON is invalid.
     pub fn parse(bytes: &[u8]) -> Self {
-        let text = String::from_utf8_lossy(bytes);
+        Self::read(bytes, Message::of_line)
+    }
+
+    /// Works like [`Self::parse`], and takes a client's [`roots`] out of each message.
+    pub fn parse_without_roots(bytes: &[u8]) -> Self {
+        Self::read(bytes, Message::without_roots)
+    }
+
+    fn read(bytes: &[u8], message: fn(String) -> Message) -> Self {
+        // The strict check is much faster than the lossy one.
+        let text = str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::from);
         let text = text.trim_start_matches('\u{feff}').trim();
-        Self::of_json(text).unwrap_or_else(|error| {
+        Self::of_json(text, message).unwrap_or_else(|error| {
             let mut envelopes = Envelopes::default();
             envelopes.push(text.as_bytes());
             let start: String = text.chars().take(60).collect();
@@ -186,11 +210,11 @@ impl Frame {
         })
     }
 
-    fn of_json(text: &str) -> serde_json::Result<Self> {
+    fn of_json(text: &str, message: fn(String) -> Message) -> serde_json::Result<Self> {
         let is_batch = text.starts_with('[');
         let items: Vec<&RawValue> =
             if is_batch { serde_json::from_str(text)? } else { vec![serde_json::from_str(text)?] };
-        let messages = items.iter().map(|item| Message::of_line(one_line(item.get()))).collect();
+        let messages = items.iter().map(|item| message(one_line(item.get()))).collect();
         Ok(Self { messages, is_batch, defect: None })
     }
 

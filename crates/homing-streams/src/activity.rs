@@ -16,6 +16,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use homing_base::Mono;
+use homing_mcp::endpoint::ENDPOINT_EVENT;
 use homing_system::clock;
 
 /// How long a stream has to be silent to count as idle. Unless it is owed a farewell, a gateway
@@ -236,7 +237,7 @@ impl RunningRequest {
         for line in data.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii) {
             match line.strip_prefix(b"event:").map(<[u8]>::trim_ascii) {
                 // This opens a session of MCP's HTTP+SSE transport.
-                Some(b"endpoint") => {
+                Some(ENDPOINT_EVENT) => {
                     self.kind = Kind::Subscription;
                     return;
                 }

@@ -3,6 +3,8 @@
 //! By name, a body is awaited only if the request looks like an agent's. Other JSON is read as it
 //! passes, which the call log would do anyway.
 
+use std::sync::Arc;
+
 use homing_mcp::headers::{SESSION_ID, VERSION};
 use homing_mcp::methods::{Effect, Protocol};
 use homing_mcp::observe::shared::Reading;
@@ -22,7 +24,7 @@ pub(crate) struct Conversation {
     /// The ID of its MCP session, as the client knows it.
     pub(crate) session: Option<HeaderValue>,
     /// The messages in its body.
-    pub(crate) messages: Vec<Seen>,
+    pub(crate) messages: Vec<Arc<Seen>>,
     /// The work that it names, the most specific first.
     pub(crate) handles: Vec<Handle>,
     /// Whether its head or its service is that of MCP or A2A.
@@ -58,7 +60,7 @@ impl Conversation {
                 this.read_body(exchange, &reading).await;
             }
         }
-        this.handles.extend(this.messages.iter().flat_map(Seen::handles));
+        this.handles.extend(this.messages.iter().flat_map(|seen| seen.handles()));
         this.handles.sort_unstable();
         if this.is_of_agent() {
             // The IDs could not be read in a compressed response.
@@ -91,13 +93,18 @@ impl Conversation {
         }
     }
 
+    /// Returns whether a host can tell from the request that it holds its work.
+    pub(super) fn names_work(&self) -> bool {
+        self.session.is_some() || !self.handles.is_empty()
+    }
+
     pub(super) fn is_of_agent(&self) -> bool {
         self.looks_like_agent || self.messages.iter().any(|seen| seen.entry().is_some())
     }
 
     /// Returns whether the client speaks MCP's Streamable HTTP.
     pub(super) fn is_mcp(&self, headers: &HeaderMap) -> bool {
-        let mut entries = self.messages.iter().filter_map(Seen::entry);
+        let mut entries = self.messages.iter().filter_map(|seen| seen.entry());
         self.session.is_some()
             || (accepts_events(headers) && entries.any(|entry| entry.protocol == Protocol::Mcp))
     }
@@ -105,8 +112,9 @@ impl Conversation {
     /// Returns whether a draining host may take the request. A context alone is not running work.
     pub(crate) fn continues(&self) -> bool {
         // Clients send notifications and replies in order, so neither may wait for a successor.
-        let continues =
-            |seen: &Seen| seen.continues() || seen.has_answers || seen.effect() == Effect::Tells;
+        let continues = |seen: &Arc<Seen>| {
+            seen.continues() || seen.has_answers || seen.effect() == Effect::Tells
+        };
         matches!(self.handles.first(), Some(Handle::Question(_) | Handle::Task(_)))
             || self.messages.iter().any(continues)
     }

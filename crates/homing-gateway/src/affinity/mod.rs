@@ -53,12 +53,12 @@ pub(crate) async fn send(
         session = sessions::on_answer(session, exchange, &conversation, &service, answer);
         answer.response.headers_mut().remove(RUN);
     }
-    let is_mcp = conversation.is_mcp(&exchange.head.headers);
-    if is_mcp && errors::is_in_doubt(&sent) && !conversation.request_ids().is_empty() {
+    let is_mcp = |exchange: &Exchange<'_>| conversation.is_mcp(&exchange.head.headers);
+    if errors::is_in_doubt(&sent) && is_mcp(exchange) && !conversation.request_ids().is_empty() {
         return Ok(Box::pin(errors::response(sent, exchange, &conversation)).await);
     }
     let mut answer = sent.map_err(|failure| failure.error)?;
-    if is_mcp && answer.has_events() {
+    if answer.has_events() && is_mcp(exchange) {
         let client = Client::new(upstream, exchange, owners, session);
         return Ok(client.respond(answer, exchange, &conversation));
     }

@@ -1,5 +1,6 @@
 //! Takes a request to the host that holds its work, and asks around if that is not known.
 
+use homing_mcp::headers::LAST_EVENT_ID;
 use homing_mcp::observe::Handle;
 use hyper::header::HeaderValue;
 use hyper::{Method, StatusCode};
@@ -9,7 +10,7 @@ use super::owners::Owners;
 use crate::answer::{Place, Sent};
 use crate::exchange::{Aim, Exchange};
 use crate::failure::Failure;
-use crate::hop::{IF_HELD, LAST_EVENT_ID};
+use crate::hop::IF_HELD;
 use crate::limits::CONTEXT_ASKS_MAX;
 use crate::upstream::Upstream;
 
@@ -25,12 +26,12 @@ pub(super) async fn send(
     let continues = conversation.continues() || (conversation.session.is_some() && resumes_or_ends);
     let aim_at =
         |place: Place| if continues { Aim::Holder(place) } else { Aim::Member(place.member) };
-    let endpoint = owners.endpoint(owners.endpoint_key(head.uri.path(), head.uri.query()));
-    let endpoint = endpoint.filter(|_| head.method == Method::POST);
     // By name, there is nobody to choose from for new work.
     if !exchange.is_to_tag() && !continues {
         return upstream.send(exchange, Aim::Any).await;
     }
+    let endpoint = owners.endpoint(owners.endpoint_key(head.uri.path(), head.uri.query()));
+    let endpoint = endpoint.filter(|_| head.method == Method::POST);
     let known = |handle: &Handle| owners.owner(handle);
     if let Some(owner) = endpoint.or_else(|| conversation.handles.iter().find_map(known)) {
         let sent = upstream.send(exchange, aim_at(owner.place)).await;
@@ -40,7 +41,7 @@ pub(super) async fn send(
         if endpoint.is_some() && exchange.is_to_tag() {
             return sent.map_err(|cause| Failure::session_ended(exchange.target, &cause.error));
         }
-    } else if conversation.is_of_agent() {
+    } else if conversation.is_of_agent() && (continues || conversation.names_work()) {
         let found = if exchange.is_to_tag() {
             Box::pin(ask_members(upstream, exchange, conversation, owners, aim_at)).await
         } else {
@@ -63,7 +64,7 @@ async fn ask_members(
     aim_at: impl Fn(Place) -> Aim,
 ) -> Option<Sent> {
     let has_session = conversation.session.is_some();
-    if !has_session && conversation.handles.is_empty() {
+    if !conversation.names_work() {
         return None;
     }
     let mut members = upstream.mesh.members(exchange.target).await;

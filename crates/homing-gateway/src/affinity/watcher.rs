@@ -1,12 +1,9 @@
 //! Learns from a response body as it passes, without holding it back.
 
-use homing_api::sse::SseDecoder;
+use homing_mcp::endpoint::EndpointReader;
 use homing_mcp::observe::shared::SharedObserver;
 
 use super::owners::{Owner, Owners};
-
-/// A longer first event is not an endpoint.
-const ENDPOINT_BYTES_MAX: usize = 4_096;
 
 /// Ties what a response announces to its server.
 pub(crate) struct Watcher {
@@ -17,9 +14,9 @@ pub(crate) struct Watcher {
 
 enum Sought {
     Work(SharedObserver),
-    Endpoint(Box<SseDecoder>),
-    /// The first event has passed. If it was an endpoint, this is its key.
-    Nothing(Option<u64>),
+    Endpoint(EndpointReader),
+    /// The endpoint has been found, and has this key.
+    Nothing(u64),
 }
 
 impl Watcher {
@@ -28,8 +25,7 @@ impl Watcher {
     }
 
     pub(super) fn of_endpoint(owners: Owners, owner: Owner) -> Self {
-        let events = Box::new(SseDecoder::with_limit(ENDPOINT_BYTES_MAX));
-        Self { owners, owner, sought: Sought::Endpoint(events) }
+        Self { owners, owner, sought: Sought::Endpoint(EndpointReader::default()) }
     }
 
     /// Reads the next piece of the body.
@@ -38,20 +34,11 @@ impl Watcher {
             Sought::Work(observer) => {
                 observer.push(data, |seen| self.owners.learn(&seen, self.owner));
             }
-            Sought::Endpoint(events) => {
-                let fits = events.push(data).is_ok();
-                let first = events.poll_event();
-                if fits && first.is_none() {
-                    return;
-                }
-                let key = first.filter(|event| event.event == "endpoint").map(|event| {
-                    let url = event.data.trim();
-                    let (path, query) = url.split_once('?').unzip();
-                    self.owners.endpoint_key(path.unwrap_or(url), query)
-                });
-                if let Some(key) = key {
-                    self.owners.set_endpoint(key, Some(self.owner));
-                }
+            Sought::Endpoint(reader) => {
+                let Some(url) = reader.push(data) else { return };
+                let (path, query) = url.split_once('?').unzip();
+                let key = self.owners.endpoint_key(path.unwrap_or(&url), query);
+                self.owners.set_endpoint(key, Some(self.owner));
                 self.sought = Sought::Nothing(key);
             }
             Sought::Nothing(_) => {}
@@ -62,7 +49,7 @@ impl Watcher {
 impl Drop for Watcher {
     /// An HTTP+SSE session ends with its stream.
     fn drop(&mut self) {
-        if let Sought::Nothing(Some(key)) = self.sought {
+        if let Sought::Nothing(key) = self.sought {
             self.owners.set_endpoint(key, None);
         }
     }

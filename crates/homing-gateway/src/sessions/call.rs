@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use futures_util::stream::unfold;
+use homing_mcp::headers::LAST_EVENT_ID;
 use homing_mcp::renumber::split_id;
 use hyper::Method;
 use hyper::header::HeaderValue;
@@ -14,7 +15,6 @@ use super::source::Source;
 use crate::answer::Answer;
 use crate::exchange::Aim;
 use crate::forwarded::Content;
-use crate::hop::LAST_EVENT_ID;
 use crate::limits::{REOPEN_PAUSE_FIRST, RESUME_WAIT_MAX};
 use crate::received::BodyError;
 

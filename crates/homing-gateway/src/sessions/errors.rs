@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use homing_api::{ApiError, Code};
 use homing_mcp::message::Message;
+use homing_mcp::rules;
 use homing_retry::Fate;
 use http_body_util::{BodyExt, Limited};
 use hyper::header::{CONTENT_TYPE, HeaderValue};
@@ -47,9 +48,8 @@ pub(crate) async fn response(
             cut_off(exchange.target, problem["detail"].as_str().unwrap_or("its server failed"))
         }
     };
-    let ids = conversation.request_ids();
-    let joined = ids.iter().map(|id| failure(id, &error)).collect::<Vec<_>>().join(",");
-    let text = if conversation.messages.len() > 1 { format!("[{joined}]") } else { joined };
+    let failures = failures(&conversation.request_ids(), &error);
+    let text = rules::joined(&failures, conversation.messages.len() > 1);
     let mut response = Response::new(Forwarded::of(Content::whole(text.into())));
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     response
@@ -58,8 +58,7 @@ pub(crate) async fn response(
 /// Builds the events that fail the calls whose stream has ended early.
 pub(super) fn events(target: &Target, ids: &[String]) -> Bytes {
     let error = cut_off(target, "the host or its server stopped before the result");
-    let events = ids.iter().map(|id| format!("event: message\ndata: {}\n\n", failure(id, &error)));
-    events.collect::<Vec<_>>().concat().into()
+    rules::events(&failures(ids, &error)).into()
 }
 
 fn cut_off(target: &Target, why: &str) -> ApiError {
@@ -69,6 +68,6 @@ fn cut_off(target: &Target, why: &str) -> ApiError {
         .hint("call again, if the call can safely run twice")
 }
 
-fn failure(id: &str, error: &ApiError) -> String {
-    Message::failure(id, error).line
+fn failures(ids: &[String], error: &ApiError) -> Vec<String> {
+    ids.iter().map(|id| Message::failure(id, error).line).collect()
 }

@@ -79,7 +79,7 @@ pub(crate) fn on_answer(
     answer: &mut Answer,
 ) -> Option<Arc<Session>> {
     let is_success = answer.response.status().is_success();
-    let begins = is_success && conversation.messages.iter().any(Handshake::begins);
+    let begins = is_success && conversation.messages.iter().any(|seen| Handshake::begins(seen));
     let session = match known.filter(|_| !begins) {
         Some(session) => {
             if let Some(id) = answer.response.headers_mut().get_mut(SESSION_ID) {
@@ -92,7 +92,7 @@ pub(crate) fn on_answer(
         }
         None => return None,
     };
-    if is_success && conversation.messages.iter().any(Handshake::wants) {
+    if is_success && conversation.messages.iter().any(|seen| Handshake::wants(seen)) {
         let mut state = session.state.lock();
         for (seen, text) in conversation.messages.iter().zip(texts(exchange)) {
             state.handshake.note(seen, &text);

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use homing_api::{ApiError, Code};
 use homing_mcp::handshake::{PING, Step};
-use homing_mcp::headers::{METHOD, NAME, SESSION_ID, VERSION};
+use homing_mcp::headers::{LAST_EVENT_ID, METHOD, NAME, SESSION_ID, VERSION};
 use homing_mcp::observe::Framing;
 use homing_retry::{Call, CallLimit, Recipient};
 use http_body_util::BodyExt;
@@ -19,7 +19,7 @@ use super::state::{Leg, denies_session};
 use crate::answer::{Answer, Sent};
 use crate::exchange::{Aim, Exchange};
 use crate::failure::Failure;
-use crate::hop::{LAST_EVENT_ID, RUN};
+use crate::hop::RUN;
 use crate::limits::{BODY_END_WAIT_MAX, MOVE_MAX, MOVES_MAX};
 use crate::target::{Peer, Target};
 use crate::unshared;

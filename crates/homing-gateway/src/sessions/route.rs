@@ -9,7 +9,9 @@
 
 use bytes::Bytes;
 use homing_api::{ApiError, Code};
+use homing_mcp::headers::LAST_EVENT_ID;
 use homing_mcp::renumber::{split_id, unmark};
+use homing_mcp::rules::joined;
 use hyper::header::HeaderValue;
 use hyper::{Method, StatusCode};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -21,7 +23,6 @@ use crate::affinity::{Conversation, Owners};
 use crate::answer::{Answer, Sent};
 use crate::exchange::{Aim, Exchange};
 use crate::failure::Failure;
-use crate::hop::LAST_EVENT_ID;
 use crate::limits::{FEED_WAIT_MAX, FORMER_WAIT_MAX, MOVES_MAX};
 use crate::upstream::Upstream;
 
@@ -99,9 +100,7 @@ impl Route<'_, '_> {
             }
         }
         if found.is_some() {
-            let joined = texts.join(",");
-            let body = if texts.len() > 1 { format!("[{joined}]") } else { joined };
-            self.exchange.set_body(body.into());
+            self.exchange.set_body(joined(&texts, texts.len() > 1).into());
         }
         found
     }

@@ -1,5 +1,7 @@
 //! Reads one server's stream of events, and prepares each event for the client.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use homing_mcp::observe::shared::SharedObserver;
 use homing_mcp::observe::{Framing, Seen};
@@ -32,7 +34,7 @@ pub(super) struct Source {
 /// An event as the client gets it.
 pub(super) struct Event {
     pub(super) bytes: Bytes,
-    pub(super) messages: Vec<Seen>,
+    pub(super) messages: Vec<Arc<Seen>>,
 }
 
 impl Source {
@@ -92,7 +94,7 @@ impl Source {
             }
         }
         if is_whole && self.leg > 0 {
-            bytes = marked(bytes, messages.first(), self.leg);
+            bytes = marked(bytes, messages.first().map(Arc::as_ref), self.leg);
         }
         if let Some(id) = id_of(&bytes) {
             self.last_id = HeaderValue::from_bytes(id).ok();

@@ -4,7 +4,7 @@
 const PRIME: u64 = 0x100_0000_01b3;
 
 /// Hashes the ASCII characters of a string. The others have too many spellings, and are left out.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Digest {
     hash: u64,
     escape: Escape,

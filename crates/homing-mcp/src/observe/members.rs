@@ -3,7 +3,6 @@
 use serde_json::Value;
 
 use super::parts::Part;
-use super::roots;
 use super::seen::{Seen, TaskState};
 use crate::methods::{Effect, Method, Protocol, Subject, Tie};
 
@@ -26,8 +25,8 @@ pub(super) enum Place {
     Error,
     ErrorData,
     Refusal,
-    /// An object on the way to a client's roots.
-    Client(roots::Object),
+    /// An object that is only searched for a client's roots.
+    Other,
 }
 
 /// What the value of a member means.
@@ -60,8 +59,6 @@ pub(super) enum Member {
     IsTaskError,
     RefusalCode,
     RefusalRule,
-    /// A value that [`roots`] reads itself.
-    Client(roots::Field),
     Other,
 }
 
@@ -70,7 +67,7 @@ impl Member {
     pub(super) fn has_text(self) -> bool {
         match self {
             Self::Object(place) => place == Place::Status,
-            Self::Client(_) | Self::Other => false,
+            Self::Other => false,
             _ => true,
         }
     }
@@ -80,7 +77,6 @@ impl Place {
     /// No place contains itself, which bounds the depth.
     pub(super) fn member(self, key: &str) -> Member {
         match (self, key) {
-            (Self::Client(object), _) => object.member(key),
             (Self::Message, "id") => Member::Id,
             (Self::Message, "method") => Member::Method,
             (Self::Message, "params") => Member::Object(Self::Params),
@@ -194,7 +190,7 @@ impl Draft {
                 seen.refusal.get_or_insert_default().rule = text(value).unwrap_or_default();
             }
             Member::RequestState | Member::Answers | Member::Content | Member::Offer => {}
-            Member::Object(_) | Member::Client(_) | Member::Other => {}
+            Member::Object(_) | Member::Other => {}
         }
     }
 
@@ -248,7 +244,11 @@ fn keep_meaningful(seen: &mut Seen) {
 }
 
 fn id(value: &Value) -> Option<String> {
-    (value.is_string() || value.is_number()).then(|| value.to_string())
+    match value {
+        Value::Number(number) => Some(number.to_string()),
+        Value::String(_) => Some(value.to_string()),
+        _ => None,
+    }
 }
 
 /// Protocol Buffers' JSON may write an absent ID as an empty string.

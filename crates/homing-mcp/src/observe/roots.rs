@@ -9,21 +9,20 @@
 //! Only these values are held back, and each is padded to its old length. Messages of any size
 //! therefore keep streaming, and `Content-Length` stays true. Every spelling of a key that some
 //! parser accepts counts, as does every repetition.
+//!
+//! The filter also reports each message as an [`Observer`] would, so that the JSON
+//! is read only once.
 
-use std::collections::BTreeMap;
 use std::mem::take;
 use std::ops::Range;
 
-use serde_json::value::RawValue;
-
-use super::{Member, Place, Scanner, TEXT_BYTES_MAX};
+use super::parts::Parts;
+use super::root_fields::{Field, Object, Role};
+use super::scanner::Scanner;
+use super::{Framing, Observer, Seen, TEXT_BYTES_MAX, pieces};
 
 /// The most that is held back. A list of a thousand roots is far smaller.
 const HELD_BYTES_MAX: usize = 1_024 * 1_024;
-const LIST_CHANGED: &str = "notifications/roots/list_changed";
-/// The [`folded`] key under which `serde_json` reads a string as JSON, which could hide roots.
-const RAW_VALUE: &str = "SERDEJSONPRIVATERAWVALUE";
-const WITHHELD: &str = r#""notifications/homing/withheld""#;
 
 /// Why input must not reach the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -44,6 +43,8 @@ pub enum Unfit {
 pub struct RootsFilter {
     /// Each reads the output of the one before. The first takes the input as a whole.
     passes: Vec<Pass>,
+    /// Whether all passes are in the same state, so that the first can read for the others.
+    is_in_step: bool,
     is_mcp: bool,
 }
 
@@ -60,20 +61,28 @@ impl RootsFilter {
 
     fn new(splits: &[Split], is_mcp: bool) -> Self {
         let pass = |split: &Split| Pass { split: *split, is_mcp, ..Pass::default() };
-        Self { passes: splits.iter().map(pass).collect(), is_mcp }
+        Self { passes: splits.iter().map(pass).collect(), is_in_step: true, is_mcp }
     }
 
     /// Reads more bytes, and returns those that may go on.
-    pub fn push(&mut self, mut bytes: Vec<u8>) -> Result<Vec<u8>, Unfit> {
-        let is_read_alike = self.passes.len() > 1 && self.is_read_alike(&bytes);
-        let (first, others) = self.passes.split_first_mut().expect("there is a pass");
-        bytes = first.push(bytes)?;
-        for pass in others {
-            if is_read_alike && first.held.is_empty() {
-                pass.is_mcp = first.is_mcp;
-                pass.restart();
-            } else {
-                bytes = pass.push(bytes)?;
+    pub fn push(&mut self, bytes: Vec<u8>) -> Result<Vec<u8>, Unfit> {
+        self.observe(bytes, &mut drop)
+    }
+
+    /// Works like [`Self::push`], and passes each message that the bytes complete to `found`.
+    pub fn observe(
+        &mut self,
+        mut bytes: Vec<u8>,
+        found: &mut dyn FnMut(Seen),
+    ) -> Result<Vec<u8>, Unfit> {
+        if let [only] = &mut self.passes[..] {
+            bytes = only.push(bytes, found)?;
+        } else if self.passes[0].scanner.has_given_up {
+            // Other data can have many short lines, and the passes never agree on it again.
+            bytes = self.push_to_all(bytes, found)?;
+        } else {
+            for line in pieces(&take(&mut bytes), |rest| Split::LineFeed.find(rest)) {
+                bytes.append(&mut self.push_line(line, found)?);
             }
         }
         let is_json = !self.passes[0].scanner.has_given_up;
@@ -87,26 +96,86 @@ impl RootsFilter {
         Ok(bytes)
     }
 
-    /// Returns whether the next bytes are one whole line that all passes would read the same way.
-    /// That is the usual input, and one pass is enough for it.
-    fn is_read_alike(&self, bytes: &[u8]) -> bool {
+    /// Reads a line of stdio, or a part of one. The usual line is read by the first pass alone.
+    fn push_line(&mut self, line: &[u8], found: &mut dyn FnMut(Seen)) -> Result<Vec<u8>, Unfit> {
+        let complete = line.strip_suffix(b"\r\n").or(line.strip_suffix(b"\n"));
+        // Only the first pass would look for a message behind other text.
+        let begins_alike = !self.passes[0].scanner.objects.is_empty() || line.starts_with(b"{");
+        let has_break = Split::AnyBreak.find(complete.unwrap_or(line)).is_some();
+        if !self.is_in_step || !begins_alike || has_break {
+            return self.push_to_all(line.to_vec(), found);
+        }
+        let (first, others) = self.passes.split_first_mut().expect("there is a pass");
+        let mut message = None;
+        let mut has_several = false;
+        let mut keep = |seen| has_several |= message.replace(seen).is_some();
+        let passed = first.push(line.to_vec(), &mut keep)?;
+        if !first.held.is_empty() || has_several {
+            return self.push_to_others(passed, found);
+        }
+        for pass in others {
+            pass.is_mcp = first.is_mcp;
+            pass.restart();
+            if complete.is_none() {
+                pass.scanner = first.scanner.clone();
+                pass.field_start = first.field_start;
+            }
+        }
+        self.is_in_step = complete.is_none() || self.is_between_messages();
+        if let Some(seen) = message {
+            found(seen);
+        }
+        Ok(passed)
+    }
+
+    fn push_to_all(
+        &mut self,
+        bytes: Vec<u8>,
+        found: &mut dyn FnMut(Seen),
+    ) -> Result<Vec<u8>, Unfit> {
+        let passed = self.passes[0].push(bytes, &mut drop)?;
+        self.push_to_others(passed, found)
+    }
+
+    /// Has the later passes read the output of the first.
+    fn push_to_others(
+        &mut self,
+        mut bytes: Vec<u8>,
+        found: &mut dyn FnMut(Seen),
+    ) -> Result<Vec<u8>, Unfit> {
+        for pass in &mut self.passes[1..] {
+            bytes = pass.push_and_report(bytes, found)?;
+        }
+        self.is_in_step = self.is_between_messages();
+        Ok(bytes)
+    }
+
+    /// Returns whether every kind of server would now begin a new message.
+    pub fn is_between_messages(&self) -> bool {
         let is_at_start = |pass: &Pass| {
             let Scanner { objects, is_in_string, has_given_up, .. } = &pass.scanner;
             objects.is_empty() && !is_in_string && !has_given_up && pass.held.is_empty()
         };
-        matches!(bytes, [b'{', line @ .., b'\n'] if Split::AnyBreak.find(line).is_none())
-            && self.passes.iter().all(|it| is_at_start(it) && it.is_mcp == self.passes[0].is_mcp)
+        self.passes.iter().all(|it| is_at_start(it) && it.is_mcp == self.passes[0].is_mcp)
     }
 
     /// Returns what is held at the end of the input, which belongs to an unfinished message.
-    pub fn finish(&mut self) -> Result<Vec<u8>, Unfit> {
+    /// Whole lines may be held behind a broken one, and those go to `found`.
+    pub fn finish(&mut self, found: &mut dyn FnMut(Seen)) -> Result<Vec<u8>, Unfit> {
         let mut rest = Vec::new();
         for pass in &mut self.passes {
-            rest = pass.push(rest)?;
+            rest = pass.push_and_report(rest, found)?;
             rest.append(&mut pass.held);
             pass.restart();
         }
         Ok(rest)
+    }
+
+    /// Returns an observer that goes on where the filter is in the current line of stdio.
+    pub fn line_observer(&self) -> Observer {
+        let by_line = self.passes.iter().find(|pass| pass.split == Split::LineFeed);
+        let scanner = by_line.map(|pass| pass.scanner.clone()).unwrap_or_default();
+        Observer { scanner, ..Observer::new(Framing::Lines) }
     }
 
     /// Returns the number of bytes that are held back.
@@ -118,6 +187,19 @@ impl RootsFilter {
     pub fn is_done(&self) -> bool {
         self.passes.iter().all(|pass| pass.split == Split::Never && pass.scanner.has_given_up)
     }
+}
+
+/// Takes the roots out of one valid MCP message, and reads it as [`super::read_whole`] does.
+pub(crate) fn read_whole(text: &mut String) -> (Seen, Parts) {
+    let held = take(text).into_bytes();
+    let mut pass = Pass { scanner: Scanner::of_whole(), is_mcp: true, held, ..Pass::default() };
+    let mut message = Seen::default();
+    pass.scan(0, pass.held.len(), &mut |seen| message = seen);
+    *text = String::from_utf8(pass.held).expect("only whole values are replaced");
+    if pass.has_changed || !text.starts_with('{') {
+        return super::read_whole(text);
+    }
+    (message, pass.scanner.parts.unwrap_or_default())
 }
 
 /// Where a server starts a new message. A message that one server takes for part of a broken line
@@ -143,77 +225,6 @@ impl Split {
     }
 }
 
-/// An object whose members are read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Object {
-    Message,
-    Params,
-    Meta,
-    InputResponses,
-    Result,
-}
-
-/// A value that matters.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Field {
-    Version,
-    Method,
-    Capabilities,
-    Roots,
-}
-
-impl Object {
-    pub(super) fn member(self, key: &str) -> Member {
-        let object = |object| Member::Object(Place::Client(object));
-        match (self, folded(key).as_str()) {
-            (Self::Result, "ROOTS") | (_, RAW_VALUE) => Member::Client(Field::Roots),
-            (Self::Message, "JSONRPC") => Member::Client(Field::Version),
-            (Self::Message, "METHOD") => Member::Client(Field::Method),
-            (Self::Message, "PARAMS") => object(Self::Params),
-            (Self::Message, "RESULT") | (Self::InputResponses, _) => object(Self::Result),
-            (Self::Params, "META") => object(Self::Meta),
-            (Self::Params, "INPUTRESPONSES") => object(Self::InputResponses),
-            (Self::Params, "CAPABILITIES")
-            | (Self::Meta, "IOMODELCONTEXTPROTOCOLCLIENTCAPABILITIES") => {
-                Member::Client(Field::Capabilities)
-            }
-            _ => Member::Other,
-        }
-    }
-}
-
-impl Field {
-    /// Returns what takes the place of a value, if anything does. It is never longer.
-    fn replacement(self, value: &[u8]) -> Option<String> {
-        match (self, value) {
-            (Self::Method, _) => {
-                let method: String = serde_json::from_slice(value).ok()?;
-                (method == LIST_CHANGED).then(|| WITHHELD.to_owned())
-            }
-            (Self::Capabilities, [b'{', _, ..]) => {
-                let Ok(mut all) = serde_json::from_slice::<BTreeMap<String, &RawValue>>(value)
-                else {
-                    // Python would still read it, for example with `NaN` in it.
-                    return Some("{}".to_owned());
-                };
-                let announced = all.len();
-                all.retain(|key, _| !matches!(folded(key).as_str(), "ROOTS" | RAW_VALUE));
-                (all.len() < announced).then(|| serde_json::to_string(&all).expect("it is JSON"))
-            }
-            (Self::Roots, [b'[' | b'{' | b'"', _, _, ..]) => Some("[]".to_owned()),
-            _ => None,
-        }
-    }
-}
-
-/// Returns a key as lenient servers compare it: Go folds case, including `ſ` to `S`, and Python
-/// also accepts `input_responses`.
-fn folded(key: &str) -> String {
-    let mut folded = key.to_uppercase();
-    folded.retain(|letter| letter.is_ascii_alphanumeric());
-    folded
-}
-
 /// One way of reading the input. Positions refer to `held`.
 #[derive(Debug, Default)]
 struct Pass {
@@ -230,7 +241,19 @@ struct Pass {
 }
 
 impl Pass {
-    fn push(&mut self, mut bytes: Vec<u8>) -> Result<Vec<u8>, Unfit> {
+    /// Reports messages only if this pass splits stdio as the protocol does.
+    fn push_and_report(
+        &mut self,
+        bytes: Vec<u8>,
+        found: &mut dyn FnMut(Seen),
+    ) -> Result<Vec<u8>, Unfit> {
+        match self.split {
+            Split::LineFeed => self.push(bytes, found),
+            Split::Never | Split::AnyBreak => self.push(bytes, &mut drop),
+        }
+    }
+
+    fn push(&mut self, mut bytes: Vec<u8>, found: &mut dyn FnMut(Seen)) -> Result<Vec<u8>, Unfit> {
         let mut at = self.held.len();
         if at == 0 {
             self.held = bytes;
@@ -238,11 +261,11 @@ impl Pass {
             self.held.append(&mut bytes);
         }
         while let Some(length) = self.split.find(&self.held[at..]) {
-            self.scan(at, at + length);
+            self.scan(at, at + length, found);
             self.restart();
             at += length + 1;
         }
-        self.scan(at, self.held.len());
+        self.scan(at, self.held.len(), found);
         self.release()
     }
 
@@ -252,10 +275,10 @@ impl Pass {
         self.edits.clear();
     }
 
-    fn scan(&mut self, mut at: usize, end: usize) {
+    fn scan(&mut self, mut at: usize, end: usize, found: &mut dyn FnMut(Seen)) {
         while at < end && !self.scanner.has_given_up {
             let before = self.field();
-            at += step(&mut self.scanner, &self.held[at..end]);
+            at += step(&mut self.scanner, &self.held[at..end], found);
             match (before, self.field()) {
                 (None, Some(Field::Version)) => self.is_mcp = true,
                 (None, Some(_)) => self.field_start = Some(at),
@@ -271,9 +294,9 @@ impl Pass {
     }
 
     fn field(&self) -> Option<Field> {
-        match self.scanner.objects.last() {
-            Some((_, Some(Member::Client(field)))) => Some(*field),
-            _ => None,
+        match self.scanner.objects.last()?.role? {
+            Role::Field(field) => Some(field),
+            Role::Object(_) => None,
         }
     }
 
@@ -319,28 +342,20 @@ impl Pass {
 
 /// Feeds the scanner up to the next byte at which a field can begin or end, and returns how many
 /// bytes that was.
-fn step(scanner: &mut Scanner, bytes: &[u8]) -> usize {
-    let last = if scanner.skipped > 0 {
-        memchr::memchr2(b'}', b']', bytes)
-    } else if scanner.is_in_string {
-        memchr::memchr(b'"', bytes)
-    } else if scanner.objects.is_empty() {
-        let Some(at) = bytes.iter().position(u8::is_ascii_graphic) else { return bytes.len() };
-        on_outer_byte(scanner, bytes[at]);
-        return at + 1;
-    } else {
-        Some(0)
-    };
-    let length = last.map_or(bytes.len(), |last| last + 1);
-    scanner.push(&bytes[..length], &mut drop);
-    length
+fn step(scanner: &mut Scanner, bytes: &[u8], found: &mut dyn FnMut(Seen)) -> usize {
+    if scanner.is_in_string || !scanner.objects.is_empty() {
+        return scanner.step(bytes, found);
+    }
+    let Some(at) = bytes.iter().position(u8::is_ascii_graphic) else { return bytes.len() };
+    on_outer_byte(scanner, bytes[at]);
+    at + 1
 }
 
 /// Reads a byte between messages. Servers skip the invalid items of a batch, and trim all kinds of
 /// white space, so only text that begins as something else is left unread.
 fn on_outer_byte(scanner: &mut Scanner, byte: u8) {
     match byte {
-        b'{' => scanner.objects.push((Place::Client(Object::Message), None)),
+        b'{' => scanner.begin_message(Some(Object::Message)),
         b'"' if scanner.is_in_batch => scanner.is_in_string = true,
         b'[' => {}
         _ => scanner.has_given_up = !scanner.is_in_batch,

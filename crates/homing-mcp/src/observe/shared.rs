@@ -31,7 +31,7 @@ struct State {
     observer: Option<Observer>,
     read_bytes: u64,
     /// Each message, after the position by which it had ended.
-    found: VecDeque<(u64, Seen)>,
+    found: VecDeque<(u64, Arc<Seen>)>,
     is_kept: bool,
 }
 
@@ -55,9 +55,9 @@ impl Reading {
     }
 
     /// Lists the kept messages, and the start of one that has not ended.
-    pub fn messages(&self) -> Vec<Seen> {
+    pub fn messages(&self) -> Vec<Arc<Seen>> {
         let state = self.lock();
-        let unfinished = state.observer.as_ref().and_then(Observer::unfinished);
+        let unfinished = state.observer.as_ref().and_then(Observer::unfinished).map(Arc::new);
         state.found.iter().map(|(_, seen)| seen.clone()).chain(unfinished).collect()
     }
 
@@ -74,7 +74,7 @@ impl Reading {
 
 impl SharedObserver {
     /// Works like [`Observer::push`].
-    pub fn push(&mut self, bytes: &[u8], mut found: impl FnMut(Seen)) {
+    pub fn push(&mut self, bytes: &[u8], mut found: impl FnMut(Arc<Seen>)) {
         let start = self.position;
         self.position += bytes.len() as u64;
         let is_passed = |end: u64| start < end && end <= self.position;
@@ -93,7 +93,7 @@ impl SharedObserver {
         let observer = observer.get_or_insert_with(|| Observer::new(self.framing));
         if !*is_kept && Arc::strong_count(&self.reading.0) == 1 {
             *read_bytes += unread.len() as u64;
-            return observer.push(unread, found);
+            return observer.push(unread, |seen| found(Arc::new(seen)));
         }
         let known_max = if *is_kept { KEPT_MAX } else { AHEAD_MAX };
         while !unread.is_empty() {
@@ -101,9 +101,8 @@ impl SharedObserver {
             let length = memchr::memchr2(b'\n', b'\r', unread).map_or(unread.len(), |at| at + 1);
             *read_bytes += length as u64;
             observer.push(&unread[..length], |seen| {
+                let seen = Arc::new(seen);
                 if known.len() < known_max {
-                    // Most bodies have one message, and the first push would make room for four.
-                    known.reserve_exact(usize::from(known.is_empty()));
                     known.push_back((*read_bytes, seen.clone()));
                 }
                 found(seen);
@@ -126,7 +125,7 @@ mod tests {
             first.push(events.as_bytes(), drop);
             for id in ["1", "2"] {
                 let mut ids = Vec::new();
-                second.push(&vec![0; events.len() / 2], |seen| ids.extend(seen.id));
+                second.push(&vec![0; events.len() / 2], |seen| ids.extend(seen.id.clone()));
                 assert_eq!(ids, [id]);
             }
         }

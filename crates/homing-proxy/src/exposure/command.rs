@@ -14,18 +14,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use homing_api::exposures::Mode;
+use homing_api::{ApiError, Code};
+use homing_mcp::observe::roots::Unfit;
 use homing_streams::streams::{LocalKind, Stream};
 use homing_transport::reset::ResetCause;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::time::timeout;
-use tracing::debug;
+use tracing::{debug, warn};
 
 use super::bridge::{self, Bridge};
 use super::context::StreamContext;
 use super::detect::{DetectedProtocol, PREFACE};
 use super::limits::{FIRST_LINE_BYTES_MAX, IDLE_MAX, SILENCE};
 use super::replay::ReplayStream;
-use super::stdin::FilteredInput;
 use super::{http, tools};
 
 /// How long to wait for the rest of a request's head, or for an MCP client's first bytes.
@@ -111,12 +112,22 @@ async fn serve_process(
             }
         }
     }
-    let stdin = FilteredInput::new(stdin, &context, is_mcp);
-    let (stdout, mut stdin) = tools::attach(stdout, stdin, context.calls.clone(), is_mcp);
+    let entry = &context.host.entry;
+    let is_filtered = !entry.allow_roots && (is_mcp || entry.mode != Mode::Tcp);
+    let refuse = |unfit| refuse_roots(unfit, &context);
+    let on_unfit = is_filtered.then_some(&refuse as _);
+    let (stdout, mut stdin) = tools::attach(stdout, stdin, context.calls.clone(), is_mcp, on_unfit);
     // A new pipe has room for these bytes, and a process may exit without reading them.
     stdin.write_all(&opening.seen).await.ok();
     let carried = opening.stream.carry_as(LocalKind::Process, stdout, stdin).await;
     process.stop(carried.is_ok()).await;
+}
+
+/// Resets a stream whose MCP roots cannot be withheld.
+fn refuse_roots(unfit: Unfit, context: &StreamContext) {
+    let service = &context.host.entry.name;
+    warn!(%service, "{unfit}; if the command is not an MCP server, expose it with --allow-roots");
+    context.cut(ApiError::new(Code::StreamBroken, unfit.to_string()));
 }
 
 impl Opening {

@@ -11,7 +11,7 @@ use std::sync::{Arc, LazyLock};
 
 use homing_api::Code;
 use homing_gateway::hop::IF_HELD;
-use homing_mcp::headers::SESSION_ID;
+use homing_mcp::headers::{LAST_EVENT_ID, SESSION_ID};
 use homing_mcp::observe::{Framing, Handle, Observer, Seen};
 use homing_mcp::wire::MESSAGE_BYTES_MAX;
 use homing_mcp::work::Admission;
@@ -86,9 +86,7 @@ fn admission_by_head<B>(request: &Request<B>, is_held: bool) -> Admission {
     // An A2A client needs the card to find the endpoint at which it continues its task.
     let is_card = request.uri().path().contains("/.well-known/agent");
     let continues = match *request.method() {
-        Method::GET => {
-            is_held || is_card || (is_in_session && headers.contains_key("last-event-id"))
-        }
+        Method::GET => is_held || is_card || (is_in_session && headers.contains_key(LAST_EVENT_ID)),
         Method::DELETE => is_in_session,
         _ => false,
     };

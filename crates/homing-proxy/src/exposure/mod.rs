@@ -52,7 +52,6 @@ mod serve;
 mod sessions;
 mod shared;
 mod startup;
-mod stdin;
 #[cfg(test)]
 mod tests;
 pub mod tools;

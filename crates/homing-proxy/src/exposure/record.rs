@@ -9,7 +9,7 @@ use homing_api::Code;
 use homing_api::calls::{CallKind, CallOutcome};
 use homing_base::permit::Permit;
 use homing_gateway::downstream::DeferredError;
-use homing_mcp::headers::SESSION_ID;
+use homing_mcp::headers::{LAST_EVENT_ID, SESSION_ID};
 use homing_streams::calls::{CallSource, Feed, RunningCall};
 use homing_streams::streams::RunningRequest;
 use hyper::body::{Body, Bytes, Frame, SizeHint};
@@ -54,7 +54,7 @@ impl Record {
             calls.set_session(&mut call, id.as_bytes());
         }
         Self {
-            feed: request.headers().get("last-event-id").and_then(|_| Feed::resumed(calls, &call)),
+            feed: request.headers().get(LAST_EVENT_ID).and_then(|_| Feed::resumed(calls, &call)),
             call: Some(call),
             received: Arc::default(),
             permit: calls.permit(),

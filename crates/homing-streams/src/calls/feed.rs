@@ -2,21 +2,18 @@
 
 use std::sync::Arc;
 
-use homing_api::sse::SseDecoder;
+use homing_mcp::endpoint::EndpointReader;
 use homing_mcp::observe::{Framing, Observer};
 
 use super::running::{Key, RunningCall};
 use super::source::CallSource;
 use super::work::Tracker;
 
-/// A longer first event is not an endpoint.
-const ENDPOINT_BYTES_MAX: usize = 4_096;
-
 /// The watcher of one event stream.
 pub struct Feed {
     source: Arc<CallSource>,
     /// Reads the first event, which may announce an endpoint.
-    first: Option<SseDecoder>,
+    first: Option<EndpointReader>,
     session: Option<(Key, Observer)>,
     work: Tracker,
 }
@@ -33,7 +30,7 @@ impl Feed {
 
     /// Watches a stream that may open a session of HTTP+SSE.
     pub(super) fn unknown(source: &Arc<CallSource>) -> Box<Self> {
-        let first = Some(SseDecoder::with_limit(ENDPOINT_BYTES_MAX));
+        let first = Some(EndpointReader::default());
         Box::new(Self { source: source.clone(), first, session: None, work: Tracker::default() })
     }
 
@@ -53,15 +50,8 @@ impl Feed {
                     source.settle(call, &seen);
                 }
             });
-        } else if let Some(mut events) = self.first.take() {
-            let fits = events.push(bytes).is_ok();
-            match events.poll_event() {
-                Some(event) if event.event == "endpoint" => {
-                    self.follow(source.endpoint_key(event.data.trim()));
-                }
-                None if fits => self.first = Some(events),
-                _ => {}
-            }
+        } else if let Some(url) = self.first.as_mut().and_then(|reader| reader.push(bytes)) {
+            self.follow(source.endpoint_key(&url));
         }
     }
 }

@@ -67,12 +67,13 @@ impl Pending {
     }
 
     /// Notes a request that is not a call, if its response can tell of one.
-    pub(super) fn add_other(&self, source: &Arc<CallSource>, seen: Seen) {
+    pub(super) fn add_other(&self, source: &Arc<CallSource>, seen: &Seen) {
         let effect = seen.effect();
         let collects = seen.entry().is_some_and(|entry| entry.collects());
-        match seen.task {
-            Some(task) => self.add(source, seen.id, Request::Poll { task, effect, collects }),
-            None if effect == Effect::Listens => self.add(source, seen.id, Request::Subscription),
+        let id = seen.id.clone();
+        match seen.task.clone() {
+            Some(task) => self.add(source, id, Request::Poll { task, effect, collects }),
+            None if effect == Effect::Listens => self.add(source, id, Request::Subscription),
             None => {}
         }
     }
@@ -124,10 +125,10 @@ impl Pending {
     }
 
     /// Notes the body of a REST request.
-    pub fn on_rest_body(&self, mut seen: Seen) {
-        self.work.on_rest_body(&seen);
+    pub fn on_rest_body(&self, seen: &Seen) {
+        self.work.on_rest_body(seen);
         self.update(|call| {
-            call.task = call.task.take().or(seen.task.take());
+            call.task = call.task.take().or_else(|| seen.task.clone());
             *request_bytes(call) = seen.bytes;
         });
     }
@@ -163,13 +164,13 @@ impl Pending {
     }
 
     /// Notes a message of the server.
-    pub fn on_message(&self, seen: Seen) {
-        self.work.on_response(&seen);
+    pub fn on_message(&self, seen: &Seen) {
+        self.work.on_response(seen);
         let Some(source) = self.source.get() else { return };
         let call_of_task = |task: &str| source.unfinished.take_first(source.task_key(task));
         if seen.method.is_some() {
             if let Some(call) = seen.state.and(seen.task.as_deref()).and_then(call_of_task) {
-                source.settle(call, &seen);
+                source.settle(call, seen);
             }
             return;
         }
@@ -194,7 +195,7 @@ impl Pending {
             // A2A streams a task's updates as further responses, of which the last one counts.
             let was_running = call.has_running_task;
             call.has_running_task = seen.state.map_or(was_running, |it| it == TaskState::Working);
-            call.on_answer(&seen);
+            call.on_answer(seen);
             let streams =
                 call.method.as_deref().and_then(Method::named).is_some_and(Method::streams);
             if streams && call.has_running_task {
@@ -202,7 +203,7 @@ impl Pending {
             }
             self.add(source, id, Request::Call(call));
         } else {
-            source.settle(call, &seen);
+            source.settle(call, seen);
         }
     }
 }

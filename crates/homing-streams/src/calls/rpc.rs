@@ -64,22 +64,22 @@ impl Origin {
     }
 
     /// Notes a message on its way to the server.
-    pub fn on_message(&mut self, seen: Seen) {
-        self.pending.work.on_request(&self.source, self.session, &seen);
+    pub fn on_message(&mut self, seen: &Seen) {
+        self.pending.work.on_request(&self.source, self.session, seen);
         if let Some(mut call) = seen.cancels.as_deref().and_then(|id| self.take_call(id)) {
             call.set_error(Some(CANCELLED));
         }
         if seen.entry().is_some_and(Method::is_call) {
-            let call = self.begin(&seen);
+            let call = self.begin(seen);
             // A notification gets no response, so its record is complete.
             if seen.id.is_some() {
-                call.span.in_scope(|| log_request(&seen));
-                let call = self.with_earlier_rounds(call, &seen);
-                self.pending.add_call(&self.source, seen.id, call);
+                call.span.in_scope(|| log_request(seen));
+                let call = self.with_earlier_rounds(call, seen);
+                self.pending.add_call(&self.source, seen.id.clone(), call);
             }
         } else if seen.method.is_some() && seen.id.is_some() {
             // A session can also stall at a request that gets no record, such as `initialize`.
-            self.source.span.in_scope(|| log_request(&seen));
+            self.source.span.in_scope(|| log_request(seen));
             self.pending.add_other(&self.source, seen);
         }
     }

@@ -12,10 +12,10 @@ use homing_api::calls::{CallKind, CallOutcome};
 use homing_api::streams::Protocol;
 use homing_base::permit::{Ask, McpAsk};
 use homing_core::replicas::Outcome;
-use homing_mcp::headers::SESSION_ID;
+use homing_mcp::headers::{LAST_EVENT_ID, SESSION_ID};
 use homing_mcp::observe::shared::{Reading, Readings, SharedObserver};
 use homing_mcp::observe::{Framing, Seen};
-use hyper::header::{HeaderName, HeaderValue};
+use hyper::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderName, HeaderValue};
 use hyper::{HeaderMap, Method, StatusCode};
 
 use super::feed::Feed;
@@ -29,7 +29,12 @@ use crate::http1::{Head, Next, Parts, Reader};
 /// Requests that may await their responses before the stream is no longer followed.
 const PIPELINE_MAX: usize = 1_024;
 /// The headers that say whether a body holds calls, or that stand for it in gRPC.
-const BODY_HEADERS: [&str; 4] = ["content-type", "content-encoding", "a2a-version", "grpc-status"];
+static BODY_HEADERS: [HeaderName; 4] = [
+    CONTENT_TYPE,
+    CONTENT_ENCODING,
+    HeaderName::from_static("a2a-version"),
+    HeaderName::from_static("grpc-status"),
+];
 
 /// The watcher of one stream.
 pub(crate) enum Tap {
@@ -213,7 +218,7 @@ impl Exchange {
         } else if sent.is_some() {
             call.session = source.announced_session(target);
         }
-        let feed = head.header("last-event-id").and_then(|_| Feed::resumed(source, &call));
+        let feed = head.header(LAST_EVENT_ID.as_str()).and_then(|_| Feed::resumed(source, &call));
         let traceparent = traceparent.map(str::to_owned);
         let origin = Origin::new(source.clone(), Some(call), Arc::default(), traceparent);
         let method = Method::from_bytes(method.as_bytes()).ok();
@@ -240,11 +245,11 @@ impl Exchange {
         let Some(observer) = sent else { return };
         observer.push(bytes, |seen| {
             if *is_rest {
-                return origin.pending.on_rest_body(seen);
+                return origin.pending.on_rest_body(&seen);
             }
             let ask = seen.tool.as_deref().map_or(McpAsk::Session, McpAsk::Tool);
             name_rule(origin, method.as_ref(), Some(ask));
-            origin.on_message(seen);
+            origin.on_message(&seen);
         });
     }
 
@@ -308,7 +313,7 @@ impl Exchange {
             feed.push(bytes);
         }
         if let Some(observer) = &mut self.received {
-            observer.push(bytes, |seen| self.origin.pending.on_message(seen));
+            observer.push(bytes, |seen| self.origin.pending.on_message(&seen));
         }
     }
 }
@@ -339,8 +344,7 @@ fn name_rule(origin: &mut Origin, method: Option<&Method>, mcp: Option<McpAsk<'_
 
 fn body_headers(head: &Head<'_>) -> HeaderMap {
     let value = |name| HeaderValue::from_str(head.header(name)?).ok();
-    let present = BODY_HEADERS.into_iter();
-    present.filter_map(|name| Some((HeaderName::from_static(name), value(name)?))).collect()
+    BODY_HEADERS.iter().filter_map(|name| Some((name.clone(), value(name.as_str())?))).collect()
 }
 
 struct Requests<'a>(&'a Arc<CallSource>, &'a mut VecDeque<Exchange>, &'a mut Option<Readings>);

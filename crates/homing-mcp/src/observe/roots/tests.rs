@@ -1,4 +1,5 @@
 use super::*;
+use crate::observe::root_fields::WITHHELD;
 
 const REPLY: &str = r#"{"result":{"roots":[{"uri":"file:///secret"}]},"id":0,"jsonrpc":"2.0"}"#;
 
@@ -8,13 +9,13 @@ fn filtered(new: fn(bool) -> RootsFilter, input: &str) -> String {
         let mut filter = new(false);
         let pieces = input.as_bytes().chunks(size);
         let mut output: Vec<u8> = pieces.flat_map(|p| filter.push(p.to_vec()).unwrap()).collect();
-        output.extend(filter.finish().unwrap());
+        output.extend(filter.finish(&mut drop).unwrap());
         String::from_utf8(output).unwrap()
     });
     let mut filter = new(false);
     let lines = input.split_inclusive('\n');
     let mut by_line: Vec<u8> = lines.flat_map(|line| filter.push(line.into()).unwrap()).collect();
-    by_line.extend(filter.finish().unwrap());
+    by_line.extend(filter.finish(&mut drop).unwrap());
     assert_eq!(by_line, outputs[0].as_bytes());
     assert!(outputs.iter().all(|o| *o == outputs[0] && o.len() == input.len()), "{outputs:?}");
     outputs[0].clone()
@@ -83,4 +84,41 @@ fn what_cannot_be_filtered_is_refused() {
     assert_eq!(RootsFilter::of_body(true).push(wide), Err(Unfit::Encoding));
     let long = format!(r#"{{"result":{{"roots":["{}"#, "a".repeat(HELD_BYTES_MAX));
     assert_eq!(RootsFilter::of_body(true).push(long.into_bytes()), Err(Unfit::Size));
+}
+
+#[test]
+fn the_filter_reports_what_an_observer_would_however_the_input_is_split() {
+    let call = concat!(
+        r#"{"jsonrpc":"2.0","id":7,"method":"tools/call","params":{"name":"a","#,
+        r#""arguments":{"b":["\"}"]},"inputResponses":{"c":{"id":1,"roots":[{}]}}}}"#
+    );
+    let broken = r#"{"params":{"capabilities":["#;
+    for lines in [[call, REPLY, call], [call, broken, call], ["text", call, "{\"a\":\r1}"]] {
+        for end in ["\n", "\r\n"] {
+            let input = lines.join(end) + end;
+            let mut expected = Vec::new();
+            Observer::new(Framing::Lines).push(input.as_bytes(), |seen| expected.push(seen));
+            for size in 1..=input.len() {
+                let mut filter = RootsFilter::of_stdio(true);
+                let mut messages = Vec::new();
+                let found = &mut |seen| messages.push(seen);
+                let mut passed = Vec::new();
+                for piece in input.as_bytes().chunks(size) {
+                    passed.extend(filter.observe(piece.to_vec(), found).unwrap());
+                }
+                passed.extend(filter.finish(found).unwrap());
+                assert_eq!(messages, expected, "{size}: {input}");
+                let passed = String::from_utf8(passed).unwrap();
+                assert!(!passed.contains(r#""roots":[{"#), "{size}: {passed}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_whole_message_loses_its_roots_while_it_is_read() {
+    let frame =
+        crate::message::Frame::parse_without_roots(format!("[{REPLY},[{REPLY}]]").as_bytes());
+    assert!(frame.messages.iter().all(|message| !message.line.contains("secret")));
+    assert!(frame.messages[0].is_well_formed() && !frame.messages[1].is_well_formed());
 }

@@ -32,11 +32,12 @@ use tokio::time::timeout;
 use tracing::{debug, warn};
 
 use self::limits::{BODY_BUDGET_BYTES, KEEP_ALIVE_PERIOD};
-use self::request::{Post, PostBody};
+use self::request::Post;
 use self::response::{EVENT_STREAM, Rejection, Response};
 use self::session::{Key, Session};
 use super::origin::has_foreign_origin;
 use super::process::{Caller, CommandLine};
+use super::roots::FilteredBody;
 
 pub(super) use self::session::reserve_slot;
 
@@ -77,7 +78,7 @@ impl Bridge {
 
     pub(super) async fn answer(
         &self,
-        request: Request<impl PostBody>,
+        request: Request<FilteredBody>,
         caller: Caller<'_>,
     ) -> Response {
         self.dispatch(request, caller).await.unwrap_or_else(|e| e.into_response(NO_ID))
@@ -85,7 +86,7 @@ impl Bridge {
 
     async fn dispatch(
         &self,
-        request: Request<impl PostBody>,
+        request: Request<FilteredBody>,
         caller: Caller<'_>,
     ) -> Result<Response, Rejection> {
         if has_foreign_origin(&request) {
@@ -150,7 +151,7 @@ impl Bridge {
             return Ok(response::empty(StatusCode::ACCEPTED));
         };
         let is_result = self.note_reply(&reply);
-        let mut response = response::json(StatusCode::OK, reply.line);
+        let mut response = response::json(StatusCode::OK, reply);
         if is_result {
             response.headers_mut().insert(SESSION_ID, id.parse().expect("hex digits"));
         }
@@ -175,7 +176,7 @@ impl Bridge {
             Some(reply) if reply.response_id().is_some() => {
                 self.note_reply(&reply);
                 let code = reply.seen.error_code;
-                response::json(code.map_or(StatusCode::OK, response::status_of), reply.line)
+                response::json(code.map_or(StatusCode::OK, response::status_of), reply)
             }
             first => response::events(first, outlet),
         })
@@ -254,11 +255,10 @@ async fn call(session: &Arc<Session>, post: Post) -> Result<Response, Rejection>
     }
     let mut replies = Vec::new();
     while let Some(reply) = outlet.messages.recv().await {
-        replies.push(reply.line);
+        replies.push(reply);
     }
-    Ok(match replies.join(",") {
-        none if none.is_empty() => response::empty(StatusCode::ACCEPTED),
-        all if post.is_batch => response::json(StatusCode::OK, format!("[{all}]")),
-        one => response::json(StatusCode::OK, one),
-    })
+    if replies.is_empty() {
+        return Ok(response::empty(StatusCode::ACCEPTED));
+    }
+    Ok(response::replies(StatusCode::OK, replies, post.is_batch))
 }

@@ -1,6 +1,5 @@
 //! Checks the HTTP requests to the bridge, and reads their bodies.
 
-use std::fmt::Display;
 use std::sync::Arc;
 
 use homing_mcp::handshake::Handshake;
@@ -10,7 +9,6 @@ use homing_mcp::wire::{
     HEADER_MISMATCH, INVALID_PARAMS, MESSAGE_BYTES_MAX, METHOD_NOT_FOUND, PARSE_ERROR, too_large,
 };
 use http_body_util::BodyExt;
-use hyper::body::{Body, Bytes};
 use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderName};
 use hyper::{HeaderMap, StatusCode};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -18,14 +16,11 @@ use tokio::time::timeout;
 
 use super::limits::STALL_MAX;
 use super::response::{EVENT_STREAM, JSON, Rejection};
+use crate::exposure::roots::FilteredBody;
+use crate::exposure::tools::RequestBody;
 
 /// The protocol versions that have a handshake.
 const SESSION_VERSIONS: [&str; 4] = ["2024-11-05", "2025-03-26", "2025-06-18", "2025-11-25"];
-
-/// The body of a request, as it arrives or as the rules for tools have left it.
-pub(crate) trait PostBody: Body<Data = Bytes, Error: Display + Send> + Send + Unpin {}
-
-impl<B: Body<Data = Bytes, Error: Display + Send> + Send + Unpin> PostBody for B {}
 
 /// A valid POST.
 pub(super) struct Post {
@@ -40,17 +35,18 @@ pub(super) struct Post {
 impl Post {
     pub(super) async fn read(
         headers: &HeaderMap,
-        body: impl PostBody,
+        body: FilteredBody,
         budget: &Arc<Semaphore>,
     ) -> Result<Self, Rejection> {
+        let (body, parser) = body.into_parts();
         // Read first: a client that is still sending would not see the rejection.
         let (bytes, memory) = collect(body, budget).await?;
+        let Frame { messages, is_batch, defect } = parser.parse(&bytes);
         if !media_types(headers, CONTENT_TYPE).any(|kind| kind == JSON) {
             let why = format!("Content-Type must be {JSON}");
             return Err(Rejection::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, why));
         }
         check_accept(headers, JSON)?;
-        let Frame { messages, is_batch, defect } = Frame::parse(&bytes);
         if let Some(defect) = defect {
             return Err(Rejection::with_code(PARSE_ERROR, defect.message));
         }
@@ -68,7 +64,7 @@ impl Post {
 }
 
 async fn collect(
-    mut body: impl PostBody,
+    mut body: RequestBody,
     budget: &Arc<Semaphore>,
 ) -> Result<(Vec<u8>, OwnedSemaphorePermit), Rejection> {
     let reserve = |bytes: usize| {

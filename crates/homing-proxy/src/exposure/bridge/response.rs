@@ -1,8 +1,11 @@
 //! Builds the HTTP responses of the bridge: JSON, event streams and rejections.
 
+use std::sync::Arc;
+
 use futures_util::stream::{self, StreamExt};
 use homing_api::{ApiError, Code};
 use homing_mcp::message::Message;
+use homing_mcp::rules::joined;
 use homing_mcp::wire::{
     HEADER_MISMATCH, INVALID_PARAMS, INVALID_REQUEST, METHOD_NOT_FOUND, PARSE_ERROR,
 };
@@ -17,6 +20,7 @@ use tracing::debug;
 
 use super::limits::KEEP_ALIVE_PERIOD;
 use super::session::Outlet;
+use crate::exposure::tools::KnownMessages;
 
 pub(super) const JSON: &str = "application/json";
 pub(super) const EVENT_STREAM: &str = "text/event-stream";
@@ -47,7 +51,7 @@ impl Rejection {
     pub(super) fn into_response(self, id: &str) -> Response {
         debug!(reason = self.message, "answering with an error");
         let error = json!({ "code": self.code, "message": self.message });
-        let mut response = json(self.status, Message::error_response(id, &error).line);
+        let mut response = json(self.status, Message::error_response(id, &error));
         if self.status == StatusCode::METHOD_NOT_ALLOWED {
             response.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, POST, DELETE"));
         }
@@ -83,10 +87,18 @@ pub(super) fn empty(status: StatusCode) -> Response {
     response
 }
 
-pub(super) fn json(status: StatusCode, text: String) -> Response {
+pub(super) fn json(status: StatusCode, reply: Message) -> Response {
+    replies(status, vec![reply], false)
+}
+
+pub(super) fn replies(status: StatusCode, messages: Vec<Message>, is_batch: bool) -> Response {
+    let known = Arc::new(KnownMessages::default());
+    let lines: Vec<_> = messages.into_iter().map(|message| known.add(message)).collect();
+    let text = joined(&lines, is_batch);
     let mut response =
         empty(status).map(|_| Full::from(text).map_err(|never| match never {}).boxed());
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(JSON));
+    response.extensions_mut().insert(known);
     response
 }
 
@@ -100,13 +112,21 @@ pub(super) fn events(first: Option<Message>, outlet: Outlet) -> Response {
         };
         Some((message, outlet))
     });
+    let known = Arc::new(KnownMessages::default());
+    // Messages must not pile up if nobody takes them.
+    let wanted = Arc::downgrade(&known);
     // Without a first message, a comment makes clients and proxies see the response at once.
-    let frames = stream::iter([first]).chain(rest).map(|message| {
-        let event = message.map(|message| format!("event: message\ndata: {}\n\n", message.line));
+    let frames = stream::iter([first]).chain(rest).map(move |message| {
+        let line = message.map(|message| match wanted.upgrade() {
+            Some(known) => known.add(message),
+            None => message.line,
+        });
+        let event = line.map(|line| ["event: message\ndata: ", &line, "\n\n"].concat());
         Ok(Frame::data(event.map_or(Bytes::from_static(b": keep-alive\n\n"), Bytes::from)))
     });
     let mut response = Response::new(BoxBody::new(StreamBody::new(frames)));
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(EVENT_STREAM));
     response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
+    response.extensions_mut().insert(known);
     response
 }

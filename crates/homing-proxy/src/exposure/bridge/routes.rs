@@ -218,6 +218,7 @@ impl Routes {
         }
         if self.is_stateless {
             response.replace(Part::Id, &pending.client_id);
+            response.seen.id = Some(pending.client_id.clone());
             if pending.effect == Effect::Listens {
                 response.replace_ended_subscription(&pending.client_id);
             }

@@ -6,11 +6,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, ready};
 
 use homing_gateway::received::{BodyError, Received};
+use homing_mcp::observe::Seen;
 use hyper::body::{Body, Bytes, Frame, SizeHint};
 use tokio::sync::OwnedSemaphorePermit;
 
-/// Sees each piece of a body as it passes.
-type Watcher = Box<dyn FnMut(&[u8]) + Send + Sync>;
+/// Is told of each message in a body.
+pub(crate) type Watcher = Box<dyn FnMut(&Seen) + Send + Sync>;
 
 /// The body of a peer's request.
 pub(crate) struct RequestBody {
@@ -18,7 +19,8 @@ pub(crate) struct RequestBody {
     ahead: Option<(Bytes, OwnedSemaphorePermit)>,
     source: Source,
     received: Arc<AtomicU64>,
-    watcher: Option<Watcher>,
+    /// The filter for roots, which reads the JSON on its way to the server, reports to this.
+    pub(crate) watcher: Option<Watcher>,
     /// Whether its messages have been parsed, and have no MCP roots.
     pub(crate) is_without_roots: bool,
 }
@@ -41,16 +43,6 @@ impl RequestBody {
             received,
             watcher: None,
             is_without_roots: false,
-        }
-    }
-
-    pub(super) fn watch(&mut self, mut watcher: impl FnMut(&[u8]) + Send + Sync + 'static) {
-        if let Some((bytes, _)) = &self.ahead {
-            watcher(bytes);
-        }
-        match &self.source {
-            Source::Streamed(_) => self.watcher = Some(Box::new(watcher)),
-            Source::Held { bytes, .. } => watcher(bytes),
         }
     }
 
@@ -88,9 +80,6 @@ impl Body for RequestBody {
             && let Some(data) = frame.data_ref()
         {
             this.received.fetch_add(data.len() as u64, Ordering::Relaxed);
-            if let Some(watcher) = &mut this.watcher {
-                watcher(data);
-            }
         }
         Poll::Ready(frame)
     }

@@ -37,9 +37,9 @@ impl Dialogue {
     }
 
     /// Notes a message of the server.
-    pub(super) fn on_output(&self, seen: Seen) {
+    pub(super) fn on_output(&self, seen: &Seen) {
         if let Some(trial) = &self.trial {
-            trial.on_response(&seen);
+            trial.on_response(seen);
         }
         self.pending.on_message(seen);
     }
@@ -53,10 +53,10 @@ pub(super) struct Inbound {
 
 impl Inbound {
     /// Notes a message on its way to the server.
-    pub(super) fn on_message(&mut self, seen: Seen) {
-        self.dialogue.listeners.lock().on_input(&seen);
+    pub(super) fn on_message(&mut self, seen: &Seen) {
+        self.dialogue.listeners.lock().on_input(seen);
         if let Some(trial) = &self.dialogue.trial {
-            trial.on_request(&seen);
+            trial.on_request(seen);
         }
         self.origin.on_message(seen);
     }
@@ -122,7 +122,7 @@ impl Outbound {
         let permit = self.source.permit();
         let view = PermitView { source: &self.source, permit: &permit, path: self.path.as_deref() };
         let view = permit.names_tools().then_some::<&dyn View>(&view);
-        let found = &mut |seen| self.dialogue.on_output(seen);
+        let found = &mut |seen| self.dialogue.on_output(&seen);
         let listeners = &mut *self.dialogue.listeners.lock();
         step(&mut self.sieve, &mut Audience { view, listeners, found })
     }

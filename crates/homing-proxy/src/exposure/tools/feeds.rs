@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-use homing_api::sse::SseDecoder;
 use homing_base::NodeId;
+use homing_mcp::endpoint::EndpointReader;
 use hyper::Uri;
 use hyper::body::Bytes;
 use parking_lot::Mutex;
@@ -15,7 +15,6 @@ use tokio::sync::mpsc;
 use url::{Position, Url};
 
 use super::dialogue::Dialogue;
-use super::limits::ENDPOINT_BYTES_MAX;
 
 /// An open event stream.
 pub(super) struct Feed {
@@ -60,20 +59,16 @@ impl Feeds {
         answers: mpsc::Sender<Bytes>,
     ) -> impl FnMut(&[u8]) + Send + Unpin + 'static {
         let feed = Arc::new(Feed { path: uri.path().to_owned(), dialogue, answers });
-        let mut decoder = Some(SseDecoder::with_limit(ENDPOINT_BYTES_MAX));
+        let mut reader = EndpointReader::default();
         move |bytes: &[u8]| {
-            if let Some(mut events) = decoder.take() {
-                let (fits, first) = (events.push(bytes).is_ok(), events.poll_event());
-                decoder = (fits && first.is_none()).then_some(events);
-                let first = first.filter(|event| event.event == "endpoint");
-                if let Some(endpoint) = first.and_then(|event| resolve(&uri, &event.data)) {
-                    let mut feeds = self.0.lock();
-                    feeds.retain(|_, feed| feed.strong_count() > 0);
-                    feeds.insert((peer, endpoint), Arc::downgrade(&feed));
-                    if let Some(trial) = &feed.dialogue.trial {
-                        trial.on_session();
-                    }
-                }
+            let Some(endpoint) = reader.push(bytes).and_then(|url| resolve(&uri, &url)) else {
+                return;
+            };
+            let mut feeds = self.0.lock();
+            feeds.retain(|_, feed| feed.strong_count() > 0);
+            feeds.insert((peer, endpoint), Arc::downgrade(&feed));
+            if let Some(trial) = &feed.dialogue.trial {
+                trial.on_session();
             }
         }
     }

@@ -68,11 +68,11 @@ pub(super) fn judge<'a>(
         match admitted {
             Ok(Handling::Pass) => {
                 ruling.allowed.push(message.text.into());
-                inbound.on_message(message.seen);
+                inbound.on_message(&message.seen);
             }
             Ok(Handling::Rewrite(text)) => {
                 ruling.allowed.push(text.into());
-                inbound.on_message(message.seen);
+                inbound.on_message(&message.seen);
             }
             Ok(Handling::Answer(response)) => ruling.answers.extend(response),
             Err(denial) => {

@@ -8,8 +8,6 @@ pub(super) const BODY_BUDGET_BYTES: usize = 128 * 1_024 * 1_024;
 pub(super) const BODY_TIMEOUT: Duration = Duration::from_secs(120);
 /// Own responses that wait for a client to read them. A full queue blocks the client's input.
 pub(super) const ANSWERS_QUEUED_MAX: usize = 16;
-/// A longer first event does not announce an endpoint.
-pub(super) const ENDPOINT_BYTES_MAX: usize = 4_096;
 /// URLs of a service that are known to be MCP endpoints. The oldest has to prove that again.
 pub(super) const ENDPOINTS_MAX: usize = 256;
 /// A longer response is neither OAuth metadata nor the refusal of a subscription.

@@ -31,7 +31,7 @@ use std::sync::Arc;
 
 use homing_api::Code;
 use homing_api::calls::CallOutcome;
-use homing_mcp::observe::{Framing, Observer, Seen};
+use homing_mcp::observe::{Framing, Seen};
 use homing_streams::calls::{Origin, RunningCall};
 use http_body_util::Either;
 use hyper::body::{Body, Bytes};
@@ -42,8 +42,8 @@ use self::dialogue::{Dialogue, Inbound};
 use self::filtered::BoxError;
 use self::response::Head;
 
-pub(super) use self::body::RequestBody;
-pub(super) use self::response::ResponseBody;
+pub(super) use self::body::{RequestBody, Watcher};
+pub(super) use self::response::{KnownMessages, ResponseBody};
 pub(super) use self::scope::{Scope, ServiceState};
 pub(super) use self::stdio::{attach, looks_like_mcp};
 
@@ -126,7 +126,7 @@ where
     }
     let inbound = Arc::new(Mutex::new(inbound));
     if is_json && !admission.is_judged {
-        watch(request.body_mut(), &inbound, rest.is_some());
+        request.body_mut().watcher = Some(watcher(&inbound, rest.is_some()));
     }
 
     let response = forward(request).await;
@@ -141,15 +141,12 @@ fn unbroken(mut call: RunningCall) -> RunningCall {
 }
 
 /// Records the calls in a body as it passes.
-fn watch(body: &mut RequestBody, inbound: &Arc<Mutex<Inbound>>, is_rest: bool) {
+fn watcher(inbound: &Arc<Mutex<Inbound>>, is_rest: bool) -> Watcher {
     // The client may keep the body for longer than the request runs.
     let inbound = Arc::downgrade(inbound);
-    let mut observer = Observer::new(Framing::Json);
-    body.watch(move |bytes: &[u8]| {
-        observer.push(bytes, |seen| match inbound.upgrade() {
-            Some(inbound) if is_rest => inbound.lock().origin.pending.on_rest_body(seen),
-            Some(inbound) => inbound.lock().on_message(seen),
-            None => {}
-        });
-    });
+    Box::new(move |seen| match inbound.upgrade() {
+        Some(inbound) if is_rest => inbound.lock().origin.pending.on_rest_body(seen),
+        Some(inbound) => inbound.lock().on_message(seen),
+        None => {}
+    })
 }

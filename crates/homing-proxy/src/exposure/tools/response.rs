@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use homing_mcp::headers::{SESSION_ID, VERSION};
-use homing_mcp::observe::{Framing, Observer, is_encoded};
+use homing_mcp::message::Message;
+use homing_mcp::observe::{Framing, Observer, Seen, is_encoded};
 use homing_mcp::rules::strict::Doubt;
 use homing_mcp::rules::{events, joined};
 use homing_streams::calls::{Denial, Origin};
@@ -11,6 +12,7 @@ use http_body_util::{BodyExt, Either, Full};
 use hyper::body::{Body, Bytes};
 use hyper::header::{CACHE_CONTROL, CONTENT_LENGTH, CONTENT_TYPE, HeaderValue};
 use hyper::{HeaderMap, Method, Request, Response, StatusCode, Uri};
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::dialogue::{Dialogue, Outbound};
@@ -25,6 +27,18 @@ use crate::exposure::problem::problem;
 
 /// The body that `forward` returned, or one that is watched, filtered or made here.
 pub(crate) type ResponseBody<B> = Either<B, OwnBody>;
+
+/// The messages of a response that the bridge has read already. Each is added before its bytes pass.
+#[derive(Default)]
+pub(crate) struct KnownMessages(Mutex<Vec<Seen>>);
+
+impl KnownMessages {
+    /// Keeps what was seen of a message, and returns its text.
+    pub(crate) fn add(&self, message: Message) -> String {
+        self.0.lock().push(Seen { bytes: message.line.len() as u64, ..*message.seen });
+        message.line
+    }
+}
 
 /// What is kept of a request's head.
 pub(super) struct Head {
@@ -107,13 +121,14 @@ impl Exchange {
     /// Passes on the responses to the request's own messages.
     async fn pass_responses<B>(
         self,
-        response: Response<B>,
+        mut response: Response<B>,
         scope: &Scope<'_>,
     ) -> Response<ResponseBody<B>>
     where
         B: Body<Data = Bytes, Error = BoxError> + Send + Unpin + 'static,
     {
         let Self { head, admission, dialogue, .. } = self;
+        let known = response.extensions_mut().remove::<Arc<KnownMessages>>();
         let framing = Framing::of(response.headers());
         if admission.is_judged && framing != Framing::declared(response.headers()) {
             return compressed().map(Either::Right);
@@ -133,7 +148,10 @@ impl Exchange {
                 return response.map(Either::Left);
             }
             let mut observer = Observer::new(framing);
-            let watcher = move |bytes: &[u8]| observer.push(bytes, |seen| dialogue.on_output(seen));
+            let watcher = move |bytes: &[u8]| match &known {
+                Some(known) => known.0.lock().drain(..).for_each(|seen| dialogue.on_output(&seen)),
+                None => observer.push(bytes, |seen| dialogue.on_output(&seen)),
+            };
             return response.map(|body| Either::Right(Watched { body, watcher }.boxed_unsync()));
         }
         let outbound = head.outbound(framing, dialogue.clone(), scope);
@@ -183,6 +201,7 @@ fn pass_events(
     dialogue: Arc<Dialogue>,
     scope: &Scope<'_>,
 ) -> Response<OwnBody> {
+    response.extensions_mut().remove::<Arc<KnownMessages>>();
     if scope.calls.permit().names_tools() {
         mark_filtered(response.headers_mut());
     }

@@ -1,7 +1,8 @@
 //! Stands between a peer's stream and the stdin and stdout of a command.
 //!
 //! Bytes pass at once and are only watched, unless the caller's permit has a filter, or has a rate
-//! and the stream is MCP. Then each line is held until it is complete.
+//! and the stream is MCP. Then each line is held until it is complete. Either way, the caller's
+//! roots are withheld, as [`crate::exposure::roots`] does for HTTP requests.
 
 use std::io;
 use std::pin::Pin;
@@ -10,6 +11,7 @@ use std::task::{Context, Poll, ready};
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use homing_mcp::observe::roots::{RootsFilter, Unfit};
 use homing_mcp::observe::{Framing, Observer, Seen};
 use homing_mcp::rules::strict::{Batch, Doubt};
 use homing_mcp::rules::{joined, keep};
@@ -24,13 +26,18 @@ use super::dialogue::{Dialogue, Inbound, Outbound};
 use super::judge::{self, Way};
 use super::limits::ANSWERS_QUEUED_MAX;
 
-/// Wraps a process's pipes. `is_mcp` says whether the command is known to be an MCP server.
+/// Ends a stream whose roots cannot be withheld.
+type OnUnfit<'a> = &'a (dyn Fn(Unfit) + Sync);
+
+/// Wraps a process's pipes. `is_mcp` says whether the command is known to be an MCP server. Without
+/// `on_unfit`, the command may see roots.
 pub(crate) fn attach<R, W>(
     stdout: R,
     stdin: W,
     source: Arc<CallSource>,
     is_mcp: bool,
-) -> (Output<R>, Input<W>) {
+    on_unfit: Option<OnUnfit<'_>>,
+) -> (Output<R>, Input<'_, W>) {
     let (answers, inserted) = mpsc::channel(ANSWERS_QUEUED_MAX);
     let dialogue = Dialogue::new(None);
     let origin = Origin::new(source.clone(), None, dialogue.pending.clone(), None);
@@ -38,11 +45,13 @@ pub(crate) fn attach<R, W>(
         inbound: Inbound { origin, dialogue: dialogue.clone() },
         is_mcp,
         observer: Observer::new(Framing::Lines),
+        roots: on_unfit.map(|_| Ok(RootsFilter::of_stdio(is_mcp))),
         line: Line::None,
         passed: Vec::new(),
         answers: String::new(),
     };
-    let input = Input { stdin, lines, taken: 0, ready: Bytes::new(), answers, sending: None };
+    let input =
+        Input { stdin, on_unfit, lines, taken: 0, ready: Bytes::new(), answers, sending: None };
     let output = Output {
         stdout,
         outbound: Outbound::new(Framing::Lines, dialogue, source, None),
@@ -64,8 +73,10 @@ pub(crate) fn looks_like_mcp(bytes: &[u8]) -> bool {
 struct Lines {
     inbound: Inbound,
     is_mcp: bool,
-    /// Reads the lines that are not held.
+    /// Reads the lines that are neither held nor filtered.
     observer: Observer,
+    /// `None` if the server may see roots. After an error, nothing more reaches it.
+    roots: Option<Result<RootsFilter, Unfit>>,
     line: Line,
     /// What is due to the server and to the client.
     passed: Vec<u8>,
@@ -91,12 +102,46 @@ impl Lines {
             || (has_rate && self.is_mcp)
     }
 
-    /// Notes bytes that have gone to the server unjudged.
+    /// Passes bytes to the server unjudged, and notes their messages.
+    fn pass(&mut self, bytes: &[u8]) {
+        if self.roots.is_none() {
+            self.passed.extend_from_slice(bytes);
+            return self.watch(bytes);
+        }
+        self.filter(|filter, found| filter.observe(bytes.to_vec(), found));
+        self.on_unjudged(bytes);
+    }
+
+    /// Passes on bytes whose messages have been noted already.
+    fn pass_judged(&mut self, bytes: &[u8], is_without_roots: bool) {
+        let is_safe = |filter: &RootsFilter| is_without_roots && filter.is_between_messages();
+        if self.roots.as_ref().is_none_or(|roots| roots.as_ref().is_ok_and(is_safe)) {
+            self.passed.extend_from_slice(bytes);
+        } else {
+            self.filter(|filter, _| filter.push(bytes.to_vec()));
+        }
+    }
+
+    /// Runs a step of the filter for roots, and passes its output on.
+    fn filter(
+        &mut self,
+        step: impl FnOnce(&mut RootsFilter, &mut dyn FnMut(Seen)) -> Result<Vec<u8>, Unfit>,
+    ) {
+        let Some(Ok(filter)) = &mut self.roots else { return };
+        match step(filter, &mut |seen| note(&seen, &mut self.inbound, &mut self.is_mcp)) {
+            Ok(bytes) if self.passed.is_empty() => self.passed = bytes,
+            Ok(mut bytes) => self.passed.append(&mut bytes),
+            Err(unfit) => self.roots = Some(Err(unfit)),
+        }
+    }
+
+    /// Notes bytes that have gone to the server as they came.
     fn watch(&mut self, bytes: &[u8]) {
-        self.observer.push(bytes, |seen| {
-            self.is_mcp |= seen.is_tool_call();
-            self.inbound.on_message(seen);
-        });
+        self.observer.push(bytes, |seen| note(&seen, &mut self.inbound, &mut self.is_mcp));
+        self.on_unjudged(bytes);
+    }
+
+    fn on_unjudged(&mut self, bytes: &[u8]) {
         if let Some(last) = bytes.last() {
             self.line = if *last == b'\n' { Line::None } else { Line::Passing };
         }
@@ -110,13 +155,13 @@ impl Lines {
                 Line::Refused(doubt, seen) => self.drop_piece(doubt, seen, piece),
                 Line::Passing if !self.inbound.origin.source.permit().is_open() => {
                     // The server has the start of this line, which it must not join to the next.
-                    self.passed.push(b'\n');
+                    if let Some(Ok(filter)) = &self.roots {
+                        self.observer = filter.line_observer();
+                    }
+                    self.pass_judged(b"\n", false);
                     self.drop_piece(Doubt::Changed, Vec::new(), piece);
                 }
-                Line::Passing => {
-                    self.passed.extend_from_slice(piece);
-                    self.watch(piece);
-                }
+                Line::Passing => self.pass(piece),
             }
             if piece.ends_with(b"\n") {
                 self.end_line();
@@ -154,12 +199,13 @@ impl Lines {
             Ok(batch) => batch,
             Err(doubt) => return self.refuse(doubt, judge::observe(line)),
         };
+        let is_without_roots = batch.is_without_roots();
         let ruling = judge::judge(batch.messages, Way::default(), &mut self.inbound);
         if !ruling.is_changed {
-            self.passed.extend_from_slice(line);
+            self.pass_judged(line, is_without_roots);
         } else if !ruling.allowed.is_empty() {
-            self.passed.extend_from_slice(joined(&ruling.allowed, batch.is_array).as_bytes());
-            self.passed.push(b'\n');
+            let line = joined(&ruling.allowed, batch.is_array) + "\n";
+            self.pass_judged(line.as_bytes(), is_without_roots);
         }
         if !ruling.answers.is_empty() {
             self.answer(&joined(&ruling.answers, batch.is_array));
@@ -177,10 +223,16 @@ impl Lines {
     }
 }
 
+fn note(seen: &Seen, inbound: &mut Inbound, is_mcp: &mut bool) {
+    *is_mcp |= seen.is_tool_call();
+    inbound.on_message(seen);
+}
+
 /// A process's stdin. A write completes only once its effects have, because nobody flushes, so a
 /// pending write must be repeated with the same bytes.
-pub(crate) struct Input<W> {
+pub(crate) struct Input<'a, W> {
     stdin: W,
+    on_unfit: Option<OnUnfit<'a>>,
     lines: Lines,
     /// The size of the pending write.
     taken: usize,
@@ -189,7 +241,7 @@ pub(crate) struct Input<W> {
     sending: Option<BoxFuture<'static, ()>>,
 }
 
-impl<W: AsyncWrite + Unpin> Input<W> {
+impl<W: AsyncWrite + Unpin> Input<'_, W> {
     /// Hands over what is due to the client, and then what is due to the server.
     fn poll_drain(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if !self.lines.answers.is_empty() {
@@ -216,20 +268,34 @@ impl<W: AsyncWrite + Unpin> Input<W> {
     }
 }
 
-impl<W: AsyncWrite + Unpin> AsyncWrite for Input<W> {
+impl<W: AsyncWrite + Unpin> AsyncWrite for Input<'_, W> {
     fn poll_write(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
+        // An empty write asks whether the process has closed its input.
+        if bytes.is_empty() {
+            return Pin::new(&mut this.stdin).poll_write(cx, bytes);
+        }
         if this.taken == 0 {
-            if bytes.is_empty() || !this.lines.must_judge(bytes) {
+            if let Some(Err(unfit)) = this.lines.roots {
+                return Poll::Ready(Err(io::Error::other(unfit)));
+            }
+            if this.lines.must_judge(bytes) {
+                this.lines.take(bytes);
+            } else if this.lines.roots.is_some() {
+                this.lines.pass(bytes);
+            } else {
                 let written = ready!(Pin::new(&mut this.stdin).poll_write(cx, bytes))?;
                 this.lines.watch(&bytes[..written]);
                 return Poll::Ready(Ok(written));
             }
-            this.lines.take(bytes);
+            if let (Some(Err(unfit)), Some(on_unfit)) = (&this.lines.roots, this.on_unfit) {
+                on_unfit(*unfit);
+                return Poll::Ready(Err(io::Error::other(*unfit)));
+            }
             this.taken = bytes.len();
         }
         let drained = ready!(this.poll_drain(cx));
@@ -245,6 +311,8 @@ impl<W: AsyncWrite + Unpin> AsyncWrite for Input<W> {
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         this.lines.end_line();
+        this.lines.filter(RootsFilter::finish);
+        // A process may exit without reading its last input.
         ready!(this.poll_drain(cx)).ok();
         Pin::new(&mut this.stdin).poll_shutdown(cx)
     }

@@ -16,11 +16,10 @@ use std::sync::{Arc, OnceLock};
 use homing_api::client::RawStream;
 use homing_api::{ApiError, Code};
 use homing_mcp::handshake::Handshake;
-use homing_mcp::headers::{SESSION_ID, VERSION};
+use homing_mcp::headers::{LAST_EVENT_ID, SESSION_ID, VERSION};
 use homing_mcp::message::{Frame, Message, Part};
 use homing_mcp::methods::Effect;
 use homing_mcp::wire::{HEADER_MISMATCH, LIST_TOOLS};
-use hyper::header::HeaderName;
 use hyper::{HeaderMap, Method, StatusCode};
 use serde_json::json;
 use tokio::task::{AbortHandle, JoinSet};
@@ -38,8 +37,6 @@ use super::router::Letter;
 use super::{headers, http_sse};
 use crate::commands::tunnel::Holder;
 use crate::output;
-
-const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 
 /// The tasks of a leg. One that fails ends the leg.
 type Tasks = JoinSet<Result<(), ApiError>>;
