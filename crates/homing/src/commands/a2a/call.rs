@@ -338,7 +338,14 @@ impl Call<'_> {
 
     /// Adds the task's ID to an error, so that the task is not lost.
     fn with_task(&self, mut error: ApiError) -> ApiError {
-        let Some(task) = &self.task else { return error };
+        let Some(task) = &self.task else {
+            if error.code != Code::StreamBroken {
+                return error;
+            }
+            return error.hint(
+                "the task may have begun; with --stream, a call learns its ID and outlasts a break",
+            );
+        };
         error.message += &format!(" (task {})", task.escape_debug());
         if error.retryable || error.code == Code::Interrupted {
             return error.hint(self.resume_command());

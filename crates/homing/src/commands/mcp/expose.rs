@@ -53,6 +53,11 @@ pub(super) async fn run(session: &Session, args: &ExposeArgs) -> Outcome {
     request.sticky = args.sticky;
     let exposed = session.client()?.full_expose(&request).await?;
     report(session, &exposed);
+    if args.sticky {
+        session
+            .out
+            .advise("sticky: each caller stays with one replica, and its sessions do not move");
+    }
     crate::commands::expose::warn_of_other_names(session, &exposed.service).await;
     if let Some(url) = &args.url
         && let Some(error) = connection_error(url).await
