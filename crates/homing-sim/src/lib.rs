@@ -5,8 +5,8 @@
 //! ```text
 //! seed ─► World (clock, events, wakeups, randomness) ◄─► Model (nodes, network) ─► results
 //! ```
-//! Start with `world`, in which every model runs. [`Mesh`] and [`swarm`] simulate complete agents,
-//! as pairs or as a fleet at work. [`dht`], [`gossip`], [`references`] and [`fleets`] simulate single
+//! Start with `world`, in which every model runs. `Mesh` and `swarm` simulate complete agents,
+//! as pairs or as a fleet at work. [`dht`], `gossip`, [`references`] and [`fleets`] simulate single
 //! protocols at a larger scale, and [`lab`] backs `homing lab`. The same seed always gives the same
 //! result.
 
