@@ -212,7 +212,10 @@ impl<C: Copy + Ord> Ledger<C> {
 
     /// Notes a client's message that does not reach the server.
     pub fn on_refused(&mut self, caller: C, seen: &Seen) {
-        self.held.on_answers(caller, seen);
+        // A call of another tool may have the same state, and is not the answer.
+        if self.answers_question(caller, seen) {
+            self.held.on_answers(caller, seen);
+        }
     }
 
     /// Notes a request, which has no ID if it is in A2A's REST binding.
