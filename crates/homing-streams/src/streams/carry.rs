@@ -322,6 +322,8 @@ impl Transfer<'_> {
             }
         }
         if unread > 0 {
+            // The stream fails as if by its peer below, although the local program has closed it.
+            self.entry.dismiss_if_answered();
             self.loss.get_or_init(|| gone().why("it did not read all of its input"));
         }
         recv.stop(if unread > 0 { ResetCause::Unread.code() } else { CLOSED }).ok();

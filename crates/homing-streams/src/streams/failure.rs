@@ -25,6 +25,7 @@ impl Entry {
     /// Marks the stream as broken, but lets the failed program's bytes go on.
     pub(super) fn fail(&self, failure: Failure, why: ApiError) {
         if failure != Failure::Peer {
+            self.dismiss_if_answered();
             self.cause.get_or_init(|| ResetCause::Exited);
         }
         self.end(Err(why));
@@ -52,7 +53,6 @@ impl Streams {
     pub fn fail(&self, id: u64) {
         let entry = self.tables().open.get(&id).cloned();
         if let Some(entry) = entry {
-            entry.dismiss_if_answered();
             entry.fail(Failure::Local, gone());
         }
     }

@@ -1,6 +1,8 @@
 //! `homing calls` and proofs of calls, with real daemons on loopback.
 
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Write};
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::os::unix::net::UnixStream;
 use std::process::Command;
 
 use homing_testing::until;
@@ -82,6 +84,41 @@ fn a_served_call_is_listed_followed_and_provable_even_after_a_crash() {
     b.kill();
     b.start(&["--hostname", "agent-b", "--listen", "127.0.0.1:0", "--relay", &url]);
     assert!(!log(&b).contains(UNCLEAN));
+}
+
+/// `mcp connect` closes a response at the event that has its result.
+#[test]
+fn a_client_that_closes_before_the_end_of_an_answered_response_has_not_failed() {
+    let (_relay, url) = relay();
+    let a = agent("agent-a", &url);
+    let b = agent("agent-b", &url);
+    establish_trust(&a, &b, "agent-b");
+    let server = TcpListener::bind("127.0.0.1:0").unwrap();
+    b.json(&["expose", &server.local_addr().unwrap().to_string(), "--name", "payroll", "--http"]);
+    let read_until = |stream: &mut dyn BufRead, wanted: &str| {
+        assert!(stream.lines().any(|line| line.unwrap() == wanted), "no line {wanted:?}");
+    };
+
+    let mut client = UnixStream::connect(a.path("homing.sock")).unwrap();
+    let upgrade = "POST /v1/connect?peer=agent-b&service=payroll HTTP/1.1\r\nHost: homing\r\n\
+                   Connection: Upgrade\r\nUpgrade: homing-stream\r\n\r\n";
+    client.write_all(upgrade.as_bytes()).unwrap();
+    read_until(&mut BufReader::new(&client), "");
+    client.write_all(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
+    // `expose` probes its target with an empty connection.
+    let has_request = |stream: &TcpStream| BufReader::new(stream).lines().next().is_some();
+    let mut response = server.incoming().map(Result::unwrap).find(has_request).unwrap();
+    let head = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n7\r\nresult\n\r\n";
+    response.write_all(head.as_bytes()).unwrap();
+    read_until(&mut BufReader::new(&client), "result");
+    // This makes the daemon's next write fail, whichever end it hears from first.
+    client.shutdown(Shutdown::Read).unwrap();
+    response.write_all(b"0\r\n\r\n").unwrap();
+    a.until_json(&["calls"], |list| list["calls"].to_string().contains("\"http\""));
+    drop(client);
+
+    let outcomes: Vec<_> = served(&a, 2).iter().map(|call| call["outcome"].clone()).collect();
+    assert_eq!(outcomes, ["ok", "ok"]);
 }
 
 fn log(home: &Home) -> String {
