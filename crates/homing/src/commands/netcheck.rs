@@ -45,6 +45,11 @@ fn text(report: &NetworkReport) -> String {
         })
         .list("RTT", |link| link.latency_ms.map(words::millis));
     let mut text = fields_in(NETCHECK_WIDTH, &pairs) + &relays.render_or("");
+    // UDP is measured against the relays.
+    let is_cut_off = !check.relays.is_empty() && check.relays.iter().all(|link| !link.connected);
+    if is_cut_off && check.network.udp_v4.or(check.network.udp_v6) == Some(true) {
+        text.push_str("note: no relay answers, so the rows on UDP and NAT may be out of date\n");
+    }
     text.extend(report.faults.iter().map(|fault| health_item("fault", fault)));
     text.extend(check.peer.as_ref().map(path_text));
     text
