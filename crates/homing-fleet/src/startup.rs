@@ -16,7 +16,6 @@ use homing_core::{Answer, Command};
 use homing_home::config::{Config, Layers, peer_hint};
 use homing_home::home::Home;
 use homing_system::{boxed, text_file};
-use tokio::sync::Notify;
 use tracing::{info, warn};
 use zeroize::Zeroizing;
 
@@ -25,7 +24,6 @@ use crate::keyring::{FIRST_TOKEN, Keyring};
 use crate::monitor::Monitor;
 use crate::oidc::application::Application;
 use crate::oidc::code::JoinCode;
-use crate::oidc::workload::Workload;
 use crate::routes::{self, Route};
 use crate::token_files::{self, Watcher};
 
@@ -216,16 +214,16 @@ fn left_marker(home: &Home, fleet: FleetId) -> PathBuf {
 
 /// The fleet tasks to perform at startup.
 pub struct Startup {
-    token: Option<Token>,
+    pub(crate) token: Option<Token>,
     /// The join code, until [`Startup::apply`] has made a token of it.
     pub application: Option<Box<Application>>,
-    ephemeral: bool,
+    pub(crate) ephemeral: bool,
     /// Whether the agent was in the token's fleet before this start.
     is_member: bool,
     /// Whether the agent has joined with a later token.
     is_superseded: bool,
     /// Whether the identity is older than this start, so that the fleet may know it.
-    has_identity: bool,
+    pub(crate) has_identity: bool,
     /// The token file that the environment names.
     environment_file: Option<PathBuf>,
     /// The relays from this token and earlier ones.
@@ -275,51 +273,6 @@ impl Startup {
             token,
             application,
         })
-    }
-
-    /// Exchanges the join code for a token, unless the agent's stored `rows` have a membership that
-    /// needs none. It waits up to `wait` for a signer, or until the `interrupt`.
-    #[boxed]
-    pub async fn apply(
-        &mut self,
-        now: Now,
-        key: &IdentityKey,
-        config: &mut Config,
-        rows: &BTreeMap<Vec<u8>, Vec<u8>>,
-        wait: Duration,
-        interrupt: &Notify,
-    ) -> Result<(), ApiError> {
-        let Some(application) = self.application.take() else { return Ok(()) };
-        let held = {
-            let mut fleets = Fleets::new(now, key.clone(), false, String::new());
-            fleets.restore(now, rows);
-            let id = application.code.ledger().id();
-            fleets.views(now).into_iter().find(|fleet| fleet.ledger.id() == id)
-        };
-        let (name, ephemeral) = (config.name.as_ref(), self.ephemeral);
-        let workload = Workload { application: &application, key, name, ephemeral };
-        let is_usable = |fleet: &FleetView| {
-            fleet.membership.as_ref().is_some_and(|own| fleet.ledger.can_return(now.wall, own))
-        };
-        let outcome = tokio::select! {
-            biased;
-            outcome = workload.token(held.as_ref(), wait) => outcome,
-            () = interrupt.notified() => Err(ApiError::new(Code::Timeout, "the start was stopped")),
-        };
-        match outcome {
-            Ok(token) => self.token = token,
-            Err(error) if held.as_ref().is_some_and(is_usable) => {
-                let why = error.why.as_deref().unwrap_or_default();
-                warn!(%error, why, "ignoring the join code");
-            }
-            Err(error) => return Err(error),
-        }
-        if let Some(token) = &self.token {
-            let route = Route::of(token);
-            route.apply(config);
-            self.token_relays.insert(token.ledger().id(), route.token_relays());
-        }
-        Ok(())
     }
 
     /// Returns a proof of membership for each of the token's relays. Waiting for a relay to request

@@ -15,6 +15,7 @@ pub mod jwt;
 mod keys;
 pub mod limits;
 mod probe;
+mod start;
 mod uses;
 pub(crate) mod verifier;
 pub mod wire;
