@@ -93,6 +93,12 @@ pub enum FleetError {
         /// The time of the removal.
         at: Wall,
     },
+    /// The member has been given another name or other tags, and does not use them yet.
+    #[error("its name or tags were changed at {at}, and it has not received the new ones")]
+    Reassigned {
+        /// The time of the change.
+        at: Wall,
+    },
     /// The invitation's counter has not signed the membership.
     #[error("the member that counts this invitation's uses has not confirmed the membership")]
     Uncounted,
@@ -129,6 +135,7 @@ impl FleetError {
             Self::Closed { .. } => "closed",
             Self::Outdated { .. } => "outdated",
             Self::Removed { .. } => "removed",
+            Self::Reassigned { .. } => "reassigned",
             Self::Uncounted => "uncounted",
             Self::UsedUp { .. } => "used_up",
             Self::Left => "left",

@@ -5,7 +5,9 @@ use std::str::FromStr;
 use minicbor::{Decode, Encode};
 
 use super::error::{FleetError, within};
-use super::limits::{LIFETIME_DEFAULT_MS, LIFETIME_MIN_MS, MEMBER_TAGS_MAX, NEVER, USES_MAX};
+use super::limits::{
+    EPHEMERAL_CONFIRMATION, LIFETIME_DEFAULT_MS, LIFETIME_MIN_MS, MEMBER_TAGS_MAX, NEVER, USES_MAX,
+};
 use crate::limits::SERVICES_MAX;
 use crate::name::{LabelError, text_form};
 use crate::{Name, PublicKey, Service, Wall};
@@ -119,6 +121,16 @@ impl Invitation {
         self.limit.filter(|_| !self.is_personal())
     }
 
+    /// Gives a confirmation the term of a member that stays.
+    pub(super) fn make_lasting(&mut self, now: Wall, ephemeral: bool) {
+        self.lasting = Some(true);
+        self.expires = NEVER;
+        if ephemeral {
+            self.ephemeral = Some(true);
+            self.expires = now.after(EPHEMERAL_CONFIRMATION);
+        }
+    }
+
     fn is_personal(&self) -> bool {
         self.reissue.is_some_and(|reissue| reissue.personal == Some(true))
     }
@@ -165,6 +177,12 @@ impl NamePattern {
             Some(prefix) => name.as_str().starts_with(prefix),
             None => name.as_str() == self.0,
         }
+    }
+
+    /// Returns the one name that the pattern covers, unless it is a prefix.
+    #[must_use]
+    pub fn only_name(&self) -> Option<Name> {
+        self.0.parse().ok()
     }
 
     /// Ranks the patterns that cover one name: the name itself, then the longest prefix.

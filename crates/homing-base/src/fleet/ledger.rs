@@ -2,11 +2,13 @@
 //!
 //! Ledgers are merged as sets, so any node can pass notices on without being trusted.
 
+mod assignments;
 mod compaction;
 mod copies;
 mod issuers;
 mod relays;
 mod standing;
+mod trusted_relays;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,8 +19,10 @@ use super::snapshot::Subject;
 use super::{Body, FleetError, FleetId, Invitation, Notice, NoticeId, Party, Policy, Verdict};
 use crate::limits::CLOCK_SKEW_MAX;
 use crate::{IdentityKey, Name, NodeId, PublicKey, Service, Wall};
+pub use assignments::Assignment;
 pub use compaction::{Losses, Usage};
 pub use relays::{RelayEntry, rank_relays};
+pub use trusted_relays::{confirmer_keys, confirmer_name};
 
 /// The valid notices of one fleet.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -101,10 +105,38 @@ impl Ledger {
 
     /// Adds the valid notices, in any order, and returns those that are new.
     pub fn merge(&mut self, now: Wall, mut notices: Vec<Notice>) -> Vec<Notice> {
+        notices.retain(|notice| !self.contains(notice.id()));
         notices.sort_by_key(Notice::order);
+        // A retention that comes with a rotation brings back what the rotation has just dropped.
+        let retains = |notice: &Notice| matches!(notice.body(), Body::Retention { .. });
+        let may_restore = notices.iter().any(retains) && notices.iter().any(Notice::retires_key);
+        let earlier: Vec<_> = self.notices.values().filter(|_| may_restore).cloned().collect();
         notices.retain(|notice| self.insert(now, notice.clone()) == Ok(true));
+        if may_restore {
+            self.restore_retained(now, earlier);
+        }
         notices.retain(|notice| self.contains(notice.id()));
         notices
+    }
+
+    fn restore_retained(&mut self, now: Wall, mut earlier: Vec<Notice>) {
+        earlier.sort_by_key(Notice::order);
+        for notice in earlier {
+            // Those that nothing retains are refused again.
+            let _ = self.insert(now, notice);
+        }
+    }
+
+    /// Takes out the selected notices, and those that depend on them. Only a signer may do that,
+    /// with notices that no other node has.
+    pub fn withdraw(&mut self, is_selected: impl Fn(&Notice) -> bool) {
+        self.rebuild(is_selected);
+    }
+
+    /// Returns the date for a new notice, which must come after all the others.
+    fn next_date(&self, now: Wall) -> Wall {
+        let dated = self.notices.values().filter(|n| !matches!(n.body(), Body::Rotation { .. }));
+        dated.map(|notice| Wall(notice.issued().0.saturating_add(1))).fold(now, Wall::max)
     }
 
     /// Signs and adds a notice that is dated after all the others.
@@ -115,9 +147,7 @@ impl Ledger {
         if let Body::Policy { policy, .. } = &body {
             policy.check_for(Some(&self.name))?;
         }
-        let after = self.notices.values().map(|notice| Wall(notice.issued().0.saturating_add(1)));
-        let notice =
-            Notice::sign(after.fold(now, Wall::max), key, self.id, self.name.clone(), body)?;
+        let notice = Notice::sign(self.next_date(now), key, self.id, self.name.clone(), body)?;
         self.insert(now, notice.clone())?;
         Ok(notice)
     }
@@ -131,7 +161,9 @@ impl Ledger {
             return Ok(false);
         }
         self.check_authority(&notice)?;
-        check_date(now, notice.signed())?;
+        if notice.is_from_the_future(now) {
+            return Err(FleetError::FromTheFuture { issued: notice.signed(), now });
+        }
         if notice.invitation().is_some_and(|invitation| invitation.confirmed().is_some()) {
             return Err(FleetError::Invalid("a confirmation does not belong in the ledger".into()));
         }
@@ -162,9 +194,8 @@ impl Ledger {
         if self.exceeds_eighths(eighths) {
             return Err(FleetError::Full);
         }
-        let retires = matches!(notice.body(), Body::Rotation { .. } | Body::Dismissal { .. });
         self.index(notice.clone());
-        if retires {
+        if notice.retires_key() {
             self.rebuild(|_| false);
         } else if compaction::is_repeated(&notice) {
             self.prune_repeated();
@@ -233,7 +264,10 @@ impl Ledger {
             }
             Body::Confirmer { key, name, tags } if !self.retired.contains(key) => {
                 self.delegates.insert(*key, name.clone());
-                self.confirmers.insert(*key, tags.clone());
+                // A list only grows, so the longest is the latest, in whatever order they arrive.
+                if self.confirmers.get(key).is_none_or(|held| held.len() <= tags.len()) {
+                    self.confirmers.insert(*key, tags.clone());
+                }
             }
             Body::Retention { keep } => self.kept.extend(keep),
             Body::Relays { .. } => self.index_relays(&notice),
@@ -345,8 +379,13 @@ impl Ledger {
 
     /// Lists the notices that determine who may sign.
     pub fn authority(&self) -> impl Iterator<Item = &Notice> {
-        self.notices().filter(|notice| {
-            notice.changes_authority() && !matches!(notice.body(), Body::Retention { .. })
+        self.notices().filter(|notice| match notice.body() {
+            Body::Retention { .. } => false,
+            // A relay's list of tags is signed again whenever it grows, and tokens should not grow.
+            Body::Confirmer { key, tags, .. } => {
+                self.confirmers.get(key).is_none_or(|latest| latest == tags)
+            }
+            _ => notice.changes_authority(),
         })
     }
 

@@ -30,6 +30,12 @@ pub const RETENTION_IDS_MAX: usize = 1_000;
 pub const REMOVAL_MEMBERS_MAX: usize = 256;
 /// Maximum number of tags in an invitation.
 pub const MEMBER_TAGS_MAX: usize = 8;
+/// Maximum number of tags that a confirm-only delegate lists.
+pub const CONFIRMER_TAGS_MAX: usize = 4 * MEMBER_TAGS_MAX;
+/// The number of times that one fleet can trust one relay.
+pub const CONFIRMER_KEYS: usize = 4;
+/// Stands for all present and future tags in the list of a confirm-only delegate.
+pub const EVERY_TAG: &str = "every--tag";
 /// Maximum use limit of an invitation; its counter stores one row per use.
 pub const USES_MAX: u32 = 100_000;
 /// Maximum number of rules in a policy.

@@ -34,7 +34,9 @@ pub use closure::Closure;
 pub use error::FleetError;
 pub use invitation::{Invitation, NamePattern, UseLimit};
 pub use issuer::Issuer;
-pub use ledger::{Ledger, Losses, RelayEntry, Usage, rank_relays};
+pub use ledger::{
+    Assignment, Ledger, Losses, RelayEntry, Usage, confirmer_keys, confirmer_name, rank_relays,
+};
 pub use membership::{Membership, Terms};
 pub use notice::{Body, Notice, NoticeId};
 pub use policy::{Action, Party, Policy, PolicyFault, PolicyPart, PolicyTest, Rule, Selector};

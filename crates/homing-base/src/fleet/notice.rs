@@ -15,10 +15,13 @@ use minicbor::{Decode, Encode};
 use sha2::{Digest, Sha256};
 
 use super::error::{FleetError, within};
-use super::limits::{INVITATION_BYTES_MAX, MEMBER_TAGS_MAX, NOTICE_BYTES_MAX, REMOVAL_MEMBERS_MAX};
+use super::limits::{
+    CONFIRMER_TAGS_MAX, INVITATION_BYTES_MAX, NOTICE_BYTES_MAX, REMOVAL_MEMBERS_MAX,
+};
 use super::signed::Payload;
 use super::snapshot::{Mark, Snapshot, Subject};
 use super::{Closure, FleetId, Invitation, Issuer, Policy, RelayEntry};
+use crate::limits::CLOCK_SKEW_MAX;
 use crate::{IdentityKey, Name, NodeId, PublicKey, Wall, cbor};
 
 /// The first 16 bytes of the SHA-256 of a signed notice.
@@ -148,6 +151,13 @@ pub enum Body {
     /// Lets the holders of certain OIDC tokens join under an invitation.
     #[n(15)]
     Issuer(#[n(0)] Issuer),
+    /// Ends the names and tags that identities have under earlier invitations.
+    #[n(16)]
+    Reassignment {
+        /// The identities.
+        #[n(0)]
+        members: Vec<NodeId>,
+    },
 }
 
 impl Body {
@@ -159,6 +169,7 @@ impl Body {
             | Self::Closure(_)
             | Self::Snapshot(_)
             | Self::Relays { .. }
+            | Self::Reassignment { .. }
             | Self::Issuer(_) => Self::Removal { members: Vec::new() },
             // The fleet's first key is never a delegate, so dismissing it has no other effect.
             Self::Retention { keep } => Self::Dismissal { key: fleet.0, keep: keep.clone() },
@@ -244,14 +255,15 @@ impl Notice {
         match &content.body {
             Body::Removal { members }
             | Body::Exclusion { members }
-            | Body::Readmission { members } => {
+            | Body::Readmission { members }
+            | Body::Reassignment { members } => {
                 within("members", members.len(), REMOVAL_MEMBERS_MAX)?;
             }
             Body::Closure(closure) => closure.check()?,
             Body::Relays { entries } => RelayEntry::check_all(entries)?,
             Body::Issuer(issuer) => issuer.check()?,
             Body::Snapshot(snapshot) => snapshot.check(content.issued)?,
-            Body::Confirmer { tags, .. } => within("tags", tags.len(), 4 * MEMBER_TAGS_MAX)?,
+            Body::Confirmer { tags, .. } => within("tags", tags.len(), CONFIRMER_TAGS_MAX)?,
             Body::Policy { policy, .. } => policy.check_limits()?,
             Body::Invitation(invitation) => {
                 invitation.check()?;
@@ -334,16 +346,30 @@ impl Notice {
         if let Body::Snapshot(snapshot) = self.body() { Some(snapshot) } else { None }
     }
 
-    /// Lists whom the notice removes or readmits, or what it revokes.
+    /// Lists whom the notice removes, readmits or reassigns, or what it revokes.
     pub(super) fn marks(&self) -> impl Iterator<Item = Subject> {
         let (members, key, mark) = match self.body() {
             Body::Removal { members } => (&members[..], None, Mark::Removed),
             Body::Exclusion { members } => (&members[..], None, Mark::Excluded),
             Body::Readmission { members } => (&members[..], None, Mark::Readmitted),
+            Body::Reassignment { members } => (&members[..], None, Mark::Reassigned),
             Body::Revocation { invitation } => (&[][..], Some(&invitation.0), Mark::Revoked),
             _ => (&[][..], None, Mark::Revoked),
         };
         members.iter().map(|member| &member.0).chain(key).map(move |id| Subject::new(id, mark))
+    }
+
+    /// Returns whether the notice ends a key, and with it the notices that it does not keep.
+    #[must_use]
+    pub fn retires_key(&self) -> bool {
+        matches!(self.body(), Body::Rotation { .. } | Body::Dismissal { .. })
+    }
+
+    /// Returns whether nodes refuse the notice for its date. A rotation is ordered by its
+    /// generation and cannot be signed again, so its date is never held against it.
+    #[must_use]
+    pub fn is_from_the_future(&self, now: Wall) -> bool {
+        self.signed() > now.after(CLOCK_SKEW_MAX) && !matches!(self.body(), Body::Rotation { .. })
     }
 
     /// Returns whether the notice changes who may sign.
@@ -370,6 +396,7 @@ impl Notice {
             Body::Removal { .. }
             | Body::Exclusion { .. }
             | Body::Readmission { .. }
+            | Body::Reassignment { .. }
             | Body::Closure(_)
             | Body::Relays { .. }
             | Body::Issuer(_) => 6,

@@ -19,6 +19,7 @@ pub(super) enum Mark {
     Excluded = 2,
     Readmitted = 3,
     Revoked = 4,
+    Reassigned = 5,
 }
 
 /// An identity or invitation together with a [`Mark`].

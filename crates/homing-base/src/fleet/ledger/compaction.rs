@@ -180,6 +180,7 @@ impl Ledger {
             Body::Removal { .. }
             | Body::Exclusion { .. }
             | Body::Readmission { .. }
+            | Body::Reassignment { .. }
             | Body::Revocation { .. } => {
                 let at = notice.issued();
                 at < self.horizon
@@ -234,6 +235,7 @@ impl Ledger {
         let is_lost = |(subject, at): &(Subject, Wall)| {
             *at >= after.horizon
                 && !subject.is(Mark::Readmitted)
+                && !subject.is(Mark::Reassigned)
                 && after.marked(*subject).is_none()
         };
         let lost: BTreeSet<Subject> = marks.filter(is_lost).map(|(subject, _)| subject).collect();

@@ -8,8 +8,8 @@ use super::{Ledger, check_date};
 use crate::fleet::closure::Closure;
 use crate::fleet::invitation::Reissue;
 use crate::fleet::limits::{
-    CLOSURE_MEMBERS_MAX, CONFIRMATION_REFRESH, EPHEMERAL_CONFIRMATION, EPHEMERAL_PROBATION,
-    EPHEMERAL_REFRESH, NEVER, RETENTION_IDS_MAX,
+    CLOSURE_MEMBERS_MAX, CONFIRMATION_REFRESH, EPHEMERAL_PROBATION, EPHEMERAL_REFRESH,
+    RETENTION_IDS_MAX,
 };
 use crate::fleet::{Body, FleetError, Invitation, Membership, Notice, NoticeId, UseLimit};
 use crate::{IdentityKey, NodeId, PublicKey, Wall};
@@ -36,7 +36,9 @@ impl Ledger {
         }
         copy.expires = copy.expires.max(expires);
         copy.lasting = copy.lasting.or(lasting.then_some(true));
-        let notice = self.reissue(now, key, of, copy, false)?;
+        self.check_authority(of)?;
+        copy.reissue = Some(self.reissue_of(now, of, false));
+        let notice = self.sign_copy(key, of.issued(), copy)?;
         self.insert(now, notice.clone())?;
         Ok(notice)
     }
@@ -46,6 +48,12 @@ impl Ledger {
     pub fn needs_confirmation(&self, now: Wall, membership: &Membership) -> bool {
         let notice = membership.notice();
         let is_due = match (membership.is_confirmed(), membership.is_ephemeral()) {
+            // A guest's confirmation ends with its invitation, and follows an extension of that.
+            (true, _) if !membership.invitation().is_lasting() => {
+                let held = membership.invitation();
+                let latest = self.invitation(&held.key).and_then(Notice::invitation);
+                latest.is_some_and(|latest| latest.is_lasting() || latest.expires > held.expires)
+            }
             (true, true) => now.since(notice.signed()) > EPHEMERAL_REFRESH,
             (true, false) => now.since(notice.signed()) > CONFIRMATION_REFRESH,
             (false, is_ephemeral) => self.open_window(now, membership).is_some_and(|expires| {
@@ -58,6 +66,7 @@ impl Ledger {
             && !has_stopped
             && check_date(now, notice.signed().max(self.horizon)).is_ok()
             && self.can_return(now, membership)
+            && self.check_terms(membership.node_id(), notice).is_ok()
     }
 
     /// Returns the end of the window in which an unconfirmed member can be confirmed.
@@ -75,7 +84,8 @@ impl Ledger {
 
     pub(super) fn delegate_may_confirm(&self, key: &PublicKey, invitation: &Invitation) -> bool {
         let allows = |tags: &[_]| invitation.tags.iter().all(|tag| tags.contains(tag));
-        self.delegates.contains_key(key) && self.confirmer_tags(key).is_none_or(allows)
+        self.delegates.contains_key(key)
+            && (self.is_trusted_relay(key) || self.confirmer_tags(key).is_none_or(allows))
     }
 
     /// Signs a confirmation, which goes to the member and not into the ledger.
@@ -92,45 +102,51 @@ impl Ledger {
             return Err(FleetError::Invalid("the member cannot be confirmed now".into()));
         }
         let (member, ephemeral) = (membership.member, membership.is_ephemeral());
-        self.sign_confirmation(now, key, membership.notice(), member, ephemeral)
+        let copy = self.personal_copy(now, membership.notice(), member, ephemeral)?;
+        self.sign_copy(key, membership.notice().issued(), copy)
     }
 
-    pub(super) fn sign_confirmation(
+    /// Prepares a confirmation that lasts as long as the member would have stayed.
+    pub(super) fn personal_copy(
         &self,
         now: Wall,
-        key: &IdentityKey,
         of: &Notice,
         member: PublicKey,
         ephemeral: bool,
-    ) -> Result<Notice, FleetError> {
+    ) -> Result<Invitation, FleetError> {
+        self.check_standing(member.node_id(), of)?;
         let mut copy = of.as_invitation()?.clone();
-        copy.lasting = Some(true);
+        if let Some(latest) = self.invitation(&copy.key).and_then(Notice::invitation) {
+            copy.lasting = copy.lasting.max(latest.lasting);
+            copy.expires = copy.expires.max(latest.expires);
+        }
+        if copy.is_lasting() {
+            copy.make_lasting(now, ephemeral);
+        }
         // As its own counter, the member can sign its memberships without the invitation's secret.
         copy.limit = Some(UseLimit { count: 1, counter: member });
-        copy.expires = NEVER;
-        if ephemeral {
-            (copy.ephemeral, copy.expires) = (Some(true), now.after(EPHEMERAL_CONFIRMATION));
-        }
-        let notice = self.reissue(now, key, of, copy, true)?;
+        copy.reissue = Some(self.reissue_of(now, of, true));
+        Ok(copy)
+    }
+
+    pub(super) fn sign_copy(
+        &self,
+        key: &IdentityKey,
+        issued: Wall,
+        copy: Invitation,
+    ) -> Result<Notice, FleetError> {
+        let notice = Notice::sign(issued, key, self.id, self.name.clone(), Body::Invitation(copy))?;
         self.check_authority(&notice).map(|()| notice)
     }
 
-    fn reissue(
-        &self,
-        now: Wall,
-        key: &IdentityKey,
-        of: &Notice,
-        mut copy: Invitation,
-        personal: bool,
-    ) -> Result<Notice, FleetError> {
-        self.check_authority(of)?;
-        let delegate = match copy.reissue {
+    /// Returns the mark for a copy of `of`, which is signed later and depends on the same delegate.
+    fn reissue_of(&self, now: Wall, of: &Notice, personal: bool) -> Reissue {
+        let delegate = match of.invitation().and_then(|invitation| invitation.reissue) {
             Some(earlier) => earlier.delegate,
             None => Some(of.signer()).filter(|signer| self.delegates.contains_key(signer)),
         };
         let at = now.max(Wall(of.signed().0.saturating_add(1))).max(self.horizon);
-        copy.reissue = Some(Reissue { at, delegate, personal: personal.then_some(true) });
-        Notice::sign(of.issued(), key, self.id, self.name.clone(), Body::Invitation(copy))
+        Reissue { at, delegate, personal: personal.then_some(true) }
     }
 
     /// Prepares the notices that close an invitation to everyone but these members.

@@ -86,7 +86,9 @@ impl Ledger {
             return Err(FleetError::InvitationExpired { at: limits.expires });
         }
         let ephemeral = ephemeral || limits.ephemeral == Some(true);
-        self.sign_confirmation(now, key, invitation, member, ephemeral)
+        let mut copy = self.personal_copy(now, invitation, member, ephemeral)?;
+        copy.make_lasting(now, ephemeral);
+        self.sign_copy(key, invitation.issued(), copy)
     }
 
     /// Returns whether a later notice replaces this rule, whatever else the ledger holds.

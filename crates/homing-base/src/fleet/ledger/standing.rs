@@ -12,6 +12,7 @@ impl Ledger {
     /// Returns the reason; [`FleetError::Uncounted`] means that every other check has passed.
     pub fn check(&self, now: Wall, membership: &Membership) -> Result<(), FleetError> {
         self.check_standing(membership.node_id(), membership.notice())?;
+        self.check_terms(membership.node_id(), membership.notice())?;
         let expires = membership.invitation().expires;
         if expires <= now {
             return Err(FleetError::InvitationExpired { at: expires });

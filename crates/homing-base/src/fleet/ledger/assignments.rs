@@ -1,0 +1,84 @@
+//! Confirmations that change a member's terms: its name, its tags, or the key that it depends on.
+//!
+//! They keep the invitation's key, so revoking that invitation still ends the membership.
+
+use super::Ledger;
+use crate::fleet::invitation::Reissue;
+use crate::fleet::snapshot::{Mark, Subject};
+use crate::fleet::{Body, FleetError, Membership, Notice};
+use crate::{IdentityKey, Name, NodeId, Wall};
+
+/// A member's new name or tags. Neither notice has been added to the ledger.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Assignment {
+    /// Goes to the member, which signs its next membership under it.
+    pub confirmation: Notice,
+    /// Goes into the ledger, and ends the member's earlier terms. The member should have the
+    /// confirmation first, or it loses its streams.
+    pub reassignment: Notice,
+}
+
+impl Ledger {
+    /// Gives a member another name, other tags, or both. `basis` is its invitation or its latest
+    /// confirmation.
+    ///
+    /// # Errors
+    /// Fails if the member has no standing, a limit is exceeded, or the key may only confirm.
+    pub fn assign(
+        &self,
+        now: Wall,
+        key: &IdentityKey,
+        membership: &Membership,
+        basis: &Notice,
+        name: Option<&Name>,
+        tags: Option<&[Name]>,
+    ) -> Result<Assignment, FleetError> {
+        // It must outrank every invitation so far, or an old boot line would undo it.
+        let issued = self.next_date(now).max(Wall(basis.signed().0.saturating_add(1)));
+        let mut copy =
+            self.personal_copy(issued, basis, membership.member, membership.is_ephemeral())?;
+        if let Some(name) = name {
+            copy.names = name.as_str().parse().ok();
+        }
+        if let Some(tags) = tags {
+            copy.tags = tags.to_vec();
+        }
+        let body = Body::Reassignment { members: vec![membership.node_id()] };
+        let reassignment = Notice::sign(issued, key, self.id, self.name.clone(), body)?;
+        self.check_authority(&reassignment)?;
+        super::check_date(now, issued)?;
+        Ok(Assignment { confirmation: self.sign_copy(key, issued, copy)?, reassignment })
+    }
+
+    /// Confirms a member so that it outlasts the dismissal of the delegate that invited it.
+    ///
+    /// # Errors
+    /// Fails if the member has no standing, or the key is not the fleet's.
+    pub fn adopt(
+        &self,
+        now: Wall,
+        key: &IdentityKey,
+        membership: &Membership,
+        basis: &Notice,
+    ) -> Result<Notice, FleetError> {
+        if key.public() != self.root {
+            return Err(FleetError::Unauthorized { signer: key.public() });
+        }
+        let mut copy =
+            self.personal_copy(now, basis, membership.member, membership.is_ephemeral())?;
+        copy.reissue = copy.reissue.map(|reissue| Reissue { delegate: None, ..reissue });
+        self.sign_copy(key, basis.issued(), copy)
+    }
+
+    /// Checks that a member has not been given other terms since this invitation was issued.
+    ///
+    /// # Errors
+    /// Returns [`FleetError::Reassigned`].
+    pub fn check_terms(&self, member: NodeId, notice: &Notice) -> Result<(), FleetError> {
+        match self.marked(Subject::new(&member.0, Mark::Reassigned)) {
+            Some(at) if notice.issued() < at => Err(FleetError::Reassigned { at }),
+            _ => Ok(()),
+        }
+    }
+}
