@@ -37,6 +37,7 @@ pub mod fleet_admin;
 pub mod fleet_preview;
 pub mod fleet_relays;
 pub mod fleet_services;
+pub mod fleet_upkeep;
 pub mod fleets;
 pub mod gossip;
 pub mod handover;

@@ -2,10 +2,8 @@
 
 use std::time::Duration;
 
-use homing_api::fleet_admin::{CheckUpdate, FullFleetMembers};
-use homing_api::fleets::{
-    ApplyUpdate, CreateFleet, Fleet, FleetChange, FleetList, FleetMember, FleetMembers, JoinFleet,
-};
+use homing_api::fleet_admin::FullFleetMembers;
+use homing_api::fleets::{CreateFleet, Fleet, FleetList, FleetMember, FleetMembers, JoinFleet};
 use homing_api::peers::AliasKind;
 use homing_api::{ApiError, Code, HOMING, Schema};
 use homing_base::fleet::{Body, FleetId, Invitation, Ledger, Token};
@@ -16,12 +14,15 @@ use homing_core::io::PeerRef;
 use homing_core::limits::PREFIX_DIGITS_MIN;
 use homing_home::config::keys::nearest;
 use homing_home::identity_file;
-use homing_system::{boxed, clock};
+use homing_system::boxed;
+use parking_lot::Mutex;
 
 use crate::connection::Daemon;
+use crate::hearing::Hearings;
 use crate::keyring::{self, FIRST_TOKEN, Keyring, POLICY};
 use crate::policy_tests::Known;
-use crate::{policy_file, update, view};
+use crate::publishing::Delivery;
+use crate::{clock, policy_file, trusted_relays, update, view};
 
 /// The join window of the creator's invitation.
 const CREATOR_LIFETIME: Duration = Duration::from_secs(3_650 * 86_400);
@@ -38,13 +39,31 @@ pub struct Admin<'a> {
     pub(crate) daemon: Option<&'a dyn Daemon>,
     /// The agent's relays while no daemon is running.
     pub(crate) configured_relays: Vec<RelayRef>,
+    /// Whether it may contact the fleets' relays.
+    pub(crate) is_online: bool,
+    pub(crate) hearings: Mutex<Hearings>,
+    pub(crate) delivery: Mutex<Delivery>,
 }
 
 impl<'a> Admin<'a> {
     /// Signs with the keys in `keyring`. Without a daemon, changes are only stored there.
     #[must_use]
     pub fn new(keyring: Keyring, daemon: Option<&'a dyn Daemon>) -> Self {
-        Self { keyring, daemon, configured_relays: Vec::new() }
+        Self {
+            keyring,
+            daemon,
+            configured_relays: Vec::new(),
+            is_online: false,
+            hearings: Mutex::default(),
+            delivery: Mutex::default(),
+        }
+    }
+
+    /// Lets it contact a fleet's relays itself: it hears from them before it signs, and publishes
+    /// to them afterwards, also without a daemon.
+    #[must_use]
+    pub fn online(self) -> Self {
+        Self { is_online: true, ..self }
     }
 
     /// Sets the relays that a fleet without a list gets while no daemon is running.
@@ -63,6 +82,26 @@ impl<'a> Admin<'a> {
     /// its next start, tagged `admin`.
     #[boxed]
     pub async fn create(&self, request: &CreateFleet, join: bool) -> Result<Fleet, ApiError> {
+        self.create_fleet(request, join, false).await
+    }
+
+    /// Works like [`Admin::create`] followed by [`Admin::trust_relays`], but creates nothing if a
+    /// relay cannot look after the fleet.
+    #[boxed]
+    pub async fn create_in_custody(
+        &self,
+        request: &CreateFleet,
+        join: bool,
+    ) -> Result<Fleet, ApiError> {
+        self.create_fleet(request, join, true).await
+    }
+
+    async fn create_fleet(
+        &self,
+        request: &CreateFleet,
+        join: bool,
+        trusts_relays: bool,
+    ) -> Result<Fleet, ApiError> {
         let name = &request.name;
         if RESERVED_NAMES.contains(&name.as_str()) {
             return Err(ApiError::new(Code::Usage, format!("{name} is a reserved name"))
@@ -83,10 +122,17 @@ impl<'a> Admin<'a> {
             let signed = ledger.sign(clock::wall(), &key, ledger.relay_change(&relays, &[]));
             signed.map_err(|e| problem::of_signing(name, &e))?;
         }
+        if trusts_relays && relays.is_empty() {
+            return Err(ApiError::new(Code::Usage, "this agent has no relay to trust")
+                .hint(format!("give it one first: {HOMING} up --relay URL")));
+        }
+        let trusted = if trusts_relays { &relays[..] } else { &[] };
+        let confirmers = trusted_relays::confirmers(&ledger, trusted).await?;
         self.keyring.add(&key, &ledger)?;
         keyring::write(&self.keyring.file(name, POLICY), text)?;
         let token = join.then(|| self.invite_creator(&mut ledger)).transpose()?;
-        self.publish(&ledger).await?;
+        self.keyring.edit(&mut ledger, |signer| signer.trust_relays(confirmers, &[]))?;
+        self.send(&ledger, &[], false).await?;
         match (token, self.daemon) {
             (Some(token), Some(daemon)) => {
                 let fleet = daemon.join(&JoinFleet { token, ephemeral: false }).await?;
@@ -129,9 +175,17 @@ impl<'a> Admin<'a> {
         self.keyring.merge(&mut self.ledger(fleet).await?)
     }
 
-    /// Returns everything that the fleet has signed, from the keyring and the daemon.
+    /// Returns everything that the fleet has signed, from the keyring and the daemon or the relays.
     #[boxed]
     pub async fn ledger(&self, fleet: Option<&str>) -> Result<Ledger, ApiError> {
+        let mut ledger = self.local_ledger(fleet).await?;
+        if self.daemon.is_none() {
+            self.refresh(&mut ledger).await;
+        }
+        Ok(ledger)
+    }
+
+    async fn local_ledger(&self, fleet: Option<&str>) -> Result<Ledger, ApiError> {
         select(self.ledgers().await?, |ledger| ledger, fleet).map_err(|error| {
             match (self.daemon, error.code) {
                 (None, Code::NotFound) => error
@@ -169,7 +223,14 @@ impl<'a> Admin<'a> {
         Ok(ledgers)
     }
 
-    /// Lists the members. The list is empty unless a running daemon follows the fleet.
+    /// Lists the members according to the daemon, or else the relays.
+    #[boxed]
+    pub async fn list_members(&self, fleet: Option<&str>) -> Result<FullFleetMembers, ApiError> {
+        let ledger = self.ledger(fleet).await?;
+        self.known_roster(&ledger).await?.ok_or_else(|| self.members_unknown(&ledger))
+    }
+
+    /// Lists the members. The list is empty unless a daemon or a relay knows them.
     pub(crate) async fn members(&self, ledger: &Ledger) -> Result<Vec<FleetMember>, ApiError> {
         Ok(FleetMembers::from(self.roster(ledger).await?).members)
     }
@@ -181,16 +242,23 @@ impl<'a> Admin<'a> {
         Ok(self.known_roster(ledger).await?.unwrap_or(empty.into()))
     }
 
-    /// Lists the members if a running daemon follows the fleet.
+    /// Lists the members if a running daemon follows the fleet, or a relay has answered.
     pub(crate) async fn known_roster(
         &self,
         ledger: &Ledger,
     ) -> Result<Option<FullFleetMembers>, ApiError> {
-        let Some(daemon) = self.daemon else { return Ok(None) };
-        match daemon.roster(&ledger.id().to_string()).await {
-            Err(error) if error.code == Code::NotFound => Ok(None),
-            listed => listed.map(Some),
+        let mut listed = None;
+        if let Some(daemon) = self.daemon {
+            listed = match daemon.roster(&ledger.id().to_string()).await {
+                Err(error) if error.code == Code::NotFound => None,
+                listed => Some(listed?),
+            };
         }
+        if listed.as_ref().is_some_and(|listed| listed.complete) {
+            return Ok(listed);
+        }
+        let entries = self.relay_roster(ledger).await;
+        Ok(entries.map(|entries| view::members(ledger, &entries)).or(listed))
     }
 
     /// Finds a member by its name, alias, address, node ID or a unique prefix of the node ID.
@@ -225,16 +293,16 @@ impl<'a> Admin<'a> {
             let names = members.iter().filter_map(|m| m.membership.name.as_ref());
             let similar = nearest(text, names.map(Name::as_str));
             let similar = similar.map(|name| format!("did you mean {name}? ")).unwrap_or_default();
-            match self.daemon {
-                Some(_) => error
-                    .why("it has not joined, was removed or has expired, or its relay is unreachable")
-                    .hint(format!(
-                        "{similar}{HOMING} fleet members {fleet}; a full node ID always works"
-                    )),
-                None => error
-                    .why("the daemon is not running, so names cannot be looked up")
-                    .hint(format!("use the full node ID, or start the daemon: {HOMING} up")),
+            if self.daemon.is_none() && members.is_empty() {
+                return error
+                    .why("neither a daemon nor a relay has answered, so names cannot be looked up")
+                    .hint(format!("use the full node ID, or start the daemon: {HOMING} up"));
             }
+            error
+                .why("it has not joined, was removed or has expired, or its relay is unreachable")
+                .hint(format!(
+                    "{similar}{HOMING} fleet members {fleet}; a full node ID always works"
+                ))
         })
     }
 
@@ -244,37 +312,6 @@ impl<'a> Admin<'a> {
         let mut names = daemon.names().await?.into_iter();
         let found = names.find(|entry| entry.kind == AliasKind::Alias && entry.name == *name);
         Ok(found.map(|entry| entry.peer.node_id))
-    }
-
-    /// Publishes the keyring's ledger. If that ended a key while it lacked the key's latest changes,
-    /// they are signed again, as if the daemon had been running then.
-    pub(crate) async fn publish(&self, ledger: &Ledger) -> Result<FleetChange, ApiError> {
-        let daemon = match (self.send(ledger, false).await, self.daemon) {
-            (Err(error), Some(daemon)) if error.code == Code::WouldUndo => daemon,
-            (sent, _) => return sent,
-        };
-        let losses =
-            daemon.check(&CheckUpdate { update: update::encode(ledger.notices()) }).await?;
-        let mut repaired = ledger.clone();
-        for text in daemon.ledgers().await?.updates {
-            let live = update::ledger(&text)?;
-            if live.id() == ledger.id() {
-                self.keyring.edit(&mut repaired, |s| s.repair(&live, &losses.confirmations))?;
-            }
-        }
-        self.send(&repaired, true).await
-    }
-
-    /// Hands a ledger to the daemon, which refuses to undo anything without `force`.
-    pub(crate) async fn send(&self, ledger: &Ledger, force: bool) -> Result<FleetChange, ApiError> {
-        let change = view::change(ledger);
-        let Some(daemon) = self.daemon else { return Ok(change) };
-        let request = ApplyUpdate { update: change.update };
-        // A daemon that never refuses does not know the field either.
-        match daemon.apply(&request).await {
-            Err(error) if force && error.code == Code::WouldUndo => daemon.force(&request).await,
-            applied => applied,
-        }
     }
 }
 

@@ -8,11 +8,11 @@ use homing_api::{ApiError, Code, words};
 use homing_base::Wall;
 use homing_base::fleet::Ledger;
 use homing_control::problem::fleet as problem;
-use homing_system::{boxed, clock};
+use homing_system::boxed;
 
 use crate::admin::Admin;
 use crate::signer::Signer;
-use crate::update;
+use crate::{clock, update};
 
 impl Admin<'_> {
     /// Folds removals and revocations into snapshots, and drops dead invitations.
@@ -21,7 +21,7 @@ impl Admin<'_> {
     #[boxed]
     pub async fn compact(&self, request: &CompactFleet) -> Result<FleetChange, ApiError> {
         let mut ledger = self.ledger(request.fleet.as_deref()).await?;
-        self.keyring.merge(&mut ledger)?;
+        self.hear(&mut ledger).await?;
         let Some(age) = request.forget_before_s.map(Duration::from_secs) else {
             self.keyring.edit(&mut ledger, |signer| signer.compact(None))?;
             return self.publish(&ledger).await;
@@ -31,7 +31,7 @@ impl Admin<'_> {
             return Err(self.cost_of_forgetting(&ledger, horizon).await?);
         }
         self.keyring.edit(&mut ledger, |signer| signer.compact(Some(horizon)))?;
-        self.send(&ledger, true).await
+        self.send(&ledger, &[], true).await
     }
 
     /// Returns the refusal that says what a horizon would end.

@@ -3,6 +3,7 @@
 use async_trait::async_trait;
 use homing_api::agent::Info;
 use homing_api::fleet_admin::{CheckUpdate, FleetLosses, FullApplyUpdate, FullFleetMembers};
+use homing_api::fleet_upkeep::FleetMemberships;
 use homing_api::fleets::{ApplyUpdate, Fleet, FleetChange, FleetLedgers, FleetMembers, JoinFleet};
 use homing_api::peers::AliasEntry;
 use homing_api::trust::exceptions::Exception;
@@ -29,6 +30,10 @@ pub trait Daemon: Sync {
     /// Lists the members of a fleet with their confirmations.
     async fn roster(&self, fleet: &str) -> Result<FullFleetMembers, ApiError> {
         self.members(fleet).await.map(Into::into)
+    }
+    /// Lists the signed memberships of a fleet.
+    async fn memberships(&self, _fleet: &str) -> Result<FleetMemberships, ApiError> {
+        Ok(FleetMemberships::default())
     }
     /// Lists its grants, given and held, to which a fleet's policy does not apply.
     #[doc(hidden)]
@@ -77,6 +82,13 @@ macro_rules! implement_daemon {
 
             async fn roster(&self, fleet: &str) -> Result<FullFleetMembers, ApiError> {
                 self.full_fleet_members(Some(fleet)).await
+            }
+
+            async fn memberships(
+                &self,
+                fleet: &str,
+            ) -> Result<homing_api::fleet_upkeep::FleetMemberships, ApiError> {
+                self.fleet_memberships(Some(fleet)).await
             }
 
             async fn exceptions(

@@ -78,7 +78,11 @@ fn delegate(ledger: &Ledger, key: PublicKey, name: &Name) -> FullFleetDelegate {
     FullFleetDelegate {
         delegate: FleetDelegate { key, name: name.clone() },
         confirm_only: tags.is_some(),
-        tags: tags.into_iter().flatten().map(ToString::to_string).collect(),
+        tags: if ledger.is_trusted_relay(&key) {
+            vec!["*".to_owned()]
+        } else {
+            tags.into_iter().flatten().map(ToString::to_string).collect()
+        },
     }
 }
 

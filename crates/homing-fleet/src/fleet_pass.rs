@@ -5,7 +5,7 @@
 //! those that deny it with a reason that contains the fleet's ID.
 
 use data_encoding::BASE64URL_NOPAD;
-use homing_base::fleet::{Ledger, Membership, Notice};
+use homing_base::fleet::{FleetId, Ledger, Membership, Notice};
 
 use crate::update;
 
@@ -31,6 +31,13 @@ pub(crate) fn encode(ledger: &Ledger, membership: &Membership) -> String {
         notices = update::encode(std::iter::empty());
     }
     format!("{SEPARATOR}{membership}{SEPARATOR}{notices}")
+}
+
+/// Returns why a relay has refused a proof of membership in this fleet, given its denial.
+#[must_use]
+pub fn refusal(denial: &str, fleet: FleetId) -> Option<&str> {
+    let (_, rest) = denial.split_once(&fleet.to_string())?;
+    rest.split_once(" (")?.1.strip_suffix(')')
 }
 
 impl FleetPass {

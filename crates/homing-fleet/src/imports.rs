@@ -6,12 +6,12 @@ use homing_api::{ApiError, Code, HOMING};
 use homing_base::fleet::Ledger;
 use homing_base::{IdentityKey, identity};
 use homing_control::problem::fleet as problem;
-use homing_system::{boxed, clock};
+use homing_system::boxed;
 use serde::{Deserialize, Serialize};
 
 use crate::admin::{Admin, expect_fleet};
 use crate::keyring::may_administer;
-use crate::{losses, update};
+use crate::{clock, losses, roster, update};
 
 /// The file that carries a delegate key to another machine.
 #[derive(Serialize, Deserialize)]
@@ -111,22 +111,26 @@ impl Admin<'_> {
         if let Some(key) = new_key {
             self.keyring.add(key, update)?;
         } else if !import.is_stored {
-            return self.send(update, confirmed).await;
+            return self.send(update, &[], confirmed).await;
         }
         let mut ledger = before.clone();
         self.keyring.edit(&mut ledger, |signer| {
             signer.merge(update)?;
             if confirmed {
-                signer.repair(before, &undone.confirmations)?;
+                let ids = undone.confirmations.iter().filter_map(|text| roster::decode_id(text));
+                signer.make_good(before, &ids.collect::<Vec<_>>())?;
             }
             if import.signs_left_out {
-                signer.repair(update, &[])?;
+                signer.repair(update)?;
             }
             signer.make_room();
             Ok(())
         })?;
-        let change =
-            if confirmed { self.send(&ledger, true).await } else { self.publish(&ledger).await }?;
+        let change = if confirmed && self.daemon.is_some() {
+            self.send(&ledger, &[], true).await?
+        } else {
+            self.publish(&ledger).await?
+        };
         let is_new = new_key.is_some() || ledger.digest() != before.digest();
         Ok(FleetChange { changed: is_new || (change.published && change.changed), ..change })
     }

@@ -18,12 +18,12 @@ use homing_base::limits::RELAYS_MAX;
 use homing_base::{Name, NodeId, PublicKey, Ticket, Wall};
 use homing_control::problem::fleet as problem;
 use homing_home::identity_file;
-use homing_system::{boxed, clock, spelling};
+use homing_system::{boxed, spelling};
 
 use crate::admin::{Admin, expect_fleet, is_prefix, only};
 use crate::relays::for_token;
 use crate::startup::parse_token;
-use crate::view;
+use crate::{clock, view};
 
 /// The join window of an invitation unless another period is requested.
 const WINDOW_DEFAULT_S: u64 = 30 * 86_400;
@@ -35,6 +35,8 @@ pub(crate) struct Named {
     pub(crate) roster: FullFleetMembers,
     pub(crate) key: PublicKey,
     token: Option<Token>,
+    /// The invitation as one of its members has it, if the ledger does not.
+    used: Option<Notice>,
 }
 
 /// How long an invitation admits agents.
@@ -59,6 +61,7 @@ impl Admin<'_> {
         let request = &full.limits;
         let mut ledger = self.ledger(request.fleet.as_deref()).await?;
         let period = Period::new(request.lifetime_s, full.window_s, full.never_expires)?;
+        self.hear(&mut ledger).await?;
         let agent = match self.daemon {
             Some(daemon) => Some(daemon.describe().await?),
             None => None,
@@ -92,6 +95,7 @@ impl Admin<'_> {
             if !added_relays.is_empty() {
                 signer.sign(|ledger| ledger.relay_change(&added_relays, &[]))?;
             }
+            signer.announce_tags(&invitation.tags)?;
             signer.sign(|_| Body::Invitation(invitation))
         })?;
         let invalid = |error| problem::of_signing(ledger.name(), &error);
@@ -148,7 +152,7 @@ impl Admin<'_> {
         let Named { mut ledger, roster, key, .. } = named;
         let changed = !ledger.is_closed(&key);
         if changed && !roster.complete {
-            return Err(problem::members_unknown(ledger.name(), self.daemon.is_some()));
+            return Err(self.members_unknown(&ledger));
         }
         if changed {
             let bodies = closure(&notice, &roster, &[]);
@@ -163,13 +167,20 @@ impl Admin<'_> {
         token.iter().try_for_each(|token| expect_fleet(token.ledger(), fleet))?;
         let id = token.as_ref().map(|token| token.ledger().id().to_string());
         let mut ledger = self.ledger(id.as_deref().or(fleet)).await?;
-        self.keyring.merge(&mut ledger)?;
+        self.hear(&mut ledger).await?;
         let roster = self.roster(&ledger).await?;
         let key = match &token {
             Some(token) => token.invitation().key,
             None => find(&ledger, &roster, &text.trim().to_ascii_lowercase())?,
         };
-        Ok(Named { ledger, roster, key, token })
+        let mut used = None;
+        if ledger.invitation(&key).is_none() && members_of(&roster, &key).next().is_some() {
+            let entries = self.signed_roster(&ledger).await?.unwrap_or_default();
+            let mut memberships = entries.into_iter().map(|entry| entry.membership);
+            let found = memberships.find(|it| it.invitation().key == key && !it.is_confirmed());
+            used = found.map(|membership| membership.notice().clone());
+        }
+        Ok(Named { ledger, roster, key, token, used })
     }
 }
 
@@ -184,7 +195,9 @@ impl Named {
             )
             .hint(format!("create a new one: {HOMING} fleet invite {fleet}")));
         }
-        let notice = self.ledger.invitation(&self.key).or(self.token.as_ref().map(Token::notice));
+        // The ledger forgets an invitation some time after its end, but its members repeat it.
+        let known = self.token.as_ref().map(Token::notice).or(self.used.as_ref());
+        let notice = self.ledger.invitation(&self.key).or(known);
         notice.and_then(|n| Some((n.clone(), n.invitation()?.clone()))).ok_or_else(|| {
             ApiError::new(Code::NotFound, format!("fleet {fleet} does not list invitation {id}"))
                 .why("it was signed elsewhere, has been dropped by compaction, or is a delegate")
@@ -226,8 +239,8 @@ pub(crate) fn members_of<'r>(
 /// Prepares the notices that close an invitation and keep its members, except the `leaving` ones.
 pub(crate) fn closure(notice: &Notice, roster: &FullFleetMembers, leaving: &[NodeId]) -> Vec<Body> {
     let members = notice.invitation().into_iter().flat_map(|it| members_of(roster, &it.key));
-    // A member that holds its confirmation no longer uses the invitation.
-    let staying = members.filter(|m| m.confirmer.is_none() && !leaving.contains(&m.node_id));
+    // A confirmed member is listed too, because it uses its token again when it has lost its store.
+    let staying = members.filter(|member| !leaving.contains(&member.node_id));
     Ledger::closure(notice, staying.map(|member| member.node_id))
 }
 

@@ -6,6 +6,8 @@
 //! NAME/ledger          every known notice, so that signing works offline
 //! NAME/confirmations   the confirmations that this home has signed since the last rotation
 //! NAME/oidc-tokens     the hashes of the OIDC tokens that this home has accepted
+//! NAME/policies        the policies that this home has seen
+//! NAME/held-back       exists while a rotation or a dismissal waits for the fleet to be heard
 //! NAME/policy.toml     the policy as it was written, with its comments
 //! NAME/first-token     the creator's invitation, until its daemon has joined
 //! ```
@@ -21,13 +23,14 @@ use homing_base::{IdentityKey, Name, PublicKey};
 use homing_control::problem::fleet as problem;
 use homing_home::home::Home;
 use homing_home::identity_file;
-use homing_system::{clock, disk, text_file};
+use homing_system::{disk, text_file};
 
 use crate::signer::Signer;
-use crate::update;
+use crate::{clock, update};
 
 const KEY: &str = "key.json";
 const NEXT_KEY: &str = "key.next.json";
+const HELD_BACK: &str = "held-back";
 const LEDGER: &str = "ledger";
 pub(crate) const POLICY: &str = "policy.toml";
 pub(crate) const FIRST_TOKEN: &str = "first-token";
@@ -63,11 +66,31 @@ impl Keyring {
 
     /// Reads the ledger of every fleet.
     pub(crate) fn ledgers(&self) -> Result<Vec<Ledger>, ApiError> {
+        self.ledgers_with(LEDGER)
+    }
+
+    /// Reads the ledgers that have not been published in full.
+    pub(crate) fn held_back(&self) -> Result<Vec<Ledger>, ApiError> {
+        self.ledgers_with(HELD_BACK)
+    }
+
+    pub(crate) fn set_held_back(&self, fleet: &Name, is_held_back: bool) -> Result<(), ApiError> {
+        let path = self.file(fleet, HELD_BACK);
+        if is_held_back {
+            return write(&path, "");
+        }
+        // A mark that stays only causes another attempt.
+        let _ = fs::remove_file(path);
+        Ok(())
+    }
+
+    fn ledgers_with(&self, file: &str) -> Result<Vec<Ledger>, ApiError> {
         let entries = match fs::read_dir(&self.dir) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
             entries => entries.map_err(|e| problem::of_file(&self.dir, &e))?,
         };
         let names = entries.flatten().filter_map(|e| e.file_name().to_str()?.parse::<Name>().ok());
+        let names = names.filter(|name| self.file(name, file).exists());
         names.filter_map(|name| self.ledger(&name).transpose()).collect()
     }
 
@@ -165,7 +188,13 @@ impl Keyring {
     }
 
     fn save(&self, ledger: &Ledger) -> Result<(), ApiError> {
-        write(&self.file(ledger.name(), LEDGER), &update::encode(ledger.notices()))
+        self.remember_policies(ledger)?;
+        let path = self.file(ledger.name(), LEDGER);
+        let text = update::encode(ledger.notices());
+        if fs::read(&path).is_ok_and(|stored| stored == text.as_bytes()) {
+            return Ok(());
+        }
+        write(&path, &text)
     }
 
     /// Locks out other signers, and adds what they have stored to `ledger`.
@@ -180,6 +209,8 @@ impl Keyring {
         if stored.id() != ledger.id() {
             return Err(no_key());
         }
+        // The merge drops a policy that has been replaced.
+        self.remember_policies(&stored)?;
         ledger.merge(clock::wall(), stored.notices().cloned().collect());
         self.finish_rotation(ledger)?;
         // What did not fit needs a compaction, and so the key that the rotation has left.

@@ -51,6 +51,7 @@ impl Admin<'_> {
         path: &Path,
         delegation: impl FnOnce(PublicKey) -> Body,
     ) -> Result<FleetChange, ApiError> {
+        self.hear(&mut ledger).await?;
         if ledger.delegates().any(|(_, other)| other == name) {
             let message = format!("fleet {} already has a delegate {name}", ledger.name());
             return Err(ApiError::new(Code::AlreadyExists, message)
@@ -86,16 +87,17 @@ impl Admin<'_> {
     #[boxed]
     pub async fn plan_rotation(&self, fleet: Option<&str>) -> Result<Plan, ApiError> {
         let mut ledger = self.ledger(fleet).await?;
-        self.keyring.merge(&mut ledger)?;
+        self.hear(&mut ledger).await?;
         let (roster, root) = (self.roster(&ledger).await?, ledger.root());
         let mut plan = Plan::new(ledger, &roster);
         plan.retires = Some(Retired::FleetKey);
         plan.retained = self.keyring.confirmations(&plan.ledger)?;
-        plan.retain(&roster, root);
+        plan.retain(&roster, &self.signed_roster(&plan.ledger).await?.unwrap_or_default(), root);
         if !roster.complete {
             plan.warnings.push(
-                "no daemon here has heard from the fleet, so this undoes any changes and \
-                 confirmations that a copy of the key has signed elsewhere"
+                "the fleet has not been heard, so the new key is published only once it has; an \
+                 export or a token from this machine publishes it earlier, and then undoes what a \
+                 copy of the key has signed elsewhere"
                     .to_owned(),
             );
         }

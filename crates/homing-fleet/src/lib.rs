@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! CLI or local API ──► Admin ──signs with──► Keyring (fleets/NAME/)
-//!                        └──publishes through──► Daemon (a Client or a Node), if one is running
+//!                        ├──hears from and publishes to──► each relay's desk
+//!                        └──and through──► Daemon (a Client or a Node), if one is running
 //! ```
 //! The formats are in [`homing_base::fleet`] and the protocol is in the core.
 //!
@@ -11,18 +12,24 @@
 #![allow(clippy::missing_errors_doc, reason = "`Admin` documents the errors of its methods once")]
 
 mod admin;
+mod assignments;
+mod clock;
 mod compaction;
 pub mod compat;
 mod confirmations;
 mod connection;
 mod credential;
+pub mod desk;
 mod details;
 pub mod fleet_pass;
+mod hearing;
+mod history;
 mod imports;
 mod invitations;
 pub mod key_proof;
 mod keyring;
 mod keys;
+pub mod late_join;
 pub mod losses;
 pub mod member_cache;
 pub mod monitor;
@@ -33,6 +40,7 @@ pub mod policy_file;
 mod policy_review;
 mod policy_tests;
 mod preview;
+mod publishing;
 mod relays;
 mod removals;
 pub mod roster;
@@ -40,7 +48,10 @@ mod routes;
 pub mod services;
 mod signer;
 pub mod startup;
+#[cfg(test)]
+mod tests;
 pub mod token_files;
+mod trusted_relays;
 pub mod update;
 pub mod view;
 mod warnings;
@@ -54,4 +65,5 @@ pub use policy::example_of;
 pub use policy_conflict::describe_conflict;
 pub use policy_review::PolicyReview;
 pub use policy_review::SOFTWARE_MARK;
+pub use publishing::{Delivery, Receipt};
 pub use removals::Plan;

@@ -5,17 +5,16 @@
 
 use homing_api::fleet_admin::FleetLosses;
 use homing_api::{ApiError, Schema, words};
-use homing_base::fleet::{Body, FleetError, Ledger, Membership, Notice, short_key};
+use homing_base::fleet::{Body, FleetError, Ledger, Notice, NoticeId, short_key};
 use homing_base::{NodeId, PublicKey};
 use homing_control::agent::AgentHandle;
 use homing_control::problem::fleet as problem;
 use homing_core::io::RosterEntry;
-use homing_system::{boxed, clock};
-use tracing::warn;
+use homing_system::boxed;
 
-use crate::keyring::{Keyring, may_administer};
-use crate::roster;
+use crate::keyring::may_administer;
 use crate::signer::Signer;
+use crate::{clock, roster};
 
 /// The number of IDs that a description names.
 const NAMED_MAX: usize = 5;
@@ -32,16 +31,24 @@ pub(crate) fn between(before: &Ledger, after: &Ledger, roster: &[RosterEntry]) -
             _ => {}
         }
     }
-    let (mut members, mut confirmations) = (Vec::new(), Vec::new());
-    for RosterEntry { membership, .. } in roster {
-        match after.check_standing(membership.node_id(), membership.notice()) {
-            Err(FleetError::Outdated { .. }) => members.push(membership.node_id()),
-            Err(FleetError::Unauthorized { .. }) if only_lacks_confirmation(after, membership) => {
-                members.push(membership.node_id());
-                confirmations.push(roster::encode_id(membership.notice().id()));
+    let mut members = Vec::new();
+    let mut confirmations = Vec::new();
+    for RosterEntry { membership, pending, .. } in roster {
+        let id = membership.node_id();
+        // A list proves nothing, and whatever is retained gains the fleet key's authority.
+        let notices = [membership.notice()].into_iter().chain(pending);
+        let mut is_lost = false;
+        for notice in notices.filter(|notice| before.check_standing(id, notice).is_ok()) {
+            match after.check_standing(id, notice) {
+                Err(FleetError::Outdated { .. }) => is_lost = true,
+                Err(FleetError::Unauthorized { .. }) if only_lacks_signer(after, id, notice) => {
+                    is_lost = true;
+                    confirmations.push(roster::encode_id(notice.id()));
+                }
+                _ => {}
             }
-            _ => {}
         }
+        members.extend(is_lost.then_some(id));
     }
     let ended = members.iter().map(NodeId::fmt_short).collect();
     let kinds = [
@@ -57,6 +64,13 @@ pub(crate) fn between(before: &Ledger, after: &Ledger, roster: &[RosterEntry]) -
         .collect();
     let policy = before.policy().filter(|_| counts.policy);
     descriptions.extend(policy.map(|(version, _)| format!("version {version} of the policy")));
+    let unseen = unseen_grants(before, after);
+    let invitations = unseen.iter().filter(|notice| notice.invitation().is_some()).count();
+    let is_delegation = |it: &Body| matches!(it, Body::Delegation { .. } | Body::Confirmer { .. });
+    let delegations = unseen.iter().filter(|notice| is_delegation(notice.body())).count();
+    for (count, noun) in [(invitations, "invitation"), (delegations, "delegation")] {
+        descriptions.extend((count > 0).then(|| words::count(count, noun)));
+    }
     descriptions.extend(counts.relays.then(|| "changes to the list of relays".to_owned()));
     FleetLosses {
         schema: Schema::new(),
@@ -99,12 +113,40 @@ fn named(mut ids: Vec<String>, count: usize) -> String {
     format!(" ({}{})", ids.join(", "), if count > ids.len() { ", …" } else { "" })
 }
 
-/// Returns whether a member would stay if its confirmation were retained.
-fn only_lacks_confirmation(after: &Ledger, membership: &Membership) -> bool {
-    membership.is_confirmed()
-        && after.removal(membership.node_id()).is_none()
-        && !after.is_revoked(&membership.invitation().key)
-        && !membership.notice().inviter().is_some_and(|key| is_dismissed(after, key))
+/// Returns whether a member would stay if its invitation or confirmation were retained.
+fn only_lacks_signer(after: &Ledger, member: NodeId, notice: &Notice) -> bool {
+    after.removal(member).is_none()
+        && notice.invitation().is_some_and(|invitation| !after.is_revoked(&invitation.key))
+        && !notice.inviter().is_some_and(|key| is_dismissed(after, key))
+}
+
+/// Lists what an earlier fleet key has signed, that `after` lacks, and that cannot be signed again
+/// because tokens, memberships or other notices refer to it.
+fn unseen_grants<'a>(before: &'a Ledger, after: &Ledger) -> Vec<&'a Notice> {
+    let is_delegate =
+        |key| before.delegates().any(|(it, _)| *it == key) || is_dismissed(before, key);
+    let mut unseen = void_notices(before, after);
+    unseen.retain(|notice| {
+        let is_signed_again = matches!(
+            notice.body(),
+            Body::Removal { .. }
+                | Body::Exclusion { .. }
+                | Body::Revocation { .. }
+                | Body::Closure(_)
+                | Body::Snapshot(_)
+                | Body::Relays { .. }
+                | Body::Policy { .. }
+        );
+        !is_signed_again
+            && !is_rotation(notice)
+            && !is_delegate(notice.signer())
+            && !notice.inviter().is_some_and(|key| is_dismissed(after, key))
+    });
+    unseen
+}
+
+pub(crate) fn is_rotation(notice: &Notice) -> bool {
+    matches!(notice.body(), Body::Rotation { .. })
 }
 
 pub(crate) fn is_dismissed(ledger: &Ledger, delegate: PublicKey) -> bool {
@@ -146,19 +188,27 @@ fn readmitted(notice: &Notice) -> &[NodeId] {
 }
 
 impl Signer<'_> {
-    /// Signs again what `before` had and the ledger has lost, as far as the key may. Only the
-    /// fleet key can also retain the `confirmations`.
-    pub(crate) fn repair(
+    /// Adds what `before` has, and makes good what a rotation or a dismissal in the ledger takes from
+    /// it, as far as the key may. Only the fleet key can retain the `confirmations`, and what an
+    /// earlier fleet key has signed.
+    pub(crate) fn make_good(
         &mut self,
         before: &Ledger,
-        confirmations: &[String],
+        confirmations: &[NoticeId],
     ) -> Result<(), FleetError> {
+        self.merge(before)?;
+        if self.key.public() == self.ledger.root() {
+            let unseen = unseen_grants(before, self.ledger).into_iter().map(Notice::id);
+            self.sign_all(self.ledger.retention(unseen.chain(confirmations.iter().copied())))?;
+            self.merge(before)?;
+        }
+        self.repair(before)
+    }
+
+    /// Signs again the removals, relays and policy that `before` had and the ledger has lost.
+    pub(crate) fn repair(&mut self, before: &Ledger) -> Result<(), FleetError> {
         if !may_administer(self.ledger, self.key.public()) {
             return Ok(());
-        }
-        if self.key.public() == self.ledger.root() {
-            let ids = confirmations.iter().filter_map(|text| roster::decode_id(text));
-            self.sign_all(self.ledger.retention(ids))?;
         }
         self.sign_all(lost_bodies(before, self.ledger))?;
         if before.losses(self.ledger).relays {
@@ -184,28 +234,6 @@ pub async fn of_update(agent: &AgentHandle, update: &Ledger) -> Result<FleetLoss
         return Err(problem::of_signing(update.name(), &FleetError::Full));
     }
     with_roster(agent, &before, &after).await
-}
-
-/// Prepares a stored ledger for publishing at the start. If it ends a key, what the daemon knows of
-/// that key's changes is kept, as if the daemon had been running then.
-pub(crate) async fn reconcile(
-    agent: &AgentHandle,
-    keyring: &Keyring,
-    mut stored: Ledger,
-) -> Result<Ledger, ApiError> {
-    let Some(before) = held(agent, &stored).await? else { return Ok(stored) };
-    let mut after = before.clone();
-    after.merge(clock::wall(), stored.notices().cloned().collect());
-    let losses = with_roster(agent, &before, &after).await?;
-    if !losses.descriptions.is_empty() {
-        keyring.edit(&mut stored, |signer| {
-            signer.merge(&before)?;
-            signer.repair(&before, &losses.confirmations)
-        })?;
-        let what = losses.descriptions.join("; ");
-        warn!(fleet = %stored.name(), "an offline change would undo {what}; keeping what can be kept");
-    }
-    Ok(stored)
 }
 
 async fn held(agent: &AgentHandle, fleet: &Ledger) -> Result<Option<Ledger>, ApiError> {

@@ -109,7 +109,7 @@ impl Admin<'_> {
     pub async fn set_policy(&self, request: &SetPolicy) -> Result<FleetChange, ApiError> {
         let has_tests = !policy_file::parse(&request.policy)?.tests.is_empty();
         let mut ledger = self.ledger(request.fleet.as_deref()).await?;
-        self.keyring.merge(&mut ledger)?;
+        self.hear(&mut ledger).await?;
         let (_, known) = self.known(has_tests.then_some(&ledger)).await?;
         let policy = policy_file::accept(&request.policy, Some(ledger.name()), &known)?;
         let changed = !ledger.has_settled_on(&policy);

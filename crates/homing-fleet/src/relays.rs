@@ -2,10 +2,10 @@
 
 use homing_api::agent::RelayLink;
 use homing_api::fleet_relays::{AddFleetRelay, FleetRelay, FleetRelays, RemoveFleetRelay};
-use homing_api::fleets::FleetChange;
+use homing_api::fleets::{FleetChange, RevokeInvitation};
 use homing_api::{ApiError, Code, HOMING, Schema};
 use homing_base::fleet::limits::FLEET_RELAYS_MAX;
-use homing_base::fleet::{Ledger, rank_relays};
+use homing_base::fleet::{Ledger, confirmer_name, rank_relays};
 use homing_base::limits::RELAYS_MAX;
 use homing_base::{PublicKey, RelayRef};
 use homing_system::boxed;
@@ -34,7 +34,7 @@ impl Admin<'_> {
     #[boxed]
     pub async fn add_relay(&self, request: &AddFleetRelay) -> Result<FleetChange, ApiError> {
         let mut ledger = self.ledger(request.fleet.as_deref()).await?;
-        self.keyring.merge(&mut ledger)?;
+        self.hear(&mut ledger).await?;
         let relay = &request.relay;
         let changed = !ledger.relays().contains(relay);
         if changed {
@@ -51,7 +51,7 @@ impl Admin<'_> {
     #[boxed]
     pub async fn remove_relay(&self, request: &RemoveFleetRelay) -> Result<FleetChange, ApiError> {
         let mut ledger = self.ledger(request.fleet.as_deref()).await?;
-        self.keyring.merge(&mut ledger)?;
+        self.hear(&mut ledger).await?;
         let (fleet, text) = (ledger.name().clone(), request.relay.trim());
         let (removed, mut others): (Vec<_>, Vec<_>) =
             self.relays_of(&ledger).await?.into_iter().partition(|relay| is_named(relay, text));
@@ -80,7 +80,21 @@ impl Admin<'_> {
         let listed = ledger.relays();
         others.retain(|relay| !listed.contains(relay));
         self.keyring.sign(&mut ledger, |ledger| ledger.relay_change(&others, &removed))?;
-        self.publish(&ledger).await
+        let change = self.publish(&ledger).await?;
+        let name = confirmer_name(&removed[0]);
+        if !ledger.trusted_relays().any(|(_, trusted)| *trusted == name) {
+            return Ok(change);
+        }
+        // A relay that has been given up must not be able to admit members.
+        if self.keyring.public_key(&ledger) != Some(ledger.root()) {
+            self.delivery.lock().notes.push(format!(
+                "the relay can still confirm members; on the machine with the fleet key: homing \
+                 fleet revoke {name}"
+            ));
+            return Ok(change);
+        }
+        let fleet = Some(ledger.id().to_string());
+        self.revoke(&RevokeInvitation { fleet, invitation: name.to_string() }).await
     }
 
     /// Returns the signed list or, without one, the relays that this agent uses.
@@ -143,7 +157,7 @@ async fn check(relay: &RelayRef) -> Result<(), ApiError> {
 }
 
 /// Returns whether `text` is the relay's URL, or its host and port.
-fn is_named(relay: &RelayRef, text: &str) -> bool {
+pub(crate) fn is_named(relay: &RelayRef, text: &str) -> bool {
     let parsed = text.parse::<RelayRef>();
     let given = parsed.as_ref().map_or(text, |parsed| parsed.authority());
     let default_port = if relay.url.starts_with("https:") { 443 } else { 80 };

@@ -2,22 +2,23 @@
 //!
 //! A change that ends memberships is planned first, so that a user can be asked.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use homing_api::fleet_admin::{FullFleetMember, FullFleetMembers, ReadmitMember};
 use homing_api::fleets::{FleetChange, RemoveMember, RevokeInvitation};
 use homing_api::{ApiError, Code, HOMING, words};
 use homing_base::fleet::limits::REMOVAL_MEMBERS_MAX;
-use homing_base::fleet::{Body, Invitation, Ledger, NoticeId, short_key};
-use homing_base::{NodeId, PublicKey};
+use homing_base::fleet::{Body, Invitation, Ledger, Notice, NoticeId, short_key};
+use homing_base::{NodeId, PublicKey, Wall};
 use homing_control::agent::peer_ref;
-use homing_core::io::PeerRef;
-use homing_system::{boxed, clock};
+use homing_core::io::{PeerRef, RosterEntry};
+use homing_system::boxed;
 
 use crate::admin::{Admin, is_prefix, only};
 use crate::invitations::{Named, closure, members_of};
 use crate::losses::is_dismissed;
-use crate::roster;
+use crate::{clock, roster};
 
 /// A change that has been worked out, and that [`Admin::carry_out`] signs.
 #[derive(Debug)]
@@ -33,6 +34,8 @@ pub struct Plan {
     pub(crate) ledger: Ledger,
     pub(crate) retained: Vec<NoticeId>,
     pub(crate) retires: Option<Retired>,
+    /// The confirmations that members need before their delegate is dismissed.
+    adoptions: Vec<Notice>,
     bodies: Vec<Body>,
     pub(crate) invitation: Option<String>,
 }
@@ -45,7 +48,7 @@ pub(crate) enum Retired {
 }
 
 impl Admin<'_> {
-    /// Removes a member for good. Without a daemon, the member must be specified by node ID.
+    /// Removes a member for good. If the fleet cannot be reached, that takes its node ID.
     #[boxed]
     pub async fn remove(&self, request: &RemoveMember) -> Result<FleetChange, ApiError> {
         self.remove_all(request.fleet.as_deref(), std::slice::from_ref(&request.member)).await
@@ -69,7 +72,7 @@ impl Admin<'_> {
         agents: &[String],
     ) -> Result<Plan, ApiError> {
         let mut ledger = self.ledger_for(fleet, agents).await?;
-        self.keyring.merge(&mut ledger)?;
+        self.hear(&mut ledger).await?;
         let roster = self.roster(&ledger).await?;
         let members: Vec<_> = roster.members.iter().map(|full| full.member.clone()).collect();
         let (mut plan, mut seen) = (Plan::new(ledger, &roster), BTreeSet::new());
@@ -97,6 +100,30 @@ impl Admin<'_> {
         Ok(plan)
     }
 
+    /// Works out the removal of every member that has not been seen for some time.
+    #[boxed]
+    pub async fn plan_removal_of_absent(
+        &self,
+        fleet: Option<&str>,
+        away: Duration,
+    ) -> Result<Plan, ApiError> {
+        let mut ledger = self.ledger(fleet).await?;
+        self.hear(&mut ledger).await?;
+        let entries = self.whole_roster(&ledger).await?;
+        let members = self.roster(&ledger).await?.members;
+        let mut seen: BTreeMap<_, _> = members.iter().map(|it| (it.node_id, it)).collect();
+        let absent = entries.iter().map(|entry| &entry.membership).filter(|membership| {
+            seen.remove(&membership.node_id()).is_some_and(|member| {
+                // A relay that restarts forgets when it saw a member, but not its last renewal.
+                let signs = [member.last_seen, member.moved].into_iter().flatten().map(|at| at.0);
+                !member.online
+                    && clock::wall().since(signs.fold(membership.from, Wall::max)) >= away
+            })
+        });
+        let ids: Vec<_> = absent.map(|membership| membership.node_id().to_string()).collect();
+        self.plan_removal(Some(&ledger.id().to_string()), &ids).await
+    }
+
     /// Revokes an invitation or a delegate key, with every membership that depends on it.
     #[boxed]
     pub async fn revoke(&self, request: &RevokeInvitation) -> Result<FleetChange, ApiError> {
@@ -110,9 +137,14 @@ impl Admin<'_> {
         let Named { ledger, roster, key, .. } = named;
         let mut plan = Plan::new(ledger, &roster);
         if plan.ledger.delegates().any(|(delegate, _)| *delegate == key) {
-            plan.dismiss(&roster, key);
+            let entries = self.signed_roster(&plan.ledger).await?.unwrap_or_default();
+            plan.dismiss(&roster, &entries, key);
         } else if !plan.ledger.is_revoked(&key) {
+            let entries = self.signed_roster(&plan.ledger).await?.unwrap_or_default();
+            let staying =
+                returning(&entries, |notice| notice.invitation().is_some_and(|it| it.key == key));
             plan.removed = members_of(&roster, &key).map(|member| member.node_id).collect();
+            plan.removed.retain(|id| !staying.contains(id));
             plan.bodies.push(Body::Revocation { invitation: key });
         }
         plan.end_roles(&roster, Some(key));
@@ -122,10 +154,44 @@ impl Admin<'_> {
         Ok(plan)
     }
 
+    /// Works out the revocation of a delegate whose members stay. Its tokens admit nobody else.
+    #[boxed]
+    pub async fn plan_handover(&self, request: &RevokeInvitation) -> Result<Plan, ApiError> {
+        let named = self.named(request.fleet.as_deref(), &request.invitation).await?;
+        let Named { ledger, roster, key, .. } = named;
+        if !ledger.delegates().any(|(delegate, _)| *delegate == key) {
+            let id = short_key(&key);
+            return Err(ApiError::new(Code::Usage, format!("{id} is not a delegate")).hint(
+                format!("to end an invitation and keep its members: {HOMING} fleet close {id}"),
+            ));
+        }
+        let entries = self.whole_roster(&ledger).await?;
+        let mut plan = Plan::new(ledger, &roster);
+        plan.adoptions = self.adoptions(&plan.ledger, &entries, key)?;
+        plan.dismiss(&roster, &entries, key);
+        Ok(plan)
+    }
+
     /// Signs and publishes a planned change.
     #[boxed]
     pub async fn carry_out(&self, plan: &Plan) -> Result<FleetChange, ApiError> {
         let mut ledger = plan.ledger.clone();
+        if !plan.adoptions.is_empty() {
+            // The relays' answers may be old, if the user was asked in between.
+            self.hear(&mut ledger).await?;
+            if let late @ [_, ..] = &self.hand_over(&ledger, &plan.adoptions).await?[..] {
+                let members = words::count(late.len(), "member");
+                return Err(ApiError::new(Code::Timeout, "the delegate was not revoked")
+                    .why(format!(
+                        "{members}, such as {}, would not have stayed",
+                        late[0].fmt_short()
+                    ))
+                    .hint(format!(
+                        "retry, or check them: {HOMING} fleet members {}",
+                        ledger.name()
+                    )));
+            }
+        }
         let retention = ledger.retention(plan.retained.iter().copied());
         if !retention.is_empty() {
             // Members must have this before the notice that would void their confirmations.
@@ -154,6 +220,7 @@ impl Admin<'_> {
     #[boxed]
     pub async fn readmit(&self, request: &ReadmitMember) -> Result<FleetChange, ApiError> {
         let mut ledger = self.ledger(request.fleet.as_deref()).await?;
+        self.hear(&mut ledger).await?;
         let text = request.member.trim().to_ascii_lowercase();
         let member = match text.parse::<NodeId>() {
             Ok(id) => ledger.removal(id).map(|_| id),
@@ -182,9 +249,16 @@ impl Plan {
             ledger,
             retained: Vec::new(),
             retires: None,
+            adoptions: Vec::new(),
             bodies: Vec::new(),
             invitation: None,
         }
+    }
+
+    /// Counts the members that stay although their delegate is revoked.
+    #[must_use]
+    pub fn adopted(&self) -> usize {
+        self.adoptions.len()
     }
 
     /// Returns the fleet's ledger before the change.
@@ -193,16 +267,27 @@ impl Plan {
         &self.ledger
     }
 
-    /// Keeps the confirmations that `signer` may have signed for the members that stay.
-    pub(crate) fn retain(&mut self, roster: &FullFleetMembers, signer: PublicKey) {
+    /// Keeps the confirmations that `signer` has signed for the members that stay. An ID that only a
+    /// relay has named is never kept, because it could be that of any notice.
+    pub(crate) fn retain(
+        &mut self,
+        roster: &FullFleetMembers,
+        entries: &[RosterEntry],
+        signer: PublicKey,
+    ) {
         let removed: BTreeSet<_> = self.removed.iter().collect();
-        let kept = roster.members.iter().filter(|member| {
-            member.confirmer.is_none_or(|key| key == signer) && !removed.contains(&member.node_id)
+        let confirmed = roster.members.iter().filter(|member| member.confirmer == Some(signer));
+        let held = confirmed
+            .filter_map(|it| Some((it.node_id, roster::decode_id(it.confirmation.as_ref()?)?)));
+        let pending = entries.iter().filter_map(|entry| {
+            let notice = entry.pending.as_ref().filter(|notice| notice.signer() == signer)?;
+            Some((entry.membership.node_id(), notice.id()))
         });
-        self.retained.extend(kept.filter_map(|m| roster::decode_id(m.confirmation.as_ref()?)));
+        let kept = held.chain(pending).filter(|(member, _)| !removed.contains(member));
+        self.retained.extend(kept.map(|(_, id)| id));
     }
 
-    fn dismiss(&mut self, roster: &FullFleetMembers, key: PublicKey) {
+    fn dismiss(&mut self, roster: &FullFleetMembers, entries: &[RosterEntry], key: PublicKey) {
         let invitations = self.ledger.invitations().filter(|(n, _)| n.inviter() == Some(key));
         let ids: BTreeSet<_> = invitations.map(|(_, it)| it.key.to_string()).collect();
         let is_its = |member: &&FullFleetMember| {
@@ -210,8 +295,13 @@ impl Plan {
                 || member.membership.invitation.as_ref().is_some_and(|id| ids.contains(id))
         };
         self.removed = roster.members.iter().filter(is_its).map(|member| member.node_id).collect();
+        let mut staying = returning(entries, |notice| notice.inviter() == Some(key));
+        staying.extend(
+            self.adoptions.iter().filter_map(|it| Some(it.invitation()?.confirmed()?.node_id())),
+        );
+        self.removed.retain(|id| !staying.contains(id));
         self.retires = Some(Retired::Delegate(key));
-        self.retain(roster, key);
+        self.retain(roster, entries, key);
         let fleet = self.ledger.name();
         let confirmed = roster.members.iter().filter(|m| m.confirmer == Some(key) && !is_its(m));
         if let count @ 1.. = confirmed.count() {
@@ -223,8 +313,8 @@ impl Plan {
         }
         if !roster.complete {
             self.warnings.push(
-                "no daemon here has heard from the fleet, so this undoes the delegate's changes \
-                 and confirmations that are not known here; importing it on a member says which"
+                "the fleet has not been heard, so this is published only once it has; an export \
+                 undoes the delegate's changes that are not known here, and its import says which"
                     .to_owned(),
             );
         }
@@ -298,6 +388,13 @@ impl Plan {
             }
         }
     }
+}
+
+/// Lists the members that have a confirmation to return to, which is not among the `ended`.
+fn returning(entries: &[RosterEntry], is_ended: impl Fn(&Notice) -> bool) -> BTreeSet<NodeId> {
+    let covered =
+        entries.iter().filter(|entry| entry.pending.as_ref().is_some_and(|it| !is_ended(it)));
+    covered.map(|entry| entry.membership.node_id()).collect()
 }
 
 fn is_counted_by(invitation: &Invitation, hosts: &[NodeId]) -> bool {

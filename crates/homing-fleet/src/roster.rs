@@ -1,16 +1,19 @@
 //! Collects the pages of a fleet's member list.
 
-use data_encoding::HEXLOWER;
+use std::collections::BTreeMap;
+
+use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use homing_api::ApiError;
+use homing_api::fleet_upkeep::FleetMemberships;
 use homing_base::NodeId;
-use homing_base::fleet::{FleetId, NoticeId};
+use homing_base::fleet::{FleetId, Invitation, Ledger, Membership, Notice, NoticeId};
 use homing_control::agent::{AgentHandle, expect_answer};
-use homing_core::io::{FleetCommand, Roster, RosterEntry};
+use homing_core::io::{FleetCommand, Presence, Roster, RosterEntry};
 use homing_core::{Answer, Command};
 use homing_system::boxed;
 
 /// The most members listed, which keeps a response below the API's size limit.
-const MEMBERS_MAX: usize = 16_384;
+pub(crate) const MEMBERS_MAX: usize = 16_384;
 
 /// Returns the members, and whether other nodes answered for every page up to the last.
 #[boxed]
@@ -44,6 +47,49 @@ pub async fn page(
     let command = Command::Fleet(FleetCommand::Roster { fleet, after });
     expect_answer!(Answer::Roster(page) = agent.command("the fleet", command).await?);
     Ok(*page)
+}
+
+/// Returns the entry without whatever the ledger does not bear out. Its source may be dishonest.
+pub(crate) fn verified(ledger: &Ledger, mut entry: RosterEntry) -> Option<RosterEntry> {
+    let member = entry.membership.member;
+    let stands = |notice: &Notice| ledger.check_standing(member.node_id(), notice).is_ok();
+    let is_its =
+        |notice: &Notice| notice.invitation().and_then(Invitation::confirmed) == Some(member);
+    entry.pending = entry.pending.filter(|notice| is_its(notice) && stands(notice));
+    entry.confirmation = entry.pending.as_ref().map(Notice::id);
+    (entry.pending.is_some() || stands(entry.membership.notice())).then_some(entry)
+}
+
+/// Converts a roster to the signed form of the local API.
+#[must_use]
+pub fn encode(entries: &[RosterEntry], complete: bool) -> FleetMemberships {
+    let mut listed = FleetMemberships::default();
+    for RosterEntry { membership, pending, .. } in entries {
+        listed.memberships.push(BASE64URL_NOPAD.encode(membership.bytes()));
+        listed.confirmations.extend(pending.iter().map(|it| BASE64URL_NOPAD.encode(it.bytes())));
+    }
+    listed.complete = complete;
+    listed
+}
+
+/// Reverses [`encode`]. The entries say nothing of names and presence.
+pub(crate) fn decode(ledger: &Ledger, listed: &FleetMemberships) -> Vec<RosterEntry> {
+    let bytes = |text: &String| BASE64URL_NOPAD.decode(text.as_bytes()).ok();
+    let notices = listed.confirmations.iter().filter_map(|text| Notice::parse(&bytes(text)?).ok());
+    let mut pending: BTreeMap<_, _> =
+        notices.filter_map(|notice| Some((notice.invitation()?.confirmed()?, notice))).collect();
+    let entries = listed.memberships.iter().filter_map(|text| {
+        let membership = Membership::parse(&bytes(text)?).ok()?;
+        Some(RosterEntry {
+            pending: pending.remove(&membership.member),
+            membership,
+            confirmation: None,
+            holds_name: false,
+            record: None,
+            presence: Presence::default(),
+        })
+    });
+    entries.filter_map(|entry| verified(ledger, entry)).collect()
 }
 
 /// Returns the form of a confirmation's ID in the local API.

@@ -2,7 +2,8 @@
 
 use homing_base::fleet::{Body, FleetError, Ledger, Notice};
 use homing_base::{IdentityKey, Wall};
-use homing_system::clock;
+
+use crate::clock;
 
 /// A ledger and the key that signs for it.
 pub(crate) struct Signer<'a> {
@@ -21,6 +22,26 @@ impl Signer<'_> {
 
     pub(crate) fn sign_all(&mut self, bodies: Vec<Body>) -> Result<(), FleetError> {
         bodies.into_iter().try_for_each(|body| self.sign(|_| body))
+    }
+
+    /// Signs the content of withdrawn notices again, in their order, and returns how many it has left
+    /// out. Those are the invitations, because a token repeats its invitation with the date.
+    pub(crate) fn sign_again(&mut self, notices: &[Notice]) -> Result<usize, FleetError> {
+        let mut notices = notices.to_vec();
+        notices.sort_by_key(Notice::signed);
+        let mut dropped = 0;
+        for notice in notices {
+            match notice.body() {
+                Body::Invitation(_) => dropped += 1,
+                Body::Issuer(issuer) if self.ledger.invitation(&issuer.invitation).is_none() => {}
+                Body::Policy { policy, .. } => self.sign(|it| it.next_policy(policy.clone()))?,
+                Body::Dismissal { key, .. } => self.sign(|ledger| ledger.dismissal(*key))?,
+                // Its entries are dated too. The notices that it replaced come back from the fleet.
+                Body::Snapshot(_) => {}
+                body => self.sign(|_| body.clone())?,
+            }
+        }
+        Ok(dropped)
     }
 
     pub(crate) fn extend(

@@ -3,29 +3,29 @@
 use std::collections::BTreeMap;
 use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use homing_api::{ApiError, Code};
 use homing_base::fleet::{FleetId, Notice, Token};
 use homing_base::{IdentityKey, Now, PublicKey, RelayRef};
 use homing_control::agent::{AgentHandle, Reply};
 use homing_control::problem;
-use homing_core::fleets::Fleets;
+use homing_core::fleets::{Fleets, is_provisional};
 use homing_core::io::{FleetCommand, FleetView, TokenRelays};
 use homing_core::{Answer, Command};
 use homing_home::config::{Config, Layers, peer_hint};
 use homing_home::home::Home;
+use homing_home::machine;
 use homing_system::{boxed, text_file};
 use tracing::{info, warn};
 use zeroize::Zeroizing;
 
-use crate::fleet_pass;
 use crate::keyring::{FIRST_TOKEN, Keyring};
 use crate::monitor::Monitor;
 use crate::oidc::application::Application;
 use crate::oidc::code::JoinCode;
 use crate::routes::{self, Route};
 use crate::token_files::{self, Watcher};
+use crate::{fleet_pass, late_join, publishing};
 
 pub use crate::credential::Credential;
 
@@ -37,9 +37,6 @@ pub(crate) const STAGED_FILE: &str = "join-token";
 const TOKEN_FILE_BYTES_MAX: u64 = 256 * 1_024;
 /// What the error of a join is about.
 const SUBJECT: &str = "the invitation";
-/// How long a host that has only its key waits for the fleet to return its membership.
-const RECOVERY_TIMEOUT: Duration = Duration::from_secs(15);
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Parses a token. Errors never repeat it.
 ///
@@ -223,7 +220,7 @@ pub struct Startup {
     /// Whether the agent has joined with a later token.
     is_superseded: bool,
     /// Whether the identity is older than this start, so that the fleet may know it.
-    pub(crate) has_identity: bool,
+    pub has_identity: bool,
     /// The token file that the environment names.
     environment_file: Option<PathBuf>,
     /// The relays from this token and earlier ones.
@@ -284,7 +281,7 @@ impl Startup {
         config: &Config,
     ) -> Option<BTreeMap<RelayRef, String>> {
         let token = self.token.as_ref().filter(|_| !self.is_superseded)?;
-        let fleet = rehearse(now, token, key, config, self.ephemeral).ok()?;
+        let fleet = join_alone(now, token, key, config, self.ephemeral).ok()?;
         let pass = fleet_pass::encode(&fleet.ledger, &fleet.membership?);
         Some(token.relays.iter().map(|relay| (relay.clone(), pass.clone())).collect())
     }
@@ -294,7 +291,7 @@ impl Startup {
         let token = self.token.as_ref()?;
         let fleet = stored.iter().find(|fleet| fleet.ledger.id() == token.ledger().id());
         let held = fleet.and_then(|fleet| fleet.membership.as_ref());
-        self.is_member = held.is_some();
+        self.is_member = held.is_some_and(|held| !is_provisional(held));
         if self.is_member && self.is_superseded {
             info!("ignoring the invitation token, because this agent has joined with a newer one");
             return None;
@@ -314,9 +311,14 @@ impl Startup {
         if let (Some(token), Some(reply)) = (&self.token, reply) {
             let answer = agent.receive(reply).await?;
             let made = match answer {
-                Ok(answer) => Join::record(agent, home, token, &answer).await,
-                Err(_) if self.recovers(agent, token).await? => {
-                    self::join(agent, home, token, self.ephemeral).await
+                Ok(answer) => {
+                    let is_refused = || {
+                        let relays = monitor.dialer.transport.relays();
+                        let mut denials = relays.iter().filter_map(|relay| relay.error.as_deref());
+                        denials.any(|text| fleet_pass::refusal(text, token.ledger().id()).is_some())
+                    };
+                    let made = Join::record(agent, home, token, &answer).await?;
+                    late_join::settle(agent, home, &made, &is_refused).await.map(|()| made)
                 }
                 Err(failure) => Err(problem::of_failure(SUBJECT, &failure, agent.now().wall)),
             };
@@ -340,29 +342,25 @@ impl Startup {
         );
         Ok(join)
     }
+}
 
-    /// Waits for the fleet to return the membership of a host that has only its key and a token
-    /// whose join window has ended. Returns whether it did.
-    async fn recovers(&self, agent: &AgentHandle, token: &Token) -> Result<bool, ApiError> {
-        let invitation = token.invitation();
-        let is_late = invitation.is_lasting() && invitation.expires <= agent.now().wall;
-        if self.is_member || !self.has_identity || !is_late {
-            return Ok(false);
-        }
-        let deadline = agent.now().mono.after(RECOVERY_TIMEOUT);
-        while agent.now().mono < deadline {
-            let fleet = view(agent, token.ledger().id()).await?;
-            if fleet.is_some_and(|fleet| matches!(fleet.validity, Some(Ok(())))) {
-                return Ok(true);
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-        Ok(false)
+/// Checks a token by the core's own rules, as if the agent had nothing stored and no fleet to ask.
+pub fn rehearse(
+    now: Now,
+    token: &Token,
+    key: &IdentityKey,
+    config: &Config,
+    ephemeral: bool,
+) -> Result<(), ApiError> {
+    let fleet = join_alone(now, token, key, config, ephemeral)?;
+    match fleet.validity.filter(|_| fleet.membership.as_ref().is_some_and(is_provisional)) {
+        Some(Err(error)) => Err(problem::fleet::of_membership(fleet.ledger.name(), &error)),
+        _ => Ok(()),
     }
 }
 
-/// Returns what an agent without stored state would get from joining, by the core's own rules.
-pub fn rehearse(
+/// Returns what an agent without stored state would get from joining.
+fn join_alone(
     now: Now,
     token: &Token,
     key: &IdentityKey,
@@ -447,7 +445,8 @@ impl Join {
 
 fn command(token: &Token, ephemeral: bool) -> Command {
     info!(fleet = %token.ledger().name(), "joining a fleet");
-    Command::Fleet(FleetCommand::Join { token: Box::new(token.clone()), ephemeral })
+    let token = Box::new(token.clone());
+    Command::Fleet(FleetCommand::Join { token, ephemeral, default_name: machine::name() })
 }
 
 /// Makes a running agent join a fleet.
@@ -464,6 +463,7 @@ pub async fn join(
         // This fails for the agent's own ticket.
         let _ = agent.raw_command(Command::AddPeer(hint)).await?;
     }
+    late_join::settle(agent, home, &join, &|| false).await?;
     Ok(join)
 }
 
@@ -481,8 +481,11 @@ async fn publish_keyring(
 ) -> Result<(), ApiError> {
     let keyring = Keyring::of(home);
     for ledger in keyring.ledgers()? {
-        let ledger = crate::losses::reconcile(agent, &keyring, ledger).await?;
-        let publish = FleetCommand::Publish(ledger.notices().cloned().collect());
+        // The rest follows once the fleet has been heard; see `Admin::publish_held_back`.
+        let theirs = view(agent, ledger.id()).await?.map(|fleet| fleet.ledger);
+        let part = publishing::harmless_part(&ledger, theirs.as_ref());
+        keyring.set_held_back(ledger.name(), part != ledger)?;
+        let publish = FleetCommand::Publish(part.notices().cloned().collect());
         agent.command(ledger.name().as_str(), Command::Fleet(publish)).await?;
         let path = keyring.file(ledger.name(), FIRST_TOKEN);
         if path.exists() {

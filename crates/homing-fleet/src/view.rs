@@ -1,14 +1,14 @@
 //! Converts the core's view of fleets to API types.
 
-use homing_api::fleet_admin::FullFleetMember;
+use homing_api::fleet_admin::{FullFleetMember, FullFleetMembers};
 use homing_api::{Schema, Stamp, fleets as api};
-use homing_base::NodeId;
 use homing_base::fleet::{FleetError, Invitation, Ledger};
+use homing_base::{Address, NodeId};
 use homing_control::memberships::membership;
 use homing_core::io::{FleetView, RosterEntry};
 
 use crate::keyring::Keyring;
-use crate::{roster, update};
+use crate::{late_join, roster, update};
 
 /// Describes a fleet without this agent's membership.
 pub(crate) fn of_ledger(ledger: &Ledger, keyring: &Keyring) -> api::Fleet {
@@ -31,7 +31,8 @@ pub fn fleet(view: &FleetView, keyring: &Keyring, members: usize) -> api::Fleet 
         None | Some(Err(FleetError::Left | FleetError::UsedUp { .. })) => "not_member",
         Some(Ok(())) if lost_name(view).is_some() => "replaced",
         Some(Ok(())) => "member",
-        Some(Err(FleetError::Uncounted)) => "joining",
+        Some(Err(FleetError::Uncounted | FleetError::Reassigned { .. })) => "joining",
+        Some(Err(_)) if late_join::is_waiting(view) => "joining",
         Some(Err(FleetError::Expired { .. } | FleetError::InvitationExpired { .. })) => "expired",
         Some(Err(_)) => "removed",
     };
@@ -50,12 +51,53 @@ pub(crate) fn lost_name(view: &FleetView) -> Option<NodeId> {
     view.name_holder.filter(|holder| *holder != me)
 }
 
+/// Describes the members that a relay has listed.
+pub(crate) fn members(ledger: &Ledger, entries: &[RosterEntry]) -> FullFleetMembers {
+    let describe = |entry| full_member(ledger, entry, member(entry));
+    let mut members: Vec<_> = entries.iter().map(describe).collect();
+    members.sort_by(|a, b| a.membership.name.cmp(&b.membership.name));
+    FullFleetMembers {
+        schema: Schema::new(),
+        fleet: ledger.name().clone(),
+        members,
+        complete: true,
+    }
+}
+
+/// Describes a member that is neither this agent nor linked to it.
+#[must_use]
+pub fn member(entry: &RosterEntry) -> api::FleetMember {
+    let RosterEntry { membership: signed, record, presence, holds_name, .. } = entry;
+    let relays = record.iter().flat_map(|r| &r.relays).map(|r| format!("relay {}", r.authority()));
+    let direct = record.iter().flat_map(|r| &r.direct).map(ToString::to_string);
+    api::FleetMember {
+        node_id: signed.node_id(),
+        address: Address::of(&signed.node_id()),
+        membership: membership(signed, *holds_name),
+        is_self: false,
+        online: presence.online,
+        last_seen: presence.last_seen.map(Stamp),
+        path: None,
+        locations: direct.chain(relays).collect(),
+        software: presence.software.as_ref().map(|text| text.replace(char::is_control, " ")),
+        moved: presence.moved.map(Stamp),
+    }
+}
+
 /// Adds the state of its confirmation to the description of a member.
-pub fn member(ledger: &Ledger, entry: &RosterEntry, member: api::FleetMember) -> FullFleetMember {
+#[must_use]
+pub fn full_member(
+    ledger: &Ledger,
+    entry: &RosterEntry,
+    mut member: api::FleetMember,
+) -> FullFleetMember {
     let notice = entry.membership.notice();
-    let held = entry.membership.is_confirmed().then(|| notice.id());
+    let stands = ledger.check_standing(member.node_id, notice).is_ok();
+    let held = (entry.membership.is_confirmed() && stands).then(|| notice.id());
     let confirmation = entry.confirmation.or(held);
     let latest = ledger.latest_invitation(&entry.membership).unwrap_or(notice);
+    // A member that is away has not heard of an extension.
+    member.membership.renewable_until = Stamp(ledger.expiry(&entry.membership));
     FullFleetMember {
         member,
         confirmed: latest.invitation().filter(|it| it.is_lasting()).map(|_| confirmation.is_some()),

@@ -11,5 +11,6 @@ pub mod health;
 pub mod home;
 pub mod identity_file;
 pub mod key_format;
+pub mod machine;
 pub mod problem;
 pub mod store;

@@ -88,7 +88,8 @@ pub mod disk {
 /// Fleets in the shell: key files, signing, joining and relay admission.
 pub mod fleet {
     pub use homing_fleet::{
-        Admin, Daemon, Import, Keyring, Plan, PolicyReview, describe_conflict, expect_fleet,
+        Admin, Daemon, Delivery, Import, Keyring, Plan, PolicyReview, Receipt, describe_conflict,
+        expect_fleet,
     };
 
     /// Joining a fleet with an OIDC token instead of a shared secret. See `spec/25-oidc.md`.

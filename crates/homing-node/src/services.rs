@@ -41,6 +41,7 @@ pub(crate) fn start_services(node: &Node) {
         agent.spawn(homing_discovery::dht::choice::run(agent.clone(), delay));
     }
     task::spawn(node.clone().keep_configured());
+    agent.spawn(node.clone().publish_held_back());
 }
 
 /// Puts the exposed services and the card in place before the first record and the first stream.

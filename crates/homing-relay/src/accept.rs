@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{FutureExt, TryFutureExt};
+use homing_fleet::desk;
 use homing_fleet::oidc::wire;
 use homing_http::server;
 use homing_system::task::SpawnBoxed;
@@ -33,6 +34,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
 use crate::access::Gate;
+use crate::fleet_desk;
 use crate::join_desk::JoinDesk;
 use crate::load::Load;
 use crate::routes;
@@ -148,6 +150,10 @@ impl Acceptor {
             if request.method == Method::POST && request.uri.path() == wire::PATH {
                 let desk = self.join_desk.clone();
                 return async move { Ok(desk.respond(body).await) }.boxed();
+            }
+            if request.method == Method::POST && request.uri.path() == desk::wire::PATH {
+                let agent = self.join_desk.agent.get().cloned();
+                return async move { Ok(fleet_desk::respond(agent.as_ref(), body).await) }.boxed();
             }
             let (response, protocol) = routes::respond(&request, &self.well_known);
             if let Some(protocol) = protocol {

@@ -101,12 +101,6 @@ impl FleetAccess {
     }
 }
 
-/// Returns why a relay has refused a proof of membership in this fleet, given its denial.
-pub fn refusal(denial: &str, fleet: FleetId) -> Option<&str> {
-    let (_, rest) = denial.split_once(&fleet.to_string())?;
-    rest.split_once(" (")?.1.strip_suffix(')')
-}
-
 fn verify(agent: &Agent, now: Now, pass: FleetPass) -> Result<(), FleetError> {
     let FleetPass { membership, mut notices } = pass;
     let empty = || Ledger::new(membership.fleet(), membership.fleet_name().clone());

@@ -18,6 +18,7 @@ pub mod access;
 pub mod certificate;
 mod discovery;
 pub mod fleet_access;
+mod fleet_desk;
 mod former_members;
 mod join_desk;
 mod load;

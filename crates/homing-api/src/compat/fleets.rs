@@ -73,7 +73,7 @@ pub struct FullFleetMembers {
     /// The fleet's name.
     #[cfg_attr(test, schemars(with = "String"))]
     pub fleet: Name,
-    /// The members that this agent knows, including those that are away, ordered by name.
+    /// The members that this agent knows, including those that are away or have dropped out, ordered by name.
     pub members: Vec<FullFleetMember>,
     /// Whether a relay or another member contributed to the list, and none of it was cut off.
     #[serde(default, skip_serializing_if = "Not::not")]
@@ -124,6 +124,14 @@ pub struct FullFleetMember {
     /// Whether it is online but takes no new calls.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub draining: bool,
+}
+
+impl FullFleetMember {
+    /// Returns whether it was not confirmed within its join window. An extension brings it back.
+    #[must_use]
+    pub fn has_dropped_out(&self) -> bool {
+        self.confirmed == Some(false) && self.membership.renewable_until <= crate::Stamp::now()
+    }
 }
 
 impl std::ops::Deref for FullFleetMember {
@@ -190,7 +198,7 @@ pub struct FullFleetDelegate {
     /// Whether it can only confirm members.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub confirm_only: bool,
-    /// The tags that the members it confirms may have, if it can only confirm.
+    /// The tags that the members it confirms may have, if it can only confirm; `*` stands for all.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tags: Vec<String>,
 }

@@ -328,6 +328,15 @@ operations! {
     /// Revoke an invitation and remove everyone who used it
     FLEET_REVOKE = POST "/v1/fleets/revoke" RevokeInvitation -> FleetChange
         fn revoke_invitation(request) { node.fleet_admin().revoke(&request).await }
+    /// Give a member another name or other tags
+    FLEET_ASSIGN = POST "/v1/fleets/assign" AssignMember -> FleetChange
+        fn assign_member(request) { node.fleet_admin().assign(&request).await }
+    /// List a fleet's signed changes and earlier policies
+    FLEET_HISTORY = GET "/v1/fleets/history" ?[fleet] -> FleetHistory
+        fn fleet_history(fleet: Option<&str>) { node.fleet_admin().history(fleet.as_deref()).await }
+    /// List the signed memberships of a fleet
+    FLEET_MEMBERSHIPS = GET "/v1/fleets/memberships" ?[fleet] -> FleetMemberships
+        fn fleet_memberships(fleet: Option<&str>) { node.fleet_memberships(fleet.as_deref()).await }
     /// List a fleet's relays
     FLEET_RELAYS = GET "/v1/fleets/relays" ?[fleet] -> FleetRelays
         fn fleet_relays(fleet: Option<&str>) { node.fleet_admin().relays(fleet.as_deref()).await }
@@ -437,6 +446,7 @@ pub mod types {
         FullApplyUpdate as ApplyUpdate, FullInviteRequest as InviteRequest, *,
     };
     pub use crate::fleet_preview::*;
+    pub use crate::fleet_upkeep::*;
     /// These requests have further fields, but are published under the plain names.
     pub use crate::fleets::FullTestPolicy as TestPolicy;
     pub use crate::trust::{FullApproval as ApproveRequest, FullHandshake as HandshakeRequest};

@@ -130,6 +130,12 @@ pub fn of_signing(fleet: &Name, error: &FleetError) -> ApiError {
         FleetError::Revoked { .. } => problem(Code::InvitationInvalid)
             .why(error.to_string())
             .hint(format!("create a new one: {HOMING} fleet invite {fleet}")),
+        FleetError::FromTheFuture { .. } => problem(Code::Usage)
+            .why(format!("an earlier change is dated in the future: {error}"))
+            .hint(
+                "check this machine's clock; if that was ahead before, retry where a relay of the \
+                 fleet can be reached, which signs the earlier change again",
+            ),
         _ => problem(Code::Usage).why(error.to_string()).hint("homing fleet --help"),
     }
 }
@@ -157,10 +163,13 @@ pub fn members_unknown(fleet: &Name, is_running: bool) -> ApiError {
     let (code, hint) = if is_running {
         (Code::NoRoute, format!("wait until a relay or member is connected: {HOMING} status"))
     } else {
-        (Code::DaemonNotRunning, format!("{HOMING} up"))
+        (
+            Code::DaemonNotRunning,
+            format!("connect to one of its relays, or to a member: {HOMING} up"),
+        )
     };
     ApiError::new(code, format!("the members of fleet {fleet} are not all known here"))
-        .why("closing an invitation lists the members that stay, so any others would drop out")
+        .why("no relay or member has answered, and this needs the whole list")
         .hint(hint)
 }
 

@@ -443,6 +443,12 @@ impl Agent {
         self.state.fleets.machine.can_return(now, fleet, peer)
     }
 
+    /// Returns the state of the fleets that this node has joined, administers or carries.
+    #[must_use]
+    pub fn fleet_state(&self) -> &crate::fleets::Fleets {
+        &self.state.fleets.machine
+    }
+
     /// Returns a fleet's ledger and the members that the holder of `signer` should confirm, if any.
     #[must_use]
     pub fn unconfirmed(

@@ -274,6 +274,7 @@ impl Fleets {
             holds_name: directory.holds_name(now.wall, &membership),
             membership,
             confirmation: member.confirmation().map(Notice::id),
+            pending: directory.usable_pending(now.wall, member).cloned(),
             record: None,
             presence,
         }
@@ -310,6 +311,9 @@ impl Fleets {
             let (ledger, (own, validity)) =
                 (&fleet.directory.ledger, self.own_membership(now, fleet).unzip());
             let digest = ledger.digest();
+            let member = fleet.directory.member(self.me);
+            let earlier = member.and_then(|own| fleet.directory.usable_pending(now.wall, own));
+            let earlier = earlier.and_then(Notice::invitation).map_or(Wall(0), |it| it.expires);
             let counted = ledger.invitations().filter(|(_, invitation)| {
                 invitation.limit.is_some_and(|limit| limit.counter == self.key.public())
             });
@@ -324,7 +328,7 @@ impl Fleets {
                 uses: counted
                     .map(|(_, invitation)| (invitation.key, self.uses_of(id, invitation.key)))
                     .collect(),
-                ends: own.map(|own| ledger.expiry(own)).filter(|ends| *ends < NEVER),
+                ends: own.map(|own| ledger.expiry(own).max(earlier)).filter(|ends| *ends < NEVER),
                 endings: if fleet.administered {
                     fleet.directory.endings(now.wall)
                 } else {

@@ -18,7 +18,7 @@ use super::directory::{Directory, Member};
 use super::limits::{PAGE_MEMBERS_MAX, ROUND, SYNC_BYTES_MAX, UNCONFIRMED_MAX};
 use super::rows::Row;
 use super::wire::{Exchange, Listing};
-use super::{Fleet, Fleets, Interest};
+use super::{Fleet, Fleets, Interest, basis, is_provisional};
 use crate::io::Ending;
 
 impl Fleets {
@@ -61,7 +61,8 @@ impl Fleets {
             let Some(node) = directory.and_then(|d| d.awaits(now.wall, &notice)) else { continue };
             is_needed = true;
             if node == self.me {
-                self.adopt_confirmation(now, &notice);
+                self.set_pending(id, node, Some(notice));
+                self.renew(now, id);
                 continue;
             }
             let hubs = self
@@ -88,30 +89,46 @@ impl Fleets {
     }
 
     /// Holds the confirmation of a member's previous membership until it has a newer one. So a member
-    /// that has lost its store and joins again need not wait for a signer.
+    /// that has lost its store, or has got a newer token, need not wait for a signer.
     pub(super) fn carry_over(&mut self, now: Now, previous: &Member) {
         let (id, node) = (previous.membership.fleet(), previous.membership.node_id());
         if previous.pending.is_some() {
             self.write(id, Row::Confirmation(node), None);
         }
+        let directory = &self.fleets[&id].directory;
+        let Some(current) = directory.member(node).map(|member| &member.membership) else { return };
         let is_awaited = |notice: &&Notice| {
-            node != self.me && self.fleets[&id].directory.awaits(now.wall, notice).is_some()
+            let is_same = notice.invitation().is_some_and(|it| it.key == current.invitation().key);
+            let is_earlier = notice.issued() < current.notice().issued();
+            let is_lost = !previous.left && self.hears_departure_of(node);
+            (is_same || is_lost || (is_earlier && !previous.left))
+                && directory.awaits(now.wall, notice).is_some()
         };
-        if let Some(notice) = previous.confirmation().filter(is_awaited).cloned() {
+        let best = previous.confirmations().filter(is_awaited).max_by_key(|it| basis::rank(it));
+        if let Some(notice) = best.cloned() {
             self.set_pending(id, node, Some(notice));
         }
     }
 
     /// Answers a hello with the peer's confirmation and, if it is a signer, the members that need one.
-    pub(super) fn offer_confirmations(&mut self, now: Now, to: NodeId, id: FleetId) {
+    /// A signer with a new link also hears of those that have dropped out in its absence.
+    pub(super) fn offer_confirmations(&mut self, now: Now, to: NodeId, id: FleetId, is_new: bool) {
         let Some(directory) = self.fleets.get(&id).map(|fleet| &fleet.directory) else { return };
-        let pending = directory.member(to).and_then(|member| member.pending.clone());
         if self.takes_unconfirmed(to, id) {
-            let due: Vec<_> =
-                directory.unconfirmed(now.wall).take(UNCONFIRMED_MAX).cloned().collect();
-            self.send_unconfirmed(to, id, &due);
+            let due = directory.iter().filter(|member| {
+                directory.is_due(now.wall, member)
+                    || (is_new && directory.has_dropped_out(now.wall, member))
+            });
+            let due: Vec<_> = due.take(UNCONFIRMED_MAX).map(|it| it.membership.clone()).collect();
+            self.send_memberships(to, id, &due);
         }
-        self.send_confirmations(to, id, pending.as_slice());
+        self.offer_own_confirmation(now, to, id);
+    }
+
+    pub(super) fn offer_own_confirmation(&mut self, now: Now, to: NodeId, id: FleetId) {
+        let directory = &self.fleets[&id].directory;
+        let pending = directory.member(to).and_then(|it| directory.usable_pending(now.wall, it));
+        self.send_confirmations(to, id, pending.cloned().as_slice());
     }
 
     /// Gives a carrier the confirmations that it lacks for the members that are linked to it.
@@ -134,7 +151,7 @@ impl Fleets {
             let signers =
                 self.following_hubs(id).filter(|(peer, _)| self.takes_unconfirmed(*peer, id));
             for signer in signers.map(|(peer, _)| peer).collect::<Vec<_>>() {
-                self.send_unconfirmed(signer, id, std::slice::from_ref(membership));
+                self.send_memberships(signer, id, std::slice::from_ref(membership));
             }
         }
     }
@@ -148,7 +165,7 @@ impl Fleets {
         })
     }
 
-    fn send_unconfirmed(&mut self, to: NodeId, id: FleetId, memberships: &[Membership]) {
+    pub(super) fn send_memberships(&mut self, to: NodeId, id: FleetId, memberships: &[Membership]) {
         if let Some(peer) = self.peers.get_mut(&to) {
             peer.synced_bytes += memberships.iter().map(|m| m.bytes().len()).sum::<usize>();
         }
@@ -172,6 +189,9 @@ impl Fleets {
     }
 
     pub(super) fn on_unconfirmed(&mut self, now: Now, from: NodeId, id: FleetId, page: &[ByteVec]) {
+        if self.public {
+            self.take_back(now, from, id, page);
+        }
         if !self.fleets[&id].administered {
             return;
         }
@@ -186,39 +206,66 @@ impl Fleets {
         }
         self.send_confirmations(from, id, &known);
     }
+
+    /// Stores the memberships that an administrator has given a relay, and returns each to its
+    /// member, which may be waiting for it.
+    fn take_back(&mut self, now: Now, from: NodeId, id: FleetId, page: &[ByteVec]) {
+        if !self.peers.get(&from).is_some_and(|peer| peer.administers.contains(&id)) {
+            return;
+        }
+        let memberships = page.iter().filter_map(|bytes| Membership::parse(bytes).ok());
+        for membership in memberships.filter(|it| it.fleet() == id) {
+            let node = membership.node_id();
+            let held =
+                |fleets: &Self| Some(fleets.fleets[&id].directory.member(node)?.membership.clone());
+            let before = held(self);
+            let _ = self.learn(now, &membership, Interest::Incidental);
+            if held(self) != before {
+                self.return_membership(node);
+            }
+        }
+    }
 }
 
 impl Member {
     /// Returns its latest confirmation, which it may not have received yet.
     pub(super) fn confirmation(&self) -> Option<&Notice> {
+        self.confirmations().next()
+    }
+
+    fn confirmations(&self) -> impl Iterator<Item = &Notice> {
         let adopted = self.membership.is_confirmed().then(|| self.membership.notice());
-        self.pending.as_ref().or(adopted)
+        self.pending.iter().chain(adopted)
+    }
+
+    /// Returns whether a confirmation is of an invitation before the one that the member uses.
+    fn has_moved_on_from(&self, notice: &Notice) -> bool {
+        notice.issued() < self.membership.notice().issued()
     }
 
     /// Returns whether it has renewed since a notice was signed without using it, as version 0.1 does.
     fn ignores(&self, notice: &Notice) -> bool {
-        self.membership.from > notice.signed().after(ROUND)
+        self.membership.from > notice.signed().after(ROUND) && !self.has_moved_on_from(notice)
     }
 }
 
 impl Directory {
-    fn unconfirmed(&self, now: Wall) -> impl Iterator<Item = &Membership> {
+    pub(super) fn unconfirmed(&self, now: Wall) -> impl Iterator<Item = &Membership> {
         self.iter().filter(move |member| self.is_due(now, member)).map(|member| &member.membership)
     }
 
-    fn is_due(&self, now: Wall, member: &Member) -> bool {
+    pub(super) fn is_due(&self, now: Wall, member: &Member) -> bool {
         !member.left
             && self.ledger.needs_confirmation(now, &member.membership)
-            && self.usable_pending(now, member).is_none()
+            && self.usable_pending(now, member).is_none_or(|it| member.has_moved_on_from(it))
     }
 
     /// Returns the known member for which this is a valid confirmation, and the best so far.
     fn awaits(&self, now: Wall, notice: &Notice) -> Option<NodeId> {
         let node = notice.invitation()?.confirmed()?.node_id();
         let member = self.member(node)?;
-        let held = member.confirmation().filter(|held| self.is_usable(now, node, held));
-        let is_better = notice.invitation()?.key == member.membership.invitation().key
-            && held.is_none_or(|held| held.signed() < notice.signed());
+        let mut held = member.confirmations().filter(|held| self.is_usable(now, node, held));
+        let is_better = held.all(|held| basis::rank(held) < basis::rank(notice));
         (is_better && self.is_usable(now, node, notice)).then_some(node)
     }
 
@@ -226,6 +273,7 @@ impl Directory {
         confirmation.invitation().is_some_and(|invitation| invitation.expires > now)
             && confirmation.signed() <= now.after(CLOCK_SKEW_MAX)
             && self.ledger.check_standing(node, confirmation).is_ok()
+            && self.ledger.check_terms(node, confirmation).is_ok()
     }
 
     pub(super) fn usable_pending<'a>(&self, now: Wall, member: &'a Member) -> Option<&'a Notice> {
@@ -238,6 +286,7 @@ impl Directory {
         for member in self.iter().filter(|member| member.membership.invitation().ends().is_some()) {
             let (membership, used) = (&member.membership, member.membership.invitation());
             let is_gone = member.left
+                || is_provisional(membership)
                 || (membership.is_ephemeral() && membership.until <= now)
                 || self.ledger.check_standing(membership.node_id(), membership.notice()).is_err();
             if is_gone || self.usable_pending(now, member).is_some_and(|n| !member.ignores(n)) {

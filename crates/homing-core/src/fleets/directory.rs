@@ -13,8 +13,8 @@ use homing_base::fleet::{FleetError, Ledger, Membership, NamePattern, Notice, Pa
 use homing_base::{Mono, Name, NodeId, Service, Wall};
 use minicbor::bytes::ByteVec;
 
-use super::Status;
 use super::limits::ENDED_KEPT;
+use super::{Status, is_provisional};
 use crate::io::{Availability, Presence};
 use crate::message::LookupKey;
 
@@ -32,8 +32,10 @@ pub(super) struct Member {
     pub status: Status,
     /// What holds while there is no link to it, if anything is known in this run.
     pub reported: Option<Status>,
-    /// A confirmation that it has not used yet.
+    /// A confirmation that it has not used yet, or an earlier one to which it can return.
     pub pending: Option<Notice>,
+    /// The membership that it had before it joined again, in case it has lost its store.
+    pub displaced: Option<Membership>,
     pub used: Mono,
 }
 
@@ -91,6 +93,19 @@ impl Directory {
     pub(super) fn can_return(&self, now: Wall, member: &Member) -> bool {
         self.ledger.can_return(now, &member.membership)
             || self.usable_pending(now, member).is_some()
+    }
+
+    /// Returns whether a member that is not valid is listed all the same.
+    pub(super) fn is_absent(&self, now: Wall, member: &Member) -> bool {
+        (!member.membership.is_ephemeral() && self.can_return(now, member))
+            || self.has_dropped_out(now, member)
+    }
+
+    /// Returns whether the member was meant to stay, and has ended for lack of a confirmation.
+    pub(super) fn has_dropped_out(&self, now: Wall, member: &Member) -> bool {
+        !member.left
+            && has_dropped_out(now, &self.ledger, &member.membership)
+            && self.usable_pending(now, member).is_none()
     }
 
     /// Returns whether the member has ended long enough ago to be forgotten.
@@ -234,8 +249,11 @@ impl Directory {
     /// Returns whether a member that is away is the latest to claim a name which nobody holds.
     pub(super) fn is_listed_by_name(&self, now: Wall, claim: &Membership) -> bool {
         claim.name.as_ref().filter(|name| self.holder(now, name).is_none()).is_some_and(|name| {
-            let away = self.claimants(name).filter(|m| !m.left && self.can_return(now, m));
-            away.max_by_key(|m| m.membership.since).is_some_and(|m| m.membership == *claim)
+            let away = self
+                .claimants(name)
+                .filter(|m| (!m.left && self.can_return(now, m)) || self.has_dropped_out(now, m));
+            away.max_by_key(|m| (self.can_return(now, m), m.membership.since))
+                .is_some_and(|m| m.membership == *claim)
         })
     }
 
@@ -292,6 +310,16 @@ impl Directory {
         });
         Party { name: party.name.filter(|_| is_named), ..party }
     }
+}
+
+/// Returns whether a membership has ended only because its join window has.
+pub(super) fn has_dropped_out(now: Wall, ledger: &Ledger, membership: &Membership) -> bool {
+    let latest = ledger.latest_invitation(membership).and_then(Notice::invitation);
+    latest.unwrap_or(membership.invitation()).is_lasting()
+        && ledger.expiry(membership) <= now
+        && !membership.is_ephemeral()
+        && !is_provisional(membership)
+        && ledger.check_standing(membership.node_id(), membership.notice()).is_ok()
 }
 
 /// Returns whether two claimants of a name differ only in when they joined and whether they run.

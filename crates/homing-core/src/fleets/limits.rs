@@ -22,6 +22,8 @@ pub const PAGE_MEMBERS_MAX: usize = 16;
 pub const UNCONFIRMED_MAX: usize = 512;
 /// How long a membership that has ended is kept, so that errors and warnings can name it.
 pub const ENDED_KEPT: Duration = Duration::from_secs(30 * 86_400);
+/// How long before an unconfirmed membership ends a member returns to an earlier confirmation.
+pub const HANDBACK: Duration = Duration::from_secs(3_600);
 /// Total size of the notices in one message.
 pub const BATCH_BYTES_MAX: usize = 48 * 1_024;
 /// Bytes of notices that one peer can request per [`ROUND`].

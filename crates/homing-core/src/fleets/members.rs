@@ -9,7 +9,7 @@ use homing_base::{NodeId, Now, Record};
 
 use super::directory::Member;
 use super::limits::{MEMBERS_CACHED_MAX, MEMBERS_MAX, TWINS_GONE_MAX};
-use super::{Fleets, Status};
+use super::{Fleets, Status, is_provisional};
 use crate::io::FleetChange;
 
 /// Whether a membership is important enough to evict another.
@@ -151,9 +151,12 @@ impl Fleets {
         }
         let is_better = match directory.member(node).map(|known| &known.membership) {
             Some(known) => {
-                let is_valid = directory.ledger.check(now.wall, known).is_ok();
-                (membership.generation(), validity.is_ok(), membership.from)
-                    > (known.generation(), is_valid, known.from)
+                let rank = |it: &Membership| {
+                    let is_valid = directory.ledger.check(now.wall, it).is_ok();
+                    let can_return = is_valid || directory.ledger.can_return(now.wall, it);
+                    (it.generation(), is_valid, can_return, !is_provisional(it), it.from)
+                };
+                known != membership && rank(membership) > rank(known)
             }
             None => {
                 let contested = directory.holder_for(now.wall, membership).is_some();
@@ -178,8 +181,12 @@ impl Fleets {
         self.queue_change(id, node);
         let reported = self.first_report(&membership);
         let status = self.current_status(id, node, reported.as_ref());
+        let would_hear_departure = node != self.me && self.hears_departure_of(node);
         let directory = &mut self.fleet_mut(id).directory;
         let old = directory.member(node);
+        let displaced = old.filter(|old| would_hear_departure && !old.left).and_then(|old| {
+            (old.membership.since != membership.since).then(|| old.membership.clone())
+        });
         let is_renewal = old.is_some_and(|old| {
             old.membership.invitation().key == membership.invitation().key
                 && old.membership.since == membership.since
@@ -198,6 +205,7 @@ impl Fleets {
             status,
             reported,
             pending: None,
+            displaced,
             used: now.mono,
         });
         let is_valid = directory.valid(now.wall, node).is_some();
@@ -211,6 +219,7 @@ impl Fleets {
         if let Some(previous) = previous {
             self.carry_over(now, &previous);
         }
+        self.confirm_arrival(now, &membership);
         self.report_unconfirmed(now, &membership);
         if is_valid && !is_renewal {
             // A counter that has lost its store rebuilds its count from the memberships it signed.
@@ -240,6 +249,12 @@ impl Fleets {
         }
         let awaits_word = !self.public && directory.is_shared(claim) && self.has_informed_seed(id);
         awaits_word.then(Status::default)
+    }
+
+    /// Returns whether this node would know if the member had left. Only then can it tell a member
+    /// that has lost its store from one that has chosen an older token.
+    pub(super) fn hears_departure_of(&self, node: NodeId) -> bool {
+        self.public || self.peers.contains_key(&node)
     }
 
     fn is_full(&self, id: FleetId) -> bool {

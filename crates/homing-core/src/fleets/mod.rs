@@ -3,8 +3,10 @@
 //! | module | job |
 //! |---|---|
 //! | `sync` | hellos, and the replication of ledgers |
-//! | `own` | joining, renewing, leaving, and counting an invitation's uses |
+//! | `own`, `basis` | joining, renewing and leaving, and the invitation that this agent uses |
+//! | `counters` | counting an invitation's uses |
 //! | `confirmations` | the way of unconfirmed members to a signer, and of its confirmations back |
+//! | `custody` | a relay that looks after a fleet |
 //! | `members`, `directory` | the known memberships and their names |
 //! | `lookups`, `queries`, `watches` | lookups and the roster, and the later changes of a name |
 //! | `status`, `suspects` | whether a member runs and takes calls |
@@ -18,7 +20,10 @@
 //! Links and streams are not handled here; `agent::fleets` applies the verdicts to them.
 
 mod access;
+mod basis;
 mod confirmations;
+mod counters;
+mod custody;
 mod departures;
 mod directory;
 pub mod limits;
@@ -41,7 +46,7 @@ pub mod wire;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use homing_base::fleet::{FleetId, Ledger, Membership, NoticeId};
+use homing_base::fleet::{FleetId, Ledger, Membership, NoticeId, confirmer_keys};
 use homing_base::{Generation, IdentityKey, Mono, Name, NodeId, Now, PublicKey, Record, RelayRef};
 
 use crate::deadlines::Deadlines;
@@ -49,6 +54,7 @@ use crate::io::{
     Availability, Failure, FleetCause, FleetChange, FleetEvent, FleetFailure, FleetWrite,
     RequestId, Roster,
 };
+pub use basis::is_provisional;
 use directory::Directory;
 use limits::ROUND;
 pub use members::{Affected, Interest};
@@ -64,6 +70,10 @@ pub struct Fleets {
     me: NodeId,
     /// Whether this node carries the fleets of its peers.
     public: bool,
+    /// The keys with which a public node confirms the members of the fleets that trust one of them.
+    confirmers: Vec<IdentityKey>,
+    /// The name for a join without one.
+    default_name: Option<Name>,
     software: String,
     exposed_ports: crate::io::ExposedPorts,
     fleets: BTreeMap<FleetId, Box<Fleet>>,
@@ -104,6 +114,10 @@ struct Fleet {
     /// Includes this agent's own membership.
     directory: Directory,
     application: Option<Application>,
+    /// Whether this agent had nothing stored about the fleet when it joined in this run.
+    may_have_lost_store: bool,
+    /// An earlier membership of this agent, which is weighed once the ledger is current.
+    returned: Option<Membership>,
     administered: bool,
     /// Names that need no lookup, each with the peer that will announce a new holder.
     watched: BTreeMap<Name, NodeId>,
@@ -155,6 +169,10 @@ struct Peer {
     follows: BTreeMap<FleetId, NoticeId>,
     /// The fleets for which it may be able to confirm members.
     administers: BTreeSet<FleetId>,
+    /// The fleets that it says it looks after.
+    looks_after: BTreeSet<FleetId>,
+    /// The members that it knew of each fleet at its first hello; `None` once that is compared.
+    member_counts: BTreeMap<FleetId, Option<u32>>,
     /// The [`wire::REVISION`] in its hello.
     revision: u8,
     /// Its memberships that await a notice authorising their signer.
@@ -192,6 +210,8 @@ impl Fleet {
         Self {
             directory: Directory::new(ledger),
             application: None,
+            may_have_lost_store: false,
+            returned: None,
             administered: false,
             watched: BTreeMap::new(),
             peerings: BTreeMap::new(),
@@ -222,6 +242,8 @@ impl Fleets {
     pub fn new(now: Now, key: IdentityKey, public: bool, software: String) -> Self {
         Self {
             me: key.node_id(),
+            confirmers: if public { confirmer_keys(&key) } else { Vec::new() },
+            default_name: None,
             key,
             public,
             software,
@@ -271,7 +293,7 @@ impl Fleets {
             return;
         }
         match exchange {
-            Exchange::Have { ids, reply } => self.on_have(from, id, ids, reply),
+            Exchange::Have { ids, reply } => self.on_have(now, from, id, ids, reply),
             Exchange::Notices { notices, digest } => {
                 self.on_notices(now, from, id, &notices, digest)
             }
@@ -314,6 +336,7 @@ impl Fleets {
         self.finish_queries(now);
         if self.next_round <= now.mono {
             self.next_round = now.mono.after(ROUND);
+            self.confirm_all(now);
             self.sweep(now);
             self.suspects.sweep(now.mono);
             self.compare_ledgers();

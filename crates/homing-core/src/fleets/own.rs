@@ -1,27 +1,34 @@
-//! This agent's own part in fleets: joining, renewing, leaving, publishing and counting uses.
+//! This agent's own part in fleets: joining, renewing, leaving and publishing.
 
 use std::time::Duration;
 
-use homing_base::fleet::{FleetError, FleetId, Ledger, Membership, Notice, Terms, Token};
-use homing_base::{Name, NodeId, Now, PublicKey, Wall};
+use homing_base::fleet::{
+    FleetError, FleetId, Invitation, Ledger, Membership, NamePattern, Notice, Terms, Token,
+};
+use homing_base::{Name, Now, Wall};
 
-use super::limits::{APPLICATION_RETRY, FLEETS_MAX};
+use super::basis::{self, Sources, is_provisional};
+use super::limits::FLEETS_MAX;
 use super::rows::Row;
-use super::wire::Exchange;
 use super::{Application, Fleet, Fleets, failure};
 use crate::io::{Failure, FleetCause, FleetChange};
 
 /// The next renewal of this agent's membership.
 pub(super) struct Renewal<'a> {
     own: &'a Membership,
-    /// Its invitation or confirmation, or an extension that it has yet to use.
+    /// Its invitation or confirmation, or a better one that it has yet to use.
     notice: &'a Notice,
     pub at: Wall,
 }
 
 impl Fleets {
-    /// Joins a fleet and returns whether anything changed. A token is ignored if it is older than
-    /// that of a membership which can still be used.
+    /// Sets the name that this agent takes if it joins a fleet without one.
+    pub fn set_default_name(&mut self, name: Option<Name>) {
+        self.default_name = name;
+    }
+
+    /// Joins a fleet and returns whether anything changed. The token is ignored if this agent has
+    /// something better. One that has expired gives a [provisional](is_provisional) membership.
     ///
     /// # Errors
     /// Fails if the invitation is known to be unusable for this agent or name.
@@ -34,47 +41,66 @@ impl Fleets {
     ) -> Result<bool, Failure> {
         let notices: Vec<Notice> = token.ledger().notices().cloned().collect();
         let ledger = self.preview(now, notices.clone())?;
-        let (id, invalid) = (ledger.id(), |error| failure(ledger.name(), FleetCause::Own(error)));
-        let old = self.fleets.get(&id).and_then(|fleet| fleet.directory.member(self.me));
-        let old = old.map(|member| member.membership.clone());
-        let usable = old.as_ref().filter(|old| ledger.can_return(now.wall, old));
-        let is_same = |old: &&Membership| old.invitation().key == token.invitation().key;
-        // A boot script passes the same token for years, and it must not undo a later join.
-        if usable
-            .is_some_and(|old| !is_same(&old) && token.notice().issued() < old.notice().issued())
-        {
-            return Ok(false);
-        }
-        let confirmed = usable.filter(is_same).filter(|old| old.is_confirmed());
-        let is_personal = token.invitation().confirmed().is_some();
-        let latest = ledger.invitation(&token.invitation().key).filter(|_| !is_personal);
-        let notice = confirmed.map(Membership::notice).or(latest).unwrap_or(token.notice());
-        let invitation = notice.invitation().unwrap_or(token.invitation());
-        let mut terms = Terms::new(now.wall, self.key.public(), invitation);
-        terms.name = name.or_else(|| old.as_ref()?.name.clone());
-        terms.ephemeral = terms.ephemeral.filter(|forced| *forced).or(ephemeral.then_some(true));
-        // A replaced member must not take its name back just by restarting.
-        let same_claim =
-            old.as_ref().filter(|old| old.name == terms.name && old.has_tags(&terms.tags));
-        terms.since = same_claim.map_or(terms.since, |old| old.since);
-        let unchanged = same_claim.is_some_and(|old| {
-            old.notice() == notice
-                && old.ephemeral == terms.ephemeral
-                && (old.is_confirmed() || old.can_unseal(&self.key))
-        });
-        let start = old.as_ref().map_or(now.wall, |old| start_after(now.wall, old));
-        let membership = match confirmed {
-            Some(old) => old.reissue(start, &self.key, notice, terms),
-            None => Membership::issue(start, &self.key, notice, token.secret(), terms),
-        };
-        let membership = membership.map_err(invalid)?;
-        match ledger.check(now.wall, &membership) {
-            Ok(()) | Err(FleetError::Uncounted) => {
-                ledger.check_name(now.wall, &membership).map_err(invalid)?
+        let id = ledger.id();
+        let invalid = |error| failure(ledger.name(), FleetCause::Own(error));
+        let own = self.fleets.get(&id).and_then(|fleet| fleet.directory.member(self.me));
+        let held = own.map(|member| &member.membership);
+        let confirmation = own.and_then(|member| member.pending.as_ref());
+        let sources = Sources { held, confirmation, token: Some(token), returned: None };
+        let offered = basis::offer(&ledger, token);
+        let best = basis::choose(now.wall, &ledger, self.me, sources);
+        let notice = match best {
+            Some(best) if invitation_of(best).key == token.invitation().key => best,
+            // A boot script passes the same token for years, and it must not undo a later join.
+            Some(best) if offered.issued() < best.issued() => return Ok(false),
+            // A later token that is about to end would only be handed back.
+            Some(_) if basis::handback(offered).is_some_and(|at| at <= now.wall) => {
+                return match invitation_of(offered).expires {
+                    at if at <= now.wall => Err(invalid(FleetError::InvitationExpired { at })),
+                    _ => Ok(false),
+                };
             }
-            Err(error) => return Err(invalid(error)),
-        }
-        self.open(id, ledger.name());
+            // The checks below say why the token cannot be used.
+            _ => offered,
+        };
+        let invitation = invitation_of(notice);
+        let mut terms = Terms::new(now.wall, self.key.public(), invitation);
+        terms.name = assigned_name(invitation).or(name).or_else(|| held?.name.clone());
+        terms.ephemeral = terms.ephemeral.filter(|forced| *forced).or(ephemeral.then_some(true));
+        let standing = held.filter(|held| !is_provisional(held));
+        // A replaced member must not take its name back just by restarting.
+        let same_claim = standing.filter(|it| it.name == terms.name && it.has_tags(&terms.tags));
+        terms.since = same_claim.map_or(terms.since, |held| held.since);
+        let unchanged = same_claim.is_some_and(|held| {
+            held.notice() == notice
+                && held.ephemeral == terms.ephemeral
+                && (held.is_confirmed() || held.can_unseal(&self.key))
+        });
+        // The fleet may have extended the invitation, or may still know this identity.
+        let is_late = invitation.expires <= now.wall
+            && standing.is_none_or(|held| held.notice().issued() < notice.issued());
+        let start = if is_late {
+            Wall(invitation.expires.0.saturating_sub(1))
+        } else {
+            held.map_or(now.wall, |held| start_after(now.wall, held))
+        };
+        let sign = |terms| {
+            let membership = Membership::issue(start, &self.key, notice, token.secret(), terms)?;
+            match ledger.check(now.wall, &membership) {
+                Ok(()) | Err(FleetError::Uncounted) => {}
+                Err(FleetError::InvitationExpired { .. }) if is_late => {}
+                Err(error) => return Err(error),
+            }
+            ledger.check_name(now.wall, &membership).map(|()| membership)
+        };
+        // The machine's name is only a suggestion, which the invitation may not allow.
+        let mut suggested = terms.clone();
+        suggested.name = self.default_name.clone();
+        let is_nameless = terms.name.is_none() && standing.is_none();
+        let named = is_nameless.then(|| sign(suggested).ok()).flatten();
+        let membership = named.map_or_else(|| sign(terms), Ok).map_err(invalid)?;
+        let is_unknown = held.is_none() && !self.left.contains(&id);
+        self.open(id, ledger.name()).may_have_lost_store |= is_unknown;
         self.merge(now, id, notices, None);
         if self.left.remove(&id) {
             self.write(id, Row::Left, None);
@@ -107,6 +133,12 @@ impl Fleets {
             self.broadcast_hello();
         }
         Ok(changed)
+    }
+
+    /// Adds and spreads the notices of a fleet that this node carries, and returns whether any was new.
+    pub fn pass_on(&mut self, now: Now, notices: Vec<Notice>) -> bool {
+        let id = notices.first().map(Notice::fleet).filter(|id| self.fleets.contains_key(id));
+        id.is_some_and(|id| self.merge(now, id, notices, None))
     }
 
     /// Returns the ledger that would result from the notices, if this agent can take on the fleet.
@@ -151,21 +183,67 @@ impl Fleets {
     /// Takes back a membership that this identity signed before it lost its store.
     pub(super) fn recover(&mut self, now: Now, membership: &Membership) {
         let (id, name) = (membership.fleet(), membership.fleet_name());
-        let held = self.fleets.get(&id).and_then(|fleet| self.latest(fleet));
-        // The first recovered copy may be from an invitation that has since been replaced.
-        let is_lost = held
-            .is_none_or(|held| held.notice() != membership.notice() && held.from < membership.from);
-        if !is_lost || self.left.contains(&id) || self.check_room(id, name).is_err() {
+        if self.left.contains(&id) || self.check_room(id, name).is_err() {
             return;
         }
-        if membership.generation() == self.key.generation() {
-            if held.is_none() {
-                self.note_recovery(id);
+        let is_own_key = membership.generation() == self.key.generation();
+        let is_earlier_key = membership.generation() < self.key.generation();
+        let fleet = self.fleets.get(&id);
+        let knows_its_past = fleet.is_some_and(|fleet| !fleet.may_have_lost_store);
+        match fleet.and_then(|fleet| self.latest(fleet)) {
+            Some(held) if held == membership => {}
+            // It has given that one up, for example by leaving and taking an older token.
+            Some(held)
+                if knows_its_past && !is_provisional(held) && held.from > membership.from => {}
+            // A thief with an earlier key cannot have signed a confirmation.
+            Some(_) if is_own_key || (is_earlier_key && membership.is_confirmed()) => {
+                let returned = &mut self.fleet_mut(id).returned;
+                let rank = |membership: &Membership| basis::rank(membership.notice());
+                if returned.as_ref().is_none_or(|other| rank(other) < rank(membership)) {
+                    *returned = Some(membership.clone());
+                }
             }
-            self.open(id, name);
-            self.adopt(now, membership.clone());
-        } else if held.is_none() && membership.generation() < self.key.generation() {
-            self.take_over_returned(now, membership);
+            Some(_) => {}
+            None if is_own_key => {
+                self.note_recovery(id);
+                self.open(id, name).may_have_lost_store = true;
+                self.adopt(now, membership.clone());
+            }
+            None if is_earlier_key => self.take_over_returned(now, membership),
+            None => {}
+        }
+    }
+
+    /// Weighs a returned membership against the one in use. That needs a current ledger, which
+    /// arrives after the membership.
+    pub(super) fn weigh_returned(&mut self, now: Now, id: FleetId) {
+        let Some(returned) = self.fleet_mut(id).returned.take() else { return };
+        let fleet = &self.fleets[&id];
+        let Some(held) = self.latest(fleet) else { return };
+        let sources = Sources { returned: Some(&returned), ..self.sources_in(fleet) };
+        let best = basis::choose(now.wall, &fleet.directory.ledger, self.me, sources);
+        let is_its = |it: &Membership, notice| it.invitation().key == invitation_of(notice).key;
+        // The name of the new machine must not replace the one that the member had.
+        let is_unnamed = held.name == self.default_name && held.name != returned.name;
+        // Callers may have the returned one, and prefer whichever began later.
+        let is_behind = returned.from > held.from;
+        let notice = best.filter(|best| *best != held.notice() || is_unnamed || is_behind);
+        if let Some(notice) = notice {
+            let signer =
+                if is_its(held, notice) && !held.is_confirmed() { held } else { &returned };
+            let previous = if is_unnamed || is_provisional(held) { &returned } else { held };
+            let mut terms = self.terms_under(now, notice, previous);
+            if !is_unnamed && held.name.is_some() {
+                terms.name = self.terms_under(now, notice, held).name;
+            }
+            let start = start_after(now.wall, held).max(start_after(now.wall, &returned));
+            match signer.reissue(start, &self.key, notice, terms) {
+                Ok(membership) => self.adopt(now, membership),
+                Err(error) => tracing::debug!(%error, "cannot take the membership back"),
+            }
+        }
+        if returned.is_confirmed() {
+            self.confirm(now, vec![returned.notice().clone()]);
         }
     }
 
@@ -184,19 +262,32 @@ impl Fleets {
         self.broadcast_hello();
     }
 
-    /// Signs the membership again under a confirmation, and so forgets the invitation's secret.
-    pub(super) fn adopt_confirmation(&mut self, now: Now, notice: &Notice) {
-        let Some(own) = self.latest(&self.fleets[&notice.fleet()]) else { return };
-        if notice.invitation().is_some_and(|confirmed| confirmed.key == own.invitation().key) {
-            self.reissue(now, &own.clone(), notice);
-        }
-    }
-
     fn reissue(&mut self, now: Now, own: &Membership, notice: &Notice) {
-        match own.reissue(start_after(now.wall, own), &self.key, notice, Terms::clone(own)) {
+        let terms = self.terms_under(now, notice, own);
+        match own.reissue(start_after(now.wall, own), &self.key, notice, terms) {
             Ok(renewed) => self.adopt(now, renewed),
             Err(error) => tracing::debug!(%error, "cannot renew the membership"),
         }
+    }
+
+    /// Returns the terms that continue a membership under an invitation or a confirmation.
+    fn terms_under(&self, now: Now, notice: &Notice, previous: &Membership) -> Terms {
+        let invitation = invitation_of(notice);
+        let mut terms = Terms::new(now.wall, self.key.public(), invitation);
+        let fits = |name: &Name| invitation.names.as_ref().is_none_or(|names| names.matches(name));
+        terms.name = assigned_name(invitation).or(previous.name.clone().filter(fits));
+        if previous.invitation().ephemeral != Some(true) {
+            terms.ephemeral = terms.ephemeral.max(previous.ephemeral);
+        }
+        if !is_provisional(previous) {
+            terms.since = previous.since;
+        }
+        terms
+    }
+
+    fn sources_in<'a>(&self, fleet: &'a Fleet) -> Sources<'a> {
+        let confirmation = fleet.directory.member(self.me).and_then(|own| own.pending.as_ref());
+        Sources { held: self.latest(fleet), confirmation, ..Sources::default() }
     }
 
     /// Returns the open application, or else the membership.
@@ -209,30 +300,29 @@ impl Fleets {
     /// Returns what to renew and when, unless a renewal would not help.
     pub(super) fn renewal<'a>(&self, now: Now, fleet: &'a Fleet) -> Option<Renewal<'a>> {
         let (own, ledger) = (self.latest(fleet)?, &fleet.directory.ledger);
-        let stands = |notice: &Notice| ledger.check_standing(self.me, notice).is_ok();
-        let extension = ledger.latest_invitation(own).filter(|notice| {
-            let expires = notice.invitation().map(|latest| latest.expires).unwrap_or_default();
-            expires > start_after(now.wall, own)
-                && (expires > own.invitation().expires || !stands(own.notice()))
-                && stands(notice)
-        });
-        let notice = extension.unwrap_or(own.notice());
+        let sources = self.sources_in(fleet);
+        let best = basis::choose(start_after(now.wall, own), ledger, self.me, sources);
+        let notice = best.unwrap_or(own.notice());
         let refused = fleet.application.as_ref().filter(|application| application.retry.is_none());
         if refused.is_some_and(|refused| refused.membership.notice() == notice) {
             return None;
         }
-        let at = match ledger.check(now.wall, own) {
-            _ if extension.is_some() => now.wall,
+        let due = match ledger.check(now.wall, own) {
+            _ if notice != own.notice() => Some(now.wall),
             Ok(()) | Err(FleetError::Expired { .. } | FleetError::Uncounted)
                 if own.until < own.invitation().expires =>
             {
-                own.from.after(own.until.since(own.from) / 2)
+                Some(own.from.after(own.until.since(own.from) / 2))
             }
             // The membership was signed while this host's clock was ahead.
-            Err(FleetError::FromTheFuture { .. }) if own.notice().signed() <= now.wall => now.wall,
-            _ => return None,
+            Err(FleetError::FromTheFuture { .. }) if own.notice().signed() <= now.wall => {
+                Some(now.wall)
+            }
+            _ => None,
         };
-        Some(Renewal { own, notice, at })
+        let handback =
+            sources.confirmation.and(basis::handback(notice)).filter(|at| *at > now.wall);
+        Some(Renewal { own, notice, at: due.into_iter().chain(handback).min()? })
     }
 
     pub(super) fn renew(&mut self, now: Now, id: FleetId) {
@@ -241,107 +331,15 @@ impl Fleets {
             self.reissue(now, &own, &notice);
         }
     }
-
-    /// Lists the counters that this agent needs a link to.
-    pub fn counters(&self) -> impl Iterator<Item = NodeId> {
-        let applications = self.fleets.values().filter_map(|fleet| fleet.application.as_ref());
-        applications
-            .filter(|open| open.retry.is_some())
-            .filter_map(|open| counter_of(&open.membership))
-    }
-
-    /// Sends the application to the counter if it is due.
-    pub(super) fn apply(&mut self, now: Now, id: FleetId) {
-        let Fleet { application: Some(open), directory, .. } = self.fleet_mut(id) else { return };
-        if open.retry.is_none_or(|at| at > now.mono) {
-            return;
-        }
-        let is_hopeless = matches!(
-            directory.ledger.check(now.wall, &open.membership),
-            Err(FleetError::Removed { .. }
-                | FleetError::Revoked { .. }
-                | FleetError::Closed { .. }
-                | FleetError::Outdated { .. }
-                | FleetError::InvitationExpired { .. })
-        );
-        open.retry = (!is_hopeless).then(|| now.mono.after(APPLICATION_RETRY));
-        let membership = open.membership.clone();
-        match counter_of(&membership) {
-            Some(counter) if counter == self.me => {
-                self.on_application(now, counter, id, membership.bytes())
-            }
-            Some(counter) if self.follows(counter, id) => {
-                self.send(counter, id, Exchange::Apply(membership.bytes().to_vec().into()));
-            }
-            _ => {}
-        }
-    }
-
-    pub(super) fn on_application(&mut self, now: Now, from: NodeId, id: FleetId, bytes: &[u8]) {
-        let Ok(application) = Membership::parse(bytes) else { return };
-        let fleet = &self.fleets[&id];
-        // A host that was removed or revoked loses every role.
-        let is_barred = fleet.directory.member(self.me).is_some_and(|own| {
-            fleet.directory.ledger.check_standing(self.me, own.membership.notice()).is_err()
-        });
-        let is_proper = fleet.involves(self.me)
-            && !is_barred
-            && application.node_id() == from
-            && counter_of(&application) == Some(self.me)
-            && fleet.directory.ledger.check(now.wall, &application) == Err(FleetError::Uncounted);
-        if !is_proper {
-            return;
-        }
-        match self.count_use(&application).then(|| application.certify(&self.key)) {
-            decision if from == self.me => self.on_decision(now, from, id, decision),
-            Some(certificate) => self.send(from, id, Exchange::Certificate(certificate.into())),
-            None => self.send(from, id, Exchange::UsedUp),
-        }
-    }
-
-    /// Records a use if this agent is the counter, and returns whether it is within the limit.
-    pub(super) fn count_use(&mut self, membership: &Membership) -> bool {
-        let (id, node, invitation) =
-            (membership.fleet(), membership.node_id(), membership.invitation());
-        let fleet = &self.fleets[&id];
-        // A confirmation does not repeat the use limit.
-        let listed =
-            || fleet.directory.ledger.invitation(&invitation.key)?.invitation()?.use_limit();
-        let has_room = invitation.use_limit().or_else(listed).is_some_and(|limit| {
-            limit.counter == self.key.public() && self.uses_of(id, invitation.key) < limit.count
-        });
-        if has_room && fleet.involves(self.me) && self.uses.insert((id, invitation.key, node)) {
-            self.write(id, Row::Use(invitation.key, node), Some(&[1]));
-        }
-        self.uses.contains(&(id, invitation.key, node))
-    }
-
-    pub(super) fn uses_of(&self, id: FleetId, invitation: PublicKey) -> u32 {
-        let range = (id, invitation, NodeId([0; 32]))..=(id, invitation, NodeId([0xff; 32]));
-        self.uses.range(range).count().try_into().unwrap_or(u32::MAX)
-    }
-
-    pub(super) fn on_decision(
-        &mut self,
-        now: Now,
-        from: NodeId,
-        id: FleetId,
-        certificate: Option<Vec<u8>>,
-    ) {
-        let open = self.fleets.get_mut(&id).and_then(|fleet| fleet.application.as_mut());
-        let Some(open) = open.filter(|open| counter_of(&open.membership) == Some(from)) else {
-            return;
-        };
-        match certificate.map(|certificate| open.membership.accept(&self.key, certificate)) {
-            Some(Ok(membership)) => self.adopt(now, membership),
-            Some(Err(error)) => tracing::debug!(%error, "certificate refused"),
-            None => open.retry = None,
-        }
-    }
 }
 
-fn counter_of(membership: &Membership) -> Option<NodeId> {
-    membership.invitation().use_limit().map(|limit| limit.counter.node_id())
+fn invitation_of(notice: &Notice) -> &Invitation {
+    notice.invitation().expect("memberships, tokens and confirmations have an invitation")
+}
+
+/// Returns the name that a confirmation gives its member, whatever the member calls itself.
+fn assigned_name(invitation: &Invitation) -> Option<Name> {
+    invitation.confirmed().and(invitation.names.as_ref()).and_then(NamePattern::only_name)
 }
 
 /// Returns the start of the next period. It must be later than the last one's to replace it, unless

@@ -10,7 +10,7 @@ use std::time::Duration;
 use homing_base::fleet::{FleetError, FleetId, Ledger, Membership, Notice};
 use homing_base::{Mono, Name, NodeId, Now, Record, UnverifiedRecord};
 
-use super::directory::{Directory, Member};
+use super::directory::{Directory, Member, has_dropped_out};
 use super::limits::{
     EPHEMERAL_GRACE, FIND_PATIENCE, FIND_REPEAT_BUSY, FIND_REPEAT_FIRST, FIND_TIMEOUT, HANDOVER,
     PAGE_MEMBERS_MAX, ROSTER_TIMEOUT, SOURCES_MAX,
@@ -237,21 +237,42 @@ impl Fleets {
         listing
     }
 
-    /// Lists the valid members and, with `absent`, those that can return.
+    /// Lists the valid members and, with `absent`, those that can return or have dropped out.
     fn listings_after(&self, now: Now, id: FleetId, after: NodeId, absent: bool) -> Vec<Listing> {
         let directory = &self.fleets[&id].directory;
         let listed = directory.after(after).filter_map(|member| {
             if directory.ledger.check(now.wall, &member.membership).is_ok() {
                 return Some(self.listing(now, directory, member));
             }
-            let can_return =
-                !member.membership.is_ephemeral() && directory.can_return(now.wall, member);
-            (absent && can_return).then(|| Listing {
+            (absent && directory.is_absent(now.wall, member)).then(|| Listing {
                 holds_name: directory.is_listed_by_name(now.wall, &member.membership),
                 ..self.listing(now, directory, member)
             })
         });
         listed.take(PAGE_MEMBERS_MAX).collect()
+    }
+
+    /// Lists up to `count` of the members that this node knows itself, like a page of the roster.
+    #[must_use]
+    pub fn known_members(
+        &self,
+        now: Now,
+        id: FleetId,
+        after: NodeId,
+        count: usize,
+    ) -> Vec<RosterEntry> {
+        let Some(directory) = self.fleets.get(&id).map(|fleet| &fleet.directory) else {
+            return Vec::new();
+        };
+        let entries = directory.after(after).filter(|member| !member.left).filter_map(|member| {
+            let mut entry = self.entry(now, directory, member);
+            if directory.check(now.wall, member).is_err() {
+                entry.holds_name = directory.is_listed_by_name(now.wall, &member.membership);
+                return directory.is_absent(now.wall, member).then_some(entry);
+            }
+            (!is_long_offline(now, &entry)).then_some(entry)
+        });
+        entries.take(count).collect()
     }
 
     pub(super) fn on_list(
@@ -454,7 +475,11 @@ impl Fleets {
                 (record_in(now, &listing), listing);
             let confirmation =
                 pending.or(membership.is_confirmed().then(|| membership.notice().id()));
-            let entry = RosterEntry { membership, confirmation, holds_name, record, presence };
+            let directory = &self.fleets[&id].directory;
+            let known = directory.member(membership.node_id());
+            let pending = known.and_then(|it| directory.usable_pending(now.wall, it)).cloned();
+            let entry =
+                RosterEntry { membership, confirmation, pending, holds_name, record, presence };
             page.add(entry, self.is_seed(id, from));
         }
         page.next = page.next.into_iter().chain(last.filter(|_| is_full)).min();
@@ -495,16 +520,18 @@ impl Page {
     }
 }
 
-/// Returns whether a listed member is valid or can return. A pending confirmation is not checked,
-/// because a list grants nothing.
+/// Returns whether a listed member is valid, can return or has dropped out. A pending confirmation
+/// is not checked, because a list grants nothing.
 fn is_listed(now: Now, ledger: &Ledger, membership: &Membership, listing: &Listing) -> bool {
     match ledger.check(now.wall, membership) {
         Ok(()) => true,
-        Err(FleetError::Expired { .. } | FleetError::InvitationExpired { .. }) => {
-            !membership.is_ephemeral()
-                && (listing.pending.is_some() || ledger.can_return(now.wall, membership))
+        Err(FleetError::Removed { .. }) => false,
+        Err(_) if membership.is_ephemeral() => false,
+        Err(_) => {
+            listing.pending.is_some()
+                || ledger.can_return(now.wall, membership)
+                || has_dropped_out(now.wall, ledger, membership)
         }
-        Err(_) => false,
     }
 }
 

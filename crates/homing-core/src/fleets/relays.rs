@@ -76,6 +76,14 @@ impl Fleets {
         theirs.zip(self.ledger(id)).is_some_and(|(digest, ledger)| *digest == ledger.digest())
     }
 
+    /// Counts the connected peers that have confirmed that, and all that follow the fleet.
+    #[must_use]
+    pub fn spread(&self, id: FleetId) -> (usize, usize) {
+        let digest = self.ledger(id).map(Ledger::digest);
+        let synced = self.followers(id).filter(|(_, peer)| Some(peer.follows[&id]) == digest);
+        (synced.count(), self.followers(id).count())
+    }
+
     /// Returns whether any connected peer has confirmed that.
     pub(crate) fn has_peer_in_sync(&self, id: FleetId) -> bool {
         let digest = self.ledger(id).map(Ledger::digest);

@@ -93,6 +93,7 @@ fn parse_member(value: &[u8]) -> Option<Member> {
         status,
         reported,
         pending,
+        displaced: None,
         used,
     })
 }

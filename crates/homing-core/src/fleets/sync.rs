@@ -10,10 +10,11 @@ use homing_base::fleet::{Body, FleetError, FleetId, Ledger, Membership, Notice, 
 use homing_base::{Mono, Name, NodeId, Now, RelayRef};
 use minicbor::bytes::ByteVec;
 
+use super::custody::trusted_key;
 use super::limits::{BATCH_BYTES_MAX, CARRIED_MAX, FLEETS_MAX, HANDOVER, SYNC_BYTES_MAX};
 use super::rows::Row;
 use super::wire::{Exchange, FleetHello, FleetMessage, REVISION, Summary};
-use super::{Fleets, FleetsOutput, Interest, Peer, PeerInfo};
+use super::{Fleet, Fleets, FleetsOutput, Interest, Peer, PeerInfo};
 use crate::io::FleetChange;
 
 /// The reason for sending a hello.
@@ -157,10 +158,15 @@ impl Fleets {
                     name: ledger.name().clone(),
                     digest: ledger.digest(),
                     administers: fleet.administered.then_some(true),
+                    members: fleet.directory.len().try_into().ok().filter(|_| self.public),
+                    looks_after: trusted_key(&self.confirmers, ledger).map(|_| true),
                 });
             }
-            own.extend(fleet.directory.member(self.me));
-            lost.extend(theirs.filter(|_| kind == HelloKind::Reply && (!followed || self.public)));
+            own.extend(fleet.directory.member(self.me).map(|member| &member.membership));
+            if let Some(theirs) = theirs.filter(|_| kind == HelloKind::Reply) {
+                lost.extend(Some(&theirs.membership).filter(|_| !followed || self.public));
+                lost.extend(&theirs.displaced);
+            }
         }
         // A node without fleets only writes to peers that may have a membership to return.
         if fleets.is_empty() && (kind == HelloKind::Refresh || !peer.hello_received) {
@@ -169,7 +175,7 @@ impl Fleets {
         peer.hello_sent = true;
         let shown =
             own.into_iter().chain(lost).take(2 * FLEETS_MAX).filter(|_| kind != HelloKind::Refresh);
-        let memberships = shown.map(|member| member.membership.bytes().to_vec().into()).collect();
+        let memberships = shown.map(|membership| membership.bytes().to_vec().into()).collect();
         let (reply, revision) = (kind == HelloKind::Open, Some(REVISION));
         let hello = FleetHello { fleets, memberships, reply, revision };
         self.outputs.push_back(FleetsOutput::Send(node, FleetMessage::FleetHello(hello)));
@@ -184,6 +190,12 @@ impl Fleets {
         peer.revision = hello.revision.unwrap_or(0);
         let administered = hello.fleets.iter().filter(|summary| summary.administers == Some(true));
         peer.administers = administered.map(|summary| summary.fleet).collect();
+        let wards = hello.fleets.iter().filter(|summary| summary.looks_after == Some(true));
+        peer.looks_after = wards.map(|summary| summary.fleet).collect();
+        peer.member_counts.retain(|id, _| peer.follows.contains_key(id));
+        for summary in hello.fleets.iter().filter(|_| peer.info.seed) {
+            peer.member_counts.entry(summary.fleet).or_insert(summary.members);
+        }
         let allowance = if peer.info.seed { CARRIED_MAX } else { FLEETS_MAX };
         for summary in hello.fleets.iter().take(allowance) {
             self.carry(summary.fleet, &summary.name);
@@ -213,11 +225,28 @@ impl Fleets {
             if is_first {
                 self.on_follower(now, from, id);
             }
-            self.offer_confirmations(now, from, id);
+            self.offer_confirmations(now, from, id, is_first || hello.reply);
+            self.on_ledger_compared(now, from, id);
             if let Some(application) = self.fleets.get_mut(&id).and_then(|f| f.application.as_mut())
             {
                 application.retry = application.retry.and(Some(now.mono));
             }
+        }
+    }
+
+    /// Does the work that waits until a peer has the same ledger.
+    fn on_ledger_compared(&mut self, now: Now, from: NodeId, id: FleetId) {
+        let is_waiting = |fleet: &Fleet| fleet.returned.is_some() || fleet.administered;
+        if self.fleets.get(&id).is_some_and(|it| is_waiting(it)) && self.is_in_sync(from, id) {
+            self.weigh_returned(now, id);
+            self.restock(now, from, id);
+        }
+    }
+
+    /// Returns a peer's membership to it, after that has come from elsewhere.
+    pub(super) fn return_membership(&mut self, node: NodeId) {
+        if self.has_hello_from(node) {
+            self.send_hello(node, HelloKind::Reply);
         }
     }
 
@@ -284,14 +313,41 @@ impl Fleets {
         self.send(to, id, Exchange::Have { ids, reply });
     }
 
-    pub(super) fn on_have(&mut self, from: NodeId, id: FleetId, ids: Vec<NoticeId>, reply: bool) {
+    /// Drops what was published here while the clock was ahead, and that a seed has refused. It would
+    /// keep the ledgers apart until its date. The signer signs it again.
+    fn withdraw_refused(&mut self, now: Now, id: FleetId, theirs: &BTreeSet<NoticeId>) {
+        let ledger = &mut self.fleet_mut(id).directory.ledger;
+        let is_refused =
+            |it: &Notice| it.is_from_the_future(now.wall) && !theirs.contains(&it.id());
+        if !ledger.notices().any(is_refused) {
+            return;
+        }
+        let mut dropped: Vec<_> = ledger.notices().map(Notice::id).collect();
+        ledger.withdraw(is_refused);
+        dropped.retain(|notice| !ledger.contains(*notice));
+        for notice in dropped {
+            self.write(id, Row::Notice(notice), None);
+        }
+    }
+
+    pub(super) fn on_have(
+        &mut self,
+        now: Now,
+        from: NodeId,
+        id: FleetId,
+        ids: Vec<NoticeId>,
+        reply: bool,
+    ) {
+        let theirs: BTreeSet<NoticeId> = ids.into_iter().collect();
+        if self.fleets[&id].administered && self.is_seed(id, from) {
+            self.withdraw_refused(now, id, &theirs);
+        }
         let Some(peer) =
             self.peers.get_mut(&from).filter(|peer| peer.synced_bytes < SYNC_BYTES_MAX)
         else {
             return;
         };
         let ledger = &self.fleets[&id].directory.ledger;
-        let theirs: BTreeSet<NoticeId> = ids.into_iter().collect();
         let missing: Vec<_> =
             ledger.notices().filter(|notice| !theirs.contains(&notice.id())).cloned().collect();
         peer.synced_bytes += missing.iter().map(|notice| notice.bytes().len()).sum::<usize>();
@@ -337,7 +393,11 @@ impl Fleets {
         self.merge(now, id, parsed, Some(from));
         if !notices.is_empty() {
             self.send_notices(&[from], id, &[]);
+        } else {
+            // It has refused its confirmation if that came before the signer's delegation.
+            self.offer_own_confirmation(now, from, id);
         }
+        self.on_ledger_compared(now, from, id);
     }
 
     /// Stores, reports and forwards the new notices, and returns whether there were any.
@@ -365,17 +425,14 @@ impl Fleets {
         changes.extend(FleetChange::of_issuers(&before, &directory.ledger));
         // Members that lose their invitation, or that only a snapshot removes, are not named.
         let named: BTreeSet<NodeId> = changes.iter().filter_map(removed_member).collect();
-        let lost = directory.iter().map(|member| &member.membership).filter(|membership| {
-            !named.contains(&membership.node_id())
-                && !directory.ledger.can_return(now.wall, membership)
-                && before.can_return(now.wall, membership)
+        let lost = directory.iter().filter(|member| {
+            !named.contains(&member.membership.node_id())
+                && !directory.can_return(now.wall, member)
+                && before.can_return(now.wall, &member.membership)
         });
-        changes
-            .extend(lost.map(|membership| FleetChange::Removed { member: membership.node_id() }));
-        let retires = |notice: &Notice| {
-            matches!(notice.body(), Body::Rotation { .. } | Body::Dismissal { .. })
-        };
-        let losses = added.iter().any(retires).then(|| before.losses(&directory.ledger));
+        changes.extend(lost.map(|it| FleetChange::Removed { member: it.membership.node_id() }));
+        let losses =
+            added.iter().any(Notice::retires_key).then(|| before.losses(&directory.ledger));
         if let Some(undone) = losses.filter(|losses| !losses.is_empty()).map(FleetChange::Undone) {
             tracing::warn!(fleet = %before.name(), "{undone}");
             changes.push(undone);
@@ -396,6 +453,16 @@ impl Fleets {
             .collect();
         for membership in waiting {
             self.on_presented(now, membership.node_id(), membership.bytes());
+        }
+        if self.fleets[&id].involves(self.me) {
+            self.renew(now, id);
+        }
+        let opens_window = |notice: &Notice| match notice.body() {
+            Body::Invitation(_) => notice.signed() > notice.issued(),
+            body => matches!(body, Body::Confirmer { .. }),
+        };
+        if added.iter().any(opens_window) {
+            self.sign_confirmations(now, id, None);
         }
         self.complete_reports(id);
         self.fleet_mut(id).complete_tags(now);

@@ -62,6 +62,12 @@ pub struct Summary {
     /// Whether the sender administers the fleet, and so asks for its unconfirmed members.
     #[n(4)]
     pub administers: Option<bool>,
+    /// From a public node, the number of memberships that it holds.
+    #[n(5)]
+    pub members: Option<u32>,
+    /// Whether the sender looks after the fleet, and so keeps its members' audit logs.
+    #[n(6)]
+    pub looks_after: Option<bool>,
 }
 
 /// A message about one fleet.
@@ -111,7 +117,8 @@ pub enum Exchange {
     /// Announces that the sender has left the fleet.
     #[n(10)]
     Leave,
-    /// Gives an administrator memberships that need a confirmation.
+    /// Gives an administrator memberships that need a confirmation or have ended for lack of one,
+    /// or a relay those that it has lost.
     #[n(11)]
     Unconfirmed(#[n(0)] Vec<ByteVec>),
     /// Delivers confirmations to their members, or to a node that holds them for the members.

@@ -18,6 +18,8 @@ pub enum FleetCommand {
         token: Box<Token>,
         /// Whether to be dropped from lists soon after stopping.
         ephemeral: bool,
+        /// The name to take if this agent has none, and the fleet knows none for it.
+        default_name: Option<Name>,
     },
     /// Gives up the membership and forgets the fleet.
     Leave(FleetId),
@@ -25,6 +27,8 @@ pub enum FleetCommand {
     Reclaim(FleetId),
     /// Spreads one fleet's notices, and from then on keeps track of all its members.
     Publish(Vec<Notice>),
+    /// Spreads the notices of a fleet that this node carries, on behalf of a signer.
+    PassOn(Vec<Notice>),
     /// Passes confirmations on to their members.
     Confirm(Vec<Notice>),
     /// Fetches one page of a fleet's members.
@@ -78,6 +82,8 @@ pub struct RosterEntry {
     pub membership: Membership,
     /// The ID of its latest confirmation, which it may not have received yet.
     pub confirmation: Option<NoticeId>,
+    /// A verified confirmation that this node holds for it, and that it does not use.
+    pub pending: Option<Notice>,
     /// Whether the name in the membership resolves to this member.
     pub holds_name: bool,
     /// Its newest known record.

@@ -266,8 +266,14 @@ fn fleet_messages_match_their_vectors() {
 
     let (fleet, digest, member) = (FleetId(key().public()), NoticeId([7; 16]), key().node_id());
     let opaque = || vec![0xd2].into();
-    let fleets =
-        vec![Summary { fleet, name: "research".parse().unwrap(), digest, administers: None }];
+    let fleets = vec![Summary {
+        fleet,
+        name: "research".parse().unwrap(),
+        digest,
+        administers: None,
+        members: None,
+        looks_after: None,
+    }];
     let listing = Listing {
         member,
         membership: opaque(),

@@ -7,6 +7,7 @@ use homing_system::spelling;
 
 use super::error::ConfigError;
 use super::layers::{Layers, parsed};
+use crate::machine;
 
 const KEEPERS: &str = "audit.keepers";
 const KEEPERS_MAX: usize = 4;
@@ -19,10 +20,14 @@ const PLACE_BYTES_MAX: usize = 128;
 pub struct HistoryConfig {
     /// The nodes to which this agent sends copies of its log.
     pub keepers: Vec<Keeper>,
+    /// Whether no keeper is set, so that a relay that looks after a fleet of this agent is one.
+    pub follows_fleet: bool,
     /// What the first entry calls this host.
     pub place: Option<String>,
     /// Whether this node accepts copies.
     pub keep: bool,
+    /// Whether that is not set, so that it accepts those of the fleets that it looks after.
+    pub keeps_for_wards: bool,
     /// The limits on the copies that this node keeps for others.
     pub quota: Quota,
     /// The carried fleets whose members it serves; empty for all.
@@ -36,6 +41,14 @@ pub struct Keeper {
     pub name: String,
     /// `None` for the relay's node.
     pub peer: Option<PeerRef>,
+}
+
+impl Keeper {
+    /// Returns the keeper that stands for this agent's relay.
+    #[must_use]
+    pub fn relay() -> Self {
+        Self { name: RELAY.to_owned(), peer: None }
+    }
 }
 
 impl Layers {
@@ -52,17 +65,22 @@ impl Layers {
             bytes_max: bytes("audit.keep_bytes_max")?,
         };
         let (place, keep) = (self.maybe("audit.place", place)?, self.bool("audit.keep"));
-        Ok(HistoryConfig { keepers, place, keep, quota, fleets: self.relay_fleets()? })
+        Ok(HistoryConfig {
+            keepers,
+            follows_fleet: !self.is_set(KEEPERS),
+            place,
+            keep,
+            keeps_for_wards: !self.is_set("audit.keep"),
+            quota,
+            fleets: self.relay_fleets()?,
+        })
     }
 }
 
 impl HistoryConfig {
     /// Returns the label for this host. Only an agent with a keeper logs its host name unasked.
     pub fn place(&self) -> Option<String> {
-        let host = || {
-            let system = nix::sys::utsname::uname().ok()?;
-            place(system.nodename().to_str()?.trim()).ok().filter(|_| !self.keepers.is_empty())
-        };
+        let host = || place(&machine::host_name()?).ok().filter(|_| !self.keepers.is_empty());
         self.place.clone().or_else(host)
     }
 }

@@ -10,29 +10,31 @@ use homing_api::fleet_admin::{
     CheckUpdate, FleetLosses, FullApplyUpdate, FullFleetMember, FullFleetMembers,
 };
 use homing_api::fleet_services::FleetServices;
+use homing_api::fleet_upkeep::FleetMemberships;
 use homing_api::fleets::{
     ApplyUpdate, Fleet, FleetChange, FleetLedgers, FleetList, FleetMember, FleetMembers, JoinFleet,
     LeaveFleet,
 };
 use homing_api::peers::Path;
-use homing_api::{ApiError, Schema, Stamp};
-use homing_base::fleet::{FleetError, FleetId, short_key};
-use homing_base::{Address, NodeId, RelayRef};
+use homing_api::{ApiError, Schema};
+use homing_base::fleet::{FleetError, FleetId, Invitation, short_key};
+use homing_base::{NodeId, RelayRef};
 use homing_control::problem::fleet as problem;
 use homing_core::Command;
 use homing_core::io::{FleetCommand, FleetView, Roster, RosterEntry};
+use homing_fleet::fleet_pass::refusal;
 use homing_fleet::monitor::Monitor;
 use homing_fleet::oidc::limits::SHORT_WAIT;
 use homing_fleet::oidc::workload::Workload;
 use homing_fleet::startup::{Credential, Join};
 use homing_fleet::{
-    Admin, Daemon, Keyring, implement_daemon, losses, roster, select, services, startup, update,
-    view,
+    Admin, Daemon, Keyring, implement_daemon, late_join, losses, roster, select, services, startup,
+    update, view,
 };
 use homing_home::config::Value;
 use homing_home::identity_file;
-use homing_relay::fleet_access::refusal;
 use homing_transport::paths;
+use tracing::warn;
 
 use crate::node::Node;
 
@@ -41,6 +43,9 @@ const SYNC_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to wait for the agent that counts an invitation's uses.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The shortest and the longest time between two looks for changes that are held back.
+const HELD_BACK_PAUSE: Duration = Duration::from_secs(1);
+const HELD_BACK_RETRY: Duration = Duration::from_secs(30);
 
 implement_daemon!(Node);
 
@@ -48,7 +53,7 @@ impl Node {
     /// Returns the operations that sign with the fleet keys in this node's home.
     #[must_use]
     pub fn fleet_admin(&self) -> Admin<'_> {
-        Admin::new(Keyring::of(self.home()), Some(self))
+        Admin::new(Keyring::of(self.home()), Some(self)).online()
     }
 
     /// Lists the fleets that this agent has joined or administers.
@@ -86,10 +91,13 @@ impl Node {
         self.wait_for_fleet(id, COUNT_TIMEOUT, &is_counted).await?;
         let is_settled = |f: &FleetView| {
             let is_alone = f.peers == 0 && (f.administered || !has_route);
-            f.synced > 0 || is_alone || !matches!(f.validity, Some(Ok(())))
+            // A membership that the fleet refuses may give way to one that it still holds.
+            let has_failed = f.peers == 0 && !matches!(f.validity, Some(Ok(())));
+            f.synced > 0 || is_alone || has_failed
         };
         let fleet = self.wait_for_fleet(id, SYNC_TIMEOUT, &is_settled).await?;
-        if let Some(Err(error)) = &fleet.validity {
+        if let Some(Err(error)) = fleet.validity.as_ref().filter(|_| !late_join::is_waiting(&fleet))
+        {
             return Err(problem::of_membership(fleet.ledger.name(), error));
         }
         if fleet.peers == 0 {
@@ -181,7 +189,7 @@ impl Node {
         }
         let describe = |entry: &RosterEntry| {
             let member = self.member(entry, paths.remove(&entry.membership.node_id()));
-            view::member(&ledger, entry, member)
+            view::full_member(&ledger, entry, member)
         };
         let mut members: Vec<FullFleetMember> = roster.iter().map(describe).collect();
         members.sort_by(|a, b| a.membership.name.cmp(&b.membership.name));
@@ -191,6 +199,37 @@ impl Node {
             members,
             complete,
         })
+    }
+
+    /// Lists the members' signed memberships, and the confirmations that they do not use yet.
+    ///
+    /// # Errors
+    /// `not_found` if this agent is not in that fleet.
+    pub async fn fleet_memberships(
+        &self,
+        fleet: Option<&str>,
+    ) -> Result<FleetMemberships, ApiError> {
+        let id = self.fleet(fleet).await?.ledger.id();
+        let (entries, complete) = roster::all(&self.shared.agent, id).await?;
+        Ok(roster::encode(&entries, complete))
+    }
+
+    /// Publishes the rotations and dismissals that wait for the fleet, until the agent stops.
+    pub(crate) async fn publish_held_back(self) {
+        let mut activity = self.shared.dialer.fleet_activity.subscribe();
+        loop {
+            tokio::time::sleep(HELD_BACK_PAUSE).await;
+            activity.mark_unchanged();
+            let admin = self.fleet_admin();
+            if let Err(error) = admin.publish_held_back().await {
+                warn!(%error, "cannot publish the stored fleet changes");
+                tokio::time::sleep(HELD_BACK_RETRY).await;
+            }
+            for note in admin.take_delivery().notes {
+                warn!("{note}");
+            }
+            let _ = tokio::time::timeout(HELD_BACK_RETRY, activity.changed()).await;
+        }
     }
 
     /// Lists the services that members offer, in one fleet or in all of this agent's.
@@ -261,6 +300,11 @@ impl Node {
         let earlier = self.query(|agent| agent.unaware_relays()).await?;
         let published = self.done(ledger.name().as_str(), publish).await;
         let changed = published.map_err(|error| problem::of_update(ledger.name(), error))?.changed;
+        let mut confirmations = update::decode(&request.update)?;
+        confirmations.retain(|it| it.invitation().and_then(Invitation::confirmed).is_some());
+        if !confirmations.is_empty() {
+            self.done("the fleet", Command::Fleet(FleetCommand::Confirm(confirmations))).await?;
+        }
         self.wait_for_new_relays(&earlier).await?;
         let is_settled = |fleet: &FleetView| fleet.synced > 0 || fleet.peers == 0;
         let fleet = self.wait_for_fleet(ledger.id(), SYNC_TIMEOUT, &is_settled).await?;
@@ -319,21 +363,7 @@ impl Node {
     }
 
     pub(super) fn member(&self, entry: &RosterEntry, path: Option<Path>) -> FleetMember {
-        let RosterEntry { membership, record, presence, holds_name, .. } = entry;
-        let relays =
-            record.iter().flat_map(|r| &r.relays).map(|r| format!("relay {}", r.authority()));
-        let direct = record.iter().flat_map(|r| &r.direct).map(ToString::to_string);
-        FleetMember {
-            node_id: membership.node_id(),
-            address: Address::of(&membership.node_id()),
-            membership: homing_control::memberships::membership(membership, *holds_name),
-            is_self: membership.node_id() == self.node_id(),
-            online: presence.online,
-            last_seen: presence.last_seen.map(Stamp),
-            path,
-            locations: direct.chain(relays).collect(),
-            software: presence.software.as_ref().map(|text| text.replace(char::is_control, " ")),
-            moved: presence.moved.map(Stamp),
-        }
+        let is_self = entry.membership.node_id() == self.node_id();
+        FleetMember { is_self, path, ..view::member(entry) }
     }
 }

@@ -78,7 +78,8 @@ impl Mesh {
     pub(super) fn join_fleet(&mut self, run: RunIx) {
         let Some(token) = self.identities[self.runs[run.0].agent.0].token.clone() else { return };
         if self.running_core(run).fleets(self.now_of(run)).is_empty() {
-            let join = FleetCommand::Join { token: Box::new(token), ephemeral: false };
+            let join =
+                FleetCommand::Join { token: Box::new(token), ephemeral: false, default_name: None };
             self.command(run, Command::Fleet(join));
         }
     }

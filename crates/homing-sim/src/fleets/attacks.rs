@@ -119,6 +119,8 @@ impl Fleet {
                 name: self.ledger.name().clone(),
                 digest,
                 administers: None,
+                members: None,
+                looks_after: None,
             }];
             let hello = FleetHello {
                 fleets,

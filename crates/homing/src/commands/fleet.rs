@@ -1,10 +1,12 @@
 //! `homing fleet`: creates, joins and administers fleets.
 //!
-//! Commands sign in this process, so they work without a daemon. A running daemon supplies the
-//! member list and publishes the result.
+//! Commands sign in this process. They hear from the fleet and publish to it through its relays, and
+//! through the daemon if that is running.
 
 mod args;
+mod assignments;
 mod changes;
+mod history;
 mod invite;
 mod issuers;
 mod join;
@@ -14,10 +16,11 @@ mod periods;
 mod policy;
 mod relays;
 mod removals;
+mod report;
 
 use std::path::Path;
 
-use homing_api::{ApiError, Client};
+use homing_api::{ApiError, Client, Code};
 use homing_node::fleet::{Admin, Daemon, Keyring, expect_fleet, startup};
 use homing_node::text_file;
 
@@ -43,14 +46,22 @@ pub(crate) async fn run(session: &Session, args: FleetArgs) -> Outcome {
     let has_own_keys = args.keys.is_none();
     let keyring = args.keys.map_or_else(|| Keyring::of(&session.home), Keyring::at);
     let daemon = launch::running(session).await?.and(Some(session.client()?));
-    let admin = match daemon {
-        Some(client) => Admin::new(keyring, Some(client as &dyn Daemon)),
-        None => {
-            // A damaged configuration must not keep anyone from removing a member.
-            let relays = config::resolved(session, &Vec::new()).map(|config| config.relays);
-            Admin::new(keyring, None).with_relays(relays.unwrap_or_default())
-        }
-    };
+    // A damaged configuration must not keep anyone from removing a member.
+    let relays = config::resolved(session, &Vec::new()).map(|config| config.relays);
+    let is_offline = args.offline;
+    if is_offline && args.command.needs_network() {
+        return Err(
+            ApiError::new(Code::Usage, "this command cannot work offline").hint("omit --offline")
+        );
+    }
+    let daemon = daemon.filter(|_| !is_offline);
+    let mut admin = Admin::new(keyring, daemon.map(|client| client as &dyn Daemon));
+    if daemon.is_none() {
+        admin = admin.with_relays(relays.unwrap_or_default());
+    }
+    if !is_offline {
+        admin = admin.online();
+    }
     let mut context = Context { session, daemon, admin, has_own_keys, fleet: args.fleet };
     context.fleet = context.selected(args.command.fleet()).await?;
     let context = &context;
@@ -67,15 +78,28 @@ pub(crate) async fn run(session: &Session, args: FleetArgs) -> Outcome {
         FleetCommand::Leave(_) => join::leave(context).await,
         FleetCommand::List => overview::list(context).await,
         FleetCommand::Show(_) => overview::show(context).await,
+        FleetCommand::Log(_) => history::log(context).await,
+        FleetCommand::Members { tag, watch: false, .. }
+            if daemon.is_none() && context.has_key().await =>
+        {
+            members::from_relays(context, &tag).await
+        }
         FleetCommand::Members { tag, watch, .. } => {
             members::run(session, context.fleet.as_deref(), &tag, watch).await
         }
         FleetCommand::Policy(command) => policy::run(context, command).await,
         FleetCommand::Relay(command) => relays::run(context, command).await,
-        FleetCommand::Remove { agents, ask } => removals::remove(context, agents, ask.yes).await,
+        FleetCommand::Rename { agent, name } => assignments::rename(context, agent, &name).await,
+        FleetCommand::Retag { agent, tags, .. } => assignments::retag(context, agent, tags).await,
+        FleetCommand::Remove { away: Some(away), ask, .. } => {
+            removals::remove_absent(context, away, ask.yes).await
+        }
+        FleetCommand::Remove { agents, ask, .. } => {
+            removals::remove(context, agents, ask.yes).await
+        }
         FleetCommand::Readmit { agent } => removals::readmit(context, agent).await,
-        FleetCommand::Revoke { invitation, ask } => {
-            removals::revoke(context, invitation, ask.yes).await
+        FleetCommand::Revoke { invitation, keep_members, ask } => {
+            removals::revoke(context, invitation, keep_members, ask.yes).await
         }
         FleetCommand::Delegate(args) => changes::delegate(context, args).await,
         FleetCommand::Rotate { ask, .. } => removals::rotate(context, ask.yes).await,
@@ -97,6 +121,11 @@ impl Context<'_> {
         };
         expect_fleet(&self.admin.ledger(Some(name)).await?, Some(flag))?;
         Ok(argument)
+    }
+
+    /// Returns whether the keyring has a key for the selected fleet.
+    async fn has_key(&self) -> bool {
+        self.admin.require_key(self.fleet.as_deref()).await.is_ok()
     }
 
     /// Prints advice to stderr, except in JSON mode.

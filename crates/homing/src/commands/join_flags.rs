@@ -18,6 +18,8 @@ use crate::output;
 use crate::session::Session;
 
 const IGNORED: &str = "note: the token was ignored, because this agent has joined with a newer one";
+const OUTRANKED: &str =
+    "note: the token was ignored, because this agent has joined with a newer one or one that lasts";
 
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct JoinFlags {
@@ -28,6 +30,9 @@ pub(crate) struct JoinFlags {
     /// Drop this agent from the fleet's member lists soon after it stops
     #[arg(long)]
     pub(super) ephemeral: bool,
+    /// Whether the user asks for this very token, rather than repeating a boot line.
+    #[arg(skip)]
+    is_deliberate: bool,
     // A pipe can be read only once.
     #[arg(skip)]
     token: OnceLock<Option<Credential>>,
@@ -35,12 +40,12 @@ pub(crate) struct JoinFlags {
 
 impl JoinFlags {
     pub(super) fn new(source: String, ephemeral: bool) -> Self {
-        Self { join: Some(source), ephemeral, token: OnceLock::new() }
+        Self { join: Some(source), ephemeral, is_deliberate: true, token: OnceLock::new() }
     }
 
     /// Stands for flags whose token another process has already handed to the next daemon.
     pub(super) fn staged(ephemeral: bool) -> Self {
-        Self { join: None, ephemeral, token: OnceLock::from(None) }
+        Self { join: None, ephemeral, is_deliberate: false, token: OnceLock::from(None) }
     }
 
     /// Reads the token or join code from the flag or else the environment.
@@ -153,12 +158,17 @@ impl JoinFlags {
             }
             None => {
                 let request = JoinFleet { token: token.to_string(), ephemeral: self.ephemeral };
-                session.client()?.join_fleet(&request).await?
+                match session.client()?.join_fleet(&request).await {
+                    Err(error) if error.code == Code::InvitationInvalid && !self.is_deliberate => {
+                        return standing(session, token, error).await.map(Some);
+                    }
+                    joined => joined?,
+                }
             }
         };
         let own = fleet.membership.as_ref().and_then(|own| own.invitation.as_ref());
         if own.is_some_and(|own| *own != token.invitation().key.to_string()) {
-            output::inform(IGNORED);
+            output::inform(OUTRANKED);
         }
         if !fleet.connected && !fleet.can_sign {
             output::inform(&format!(
@@ -178,6 +188,20 @@ async fn first_join(session: &Session, token: &Token) -> Result<Option<Fleet>, A
         Err(error) if error.code == Code::Usage => Ok(None),
         fleet => fleet.map(Some),
     }
+}
+
+/// Returns the membership that the agent has although its token was refused, or else the refusal.
+async fn standing(session: &Session, token: &Token, refusal: ApiError) -> Result<Fleet, ApiError> {
+    let id = token.ledger().id().to_string();
+    let fleets = session.client()?.fleets().await?.fleets;
+    let is_standing =
+        |it: &Fleet| it.id == id && ["member", "replaced"].contains(&it.state.as_str());
+    let Some(fleet) = fleets.into_iter().find(is_standing) else { return Err(refusal) };
+    let why = refusal.why.unwrap_or(refusal.message);
+    output::inform(&format!(
+        "note: the token was ignored, and the agent keeps its membership: {why}"
+    ));
+    Ok(fleet)
 }
 
 /// Returns whether the agent has joined the fleet of `token` with a newer one.
@@ -204,6 +228,9 @@ async fn is_obsolete(session: &Session, token: &Token) -> Result<bool, ApiError>
 
 /// Formats the line that confirms a join.
 pub(super) fn summary(session: &Session, fleet: &Fleet) -> String {
+    if fleet.state == "joining" {
+        return format!("not yet a member of fleet {}\n", fleet.name);
+    }
     let own = fleet.membership.as_ref().map(describe).unwrap_or_default();
     format!("{} member of fleet {}: {own}\n", session.out.good("✓"), fleet.name)
 }

@@ -291,7 +291,8 @@ fn needs_store(command: &Command, agent: &Agent) -> bool {
             FleetCommand::Join { .. }
             | FleetCommand::Leave(_)
             | FleetCommand::Reclaim(_)
-            | FleetCommand::Publish(_),
+            | FleetCommand::Publish(_)
+            | FleetCommand::PassOn(_),
         )
         | Command::Messages(MessageCommand::Cancel(_) | MessageCommand::Keep(..)) => true,
         Command::Messages(MessageCommand::Publish { topic, .. }) => {

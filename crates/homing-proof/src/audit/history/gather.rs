@@ -61,7 +61,7 @@ impl History {
             None => me,
         };
         let collection = Arc::new(Mutex::new(Collection::new(owner)));
-        let keepers = if owner == me { &self.config.keepers[..] } else { &[] };
+        let keepers = &if owner == me { self.keepers() } else { Vec::new() };
         let asking = join_all(keepers.iter().map(|keeper| self.ask_keeper(keeper, &collection)));
         let (answers, witnessed) = tokio::join!(asking, self.add_witnessed(owner, &collection));
         witnessed?;

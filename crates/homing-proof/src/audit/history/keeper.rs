@@ -47,9 +47,17 @@ impl History {
                     _ => Reply::Refused(Refusal::Storage),
                 }
             }
-            Request::Store(_) if !self.config.keep => Reply::Refused(Refusal::NotKeeping),
             Request::Store(upload) => {
-                let fleets = self.config.fleets.clone();
+                let mut fleets = self.config.fleets.clone();
+                if !self.config.keep {
+                    let wards = self.agent.query(|it| it.fleet_state().wards().collect::<Vec<_>>());
+                    let mut wards = wards.await?;
+                    wards.retain(|id| fleets.is_empty() || fleets.contains(id));
+                    if wards.is_empty() || !self.config.keeps_for_wards {
+                        return Ok(Reply::Refused(Refusal::NotKeeping));
+                    }
+                    fleets = wards;
+                }
                 let admits =
                     self.agent.query(move |agent| agent.may_keep_logs_of(now, owner, &fleets));
                 if !admits.await? {

@@ -9,6 +9,7 @@ mod keeper;
 mod upload;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -58,6 +59,8 @@ pub struct History {
     /// Weak, so that the log closes when the node stops.
     audit: Weak<AuditLog>,
     copies: Arc<Mutex<Copies>>,
+    /// Whether a relay looks after a fleet of this agent, which has no keepers of its own.
+    is_in_custody: AtomicBool,
     /// For each keeper that has been tried, the entries that it has or why it is behind.
     progress: watch::Sender<BTreeMap<String, Result<u64, String>>>,
     /// Ends the pauses between uploads when the daemon is about to stop.
@@ -82,21 +85,37 @@ impl History {
             home: home.clone(),
             audit: Arc::downgrade(audit),
             copies: Arc::new(Mutex::new(Copies::new(home.audit_copies(), config.quota))),
+            is_in_custody: AtomicBool::new(false),
             progress: watch::Sender::default(),
             hurry: watch::Sender::default(),
             config,
         });
         agent.spawn(history.clone().serve(requests));
-        if !history.config.keepers.is_empty() {
+        if !history.config.keepers.is_empty() || history.config.follows_fleet {
             agent.spawn(history.clone().upload(audit.head()));
             let (calls, history) = (calls.clone(), history.clone());
             agent.before_stop(async move {
-                // The stop counts only as the last entry.
-                calls.seal_last().await;
-                history.close().await;
+                if !history.keepers().is_empty() {
+                    // The stop counts only as the last entry.
+                    calls.seal_last().await;
+                    history.close().await;
+                }
             });
         }
         history
+    }
+
+    /// Lists the keepers in the settings, or else the relay that looks after a fleet of this agent.
+    fn keepers(&self) -> Vec<Keeper> {
+        if self.is_in_custody.load(Ordering::Relaxed) {
+            return vec![Keeper::relay()];
+        }
+        self.config.keepers.clone()
+    }
+
+    /// Finds a linked relay that looks after a fleet of this agent.
+    async fn custodian(&self) -> Option<NodeId> {
+        self.agent.query(|agent| agent.fleet_state().log_keeper()).await.ok()?
     }
 
     /// Looks for the previous log of a new one. The keepers' uploads report what they find.
@@ -172,6 +191,9 @@ impl History {
 
     /// Links to a keeper. A name must belong to a seed or a trusted peer, since anyone can claim one.
     async fn reach(&self, keeper: &Keeper) -> Result<NodeId, String> {
+        if self.config.follows_fleet {
+            return self.custodian().await.ok_or("no relay that the fleet trusts is linked".into());
+        }
         if let Some(seed) = self.linked_seed(keeper).await {
             return Ok(seed);
         }

@@ -1,6 +1,7 @@
 //! Sends new entries of this agent's log to each of its keepers.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -27,9 +28,28 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 type Head = watch::Receiver<Option<SignedNote>>;
 
 impl History {
-    pub(super) async fn upload(self: Arc<Self>, head: Head) {
+    pub(super) async fn upload(self: Arc<Self>, mut head: Head) {
+        if self.config.follows_fleet && !self.await_custody(&mut head).await {
+            return;
+        }
         self.restore_link().await;
-        join_all(self.config.keepers.iter().map(|keeper| self.follow(keeper, head.clone()))).await;
+        join_all(self.keepers().iter().map(|keeper| self.follow(keeper, head.clone()))).await;
+    }
+
+    /// Waits until a fleet of this agent trusts a relay, and returns whether one has. Joining and
+    /// every change of a fleet are logged, so the log's head says when to look.
+    async fn await_custody(&self, head: &mut Head) -> bool {
+        loop {
+            let is_found = self.agent.query(|it| it.fleet_state().in_custody().next().is_some());
+            if is_found.await.unwrap_or(false) {
+                self.is_in_custody.store(true, Ordering::Relaxed);
+                head.mark_changed();
+                return true;
+            }
+            if head.changed().await.is_err() {
+                return false;
+            }
+        }
     }
 
     /// Logs the stop, and waits until every keeper has the whole log.
@@ -41,6 +61,13 @@ impl History {
         if self.agent.query(|agent| agent.superseded_by().is_some()).await.unwrap_or(true) {
             return;
         }
+        // Nobody has asked for the fleet's relay, so a stop does not wait for one that takes nothing.
+        if self.config.follows_fleet {
+            let has_failed = self.progress.borrow().values().any(Result::is_err);
+            if has_failed || self.custodian().await.is_none() {
+                return;
+            }
+        }
         let dir = self.home.audit();
         let Ok(Ok(size)) = blocking(move || Reader::open(&dir).map(|log| log.size())).await else {
             return;
@@ -51,7 +78,7 @@ impl History {
             let has_all = |keeper: &Keeper| {
                 matches!(progress.get(&keeper.name), Some(Ok(stored)) if *stored >= size)
             };
-            self.config.keepers.iter().all(has_all)
+            self.keepers().iter().all(has_all)
         });
         let _ = all_stored.await;
     }
@@ -76,7 +103,9 @@ impl History {
             let causes = progress
                 .iter()
                 .filter_map(|(name, result)| Some(format!("{name}: {}", result.as_ref().err()?)));
-            self.health.set_all("audit_keeper_behind", causes);
+            // A member can do nothing about its fleet's relay, which reports a full store itself.
+            self.health
+                .set_all("audit_keeper_behind", causes.filter(|_| !self.config.follows_fleet));
         });
     }
 

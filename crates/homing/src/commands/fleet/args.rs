@@ -18,6 +18,9 @@ pub(crate) struct FleetArgs {
     /// The directory with fleet keys [default: fleets/ in the agent's home]
     #[arg(long, global = true, value_name = "DIR")]
     pub(super) keys: Option<PathBuf>,
+    /// Only sign and store a change; contact neither the fleet's relays nor the daemon
+    #[arg(long, global = true)]
+    pub(super) offline: bool,
     #[command(subcommand)]
     pub(super) command: FleetCommand,
 }
@@ -81,18 +84,44 @@ pub(super) enum FleetCommand {
         #[arg(long, short)]
         watch: bool,
     },
+    /// List who has signed which change, and the earlier policies
+    #[command(alias = "history", after_help = help_text!("fleet-log"))]
+    Log(Selection),
+    /// Give a member another name
+    #[command(after_help = help_text!("fleet-rename"))]
+    Rename {
+        /// Its name, address or node ID
+        agent: String,
+        /// Its new name
+        name: String,
+    },
+    /// Replace a member's tags
+    #[command(after_help = help_text!("fleet-retag"))]
+    Retag {
+        /// Its name, address or node ID
+        agent: String,
+        /// All the tags that it is to have
+        #[arg(value_name = "TAG", value_delimiter = ',', required_unless_present = "none")]
+        tags: Vec<String>,
+        /// Leave it without tags
+        #[arg(long, conflicts_with = "tags")]
+        none: bool,
+    },
     /// Show, change or test the access policy
     #[command(subcommand, arg_required_else_help = true)]
     Policy(PolicyCommand),
-    /// List, add or remove the fleet's relays
+    /// List, add, trust or remove the fleet's relays
     #[command(subcommand, alias = "relays", arg_required_else_help = true)]
     Relay(RelayCommand),
     /// Remove members and close their streams
     #[command(alias = "rm", after_help = help_text!("fleet-remove"))]
     Remove {
         /// Names, addresses or node IDs
-        #[arg(required = true, value_name = "AGENT")]
+        #[arg(required_unless_present = "away", value_name = "AGENT")]
         agents: Vec<String>,
+        /// Remove every member that has not been seen for this long, such as 30d
+        #[arg(long, value_name = "DURATION", value_parser = whole_seconds, conflicts_with = "agents")]
+        away: Option<Duration>,
         #[command(flatten)]
         ask: YesFlag,
     },
@@ -107,6 +136,9 @@ pub(super) enum FleetCommand {
     Revoke {
         /// An invitation's ID, token or token file, or a delegate's name
         invitation: String,
+        /// Keep the members that a delegate has invited; its tokens admit nobody else
+        #[arg(long)]
+        keep_members: bool,
         #[command(flatten)]
         ask: YesFlag,
     },
@@ -158,6 +190,16 @@ pub(super) enum PolicyCommand {
         /// Print the policies that lost a conflict instead
         #[arg(long)]
         overridden: bool,
+        /// Print this earlier version instead
+        #[arg(long, value_name = "VERSION", conflicts_with = "overridden")]
+        at: Option<u32>,
+    },
+    /// Return to an earlier policy
+    #[command(after_help = help_text!("fleet-policy-revert"))]
+    Revert {
+        /// Its version, from `homing fleet log` [default: the one before the current]
+        #[arg(value_name = "VERSION")]
+        number: Option<u32>,
     },
     /// Edit the policy in $VISUAL or $EDITOR, then sign and publish it
     #[command(after_help = help_text!("fleet-policy-edit"))]
@@ -212,6 +254,12 @@ pub(super) enum RelayCommand {
         /// Do not check that the relay answers
         #[arg(long)]
         no_check: bool,
+    },
+    /// Let relays look after the fleet: confirm its members and keep their audit logs
+    #[command(after_help = help_text!("fleet-relay-trust"))]
+    Trust {
+        /// Its URL, or its host and port [default: every listed relay]
+        relay: Option<String>,
     },
     /// Remove a relay, so that members move to the others
     #[command(alias = "rm", after_help = help_text!("fleet-relay-remove"))]
@@ -297,6 +345,9 @@ pub(super) struct CreateArgs {
     /// Keep this agent out of the fleet
     #[arg(long)]
     pub(super) no_join: bool,
+    /// Let this agent's relay look after the fleet, so that this machine need not stay online
+    #[arg(long)]
+    pub(super) trust_relay: bool,
 }
 
 #[derive(Debug, Args)]
@@ -369,6 +420,19 @@ fn claim(text: &str) -> Result<(String, String), String> {
 }
 
 impl FleetCommand {
+    /// Returns whether the command is useless without the daemon or a relay.
+    pub(super) fn needs_network(&self) -> bool {
+        match self {
+            Self::Create(args) => args.trust_relay,
+            Self::Relay(RelayCommand::Add { no_check, .. }) => !no_check,
+            Self::Join { .. }
+            | Self::Leave(_)
+            | Self::Members { .. }
+            | Self::Relay(RelayCommand::Trust { .. }) => true,
+            _ => false,
+        }
+    }
+
     /// Returns the fleet that was given as a positional argument.
     pub(super) fn fleet(&self) -> Option<String> {
         match self {
@@ -376,6 +440,7 @@ impl FleetCommand {
             Self::Leave(selection)
             | Self::Show(selection)
             | Self::Issuers(selection)
+            | Self::Log(selection)
             | Self::Members { selection, .. }
             | Self::Rotate { selection, .. }
             | Self::Compact { selection, .. }

@@ -2,12 +2,13 @@
 
 use std::path::Path;
 
-use homing_api::fleets::{CreateFleet, FleetChange};
+use homing_api::fleets::CreateFleet;
 use homing_api::{ApiError, Code, HOMING};
 use homing_node::fleet::{Import, policy_file, update};
 use serde_json::json;
 
 use super::args::{CreateArgs, DelegateArgs};
+use super::report::report;
 use super::{Context, read_input};
 use crate::commands::{OK, Outcome, join_flags, prompt};
 use crate::output;
@@ -20,7 +21,11 @@ pub(super) async fn create(context: &Context<'_>, args: CreateArgs) -> Outcome {
     }
     let policy = args.policy.as_ref().map(|file| read_input(file, policy_file::BYTES_MAX));
     let request = CreateFleet { name: args.name, policy: policy.transpose()? };
-    let fleet = context.admin.create(&request, !args.no_join).await?;
+    let fleet = if args.trust_relay {
+        context.admin.create_in_custody(&request, !args.no_join).await?
+    } else {
+        context.admin.create(&request, !args.no_join).await?
+    };
     let (name, out) = (&fleet.name, context.session.out);
     let policy = match args.policy {
         Some(file) => file.display().to_string(),
@@ -34,12 +39,13 @@ pub(super) async fn create(context: &Context<'_>, args: CreateArgs) -> Outcome {
         ("policy", policy),
     ];
     let relays = context.admin.ledger(Some(&fleet.id)).await?.relays();
-    pairs.extend(relays.iter().map(|relay| ("relay", relay.authority().to_owned())));
+    let role = if args.trust_relay { ", which looks after the fleet" } else { "" };
+    pairs.extend(relays.iter().map(|relay| ("relay", format!("{}{role}", relay.authority()))));
     pairs.extend(fleet.membership.iter().map(|own| ("this agent", join_flags::describe(own))));
     let text = || format!("{} created fleet {name}\n{}", out.good("✓"), fields(&pairs));
     out.result(&fleet, || vec![fleet.id.clone()], text);
     context.advise(&format!(
-        "Back up the key's directory. To add agents: {HOMING} fleet invite {name} --tag worker"
+        "Back up its key: {HOMING} key backup FILE\nAdd agents: {HOMING} fleet invite {name} --tag worker"
     ));
     Ok(OK)
 }
@@ -121,26 +127,4 @@ fn left_out_note(import: &Import) -> Option<String> {
     Some(format!(
         "warning: left out, because a revoked or replaced key signed them: {what}{advice}"
     ))
-}
-
-/// Prints a change, with a note if the fleet has not received it.
-pub(super) fn report(context: &Context<'_>, change: &FleetChange, what: &str) {
-    let (out, fleet) = (context.session.out, &change.fleet);
-    let mark = out.mark(change.changed);
-    let names = || change.removed.iter().map(ToString::to_string).collect();
-    out.result(change, names, || format!("{mark} fleet {fleet}: {what}\n"));
-    note_spread(context, change);
-}
-
-/// Prints a note if the fleet has not received a change.
-pub(super) fn note_spread(context: &Context<'_>, change: &FleetChange) {
-    let fleet = &change.fleet;
-    if !change.published {
-        context.advise(&format!(
-            "note: the daemon is not running, so members have not received this. Start it, or run: \
-             {HOMING} fleet export {fleet} > FILE; on any running member: homing fleet import FILE"
-        ));
-    } else if change.confirmed_by == 0 {
-        context.advise("note: no other node has confirmed this yet; keep the daemon running until one connects");
-    }
 }

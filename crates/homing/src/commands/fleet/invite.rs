@@ -11,9 +11,9 @@ use homing_base::PublicKey;
 use homing_base::fleet::Token;
 use homing_node::fleet::startup;
 
-use super::Context;
 use super::args::InviteArgs;
 use super::periods::terms;
+use super::{Context, report};
 use crate::commands::{OK, Outcome};
 use crate::output;
 
@@ -43,8 +43,7 @@ pub(super) async fn run(context: &Context<'_>, args: InviteArgs) -> Outcome {
     protect_output();
     context.session.out.value(&full, &invited.token);
     context.advise(&format!(
-        "Invitation {:.10} to fleet {} {}.\nKeep the token secret. On each agent: homing up \
-         --hostname NAME --join TOKEN",
+        "Invitation {:.10} to fleet {} {}.\nKeep the token secret. On each agent: homing up --join TOKEN",
         invitation.id,
         invitation.fleet,
         terms(invitation, full.lasting)
@@ -55,9 +54,11 @@ pub(super) async fn run(context: &Context<'_>, args: InviteArgs) -> Outcome {
             .advise(&format!("note: added relay {relay} to fleet {fleet}; all members may use it"));
     }
     let token = startup::parse_token(&invited.token)?;
-    if full.lasting && !(context.daemon.is_some() && context.has_own_keys) {
-        context.advise(&who_confirms(&token));
+    let is_confirming_here = context.daemon.is_some() && context.has_own_keys;
+    if let Some(note) = who_confirms(&token, is_confirming_here).filter(|_| full.lasting) {
+        context.advise(&note);
     }
+    report::unheard(context);
     if token.relays.is_empty() && token.peers.is_empty() {
         output::inform(
             "warning: the token contains no relay or member to connect to. Start this agent before \
@@ -67,23 +68,33 @@ pub(super) async fn run(context: &Context<'_>, args: InviteArgs) -> Outcome {
     Ok(OK)
 }
 
-/// Says who else can confirm the token's members, given that no daemon here has the key.
-fn who_confirms(token: &Token) -> String {
+/// Says who confirms the token's members, unless a relay does.
+fn who_confirms(token: &Token, is_confirming_here: bool) -> Option<String> {
     let (ledger, tags) = (token.ledger(), &token.invitation().tags);
+    if ledger.trusted_relays().next().is_some() {
+        return None;
+    }
     let able = ledger.delegates().filter(|(key, _)| {
         ledger.confirmer_tags(key).is_none_or(|own| tags.iter().all(|tag| own.contains(tag)))
     });
     let names: Vec<_> = able.map(|(_, name)| name.as_str()).collect();
     let rule = "members stay only if a running daemon with a key confirms them before then";
     if !names.is_empty() {
-        return format!("note: {rule}; these delegates can: {}", names.join(", "));
+        return Some(format!("note: {rule}; these delegates can: {}", names.join(", ")));
     }
-    let flags: Vec<_> = tags.iter().map(|tag| format!("--tag {tag} ")).collect();
-    format!(
-        "warning: {rule}, and none runs with this key. Start one, or create a key for a relay or \
-         member: {HOMING} fleet delegate NAME {}--confirm-only",
-        flags.concat()
-    )
+    let remedy = if ledger.relays().is_empty() && token.relays.is_empty() {
+        String::new()
+    } else {
+        format!(". To let the relay do that: {HOMING} fleet relay trust")
+    };
+    Some(if is_confirming_here {
+        format!(
+            "note: only this machine can confirm new members, so its daemon must run between their \
+             join and that date{remedy}"
+        )
+    } else {
+        format!("warning: {rule}, and none runs with this key{remedy}")
+    })
 }
 
 /// Keeps other users from reading the token when standard output is a file.

@@ -10,6 +10,7 @@ use homing_api::peers::Presence;
 use homing_api::trust::TrustState;
 use homing_base::fleet::limits::NEVER;
 
+use super::Context;
 use crate::commands::{OK, Outcome, status};
 use crate::render::{Table, words};
 use crate::session::Session;
@@ -25,15 +26,10 @@ pub(crate) async fn run(
 ) -> Outcome {
     let fetch = async || {
         let mut list = session.client()?.full_fleet_members(fleet).await?;
-        for wanted in tags.iter().map(|tag| tag.trim_start_matches("tag:").to_ascii_lowercase()) {
-            list.members.retain(|member| member.membership.tags.contains(&wanted));
-        }
+        retain_tagged(&mut list, tags);
         Ok(list)
     };
-    let show = |list: &FullFleetMembers| {
-        let names = || list.members.iter().map(|member| member.node_id.to_string()).collect();
-        session.out.result(list, names, || text(list));
-    };
+    let show = |list: &FullFleetMembers| print(session, list);
     if watch {
         let signature = |list: &FullFleetMembers| -> Vec<_> {
             list.members.iter().map(|m| (m.node_id, state(m), m.moved, m.confirmed)).collect()
@@ -42,6 +38,25 @@ pub(crate) async fn run(
     }
     show(&fetch().await?);
     Ok(OK)
+}
+
+/// Lists the members that the fleet's relays know, for a key holder without a daemon.
+pub(super) async fn from_relays(context: &Context<'_>, tags: &[String]) -> Outcome {
+    let mut list = context.admin.list_members(context.fleet.as_deref()).await?;
+    retain_tagged(&mut list, tags);
+    print(context.session, &list);
+    Ok(OK)
+}
+
+fn retain_tagged(list: &mut FullFleetMembers, tags: &[String]) {
+    for wanted in tags.iter().map(|tag| tag.trim_start_matches("tag:").to_ascii_lowercase()) {
+        list.members.retain(|member| member.membership.tags.contains(&wanted));
+    }
+}
+
+fn print(session: &Session, list: &FullFleetMembers) {
+    let names = || list.members.iter().map(|member| member.node_id.to_string()).collect();
+    session.out.result(list, names, || text(list));
 }
 
 fn text(list: &FullFleetMembers) -> String {
@@ -59,23 +74,32 @@ fn text(list: &FullFleetMembers) -> String {
         .column("STAYS", stays)
         .list("VERSION", |m| m.software.as_deref().map(words::version))
         .optional(&["JOINED", "MOVED", "WHERE", "STAYS", "VERSION"]);
-    let members = words::count(list.members.len(), "member");
-    let online = list.members.iter().filter(|member| member.online).count();
+    let (ended, present): (Vec<_>, Vec<_>) =
+        list.members.iter().partition(|it| it.has_dropped_out());
+    let members = words::count(present.len(), "member");
+    let online = present.iter().filter(|member| member.online).count();
     let moves = list.members.iter().filter_map(|member| Some((member.moved?, member)));
     let last_move = moves.max_by_key(|(at, _)| *at).map(|(at, member)| {
         let name = member.membership.full_name().unwrap_or_else(|| member.node_id.fmt_short());
         format!("; last move: {name}, {}", words::ago(at))
     });
     let last_move = last_move.unwrap_or_default();
-    let unconfirmed = match list.members.iter().filter(|m| m.confirmed == Some(false)).count() {
+    let unconfirmed = match present.iter().filter(|m| m.confirmed == Some(false)).count() {
         0 => String::new(),
         count => format!(", {count} unconfirmed"),
     };
+    let ended = match ended.len() {
+        0 => String::new(),
+        count => format!("; {count} dropped out"),
+    };
     let (table, fleet) = (table.render(), &list.fleet);
-    format!("{table}fleet {fleet}: {members}, {online} online{unconfirmed}{last_move}\n")
+    format!("{table}fleet {fleet}: {members}, {online} online{unconfirmed}{ended}{last_move}\n")
 }
 
 fn stays(member: &FullFleetMember) -> String {
+    if member.has_dropped_out() {
+        return format!("ended {}", words::ago(member.membership.renewable_until));
+    }
     duration(&member.membership, member.confirmed)
 }
 
@@ -90,6 +114,9 @@ pub(super) fn duration(membership: &Membership, confirmed: Option<bool>) -> Stri
 }
 
 fn state(member: &FullFleetMember) -> &'static str {
+    if member.has_dropped_out() {
+        return "dropped out";
+    }
     if member.draining {
         return "draining";
     }

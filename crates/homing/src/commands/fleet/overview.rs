@@ -114,6 +114,7 @@ fn delegate(full: &FullFleetDelegate) -> String {
     match (full.confirm_only, &full.tags[..]) {
         (false, _) => name.to_string(),
         (true, []) => format!("{name} (only confirms members without tags)"),
+        (true, [all]) if all == "*" => format!("{name} (looks after the fleet)"),
         (true, tags) => format!("{name} (only confirms tag:{})", tags.join(", tag:")),
     }
 }

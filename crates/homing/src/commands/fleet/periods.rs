@@ -1,13 +1,15 @@
 //! `homing fleet extend` and `homing fleet close`, which change how long an invitation admits.
 
+use std::io::IsTerminal;
+
 use homing_api::HOMING;
 use homing_api::fleet_admin::{CloseInvitation, ExtendInvitation};
 use homing_api::fleets::Invitation;
 use homing_base::fleet::limits::NEVER;
 
 use super::args::PeriodArgs;
-use super::changes::{note_spread, report};
 use super::invite::protect_output;
+use super::report::{Report, report};
 use super::{Context, invitation_argument};
 use crate::commands::{OK, Outcome};
 
@@ -25,7 +27,6 @@ pub(super) async fn extend(
     };
     let extended = context.admin.extend(&request).await?;
     let (out, invitation) = (context.session.out, &extended.invitation);
-    let mark = out.mark(extended.change.changed);
     let ledger =
         context.admin.ledger(context.fleet.as_deref().or(Some(invitation.fleet.as_str()))).await?;
     let is_closed = invitation.id.parse().is_ok_and(|key| ledger.is_closed(&key));
@@ -34,25 +35,23 @@ pub(super) async fn extend(
     } else {
         terms(invitation, extended.lasting)
     };
-    let line =
-        format!("{mark} fleet {}: invitation {:.10} {terms}", invitation.fleet, invitation.id);
-    if let Some(token) = &extended.token {
+    let report = Report::new(context, &extended.change);
+    let line = report.line(&format!("invitation {:.10} {terms}", invitation.id));
+    // Scripts written for version 0.2 take the token from here; a person has no use for it.
+    let is_read = out.format.is_json() || !std::io::stdout().is_terminal();
+    if let Some(token) = extended.token.as_ref().filter(|_| is_read) {
         protect_output();
         out.value(&extended, token);
         context.advise(&line);
     } else {
         out.result(&extended, || vec![invitation.id.clone()], || format!("{line}\n"));
     }
-    context.advise(&match &extended.token {
-        _ if is_closed => "Members need nothing, and it admits nobody else.".to_owned(),
-        Some(_) => "Members need nothing. Give this token to the hosts that have not joined yet."
-            .to_owned(),
-        None => format!(
-            "Members need nothing. A host that has not joined yet needs a token with this date; to \
-             print one, pass the old token instead of the ID to {HOMING} fleet extend"
-        ),
+    report.print_notes();
+    context.advise(if is_closed {
+        "Members need nothing, and it admits nobody else."
+    } else {
+        "Members need nothing, and its token stays the same."
     });
-    note_spread(context, &extended.change);
     Ok(OK)
 }
 

@@ -14,12 +14,17 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::args::PolicyCommand;
-use super::{Context, changes, read_input};
+use super::report::report;
+use super::{Context, history, read_input};
 use crate::commands::{OK, Outcome};
 use crate::render::words;
 
 pub(super) async fn run(context: &Context<'_>, command: PolicyCommand) -> Outcome {
     match command {
+        PolicyCommand::Show { at: Some(version), .. } => {
+            history::show_policy(context, version).await
+        }
+        PolicyCommand::Revert { number } => history::revert_policy(context, number).await,
         PolicyCommand::Show { overridden: false, .. } => show(context).await,
         PolicyCommand::Show { overridden: true, .. } => show_overridden(context).await,
         PolicyCommand::Edit(_) => edit(context).await,
@@ -89,7 +94,7 @@ async fn set(context: &Context<'_>, file: &Path) -> Outcome {
         context.session.out.value(&PolicyChange { change: &change, review: &review }, "");
         return Ok(OK);
     }
-    changes::report(context, &change, &format!("the policy has {}", summary(&policy, &review)));
+    report(context, &change, &format!("the policy has {}", summary(&policy, &review)));
     for remark in remarks(&review) {
         context.advise(&remark);
     }

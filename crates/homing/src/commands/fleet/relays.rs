@@ -2,10 +2,11 @@
 
 use homing_api::HOMING;
 use homing_api::fleet_relays::{AddFleetRelay, RemoveFleetRelay};
+use homing_base::RelayRef;
 
 use super::Context;
 use super::args::RelayCommand;
-use super::changes::report;
+use super::report::report;
 use crate::commands::{OK, Outcome};
 use crate::render::{Table, words};
 
@@ -28,6 +29,12 @@ pub(super) async fn run(context: &Context<'_>, command: RelayCommand) -> Outcome
                 (true, Some(_)) => "replaced the URL of relay",
             };
             report(context, &change, &format!("{what} {label}"));
+            let ledger = context.admin.ledger(Some(change.fleet.as_str())).await?;
+            if old.is_none() && change.changed && ledger.trusted_relays().next().is_some() {
+                context.advise(&format!(
+                    "To let it look after the fleet too: {HOMING} fleet relay trust {label}"
+                ));
+            }
             if let Some(old) = old.filter(|_| is_poorer) {
                 context.advise(&format!(
                     "note: the new URL lacks the pin or the UDP port of the old one; to go back: \
@@ -35,6 +42,17 @@ pub(super) async fn run(context: &Context<'_>, command: RelayCommand) -> Outcome
                     old.relay
                 ));
             }
+        }
+        RelayCommand::Trust { relay } => {
+            let (change, relays) =
+                context.admin.trust_relays(fleet.as_deref(), relay.as_deref()).await?;
+            let names: Vec<_> = relays.iter().map(RelayRef::authority).collect();
+            let verb = if names.len() == 1 { "looks" } else { "look" };
+            report(
+                context,
+                &change,
+                &format!("relay {} {verb} after the fleet", names.join(" and ")),
+            );
         }
         RelayCommand::Remove { relay } => {
             let request = RemoveFleetRelay { fleet, relay };

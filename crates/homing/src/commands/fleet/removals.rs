@@ -5,10 +5,11 @@ use std::time::Duration;
 use homing_api::fleet_admin::{CompactFleet, ReadmitMember};
 use homing_api::fleets::{FleetChange, RevokeInvitation};
 use homing_api::{ApiError, Code, HOMING};
+use homing_base::Name;
 use homing_node::fleet::Plan;
 use serde::Serialize;
 
-use super::changes::{note_spread, report};
+use super::report::{Report, report};
 use super::{Context, invitation_argument};
 use crate::commands::{OK, Outcome, prompt};
 use crate::output;
@@ -49,6 +50,26 @@ pub(super) async fn remove(context: &Context<'_>, agents: Vec<String>, yes: bool
     Ok(OK)
 }
 
+pub(super) async fn remove_absent(context: &Context<'_>, away: Duration, yes: bool) -> Outcome {
+    let plan = context.admin.plan_removal_of_absent(context.fleet.as_deref(), away).await?;
+    let roster = context.admin.list_members(context.fleet.as_deref()).await?;
+    let absent = roster.members.iter().filter(|member| plan.removed.contains(&member.node_id));
+    let names = absent
+        .map(|it| it.membership.name.as_ref().map_or(it.node_id.fmt_short(), Name::to_string));
+    let names = words::abridged(names.collect::<Vec<_>>().into_iter(), NAMED_MAX).join(", ");
+    let members = words::count(plan.removed.len(), "member");
+    let away = words::duration(away);
+    let question = format!("remove {members} ({names}) from fleet {}?", plan.ledger().name());
+    let (what, question) = if plan.removed.is_empty() {
+        (format!("no member has been away for {away}"), None)
+    } else {
+        (format!("removed {members} not seen for {away} ({names})"), (!yes).then_some(&question))
+    };
+    let change = carry_out(context, &plan, question, &what).await?;
+    crate::commands::trust::report_outliving(context.session, &change.removed).await;
+    Ok(OK)
+}
+
 pub(super) async fn readmit(context: &Context<'_>, member: String) -> Outcome {
     let request = ReadmitMember { fleet: context.fleet.clone(), member };
     let change = context.admin.readmit(&request).await?;
@@ -58,15 +79,28 @@ pub(super) async fn readmit(context: &Context<'_>, member: String) -> Outcome {
     Ok(OK)
 }
 
-pub(super) async fn revoke(context: &Context<'_>, invitation: String, yes: bool) -> Outcome {
+pub(super) async fn revoke(
+    context: &Context<'_>,
+    invitation: String,
+    keep_members: bool,
+    yes: bool,
+) -> Outcome {
     let invitation = invitation_argument(invitation);
     let request = RevokeInvitation { fleet: context.fleet.clone(), invitation };
+    if keep_members {
+        let plan = context.admin.plan_handover(&request).await?;
+        let what = format!("revoked, and kept {}", words::count(plan.adopted(), "member"));
+        return carry_out(context, &plan, None, &what).await.map(|_| OK);
+    }
     let plan = context.admin.plan_revocation(&request).await?;
+    let is_delegate = plan.ledger().delegates().any(|(_, it)| it.as_str() == request.invitation);
     let mut members = words::count(plan.removed.len(), "known member");
     if !plan.knows_members {
         members.push_str(" and any others that it admitted");
     }
-    let question = format!("revoke it, and remove {members} from fleet {}?", plan.ledger().name());
+    let choice = if is_delegate { " (--keep-members keeps them)" } else { "" };
+    let fleet = plan.ledger().name();
+    let question = format!("revoke it, and remove {members} from fleet {fleet}{choice}?");
     let asks = !yes && (plan.removed.len() > 1 || !plan.closed.is_empty() || !plan.knows_members);
     let what = format!("revoked, which removes {members}");
     carry_out(context, &plan, asks.then_some(&question), &what).await?;
@@ -77,12 +111,9 @@ pub(super) async fn rotate(context: &Context<'_>, yes: bool) -> Outcome {
     let plan = context.admin.plan_rotation(context.fleet.as_deref()).await?;
     let question = format!("replace the key of fleet {}?", plan.ledger().name());
     let asks = !yes && !plan.knows_members;
-    let change =
-        carry_out(context, &plan, asks.then_some(&question), "replaced the fleet key").await?;
-    let path = context.admin.keyring().key_file(&change.fleet);
+    carry_out(context, &plan, asks.then_some(&question), "replaced the fleet key").await?;
     context.advise(&format!(
-        "Copies of the old key can no longer sign. Back up the directory of {}",
-        path.display()
+        "Earlier backups lack the new key. Make one now: {HOMING} key backup FILE"
     ));
     Ok(OK)
 }
@@ -122,13 +153,14 @@ async fn carry_out(
         prompt::confirm(question)?;
     }
     let (change, out) = (context.admin.carry_out(plan).await?, context.session.out);
+    let report = Report::new(context, &change);
     let closed = plan.closed.iter().map(ToString::to_string).collect();
     out.result(
         &Planned { change: &change, closed, warnings: &plan.warnings },
         || change.removed.iter().map(ToString::to_string).collect(),
-        || format!("{} fleet {}: {what}\n", out.mark(change.changed), change.fleet),
+        || report.line(what) + "\n",
     );
-    note_spread(context, &change);
+    report.print_notes();
     for warning in warnings().filter(|_| question.is_none()) {
         context.advise(&warning);
     }

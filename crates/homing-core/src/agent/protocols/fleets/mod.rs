@@ -294,13 +294,19 @@ impl Context<'_, FleetState> {
         let (now, active, name) = (self.now, self.check_active(), self.settings.name.clone());
         let FleetState { machine, startup_ends, .. } = self.own();
         let changed = match command {
-            FleetCommand::Join { token, ephemeral } => {
+            FleetCommand::Join { token, ephemeral, default_name } => {
+                machine.set_default_name(default_name.filter(|_| name.is_none()));
                 *startup_ends = now.mono.after(STARTUP);
                 active.and_then(|()| machine.join(now, &token, name, ephemeral))
             }
             FleetCommand::Leave(fleet) => active.map(|()| machine.leave(fleet)),
             FleetCommand::Reclaim(fleet) => active.and_then(|()| machine.reclaim(now, fleet)),
             FleetCommand::Publish(notices) => active.and_then(|()| self.publish(notices)),
+            FleetCommand::PassOn(notices) => {
+                let passed = active.map(|()| machine.pass_on(now, notices));
+                self.emit(Change::LedgersCompared);
+                passed
+            }
             FleetCommand::Confirm(notices) => active.map(|()| machine.confirm(now, notices)),
             FleetCommand::Roster { fleet, after } => match machine.list(now, request, fleet, after)
             {

@@ -30,7 +30,11 @@ impl Fleet {
         host.now = self.world.now;
         host.keys.insert(JOB, IdentityKey::from_seed(instance(JOB, number, 7).0));
         host.start(JOB, Settings { name: name.parse().ok(), ..settings(JOB, number) });
-        let join = FleetCommand::Join { token: Box::new(token.clone()), ephemeral: true };
+        let join = FleetCommand::Join {
+            token: Box::new(token.clone()),
+            ephemeral: true,
+            default_name: None,
+        };
         host.command(JOB, Command::Fleet(join)).unwrap();
         let link = host.stranger(JOB, instance(0, 0, 0));
         let Message::Hello(mut hello) = host.heard(JOB, link)[0].clone() else { panic!() };
@@ -41,6 +45,8 @@ impl Fleet {
             name: self.ledger.name().clone(),
             digest: self.ledger.digest(),
             administers: None,
+            members: None,
+            looks_after: None,
         };
         let introduction = FleetMessage::FleetHello(FleetHello {
             fleets: vec![summary],

@@ -46,7 +46,14 @@ impl Fleet {
     /// Makes an agent take its relay for one of revision 2, until the relay's next hello.
     pub(super) fn age_relay_of(&mut self, n: u8) {
         let (fleet, name) = (self.ledger.id(), self.ledger.name().clone());
-        let fleets = vec![Summary { fleet, name, digest: self.ledger.digest(), administers: None }];
+        let fleets = vec![Summary {
+            fleet,
+            name,
+            digest: self.ledger.digest(),
+            administers: None,
+            members: None,
+            looks_after: None,
+        }];
         let hello = FleetHello { fleets, memberships: Vec::new(), reply: false, revision: Some(2) };
         let link = self.world.view(n, 9).unwrap().links[0].link;
         self.world.inject(n, link, Message::Fleet(FleetMessage::FleetHello(hello).encode()));

@@ -99,7 +99,14 @@ impl Fleet {
     }
 
     fn join(&mut self, n: u8, token: &Token) -> Result<Answer, Failure> {
-        self.command(n, FleetCommand::Join { token: Box::new(token.clone()), ephemeral: false })
+        self.command(
+            n,
+            FleetCommand::Join {
+                token: Box::new(token.clone()),
+                ephemeral: false,
+                default_name: None,
+            },
+        )
     }
 
     fn add(&mut self, n: u8, name: &str, token: &Token) {

@@ -1,0 +1,91 @@
+//! Decides under which invitation or confirmation this agent is a member.
+//!
+//! A token only gets a stranger in. Whatever this agent has stored, and whatever the fleet still
+//! holds for it, competes with the token on equal terms:
+//!
+//! 1. What is revoked, closed, replaced or expired is out.
+//! 2. The latest invitation wins, because it is the administrator's latest word.
+//! 3. Within one invitation, a confirmation wins over the token.
+//!
+//! A confirmation that loses by the second rule is kept. The agent returns to it if the later
+//! invitation ends before a signer has confirmed that too.
+
+use std::time::Duration;
+
+use homing_base::fleet::{Invitation, Ledger, Membership, Notice, Token};
+use homing_base::{NodeId, Wall};
+
+use super::limits::HANDBACK;
+
+/// Everything that this agent could sign its membership under.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Sources<'a> {
+    /// The membership that it has stored.
+    pub held: Option<&'a Membership>,
+    /// One that the fleet has returned to it.
+    pub returned: Option<&'a Membership>,
+    /// A confirmation that it has received, and does not use.
+    pub confirmation: Option<&'a Notice>,
+    /// The token that it has just been given.
+    pub token: Option<&'a Token>,
+}
+
+/// Returns the best invitation or confirmation that still admits `me`. Among equals, the token goes
+/// first, and the returned membership last.
+pub(super) fn choose<'a>(
+    now: Wall,
+    ledger: &'a Ledger,
+    me: NodeId,
+    sources: Sources<'a>,
+) -> Option<&'a Notice> {
+    let memberships = sources.returned.into_iter().chain(sources.held);
+    let versions =
+        memberships.flat_map(|it| ledger.latest_invitation(it).into_iter().chain([it.notice()]));
+    let candidates =
+        versions.chain(sources.confirmation).chain(sources.token.map(|it| offer(ledger, it)));
+    let admitting = candidates.filter(|notice| {
+        notice.invitation().is_some_and(|invitation| invitation.expires > now)
+            && ledger.check_standing(me, notice).is_ok()
+            && ledger.check_terms(me, notice).is_ok()
+    });
+    let has_confirmation = admitting.clone().any(is_confirmation);
+    let staying =
+        admitting.filter(|it| !has_confirmation || handback(it).is_none_or(|at| now < at));
+    staying.max_by_key(|notice| rank(notice))
+}
+
+/// Returns what a token offers: its confirmation, or the latest version of its invitation.
+pub(super) fn offer<'a>(ledger: &'a Ledger, token: &'a Token) -> &'a Notice {
+    let latest = ledger.invitation(&token.invitation().key);
+    latest.filter(|_| !is_confirmation(token.notice())).unwrap_or(token.notice())
+}
+
+/// Orders invitations and confirmations; the greatest is the best.
+pub(super) fn rank(notice: &Notice) -> (Wall, bool, Wall) {
+    match notice.invitation().filter(|_| !is_confirmation(notice)) {
+        Some(invitation) => (notice.issued(), false, invitation.expires),
+        None => (notice.issued(), true, notice.signed()),
+    }
+}
+
+/// Returns when a member leaves an invitation for an earlier confirmation. That is a little before
+/// its end, so that no stream notices.
+pub(super) fn handback(notice: &Notice) -> Option<Wall> {
+    let expires = notice.invitation().filter(|_| !is_confirmation(notice))?.ends()?;
+    let margin: Duration = HANDBACK.min(expires.since(notice.issued()) / 4);
+    Some(Wall(expires.0 - Wall(0).after(margin).0))
+}
+
+fn is_confirmation(notice: &Notice) -> bool {
+    notice.invitation().and_then(Invitation::confirmed).is_some()
+}
+
+/// Returns whether a membership was signed with a token that had already expired. It has never been
+/// valid, and only lets its holder ask the fleet for an extension or for an earlier membership.
+#[must_use]
+pub fn is_provisional(membership: &Membership) -> bool {
+    membership.until.0 == membership.since.0 + 1
+}
+
+#[cfg(test)]
+mod tests;

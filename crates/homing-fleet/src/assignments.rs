@@ -1,0 +1,163 @@
+//! Changes members from afar: their names and tags, and the key that they depend on.
+
+use std::time::Duration;
+
+use homing_api::fleet_upkeep::AssignMember;
+use homing_api::fleets::FleetChange;
+use homing_api::{ApiError, Code, HOMING};
+use homing_base::fleet::{Assignment, Invitation, Ledger, Notice};
+use homing_base::{Name, NodeId, PublicKey};
+use homing_control::problem::fleet as problem;
+use homing_core::io::RosterEntry;
+use homing_system::{boxed, spelling};
+
+use crate::admin::Admin;
+use crate::clock;
+use crate::invitations::tags;
+
+/// How long a running member may take to use a confirmation.
+const ADOPTION_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(150);
+
+impl Admin<'_> {
+    /// Gives a member another name, other tags or both. One that is away takes them when it returns.
+    #[boxed]
+    pub async fn assign(&self, request: &AssignMember) -> Result<FleetChange, ApiError> {
+        let name = request.name.as_deref().map(parse_name).transpose()?;
+        let tags = request.tags.as_deref().map(tags).transpose()?;
+        if name.is_none() && tags.is_none() {
+            return Err(ApiError::new(Code::Usage, "an assignment needs a name or tags"));
+        }
+        let wanted = std::slice::from_ref(&request.member);
+        let mut ledger = self.ledger_for(request.fleet.as_deref(), wanted).await?;
+        self.hear(&mut ledger).await?;
+        let entries = self.whole_roster(&ledger).await?;
+        let members = self.members(&ledger).await?;
+        let id = self.find(ledger.name(), &members, &request.member).await?.node_id;
+        let entry = entries.iter().find(|entry| entry.membership.node_id() == id);
+        let entry = entry.ok_or_else(|| self.members_unknown(&ledger))?;
+        let has_name = |other: &&RosterEntry| name.is_some() && name_of(other) == name;
+        if let Some(other) =
+            entries.iter().filter(has_name).find(|it| it.membership != entry.membership)
+        {
+            return Err(name_in_use(&ledger, other));
+        }
+        let basis = basis(entry);
+        let present = basis.invitation().map(|invitation| &invitation.tags);
+        let is_same =
+            (name.is_none() || name == name_of(entry)) && tags.iter().all(|it| Some(it) == present);
+        let is_enforced = ledger.check_terms(id, entry.membership.notice()).is_err();
+        if is_same && (basis == entry.membership.notice() || is_enforced) {
+            return Ok(FleetChange { changed: false, ..self.publish(&ledger).await? });
+        }
+        let Assignment { confirmation, reassignment, .. } =
+            self.keyring.edit(&mut ledger, |signer| {
+                signer.announce_tags(tags.as_deref().unwrap_or_default())?;
+                let (now, membership) = (clock::wall(), &entry.membership);
+                signer.ledger.assign(
+                    now,
+                    signer.key,
+                    membership,
+                    basis,
+                    name.as_ref(),
+                    tags.as_deref(),
+                )
+            })?;
+        if !self.hand_over(&ledger, &[confirmation]).await?.is_empty() {
+            let message = format!("{} has not taken its new name or tags", request.member);
+            return Err(ApiError::new(Code::Timeout, message)
+                .why("it runs an older version, or has stopped answering; it keeps what it has")
+                .hint(format!(
+                    "upgrade it, then repeat this; to see versions: {HOMING} fleet members"
+                )));
+        }
+        self.keyring.edit(&mut ledger, |signer| {
+            signer.make_room();
+            signer.ledger.insert(clock::wall(), reassignment)
+        })?;
+        Ok(FleetChange { changed: true, ..self.publish(&ledger).await? })
+    }
+
+    /// Signs the confirmations with which the members of a delegate outlast its dismissal.
+    pub(crate) fn adoptions(
+        &self,
+        ledger: &Ledger,
+        entries: &[RosterEntry],
+        delegate: PublicKey,
+    ) -> Result<Vec<Notice>, ApiError> {
+        let key = self.keyring.key(ledger.name())?;
+        let invited = entries.iter().filter(|entry| basis(entry).inviter() == Some(delegate));
+        let staying = invited.filter(|entry| {
+            entry.pending.is_some() || ledger.can_return(clock::wall(), &entry.membership)
+        });
+        let adopt = |it: &RosterEntry| ledger.adopt(clock::wall(), &key, &it.membership, basis(it));
+        staying
+            .map(adopt)
+            .collect::<Result<_, _>>()
+            .map_err(|e| problem::of_signing(ledger.name(), &e))
+    }
+
+    /// Delivers confirmations, and waits until each is in use or is held for a member that is away.
+    /// Returns the members for which neither has happened.
+    pub(crate) async fn hand_over(
+        &self,
+        ledger: &Ledger,
+        confirmations: &[Notice],
+    ) -> Result<Vec<NodeId>, ApiError> {
+        self.keyring.record_confirmations(ledger.name(), confirmations)?;
+        self.send(ledger, confirmations, false).await?;
+        let deadline = clock::since_boot().after(ADOPTION_TIMEOUT);
+        loop {
+            let entries = self.whole_roster(ledger).await?;
+            let roster = self.roster(ledger).await?.members;
+            let is_online = |id| roster.iter().any(|member| member.node_id == id && member.online);
+            let is_settled = |notice: &Notice, id| {
+                entries.iter().filter(|entry| entry.membership.node_id() == id).any(|entry| {
+                    entry.membership.notice() == notice
+                        || (entry.pending.as_ref() == Some(notice) && !is_online(id))
+                })
+            };
+            let open = confirmations.iter().filter_map(|notice| {
+                let id = notice.invitation().and_then(Invitation::confirmed)?.node_id();
+                (!is_settled(notice, id)).then_some(id)
+            });
+            let open: Vec<_> = open.collect();
+            if open.is_empty() || clock::since_boot() >= deadline {
+                return Ok(open);
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Lists the signed memberships, and fails unless the fleet has been heard.
+    pub(crate) async fn whole_roster(&self, ledger: &Ledger) -> Result<Vec<RosterEntry>, ApiError> {
+        self.signed_roster(ledger).await?.ok_or_else(|| self.members_unknown(ledger))
+    }
+
+    pub(crate) fn members_unknown(&self, ledger: &Ledger) -> ApiError {
+        problem::members_unknown(ledger.name(), self.daemon.is_some())
+    }
+}
+
+/// Returns the latest invitation or confirmation of a member, which it may not use yet.
+fn basis(entry: &RosterEntry) -> &Notice {
+    let own = entry.membership.notice();
+    entry.pending.as_ref().filter(|pending| pending.issued() >= own.issued()).unwrap_or(own)
+}
+
+/// Returns the name that a member has, or is about to take.
+fn name_of(entry: &RosterEntry) -> Option<Name> {
+    let assigned = basis(entry).invitation().and_then(|it| it.names.as_ref()?.only_name());
+    assigned.or(entry.membership.name.clone())
+}
+
+fn parse_name(text: &str) -> Result<Name, ApiError> {
+    spelling::name(text)
+        .map_err(|why| ApiError::new(Code::Usage, format!("{text:?} is not a valid name")).why(why))
+}
+
+fn name_in_use(ledger: &Ledger, other: &RosterEntry) -> ApiError {
+    let id = other.membership.node_id().fmt_short();
+    ApiError::new(Code::NameTaken, format!("member {id} of fleet {} has this name", ledger.name()))
+        .hint(format!("choose another, or remove that member first: {HOMING} fleet remove {id}"))
+}

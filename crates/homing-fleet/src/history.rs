@@ -1,0 +1,188 @@
+//! Says who has signed what, and keeps the policies that the ledger has replaced.
+
+use homing_api::fleet_upkeep::{FleetHistory, SignedChange};
+use homing_api::fleets::{FleetChange, SetPolicy};
+use homing_api::{ApiError, Code, HOMING, Stamp, words};
+use homing_base::fleet::limits::NOTICE_BYTES_MAX;
+use homing_base::fleet::{Body, Invitation, Ledger, Notice, short_key};
+use homing_base::{Name, NodeId, PublicKey};
+use homing_system::{boxed, text_file};
+
+use crate::admin::Admin;
+use crate::keyring::{self, Keyring};
+use crate::{policy_file, update};
+
+/// The file with the policies that this keyring has seen, oldest first, in the form of an update.
+const POLICIES: &str = "policies";
+const POLICIES_MAX: usize = 32;
+const POLICIES_BYTES_MAX: u64 = (2 * POLICIES_MAX * NOTICE_BYTES_MAX) as u64;
+/// The members that a summary names.
+const NAMED_MAX: usize = 3;
+
+impl Admin<'_> {
+    /// Lists the changes in the ledger and the earlier policies, with their signers.
+    #[boxed]
+    pub async fn history(&self, fleet: Option<&str>) -> Result<FleetHistory, ApiError> {
+        let ledger = self.ledger(fleet).await?;
+        let mut notices = self.keyring.policies(ledger.name());
+        notices.retain(|notice| notice.fleet() == ledger.id() && !ledger.contains(notice.id()));
+        notices.extend(ledger.notices().cloned());
+        notices.sort_by_key(Notice::signed);
+        let mut history = FleetHistory::default();
+        history.changes = notices.iter().filter_map(|notice| describe(&ledger, notice)).collect();
+        Ok(history)
+    }
+
+    /// Returns the version and the text of an earlier policy; by default, the one before the current.
+    #[boxed]
+    pub async fn earlier_policy(
+        &self,
+        fleet: Option<&str>,
+        version: Option<u32>,
+    ) -> Result<(u32, String), ApiError> {
+        let ledger = self.ledger(fleet).await?;
+        let current = ledger.policy().map_or(0, |(version, _)| version);
+        let wanted = version.unwrap_or(current.saturating_sub(1));
+        let mut changes = self.history(fleet).await?.changes.into_iter().rev();
+        let found = changes.find(|change| change.policy_version == Some(wanted));
+        found.and_then(|change| Some((wanted, change.policy?))).ok_or_else(|| {
+            let fleet = ledger.name();
+            ApiError::new(
+                Code::NotFound,
+                format!("policy {wanted} of fleet {fleet} is not known here"),
+            )
+            .why(format!(
+                "a key's directory keeps the last {POLICIES_MAX} policies that it has seen"
+            ))
+            .hint(format!("{HOMING} fleet log {fleet}"))
+        })
+    }
+
+    /// Signs an earlier policy as the next version, if its tests still hold.
+    #[boxed]
+    pub async fn revert_policy(
+        &self,
+        fleet: Option<&str>,
+        version: Option<u32>,
+    ) -> Result<(u32, FleetChange), ApiError> {
+        let (version, policy) = self.earlier_policy(fleet, version).await?;
+        let request = SetPolicy { fleet: fleet.map(str::to_owned), policy };
+        Ok((version, self.set_policy(&request).await?))
+    }
+}
+
+impl Keyring {
+    /// Reads the stored policies. They are only a convenience, so a damaged file counts as empty.
+    fn policies(&self, fleet: &Name) -> Vec<Notice> {
+        let text = text_file::read(&self.file(fleet, POLICIES), POLICIES_BYTES_MAX).ok();
+        text.and_then(|text| update::decode(&text).ok()).unwrap_or_default()
+    }
+
+    /// Stores the ledger's policies, which it will drop when they are replaced.
+    pub(crate) fn remember_policies(&self, ledger: &Ledger) -> Result<(), ApiError> {
+        let mut known = self.policies(ledger.name());
+        let is_new = |notice: &&Notice| notice.policy().is_some() && !known.contains(notice);
+        let new: Vec<_> = ledger.notices().filter(is_new).cloned().collect();
+        if new.is_empty() {
+            return Ok(());
+        }
+        known.extend(new);
+        let latest = &known[known.len().saturating_sub(POLICIES_MAX)..];
+        keyring::write(&self.file(ledger.name(), POLICIES), &update::encode(latest.iter()))
+    }
+}
+
+fn describe(ledger: &Ledger, notice: &Notice) -> Option<SignedChange> {
+    let key = notice.signer();
+    let mut change = SignedChange::new(
+        Stamp(notice.signed()),
+        key,
+        signer(ledger, key),
+        summary(ledger, notice)?,
+    );
+    change.delegate = delegate_name(ledger, key);
+    if let Some((version, policy)) = notice.policy() {
+        change.policy_version = Some(version);
+        change.policy = Some(policy_file::print(policy));
+    }
+    Some(change)
+}
+
+/// Names the holder of a key, for display.
+pub(crate) fn signer(ledger: &Ledger, key: PublicKey) -> String {
+    let was_root = |it: &Notice| matches!(it.body(), Body::Rotation { .. }) && it.signer() == key;
+    match delegate_name(ledger, key) {
+        _ if key == ledger.root() => "fleet key".to_owned(),
+        _ if ledger.authority().any(was_root) => "earlier fleet key".to_owned(),
+        Some(name) if ledger.delegates().any(|(other, _)| *other == key) => name.to_string(),
+        Some(name) => format!("{name} (revoked)"),
+        None => format!("key {}", short_key(&key)),
+    }
+}
+
+fn delegate_name(ledger: &Ledger, wanted: PublicKey) -> Option<Name> {
+    ledger.authority().find_map(|notice| match notice.body() {
+        Body::Delegation { key, name } | Body::Confirmer { key, name, .. } if *key == wanted => {
+            Some(name.clone())
+        }
+        _ => None,
+    })
+}
+
+/// Says what a notice does. Returns `None` for one that only serves other notices.
+fn summary(ledger: &Ledger, notice: &Notice) -> Option<String> {
+    Some(match notice.body() {
+        Body::Rotation { key, .. } => format!("replaced the fleet key by {}", short_key(key)),
+        Body::Dismissal { key, .. } => {
+            let name = delegate_name(ledger, *key).map_or(short_key(key), |name| name.to_string());
+            format!("revoked delegate {name}")
+        }
+        Body::Delegation { name, .. } => format!("added delegate {name}"),
+        Body::Confirmer { key, name, .. } => {
+            let mut grants = ledger.notices().filter(
+                |other| matches!(other.body(), Body::Confirmer { key: same, .. } if same == key),
+            );
+            grants.next().filter(|first| *first == notice)?;
+            format!("let {name} confirm members")
+        }
+        Body::Invitation(invitation) if notice.signed() > notice.issued() => {
+            format!("extended invitation {}", short_key(&invitation.key))
+        }
+        Body::Invitation(invitation) => invited(invitation),
+        Body::Closure(closure) => format!("closed invitation {}", short_key(&closure.invitation)),
+        Body::Revocation { invitation } => format!("revoked invitation {}", short_key(invitation)),
+        Body::Removal { members } | Body::Exclusion { members } => {
+            format!("removed {}", named(members)?)
+        }
+        Body::Readmission { members } => format!("readmitted {}", named(members)?),
+        Body::Reassignment { members } => format!("renamed or retagged {}", named(members)?),
+        Body::Policy { version, policy } => {
+            let rules = words::count(policy.rules.len(), "rule");
+            format!("set policy {version}: {rules}, default {}", policy.default)
+        }
+        Body::Relays { .. } => "changed the list of relays".to_owned(),
+        Body::Issuer(issuer) => {
+            format!(
+                "trusted issuer {:?} for invitation {}",
+                issuer.url,
+                short_key(&issuer.invitation)
+            )
+        }
+        Body::Snapshot(_) => "compacted the ledger".to_owned(),
+        _ => return None,
+    })
+}
+
+fn invited(invitation: &Invitation) -> String {
+    let tags: String = invitation.tags.iter().map(|tag| format!(" tag:{tag}")).collect();
+    let tags = if tags.is_empty() { String::new() } else { format!(" for{tags}") };
+    format!("created invitation {}{tags}", short_key(&invitation.key))
+}
+
+fn named(members: &[NodeId]) -> Option<String> {
+    match members.len() {
+        0 => None,
+        1..=NAMED_MAX => Some(members.iter().map(NodeId::fmt_short).collect::<Vec<_>>().join(", ")),
+        count => Some(words::count(count, "member")),
+    }
+}
