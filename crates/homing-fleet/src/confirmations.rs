@@ -19,6 +19,7 @@ use homing_core::io::FleetCommand;
 use homing_streams::dialer::Dialer;
 
 use crate::keyring::Keyring;
+use crate::oidc::authority::Authority;
 use crate::oidc::verifier::Verifiers;
 
 /// Lists this key's confirmations, one per line, so that a rotation can retain them offline.
@@ -29,13 +30,13 @@ const INTERVAL: Duration = Duration::from_millis(500);
 /// Runs until the agent stops.
 pub(crate) async fn run(dialer: Dialer, keyring: Keyring) {
     let mut activity = dialer.fleet_activity.subscribe();
-    let mut verifiers = Verifiers::default();
+    let mut verifiers = Verifiers::new(&dialer);
     loop {
         activity.mark_unchanged();
         let mut names = dialer.fleet_names.read().clone();
         names.retain(|name| keyring.key_file(name).exists());
         let (has_key, mut problems) = (!names.is_empty(), Vec::new());
-        verifiers.update(&dialer, &keyring, names.clone()).await;
+        verifiers.update(authorities(&dialer, &keyring, &names).await).await;
         for name in names {
             if let Err(error) = confirm(&dialer, &keyring, name.clone()).await {
                 problems.push(format!("{name}: {error}"));
@@ -55,6 +56,17 @@ pub(crate) async fn run(dialer: Dialer, keyring: Keyring) {
             () = news, if has_key => {}
         }
     }
+}
+
+/// Describes the fleets with these names, whose keys are in the keyring.
+async fn authorities(dialer: &Dialer, keyring: &Keyring, names: &[Name]) -> Vec<Authority> {
+    let mut all = Vec::new();
+    for name in names {
+        let wanted = name.clone();
+        let id = dialer.agent.query(move |agent| Some(agent.named_ledger(&wanted)?.0.id()));
+        all.extend(id.await.ok().flatten().map(|id| Authority::of_keyring(id, keyring, name)));
+    }
+    all
 }
 
 async fn confirm(dialer: &Dialer, keyring: &Keyring, name: Name) -> Result<(), ApiError> {

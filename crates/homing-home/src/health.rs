@@ -163,6 +163,10 @@ items! {
     "fleet_admission_pending" Warning after 10, None,
         "this agent is waiting to be admitted to a fleet",
         "start the agent that counts the invitation's uses";
+    "fleet_application_pending" Warning after 0, None,
+        "this agent is outside its fleet, and is applying with its join code",
+        "it keeps trying; it needs a relay, a running signer and a current token in \
+         HOMING_OIDC_TOKEN_FILE";
     "fleet_name_taken" Warning after 0, None,
         "another fleet member holds this agent's name",
         "it returns when the other member stops; to rename this agent: " HOMING " restart --hostname NAME --join TOKEN";
@@ -232,6 +236,10 @@ items! {
     "issuer_unreachable" Warning after 0, None,
         "the keys of an OIDC issuer cannot be fetched",
         "check the network, or trust the issuer again with --jwks or --ca: " HOMING " fleet trust-issuer --help";
+    "issuer_keys_outdated" Warning after 0, None,
+        "the keys in an OIDC rule do not verify its issuer's tokens",
+        "on the machine with the fleet key, repeat homing fleet trust-issuer without --jwks, or \
+         with the current keys";
     "audit_witness_failed" Warning after 0, None,
         "an external witness is not cosigning the audit log",
         "check audit.witnesses in: " HOMING " config list";

@@ -19,6 +19,7 @@ use homing_core::audit::history::Link;
 use homing_core::io::{GossipSettings, ReferenceSettings, Settings};
 use homing_discovery::registry::BoundRegistry;
 use homing_discovery::{dns, gossip_restore};
+use homing_fleet::oidc::Admission;
 use homing_fleet::startup::Startup;
 use homing_home::config::{Config, ConfigError, Layers};
 use homing_home::database_watch::DatabaseWatch;
@@ -166,7 +167,8 @@ impl Builder {
     }
 
     /// Starts the node and returns once it is listening; relays and peers connect in the
-    /// background. With a join code, it first waits until the fleet has admitted it.
+    /// background. With a join code, it first waits until the fleet has admitted it. An identity
+    /// that is not new also starts if the fleet cannot be reached, and then keeps trying.
     ///
     /// # Errors
     /// See [`StartError`].
@@ -203,7 +205,10 @@ impl Builder {
         preflight::check_date(&key, contents.stored.own_record.as_ref(), clock.now().wall)?;
         declared.apply(&layers, home.dir(), &key)?;
         let (rows, wait) = (&contents.stored.fleets, layers.join_wait()?);
-        fleets.apply(clock.now(), &key, &mut config, rows, wait, &self.interrupt).await?;
+        let admission = fleets
+            .apply(clock.now(), &home, &key, &mut config, rows, wait, &self.interrupt)
+            .await?;
+        admission.announce(&health);
         let damaged = contents.damaged_rows;
         let rows = (damaged > 0).then(|| format!("{damaged} rows were damaged"));
         health.set_all("store_damaged", losses.into_iter().chain(rows));
@@ -225,6 +230,7 @@ impl Builder {
             is_key_new,
             health,
             fleets,
+            admission,
             proxy,
             store,
             contents,
@@ -294,6 +300,7 @@ struct Resources {
     is_key_new: bool,
     health: Arc<Health>,
     fleets: Startup,
+    admission: Admission,
     proxy: Option<Proxy>,
     store: Store,
     contents: Contents,
@@ -413,14 +420,16 @@ impl Resources {
         let registry = node.shared.registry.is_some().then(|| node.shared.home.registry());
         let released = (writing, registry, lock.begin_run(), down_sender);
         task::spawn(supervise(driver, queue, wire, serving, released, ended_sender));
-        match fleets.finish(reply, node.fleet_monitor()).await {
-            Ok(join) => drop(node.shared.first_join.set(join)),
-            Err(error) => {
-                let _ = node.stop().await;
-                return Err(error.into());
-            }
+        let joined = async {
+            let join = fleets.finish(reply, node.fleet_monitor()).await?;
+            drop(node.shared.first_join.set(join));
+            node.serve_metrics(metrics);
+            self.admission.finish(node.fleet_monitor(), &self.options.interrupt).await
+        };
+        if let Err(error) = joined.await {
+            let _ = node.stop().await;
+            return Err(error.into());
         }
-        node.serve_metrics(metrics);
         Ok(node)
     }
 

@@ -20,7 +20,7 @@ pub const TOKEN_FILE_VARIABLE: &str = "HOMING_OIDC_TOKEN_FILE";
 pub struct Application {
     /// The join code.
     pub code: JoinCode,
-    token: Option<Zeroizing<String>>,
+    pub(super) token: Option<Zeroizing<String>>,
     pub(super) file: Option<PathBuf>,
 }
 

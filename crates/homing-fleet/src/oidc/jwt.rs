@@ -63,7 +63,7 @@ impl KeySet {
     }
 
     /// Returns whether the set has the key that a token names.
-    pub(super) fn has_key_of(&self, token: &UnverifiedJwt<'_>) -> bool {
+    fn has_key_of(&self, token: &UnverifiedJwt<'_>) -> bool {
         self.candidates(token).next().is_some()
     }
 
@@ -122,17 +122,22 @@ impl<'a> UnverifiedJwt<'a> {
         Ok(expires.after(LEEWAY))
     }
 
+    /// Returns the claims, which anyone may have written.
+    pub(super) fn claims(&self) -> &Value {
+        &self.claims
+    }
+
     /// Checks everything, including the signature.
     pub(super) fn verify(
-        self,
+        &self,
         now: Wall,
         issuer: &str,
         audience: &str,
         keys: &KeySet,
     ) -> Result<Jwt, String> {
         let ends = self.check(now, issuer, audience)?;
-        if !keys.has_key_of(&self) {
-            let id = self.key_id.unwrap_or_default();
+        if !keys.has_key_of(self) {
+            let id = self.key_id.as_deref().unwrap_or_default();
             return Err(format!("the issuer's keys do not include its key \"{id:.100}\""));
         }
         if CryptoProvider::try_get_default().is_none() {
@@ -149,7 +154,7 @@ impl<'a> UnverifiedJwt<'a> {
             let key = DecodingKey::from_jwk(key).ok().filter(|_| fits)?;
             jsonwebtoken::decode::<Value>(self.text, &key, &validation).ok()
         };
-        let verified = keys.candidates(&self).find_map(verify).ok_or("its signature is invalid")?;
+        let verified = keys.candidates(self).find_map(verify).ok_or("its signature is invalid")?;
         let signed = self.text.rsplit_once('.').map_or(self.text, |(signed, _)| signed);
         Ok(Jwt { claims: verified.claims, ends, digest: Sha256::digest(signed).into() })
     }

@@ -1,65 +1,15 @@
-//! Fetches and caches the keys of the issuers that a fleet has signed.
+//! Fetches the keys of the issuers that a fleet has signed.
 
 use homing_base::fleet::Issuer;
-use homing_base::{Mono, with_causes};
-use homing_control::agent::AgentHandle;
+use homing_base::with_causes;
 use homing_http::Outbound;
 use serde_json::Value;
 use url::{Host, Url};
 
-use super::jwt::{KeySet, UnverifiedJwt};
-use super::limits::{
-    DOCUMENT_BYTES_MAX, FETCH_INTERVAL, FETCH_TIMEOUT, KEYS_AGE_MAX, KEYS_REFRESH,
-};
+use super::jwt::KeySet;
+use super::limits::{DOCUMENT_BYTES_MAX, FETCH_TIMEOUT};
 
 const DISCOVERY_PATH: &str = "/.well-known/openid-configuration";
-
-/// The keys of one rule.
-#[derive(Default)]
-pub(super) struct Cache {
-    keys: KeySet,
-    /// When the keys arrived.
-    fetched: Option<Mono>,
-    /// When the last attempt ended.
-    tried: Option<Mono>,
-    /// Why it failed.
-    failure: Option<String>,
-}
-
-impl Cache {
-    /// Returns the keys by which to judge a token, or why that is not possible now.
-    pub(super) async fn keys_for(
-        &mut self,
-        agent: &AgentHandle,
-        issuer: &Issuer,
-        token: &UnverifiedJwt<'_>,
-    ) -> Result<&KeySet, String> {
-        let is_older =
-            |time: Option<Mono>, age| time.is_none_or(|at| agent.now().mono.since(at) >= age);
-        let is_wanted = !self.keys.has_key_of(token) || is_older(self.fetched, KEYS_REFRESH);
-        if is_wanted && (issuer.keys.is_some() || is_older(self.tried, FETCH_INTERVAL)) {
-            let fetched = fetch(issuer).await;
-            self.tried = Some(agent.now().mono);
-            match fetched {
-                Ok(keys) => {
-                    (self.keys, self.fetched, self.failure) = (keys, self.tried, None);
-                    return Ok(&self.keys);
-                }
-                Err(cause) => {
-                    tracing::warn!(issuer = issuer.url, cause, "cannot fetch an issuer's keys");
-                    self.failure = Some(cause);
-                }
-            }
-        }
-        if self.keys.has_key_of(token) && !is_older(self.fetched, KEYS_AGE_MAX) {
-            return Ok(&self.keys);
-        }
-        Err(match &self.failure {
-            Some(cause) => format!("it cannot fetch the issuer's keys: {cause:.400}"),
-            None => "it does not know the token's key, and will fetch the keys again".to_owned(),
-        })
-    }
-}
 
 /// Parses a URL that uses HTTPS, or HTTP on this machine.
 pub(super) fn secure_url(text: &str) -> Option<Url> {

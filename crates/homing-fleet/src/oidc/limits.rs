@@ -47,10 +47,10 @@ pub(crate) const DOCUMENT_BYTES_MAX: usize = 256 * 1_024;
 /// Keys that are taken from a set; further ones are ignored.
 pub(crate) const KEYS_MAX: usize = 128;
 /// Keys that are tried for one token, which matters if it names none.
-pub(crate) const CANDIDATES_MAX: usize = 4;
+pub(crate) const CANDIDATES_MAX: usize = 16;
 /// Time allowed for fetching the discovery document and the keys.
 pub(crate) const FETCH_TIMEOUT: Duration = Duration::from_secs(8);
-/// Minimum interval between fetches for one rule, however many unknown keys tokens name.
+/// Minimum interval between fetches for one issuer, however many tokens its keys do not verify.
 pub(crate) const FETCH_INTERVAL: Duration = Duration::from_secs(3);
 /// The age at which keys are fetched again, so that a withdrawn one stops working.
 pub(crate) const KEYS_REFRESH: Duration = Duration::from_secs(300);
@@ -58,7 +58,31 @@ pub(crate) const KEYS_REFRESH: Duration = Duration::from_secs(300);
 pub(crate) const PROBE_RETRY: Duration = Duration::from_secs(30);
 /// The age up to which keys are used while their issuer does not answer.
 pub(crate) const KEYS_AGE_MAX: Duration = Duration::from_secs(24 * 3_600);
+/// How long keys are reported after they have failed on a token, which a stranger may have sent.
+pub(crate) const MISMATCH_SHOWN: Duration = Duration::from_secs(24 * 3_600);
+/// How long a connected relay gets to return a membership before the agent applies.
+pub(crate) const RETURN_WAIT: Duration = Duration::from_secs(2);
+/// How long it gets before a refusal ends the start, and how long a start waits for a relay.
+pub(crate) const RETURN_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long an agent waits for a connection to a relay that answers requests.
+pub(crate) const LINK_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a start waits for the ledger that goes with a returned membership.
+pub(crate) const SYNC_WAIT: Duration = Duration::from_secs(5);
+/// The interval at which a start looks for its membership.
+pub(crate) const START_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The shortest interval at which a running workload looks at its memberships.
+pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// The further time between looks while it is a member and its fleets have no news.
+pub(crate) const CHECK_IDLE_INTERVAL: Duration = Duration::from_secs(15);
+/// The longest delay between the attempts of a running workload.
+pub(crate) const REAPPLY_MAX: Duration = Duration::from_secs(10);
+/// The time after which it sends a refused token again, because the rule may have changed.
+pub(crate) const REFUSAL_RETRY: Duration = Duration::from_secs(60);
+/// Maximum size of the file with the saved join codes.
+pub(crate) const SAVED_BYTES_MAX: u64 = 4 << 20;
 
+const _: () = assert!(RETURN_WAIT.as_secs() < RETURN_TIMEOUT.as_secs());
+const _: () = assert!(RETURN_TIMEOUT.as_secs() < LINK_TIMEOUT.as_secs());
 const _: () = assert!(APPLICATION_BYTES_MAX + 256 < REQUEST_BYTES_MAX);
 const _: () = assert!(BATCH_MAX * (APPLICATION_BYTES_MAX + 32) < REPLY_BYTES_MAX);
 const _: () = assert!(FETCH_TIMEOUT.as_secs() < DECISION_TIMEOUT.as_secs());

@@ -7,72 +7,87 @@ use futures_util::future::join_all;
 use homing_api::ApiError;
 use homing_base::fleet::limits::TOKEN_POLICY_BYTES_MAX;
 use homing_base::fleet::{FleetError, FleetId, Issuer, Ledger, Notice};
-use homing_base::{Name, PublicKey, RelayRef};
+use homing_base::{PublicKey, RelayRef};
 use homing_control::agent::{AgentHandle, blocking};
 use homing_streams::dialer::Dialer;
 use homing_system::task::SpawnBoxed;
 use homing_transport::OwnRelay;
 use minicbor::bytes::ByteVec;
-use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tracing::{debug, info, warn};
 
-use super::claims;
+use super::authority::Authority;
+use super::cache::{Caches, source_of};
 use super::code::audience;
 use super::jwt::{Jwt, UnverifiedJwt};
-use super::keys::Cache;
 use super::limits::{POLL_HOLD, POLL_INTERVAL, RELAY_TIMEOUT, RETRY_MAX, RETRY_MIN};
-use super::probe::Probe;
 use super::wire::{Candidate, Channel, Decision, Parcel, Poll, Reply, Request};
-use crate::keyring::Keyring;
+use super::{claims, uses};
 use crate::relays::for_token;
 
-/// The key cache of each rule, with the version of the rule that it is for.
-type Caches = Mutex<BTreeMap<PublicKey, (Issuer, Arc<tokio::sync::Mutex<Cache>>)>>;
-
-/// The tasks that poll relays, which end when this is dropped.
-#[derive(Default)]
+/// The tasks that poll relays and fetch keys, which end when this is dropped.
+///
+/// Each task has a set of its own, because dropping a set aborts its tasks.
 pub(crate) struct Verifiers {
-    /// One set for each task, because dropping a set aborts its tasks.
-    running: BTreeMap<(FleetId, RelayRef), JoinSet<()>>,
+    dialer: Dialer,
+    /// By fleet, fixed signing key and relay.
+    running: BTreeMap<(FleetId, Option<PublicKey>, RelayRef), JoinSet<()>>,
+    /// By source of keys.
+    probes: Vec<(Issuer, JoinSet<()>)>,
     caches: Arc<Caches>,
-    probe: Probe,
 }
 
 impl Verifiers {
-    /// Polls the relays of those of the `fleets` that have an issuer rule, and no others.
-    pub(crate) async fn update(&mut self, dialer: &Dialer, keyring: &Keyring, fleets: Vec<Name>) {
+    pub(crate) fn new(dialer: &Dialer) -> Self {
+        let caches = Arc::new(Caches::new(dialer.agent.clone(), dialer.health.clone()));
+        Self { dialer: dialer.clone(), running: BTreeMap::new(), probes: Vec::new(), caches }
+    }
+
+    /// Polls the relays of those of these fleets that have an issuer rule, and no others. The node
+    /// may be a member of a fleet, administer it, or only carry it.
+    pub(crate) async fn update(&mut self, authorities: Vec<Authority>) {
         let mut before = std::mem::take(&mut self.running);
-        let mut issuers = Vec::new();
-        for name in fleets {
-            let wanted = name.clone();
-            let found = dialer.agent.query(move |agent| {
-                let (ledger, _) = agent.named_ledger(&wanted)?;
+        let mut open = Vec::new();
+        let mut closed = Vec::new();
+        for authority in authorities {
+            let Authority { fleet, key, .. } = authority.clone();
+            let found = self.dialer.agent.query(move |agent| {
+                let ledger = agent.fleet_ledger(fleet).filter(|ledger| key.serves(ledger))?;
                 let is_open = |key: &PublicKey| !ledger.is_closed(key) && !ledger.is_revoked(key);
-                let open: Vec<_> =
-                    ledger.issuers().filter(|it| is_open(&it.invitation)).cloned().collect();
+                let rules = ledger.issuers().map(|it| (source_of(it), is_open(&it.invitation)));
+                let rules: Vec<_> = rules.collect();
                 // The workloads of a closed rule are told so, instead of being left to wait.
-                ledger.issuers().next().map(|_| (ledger.id(), ledger.relays(), open))
+                (!rules.is_empty()).then(|| (ledger.relays(), rules))
             });
-            let Ok(Some((id, relays, open))) = found.await else { continue };
-            issuers.extend(open);
+            let Ok(Some((relays, rules))) = found.await else { continue };
+            for (source, is_open) in rules {
+                if is_open { &mut open } else { &mut closed }.push(source);
+            }
             for relay in relays {
-                let task = before.remove(&(id, relay.clone())).unwrap_or_else(|| {
+                let id = (fleet, authority.key.fixed(), relay.clone());
+                let task = before.remove(&id).unwrap_or_else(|| {
                     let verifier = Verifier {
-                        agent: dialer.agent.clone(),
-                        own_relay: dialer.transport.own_relay(),
-                        keyring: keyring.clone(),
-                        name: name.clone(),
+                        agent: self.dialer.agent.clone(),
+                        own_relay: self.dialer.transport.own_relay(),
+                        authority: authority.clone(),
                         caches: self.caches.clone(),
                     };
                     let mut task = JoinSet::new();
-                    task.spawn_boxed(verifier.run(id, relay.clone()));
+                    task.spawn_boxed(verifier.run(fleet, relay));
                     task
                 });
-                self.running.insert((id, relay), task);
+                self.running.insert(id, task);
             }
         }
-        self.probe.follow(issuers, &dialer.health).await;
+        self.caches.retain(&open, &closed);
+        self.probes.retain(|(source, _)| open.contains(source));
+        for source in open {
+            if source.keys.is_none() && !self.probes.iter().any(|(known, _)| *known == source) {
+                let mut task = JoinSet::new();
+                task.spawn_boxed(self.caches.clone().probe(source.clone()));
+                self.probes.push((source, task));
+            }
+        }
     }
 }
 
@@ -80,8 +95,7 @@ impl Verifiers {
 struct Verifier {
     agent: AgentHandle,
     own_relay: Option<OwnRelay>,
-    keyring: Keyring,
-    name: Name,
+    authority: Authority,
     caches: Arc<Caches>,
 }
 
@@ -117,7 +131,7 @@ impl Verifier {
         relay: &RelayRef,
         decisions: Vec<Parcel>,
     ) -> Result<Vec<Parcel>, String> {
-        let key = || self.keyring.key(&self.name).map_err(|error| error.to_string());
+        let key = || self.authority.key.load().map_err(|error| error.to_string());
         let request = Request::Poll(Poll::sign(self.agent.now().wall, fleet, &key()?), decisions);
         let reply = request.send(relay, self.own_relay.clone(), POLL_HOLD + RELAY_TIMEOUT).await?;
         let Reply::Applications(batch) = reply else {
@@ -138,7 +152,8 @@ impl Verifier {
             return Parcel { id, sealed: Vec::new().into() };
         };
         let decision = self.decide(&candidate).await.unwrap_or_else(|refusal| {
-            debug!(fleet = %self.name, ?refusal, "an OIDC token was not accepted");
+            let fleet = self.authority.fleet.fmt_short();
+            debug!(%fleet, ?refusal, "an OIDC token was not accepted");
             refusal
         });
         Parcel { id, sealed: channel.seal_decision(&decision) }
@@ -147,14 +162,15 @@ impl Verifier {
     /// Returns an admission, or as the error any other decision.
     async fn decide(&self, candidate: &Candidate) -> Result<Decision, Decision> {
         let token = UnverifiedJwt::parse(&candidate.token).map_err(refuse_token)?;
-        let (name, invitation) = (self.name.clone(), candidate.invitation);
+        let fleet = self.authority.fleet;
+        let invitation = candidate.invitation;
         let rule = self.agent.query(move |agent| {
-            let (ledger, _) = agent.named_ledger(&name)?;
-            Some((ledger.id(), ledger.is_revoked(&invitation), ledger.issuer(&invitation).cloned()))
+            let ledger = agent.fleet_ledger(fleet)?;
+            Some((ledger.is_revoked(&invitation), ledger.issuer(&invitation).cloned()))
         });
-        let (fleet, issuer) = match rule.await.ok().flatten() {
-            Some((_, true, _)) => return Err(refuse(&FleetError::Revoked { invitation })),
-            Some((fleet, _, Some(issuer))) => (fleet, issuer),
+        let issuer = match rule.await.ok().flatten() {
+            Some((true, _)) => return Err(refuse(&FleetError::Revoked { invitation })),
+            Some((_, Some(issuer))) => issuer,
             _ => {
                 return Err(Decision::Undecided(
                     "it does not know the rule of this join code".into(),
@@ -163,46 +179,33 @@ impl Verifier {
         };
         claims::check_owner(&issuer)
             .map_err(|why| Decision::Refused(format!("the rule is unsafe: {why}")))?;
-        let (url, audience) = (&issuer.url, audience(fleet));
-        token.check(self.agent.now().wall, url, &audience).map_err(refuse_token)?;
-        let token = {
-            let cache = self.cache(&issuer);
-            let mut cache = cache.lock().await;
-            let keys =
-                cache.keys_for(&self.agent, &issuer, &token).await.map_err(Decision::Undecided)?;
-            token.verify(self.agent.now().wall, url, &audience, keys).map_err(refuse_token)?
-        };
+        let audience = audience(fleet);
+        token.check(self.agent.now().wall, &issuer.url, &audience).map_err(refuse_token)?;
+        let token = self.caches.verify(&issuer, &audience, &token).await?;
         claims::check(&issuer, &token.claims).map_err(refuse_token)?;
         self.admit(candidate, token).await
     }
 
-    fn cache(&self, issuer: &Issuer) -> Arc<tokio::sync::Mutex<Cache>> {
-        let mut caches = self.caches.lock();
-        caches.retain(|key, (known, _)| *key != issuer.invitation || known == issuer);
-        caches
-            .entry(issuer.invitation)
-            .or_insert_with(|| (issuer.clone(), Arc::default()))
-            .1
-            .clone()
-    }
-
     async fn admit(&self, candidate: &Candidate, token: Jwt) -> Result<Decision, Decision> {
-        let (name, is_relay) = (self.name.clone(), self.own_relay.is_some());
+        let Authority { fleet: id, key: source, uses: used } = self.authority.clone();
+        let is_relay = self.own_relay.is_some();
         // A signer that has been away first learns what has been closed in the meantime.
         let ledger = self.agent.query(move |agent| {
-            let (ledger, is_in_sync) = agent.named_ledger(&name)?;
+            let ledger = agent.fleet_ledger(id)?;
+            let joined = agent.named_ledger(ledger.name());
+            let is_in_sync = joined.is_some_and(|(it, is_in_sync)| it.id() == id && is_in_sync);
             (is_in_sync || is_relay).then(|| ledger.clone())
         });
         let ledger = ledger.await.ok().flatten();
         let ledger = ledger
             .ok_or_else(|| Decision::Undecided("it has not heard from the fleet yet".into()))?;
-        let (now, keyring) = (self.agent.now().wall, self.keyring.clone());
+        let now = self.agent.now().wall;
         let Candidate { invitation, member, ephemeral, .. } = *candidate;
         let sign = move || -> Result<Decision, ApiError> {
             let fleet = ledger.name();
-            // A rotation must see every confirmation of the key that it replaces.
-            let _lock = keyring.lock_directory(fleet)?;
-            let (key, rule) = (keyring.key(fleet)?, ledger.invitation(&invitation));
+            let _lock = source.lock()?;
+            let key = source.load()?;
+            let rule = ledger.invitation(&invitation);
             let rule = rule.ok_or(FleetError::Revoked { invitation });
             let confirmation =
                 match rule.and_then(|rule| ledger.admit(now, &key, rule, member, ephemeral)) {
@@ -211,16 +214,16 @@ impl Verifier {
                 };
             let (subject, node) =
                 (token.claims["sub"].as_str().unwrap_or_default(), member.node_id());
-            if !keyring.record_use(now, fleet, &token, node)? {
+            if !uses::record(now, &used, &token, node)? {
                 warn!(%fleet, member = %node, subject, "refused an OIDC token that has admitted another identity");
                 return Ok(Decision::Used);
             }
-            keyring.record_confirmations(fleet, std::slice::from_ref(&confirmation))?;
+            source.record(&confirmation)?;
             info!(%fleet, member = %node, subject, "admitted a workload by its OIDC token");
             Ok(admission(&ledger, &confirmation, &invitation))
         };
         blocking(sign).await.and_then(|decision| decision).map_err(|error| {
-            warn!(fleet = %self.name, %error, "cannot admit a workload");
+            warn!(fleet = %id.fmt_short(), %error, "cannot admit a workload");
             Decision::Undecided(format!("it cannot store the admission ({})", error.code.as_str()))
         })
     }

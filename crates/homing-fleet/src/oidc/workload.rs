@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use homing_api::{ApiError, Code};
 use homing_base::fleet::{FleetError, Ledger, Notice, Token, short_key};
 use homing_base::{IdentityKey, Name, PublicKey, RelayRef};
@@ -35,7 +37,8 @@ pub struct Workload<'a> {
 }
 
 /// Why an attempt has not led to an admission.
-enum Setback {
+#[derive(Clone)]
+pub(super) enum Setback {
     /// Another attempt may succeed.
     Passing(String),
     Used,
@@ -43,11 +46,16 @@ enum Setback {
 }
 
 impl Setback {
-    fn cause(&self) -> String {
+    pub(super) fn cause(&self) -> String {
         match self {
             Self::Passing(cause) => cause.clone(),
             Self::Used => format!("{USED}; its file must get a new one"),
-            Self::Final(error) => error.to_string(),
+            Self::Final(error) => match (error.code, &error.why, &error.hint) {
+                (Code::Usage, None, Some(detail)) | (_, Some(detail), _) => {
+                    format!("{}: {detail}", error.message)
+                }
+                _ => error.message.clone(),
+            },
         }
     }
 }
@@ -76,17 +84,45 @@ impl Workload<'_> {
         }
     }
 
-    async fn apply(&self, wait: Duration) -> Result<Token, ApiError> {
-        let (code, fleet) = (&self.application.code, self.fleet());
-        // This would otherwise show only after the token is used up.
-        if let Some((name, pattern)) = self.name.zip(code.invitation().names.as_ref())
+    /// Checks the name, whose refusal would otherwise show only after the token is used up.
+    pub(super) fn check_name(&self) -> Result<(), ApiError> {
+        if let Some((name, pattern)) =
+            self.name.zip(self.application.code.invitation().names.as_ref())
             && !pattern.matches(name)
         {
             let error = FleetError::NameNotAllowed { name: name.clone(), pattern: pattern.clone() };
-            return Err(
-                problem::of_membership(fleet, &error).hint("choose another with --hostname")
-            );
+            let problem = problem::of_membership(self.fleet(), &error);
+            return Err(problem.hint("choose another with --hostname"));
         }
+        Ok(())
+    }
+
+    /// Returns the notices about signing keys from the first relay that answers, or why none has.
+    /// A relay without a signer sends none.
+    pub(super) async fn authority(&self) -> Result<Vec<ByteVec>, String> {
+        let code = &self.application.code;
+        let request = Request::Signers(code.ledger().id());
+        let mut replies = FuturesUnordered::new();
+        for relay in &code.relays {
+            let reply = request.send(relay, None, RELAY_TIMEOUT);
+            replies.push(async move { (relay, reply.await) });
+        }
+        let mut causes = Vec::new();
+        while let Some((relay, reply)) = replies.next().await {
+            let cause = match reply {
+                Ok(Reply::Signers(_, notices)) => return Ok(notices),
+                Ok(_) => "its response is malformed".to_owned(),
+                Err(cause) => cause,
+            };
+            causes.push(format!("relay {}: {cause}", relay.authority()));
+        }
+        causes.sort();
+        Err(causes.join("; "))
+    }
+
+    async fn apply(&self, wait: Duration) -> Result<Token, ApiError> {
+        let fleet = self.fleet();
+        self.check_name()?;
         info!(%fleet, "applying to a fleet with an OIDC token");
         let mut last = Setback::Passing("no relay has answered".to_owned());
         let outcome = tokio::time::timeout(wait, self.keep_trying(&mut last)).await;
@@ -128,7 +164,7 @@ impl Workload<'_> {
         }
     }
 
-    async fn try_relays(&self, token: &str) -> Result<Token, Setback> {
+    pub(super) async fn try_relays(&self, token: &str) -> Result<Token, Setback> {
         let mut causes = Vec::new();
         for relay in &self.application.code.relays {
             match self.try_relay(relay, token).await {
@@ -227,13 +263,13 @@ impl Workload<'_> {
             ))
     }
 
-    fn used(&self) -> ApiError {
+    pub(super) fn used(&self) -> ApiError {
         self.refused(USED.to_owned())
             .hint("get a new token, or keep the agent's home across restarts so that it needs none")
     }
 }
 
-fn merge(ledger: &mut Ledger, notices: &[ByteVec]) {
+pub(super) fn merge(ledger: &mut Ledger, notices: &[ByteVec]) {
     ledger.merge(
         clock::wall(),
         notices.iter().filter_map(|bytes| Notice::parse(bytes).ok()).collect(),

@@ -85,10 +85,17 @@ async fn self_online(session: &Session) -> Result<(), ApiError> {
     loop {
         let info = session.client()?.info().await?;
         start::expect_own(&info)?;
-        if info.online {
+        // A pod's startup probe must not pass before its fleet has admitted it.
+        let outside = info.health.iter().find(|item| item.code == "fleet_application_pending");
+        if info.online && outside.is_none() {
             return Ok(());
         }
         if Instant::now() >= deadline {
+            if let Some(item) = outside {
+                return Err(ApiError::new(Code::Timeout, item.title.clone())
+                    .why(item.text.clone())
+                    .hint(format!("{HOMING} status")));
+            }
             return Err(ApiError::new(Code::Timeout, "this agent is not reachable yet")
                 .why("none of its relays is responding")
                 .hint(format!("{HOMING} netcheck")));

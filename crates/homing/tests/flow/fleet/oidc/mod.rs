@@ -2,7 +2,7 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -12,8 +12,10 @@ use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair};
 use serde_json::{Value, json};
 
-use super::{Fleet, LOOPBACK, expose_echo, open, ping, text, until_state, write};
+use super::{Fleet, LOOPBACK, expose_echo, open, ping, text, until_health, until_state, write};
 use crate::support::{Home, Running};
+
+mod upkeep;
 
 const SUBJECT: &str = "system:serviceaccount:agents:worker";
 
@@ -22,19 +24,38 @@ const SUBJECT: &str = "system:serviceaccount:agents:worker";
 struct Issuer {
     url: String,
     key: Arc<Mutex<EcdsaKeyPair>>,
+    /// The ID of a key, given its first coordinate.
+    key_id: fn(&str) -> Option<&str>,
     serial: Arc<AtomicU64>,
+    /// How often the keys have been served.
+    fetches: Arc<AtomicU64>,
+    is_down: Arc<AtomicBool>,
 }
 
 impl Issuer {
     fn start() -> Self {
+        Self::with_key_ids(|coordinate| Some(coordinate))
+    }
+
+    fn with_key_ids(key_id: fn(&str) -> Option<&str>) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
-        let issuer = Self { url, key: Arc::new(Mutex::new(new_key())), serial: Arc::default() };
+        let issuer = Self {
+            url,
+            key: Arc::new(Mutex::new(new_key())),
+            key_id,
+            serial: Arc::default(),
+            fetches: Arc::default(),
+            is_down: Arc::default(),
+        };
         let served = issuer.clone();
         std::thread::spawn(move || {
             for mut stream in listener.incoming().flatten() {
                 let lines = BufReader::new(&stream).lines().map_while(Result::ok);
                 let head: String = lines.take_while(|line| !line.is_empty()).collect();
+                if served.is_down.load(Ordering::Relaxed) {
+                    continue;
+                }
                 let body = match head.starts_with("GET /.well-known/openid-configuration ") {
                     true => {
                         json!({"issuer": served.url, "jwks_uri": format!("{}/keys", served.url)})
@@ -42,6 +63,7 @@ impl Issuer {
                     false => served.keys(),
                 };
                 let _ = write!(stream, "HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n{body}");
+                served.fetches.fetch_add(body.get("keys").is_some().into(), Ordering::Relaxed);
             }
         });
         issuer
@@ -54,7 +76,7 @@ impl Issuer {
     fn keys(&self) -> Value {
         let point = self.key.lock().unwrap().public_key().as_ref().to_vec();
         let [x, y] = [&point[1..33], &point[33..]].map(|part| BASE64URL_NOPAD.encode(part));
-        json!({"keys": [{"kty": "EC", "crv": "P-256", "kid": x, "x": x, "y": y}]})
+        json!({"keys": [{"kty": "EC", "crv": "P-256", "kid": (self.key_id)(&x), "x": x, "y": y}]})
     }
 
     /// Signs a new token for a rule, in which `changes` replace claims.
@@ -111,6 +133,10 @@ fn refusal(rule: &Value, token: &str) -> String {
     let error = home.failure(&["up"]);
     assert_eq!(error["code"], "invitation_invalid", "{error}");
     text(&error["why"])
+}
+
+fn has_item(home: &Home, code: &str) -> bool {
+    home.json(&["info"])["health"].as_array().unwrap().iter().any(|item| item["code"] == code)
 }
 
 #[track_caller]
@@ -182,7 +208,10 @@ fn a_refusal_names_what_is_wrong_with_the_token() {
         assert!(refusal(&rule, &unsigned).contains("not a JWT that is signed"));
     }
     assert!(refusal(&rule, &token).contains("do not include its key"));
+    until_health(&fleet.admin, &format!("{}: the pinned keys", issuer.url));
+    until_logged(&fleet.admin, "do not verify its issuer's token");
     assert_eq!(issuer.trust(&fleet.admin, &["--jwks", &jwks()])["join"], rule["join"]);
+    until("new keys clear the report", || !has_item(&fleet.admin, "issuer_keys_outdated"));
     assert_eq!(workload(&rule, "a", &token).json(&["up"])["fleet"]["state"], "member");
 
     let open_to_all =
