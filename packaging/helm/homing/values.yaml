@@ -78,3 +78,5 @@ metrics:
   enabled: true
   # Creates a PodMonitor, which needs the Prometheus Operator.
   podMonitor: false
+  # Further labels for it. By default, kube-prometheus-stack selects by {release: ITS_RELEASE}.
+  podMonitorLabels: {}

@@ -2,7 +2,9 @@
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
-  {{- include "homing.metadata" (dict "top" . "role" "metrics") | nindent 2 }}
+  {{- $metadata := include "homing.metadata" (dict "top" . "role" "metrics") | fromYaml }}
+  {{- $labels := dict "labels" (.Values.metrics.podMonitorLabels | default dict) }}
+  {{- mergeOverwrite $metadata $labels | toYaml | nindent 2 }}
 spec:
   # The alert rules expect the job `homing`.
   jobLabel: app.kubernetes.io/name
