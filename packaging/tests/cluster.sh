@@ -14,7 +14,7 @@ follow() {
   commands=$(awk -v heading="## $1" '/^## / { is_wanted = $0 == heading } /^```$/ { in_block = 0 }
     is_wanted && in_block; /^```sh$/ { in_block = 1 }' "$checkout/docs/guides/kubernetes.md")
   [[ -n $commands ]]
-  bash -euxo pipefail -c "$commands"
+  ISSUER_KEYS=--jwks=jwks.json bash -euxo pipefail -c "$commands"
 }
 
 agents() { kubectl --namespace agents "$@"; }
@@ -75,6 +75,7 @@ podman_keeps_the_address_on_a_volume() {
 the_chart_refuses_values_that_cannot_work() {
   local render=(helm template "$chart" --set image.repository=x)
   helm lint --strict "$chart" --set image.repository=x,registry.enabled=true,metrics.podMonitor=true
+  prints '^    release: stack$' "${render[@]}" --set metrics.podMonitor=true,metrics.podMonitorLabels.release=stack
   prints 'set image.repository' helm template "$chart"
   prints 'replicaCount' "${render[@]}" --set relay.replicaCount=3
   prints '/fleet/id' "${render[@]}" --set fleet.id=research
@@ -97,6 +98,7 @@ the_chart_installs_in_a_restricted_namespace() {
 }
 
 three_pods_join_by_service_account_without_a_secret() {
+  kubectl get --raw /openid/v1/jwks >jwks.json
   follow 'Trust the service accounts'
   follow 'Run workers'
   prints '^3$' agents get deployment worker -o 'jsonpath={.status.readyReplicas}'
