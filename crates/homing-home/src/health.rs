@@ -17,7 +17,7 @@ use homing_system::disk::Disk;
 use parking_lot::Mutex;
 
 use crate::home::Home;
-use crate::identity_file;
+use crate::reminder;
 
 /// The definition of a health condition.
 #[derive(Clone, Copy, Debug)]
@@ -295,7 +295,7 @@ items! {
         "the key file is missing",
         "restore identity.json from your backup before this daemon stops";
     "key_not_backed_up" Info after 0, None,
-        "no backup of the key has been confirmed",
+        "a key has no confirmed backup",
         "copy it to a safe place: " HOMING " key backup FILE; if you have a copy: " HOMING " key backup --done";
 }
 
@@ -406,16 +406,11 @@ impl Health {
         }
     }
 
-    /// Reports a key that has only one known copy.
+    /// Reports the keys that have only one known copy.
     #[doc(hidden)]
     pub fn check_backup(&self, home: &Home) {
-        let (identity, dir) = (home.identity(), home.dir());
-        let elsewhere = identity.parent() != Some(dir) || identity.is_symlink();
-        let noted = home.backup_mark().exists();
-        let is_working =
-            || identity_file::load(&identity).is_ok_and(|key| key.certificate().is_some());
-        let is_due = !elsewhere && !noted && !home.is_temporary() && !is_working();
-        self.set("key_not_backed_up", is_due, String::new);
+        let due = reminder::due(home);
+        self.set("key_not_backed_up", !due.is_empty(), || due.join(", "));
     }
 
     #[doc(hidden)]

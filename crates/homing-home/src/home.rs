@@ -4,6 +4,7 @@
 //! identity.json   the key: the root, or a working key
 //! issued/         the latest public certificate that `homing key` has signed for each identity
 //! key-epoch       the epoch of a theft that a working key was issued without
+//! key-backed-up   the fingerprints of the keys in the last backup
 //! config.toml     settings
 //! up.toml         flags saved by `homing up`
 //! proxy.json      proxy and certificate variables saved by `homing up`
@@ -83,7 +84,7 @@ impl Home {
         self.dir.join(TEMPORARY_MARK).exists()
     }
 
-    /// Returns the path of the file whose presence says that the key has a backup.
+    /// Returns the path of the file that lists the keys in the last backup.
     #[must_use]
     pub fn backup_mark(&self) -> PathBuf {
         self.dir.join("key-backed-up")

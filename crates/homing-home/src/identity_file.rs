@@ -18,8 +18,10 @@ use homing_base::text::{self, EncodingError};
 use nix::sys::statvfs::{FsFlags, statvfs};
 use zeroize::Zeroizing;
 
+use crate::backup::{self, Backup, BackupError};
 use crate::health::Health;
 use crate::key_format::{self, KeyFormatError};
+use crate::pasted;
 
 pub use homing_system::random::random_seed;
 
@@ -124,17 +126,58 @@ fn read_key(path: &Path, file: File) -> Result<IdentityKey, IdentityFileError> {
     let read = (&file).take(limit).read_to_end(&mut bytes);
     read.map_err(|source| IdentityFileError::Read { path: path.into(), source })?;
     if bytes.len() as u64 == limit {
+        // A backup is larger, and so is a key among notes.
+        let read = (&file).take(backup::BYTES_MAX as u64).read_to_end(&mut bytes);
+        read.map_err(|source| IdentityFileError::Read { path: path.into(), source })?;
+        if let Some(found) = find(&bytes) {
+            return found.map_err(|source| IdentityFileError::Backup { path: path.into(), source });
+        }
         let bytes = file.metadata().map_or(limit, |metadata| metadata.len().max(limit));
         return Err(IdentityFileError::TooLarge { path: path.into(), bytes });
     }
     parse(path, &bytes)
 }
 
-/// Decodes the contents of a key file. `path` names it in errors.
+/// Decodes a key file or a backup, also among other text. `path` names it in errors.
 ///
 /// # Errors
 /// See [`IdentityFileError`].
 pub fn parse(path: &Path, bytes: &[u8]) -> Result<IdentityKey, IdentityFileError> {
+    parse_exact(path, bytes).or_else(|error| match find(bytes) {
+        Some(found) => {
+            found.map_err(|source| IdentityFileError::Backup { path: path.into(), source })
+        }
+        None => Err(error),
+    })
+}
+
+/// Looks for the identity of a backup, or for the only key in a text.
+fn find(bytes: &[u8]) -> Option<Result<IdentityKey, BackupError>> {
+    if let Some(backup) = Backup::decode(bytes) {
+        return Some(backup.and_then(|it| it.main_identity().ok_or(BackupError::NoIdentity)));
+    }
+    let plain = pasted::plain(bytes);
+    let text = pasted::compact(&plain);
+    // The key in a delegate's file is not an identity.
+    if text.contains("\"update\":\"homingupdate") {
+        return None;
+    }
+    let count = text.matches("\"secret_key\"").count() + plain.matches("PRIVATE KEY").count() / 2;
+    let in_json = pasted::objects(&text, "secret_key")
+        .filter_map(|object| identity::from_json(&Zeroizing::new(object.to_string())).ok());
+    let in_pem = [("OPENSSH PRIVATE KEY", 70), ("PRIVATE KEY", 64)]
+        .into_iter()
+        .filter_map(|(label, width)| pasted::armor(&plain, label, width))
+        .filter_map(|pem| key_format::decode(pem.as_bytes())?.ok());
+    let keys: Vec<_> = in_json.chain(in_pem).collect();
+    let first = keys.first()?;
+    // A key that cannot be read may be the one that was meant.
+    let is_only =
+        keys.len() >= count && keys.iter().all(|it| it.signing_key() == first.signing_key());
+    Some(if is_only { Ok(first.clone()) } else { Err(BackupError::Several) })
+}
+
+fn parse_exact(path: &Path, bytes: &[u8]) -> Result<IdentityKey, IdentityFileError> {
     if let Some(key) = key_format::decode(bytes) {
         return key.map_err(|source| IdentityFileError::Format { path: path.into(), source });
     }
@@ -260,6 +303,16 @@ pub enum IdentityFileError {
         /// The underlying error.
         #[source]
         source: KeyFormatError,
+    },
+    /// The file is a backup that cannot be used, or holds several keys.
+    #[error("cannot use {path}")]
+    #[doc(hidden)]
+    Backup {
+        /// The file's path.
+        path: PathBuf,
+        /// The underlying error.
+        #[source]
+        source: BackupError,
     },
     /// The contents are not a valid identity.
     #[error("{path} is not a valid identity file")]

@@ -4,6 +4,7 @@
 //!
 //! This crate is internal: its public items may change in any release.
 
+pub mod backup;
 pub mod config;
 pub mod database_watch;
 pub mod descriptors;
@@ -12,5 +13,7 @@ pub mod home;
 pub mod identity_file;
 pub mod key_format;
 pub mod machine;
+pub mod pasted;
 pub mod problem;
+pub mod reminder;
 pub mod store;

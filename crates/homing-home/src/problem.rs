@@ -4,6 +4,7 @@ use homing_api::{ApiError, Code, HOMING};
 use homing_base::with_causes;
 use homing_system::text_file::SAVE_AS_UTF_8;
 
+use crate::backup::BackupError;
 use crate::config::{ConfigError, Origin};
 use crate::home::{HomeError, SOCKET_PATH_BYTES_MAX};
 use crate::identity_file::IdentityFileError;
@@ -48,10 +49,22 @@ impl From<&IdentityFileError> for ApiError {
             E::Format { path, source } => {
                 chained(Code::IdentityInvalid, error, &key_format_hint(path, *source))
             }
+            E::Backup { source, .. } => {
+                chained(Code::IdentityInvalid, error, &backup_hint(*source))
+            }
             E::Content { .. } => {
                 chained(Code::IdentityInvalid, error, "restore identity.json from your backup")
             }
         }
+    }
+}
+
+fn backup_hint(error: BackupError) -> String {
+    match error {
+        BackupError::Damaged => "copy all of it again, or use another copy".to_owned(),
+        BackupError::Version => "upgrade Homing".to_owned(),
+        BackupError::Several => "put the one that you mean into a file of its own".to_owned(),
+        BackupError::NoIdentity => format!("restore its other keys: {HOMING} key restore FILE"),
     }
 }
 

@@ -1,14 +1,19 @@
 //! `homing key`: the identity file, its root and its working keys.
 
+mod backup;
 mod confirm;
 mod encryption;
 mod files;
 mod history;
 mod issue;
+mod machine;
+mod merge;
 mod owner;
 mod protect;
+mod restore;
 mod retire;
 mod root;
+mod source;
 mod theft;
 mod words;
 
@@ -19,18 +24,20 @@ use homing_api::keys::KeyCertificate;
 use homing_api::{ApiError, Client, Code, HOMING};
 use homing_base::{Address, IdentityKey, NodeId, Now, PublicKey};
 use homing_core::io::Stored;
+use homing_home::backup::Backup;
 use homing_node::clock;
 use homing_node::home::Home;
 use homing_node::identity_file::{self, IdentityFileError};
 use homing_node::store::{self, Store};
 use serde::Serialize;
+use zeroize::Zeroizing;
 
 use super::{Outcome, info};
 use crate::output;
 use crate::render::{certificate_fields, fields};
 use crate::session::{Session, api_error};
 
-/// Create, inspect, protect or replace this agent's key
+/// Create, inspect, back up or replace this agent's key
 #[derive(Debug, Subcommand)]
 #[command(after_help = help_text!("key"))]
 pub(crate) enum KeyCommand {
@@ -43,16 +50,12 @@ pub(crate) enum KeyCommand {
         /// Private key in OpenSSH, PKCS#8 or identity.json format, or - for standard input
         file: PathBuf,
     },
-    /// Copy the key to a safe place, and stop the reminder to do so
+    /// Copy every key on this machine to a safe place
     #[command(after_help = help_text!("key-backup"))]
-    Backup {
-        /// The file or directory for the copy, ideally on another disk
-        #[arg(required_unless_present = "done")]
-        file: Option<PathBuf>,
-        /// Only stop the reminder, because you have a copy or need none
-        #[arg(long, conflicts_with = "file")]
-        done: bool,
-    },
+    Backup(backup::BackupArgs),
+    /// Put the keys of a backup back
+    #[command(after_help = help_text!("key-restore"))]
+    Restore(restore::RestoreArgs),
     /// Move the root to a backup, and keep a replaceable working key here
     #[command(after_help = help_text!("key-protect"))]
     Protect(protect::ProtectArgs),
@@ -134,10 +137,15 @@ pub(crate) async fn run(session: &Session, command: KeyCommand) -> Outcome {
                 _ => api_error(error),
             })?;
             homing_node::preflight::check_date(&key, None, clock::wall()).map_err(api_error)?;
+            if read_stored(&file).is_some_and(|bytes| Backup::decode(&bytes).is_some()) {
+                output::inform(&format!(
+                    "note: this imports only the agent's key; for all: {HOMING} key restore FILE"
+                ));
+            }
             create(session, &session.identity_file().await?, Some(key))
         }
-        KeyCommand::Backup { file: Some(file), .. } => backup(session, &own(session).await?, &file),
-        KeyCommand::Backup { file: None, .. } => dismiss_reminder(session).await,
+        KeyCommand::Backup(args) => backup::run(session, &args).await,
+        KeyCommand::Restore(args) => restore::run(session, &args).await,
         KeyCommand::Protect(args) => protect::run(session, &args).await,
         KeyCommand::Issue(args) => issue::run(session, &args).await,
         KeyCommand::Confirm(args) => confirm::run(session, args).await,
@@ -158,19 +166,24 @@ pub(crate) async fn run(session: &Session, command: KeyCommand) -> Outcome {
 
 /// Explains what to do with the encrypted backup of a root, which is not a key file.
 fn refuse_backup(file: &Path) -> Result<(), ApiError> {
-    // A pipe can be read only once.
-    let is_stored = file.is_file() && !file.starts_with("/dev");
-    if is_stored && root::read_secret(file).is_ok_and(|bytes| encryption::is_encrypted(&bytes)) {
+    if read_stored(file).is_some_and(|bytes| encryption::is_encrypted(&bytes)) {
         return Err(ApiError::new(
             Code::IdentityInvalid,
             format!("{} is an encrypted backup", file.display()),
         )
         .hint(format!(
-            "make a key from it: {HOMING} key issue --root FILE; or test it: {HOMING} key \
-             protect FILE"
+            "restore it: {HOMING} key restore FILE; or, for a root, make a key from it: {HOMING} \
+             key issue --root FILE"
         )));
     }
     Ok(())
+}
+
+/// Reads `file`, unless it is a pipe, which can be read only once.
+fn read_stored(file: &Path) -> Option<Zeroizing<Vec<u8>>> {
+    let is_stored =
+        file.is_file() && !file.starts_with("/dev/stdin") && !file.starts_with("/dev/fd");
+    is_stored.then(|| root::read_backup(file).ok()).flatten()
 }
 
 /// Loads this agent's key.
@@ -220,49 +233,6 @@ fn create(session: &Session, path: &Path, imported: Option<IdentityKey>) -> Outc
         "unchanged: the identity already exists\n"
     };
     let text = || format!("{head}{}{restart}", facts.text());
-    session.finish(&facts, || vec![facts.node_id.to_string()], text)
-}
-
-/// Copies `key` to `target` and records that it has a backup. No file is ever replaced.
-fn backup(session: &Session, key: &IdentityKey, target: &Path) -> Outcome {
-    let path = if target.is_dir() { target.join("identity.json") } else { target.to_owned() };
-    files::expect_outside(session, &path)?;
-    let changed = match identity_file::create(&path, key) {
-        Ok(()) => true,
-        Err(error @ IdentityFileError::Exists { .. }) => {
-            let existing = identity_file::load_for_import(&path).map(|found| found.signing_key());
-            if existing.ok() != Some(key.signing_key()) {
-                return Err(api_error(error).hint("it does not hold this key; choose another file"));
-            }
-            false
-        }
-        Err(error) => return Err(api_error(error)),
-    };
-    let mark = session.home.backup_mark();
-    // Without a directory there is no daemon, and so no reminder.
-    if let Err(error) = std::fs::write(&mark, "")
-        && error.kind() != std::io::ErrorKind::NotFound
-    {
-        let mark = mark.display();
-        output::inform(&format!("warning: the reminder stays; cannot write {mark}: {error}"));
-    }
-    let facts = KeyFacts::of(key, &path, Some(changed));
-    let head = match key.certificate() {
-        Some(_) => "the working key is copied, but only the root's backup can replace it",
-        None => "the key is backed up; keep the copy secret",
-    };
-    let text = || format!("{} {head}\n{}", session.out.mark(changed), facts.text());
-    session.finish(&facts, || vec![facts.node_id.to_string()], text)
-}
-
-/// Ends the reminder for a key that was copied in another way.
-async fn dismiss_reminder(session: &Session) -> Outcome {
-    let (path, mark) = (session.identity_file().await?, session.home.backup_mark());
-    let changed = !mark.exists();
-    let facts = KeyFacts::of(&load(&path)?, &path, Some(changed));
-    session.home.ensure().map_err(api_error)?;
-    std::fs::write(&mark, "").map_err(|error| files::unwritable(&mark, &error))?;
-    let text = || format!("{} the reminder is dismissed\n", session.out.mark(changed));
     session.finish(&facts, || vec![facts.node_id.to_string()], text)
 }
 

@@ -52,8 +52,11 @@ pub(crate) fn certificate_fields(
 /// Formats a health item after `label`. Every new agent shows the reminder, so that takes one line.
 pub(crate) fn health_item(label: &str, item: &HealthItem) -> String {
     if item.code == "key_not_backed_up" {
+        // The keys are listed before the advice, except by an older daemon.
+        let keys = item.text.split_once("; copy ").map(|(keys, _)| keys);
+        let keys = keys.filter(|keys| *keys != "the agent's key").unwrap_or("the key");
         return format!(
-            "note: back up the key: {HOMING} key backup FILE (or --done to dismiss this)\n"
+            "note: back up {keys}: {HOMING} key backup FILE (or --done to dismiss this)\n"
         );
     }
     format!("{label}: {} ({})\n  {}\n", item.title, item.code, item.text)

@@ -5,6 +5,7 @@ mod agents;
 mod anchor;
 mod attestation;
 mod audit;
+mod backups;
 mod call_log;
 mod cards;
 mod causes;

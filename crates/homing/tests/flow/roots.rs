@@ -17,7 +17,8 @@ use serde_json::Value;
 use crate::support::{Home, Running, binary, converse_with, finished};
 
 /// A test key in the format of age, which is much faster to use than a passphrase.
-const AGE_KEY: &str = "AGE-SECRET-KEY-1GFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPQ4EGAEX";
+pub(super) const AGE_KEY: &str =
+    "AGE-SECRET-KEY-1GFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPQ4EGAEX";
 
 /// The place where an owner keeps one root.
 pub(super) struct Vault {
@@ -209,6 +210,10 @@ fn words_are_typed_back_before_the_root_goes() {
     assert_ne!(key_text(&home), root);
     let issue = ["key", "issue", "--root", &paper];
     assert_eq!(next.json(&issue)["node_id"], home.node_id());
+    let test = format!("{} key protect --words", binary().display());
+    assert!(on_terminal(&home, &test, &[("words:", &read_out)]));
+    assert!(!on_terminal(&home, &test, &[("words:", &wrong)]));
+    assert_eq!(home.failure(&["key", "protect", "--words"])["code"], "usage");
     for (last, why) in [("", "not 23"), ("zoo", "out of order"), ("artt", "word 24")] {
         fs::write(&paper, "abandon ".repeat(23) + last).unwrap();
         assert!(next.failure(&issue)["why"].to_string().contains(why));

@@ -8,6 +8,7 @@ use age::secrecy::SecretString;
 use age::{DecryptError, Decryptor, Encryptor, IdentityFile, NoCallbacks, scrypt};
 use clap::Args;
 use homing_api::{ApiError, Code};
+use homing_home::pasted;
 use homing_node::config::variables::ROOT_PASSPHRASE;
 use zeroize::Zeroizing;
 
@@ -19,7 +20,7 @@ use crate::commands::prompt;
 const WORK_FACTOR: u8 = 18;
 const WORK_FACTOR_MAX: u8 = 22;
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(super) struct UnlockArgs {
     /// Read the passphrase from this file, or - for standard input [default: $HOMING_ROOT_PASSPHRASE, or ask]
     #[arg(long, value_name = "FILE")]
@@ -37,6 +38,10 @@ pub(super) enum Unlock {
 }
 
 impl UnlockArgs {
+    pub(super) fn is_given(&self) -> bool {
+        self.passphrase_file.is_some() || self.age_identity.is_some()
+    }
+
     pub(super) fn read(&self) -> Result<Unlock, ApiError> {
         if let Some(file) = &self.age_identity {
             return Ok(Unlock::Identity(text_of(&read_secret(file)?)?));
@@ -80,7 +85,7 @@ impl Unlock {
 
     pub(super) fn decrypt(&self, bytes: &[u8]) -> Result<Zeroizing<Vec<u8>>, ApiError> {
         let armored = armored(bytes);
-        let reader = ArmoredReader::new(armored.as_ref().map_or(bytes, String::as_bytes));
+        let reader = ArmoredReader::new(armored.as_ref().map_or(bytes, |text| text.as_bytes()));
         let decryptor = Decryptor::new_buffered(reader).map_err(damaged)?;
         let keys: Vec<Box<dyn age::Identity + Send + Sync>> = match (self, decryptor.is_scrypt()) {
             (Self::Identity(text), false) => {
@@ -133,20 +138,13 @@ impl Unlock {
 }
 
 pub(super) fn is_encrypted(bytes: &[u8]) -> bool {
-    bytes.starts_with(b"age-encryption.org/") || armored(bytes).is_some()
+    bytes.starts_with(b"age-encryption.org/")
+        || pasted::plain(bytes).contains("BEGIN AGE ENCRYPTED FILE")
 }
 
-/// Returns the text form of a file, without the white space that pasting adds.
-fn armored(bytes: &[u8]) -> Option<String> {
-    let text =
-        text_of(bytes).ok().filter(|text| text.trim_start().starts_with("-----BEGIN AGE "))?;
-    Some(
-        text.lines()
-            .map(str::trim)
-            .filter(|line| !line.is_empty())
-            .flat_map(|line| [line, "\n"])
-            .collect(),
-    )
+/// Returns the text form of a file, without what pasting adds.
+fn armored(bytes: &[u8]) -> Option<Zeroizing<String>> {
+    pasted::armor(&pasted::plain(bytes), "AGE ENCRYPTED FILE", 64)
 }
 
 fn passphrase(text: &str) -> Result<SecretString, ApiError> {

@@ -5,8 +5,9 @@ use std::io::{self, IsTerminal, Write};
 use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::Path;
 
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 use homing_base::{IdentityKey, identity};
+use homing_home::backup::Backup;
 use homing_node::identity_file;
 use tempfile::NamedTempFile;
 use zeroize::Zeroizing;
@@ -25,6 +26,12 @@ pub(super) fn create(path: &Path, bytes: &[u8]) -> Result<(), ApiError> {
 
 /// Writes `key` in place of the file that `path` leads to, which keeps its owner.
 pub(super) fn replace_key(path: &Path, key: &IdentityKey) -> Result<(), ApiError> {
+    let bytes = super::root::read_backup(path);
+    if bytes.is_ok_and(|bytes| Backup::decode(&bytes).is_some()) {
+        let message = format!("{} is a backup that may hold other keys", path.display());
+        return Err(ApiError::new(Code::AlreadyExists, message)
+            .hint(format!("move it away, and unpack it: {HOMING} key restore FILE")));
+    }
     let write = || {
         let path = path.canonicalize()?;
         let new = draft(&path, Zeroizing::new(identity::to_json(key)).as_bytes())?;
@@ -49,6 +56,19 @@ pub(super) fn draft(path: &Path, bytes: &[u8]) -> io::Result<NamedTempFile> {
     file.write_all(bytes)?;
     file.as_file().sync_all()?;
     Ok(file)
+}
+
+/// Gives a draft its final name, durably. Unless it `replaces` a file, the name must be free.
+pub(super) fn publish(draft: NamedTempFile, path: &Path, replaces: bool) -> io::Result<()> {
+    let result = if replaces { draft.persist(path) } else { draft.persist_noclobber(path) };
+    match result {
+        // FAT and some network mounts can only rename.
+        Err(failed) if !replaces && path.symlink_metadata().is_err() => {
+            failed.file.persist(path)?;
+        }
+        result => drop(result?),
+    }
+    sync(path)
 }
 
 /// Makes a file and its name durable.

@@ -6,7 +6,7 @@ use clap::builder::{PathBufValueParser, TypedValueParser};
 use clap::{Args, ValueEnum};
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::limits::CLOCK_SKEW_MAX;
-use homing_base::{Generation, IdentityKey, NodeId, identity};
+use homing_base::{Generation, IdentityKey, NodeId, RootKey, identity};
 use homing_node::clock;
 use homing_node::identity_file::{self, IdentityFileError};
 use serde::Serialize;
@@ -20,7 +20,7 @@ use crate::commands::{OK, Outcome};
 use crate::output::Format;
 use crate::session::{Session, api_error};
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(crate) struct IssueArgs {
     #[command(flatten)]
     root: RootArgs,
@@ -51,10 +51,22 @@ pub(super) async fn run(session: &Session, args: &IssueArgs) -> Outcome {
         _ => &own_file,
     };
     check_arguments(session, args, path)?;
-    let root = args.root.load()?;
+    let known = identity_file::load(path).ok().map(|key| key.node_id());
+    let root = args.root.load(known.or_else(|| super::home_owner(session)))?;
+    write(session, args, path, &root).await
+}
+
+/// Issues a key from `root`, and writes it to `path`.
+pub(super) async fn write(
+    session: &Session,
+    args: &IssueArgs,
+    path: &Path,
+    root: &RootKey,
+) -> Outcome {
+    let own_file = session.identity_file().await?;
     let id = root.public().node_id();
     let old = if files::is_stream(path) { None } else { replaceable(path, id)? };
-    let is_own = *path == own_file && !session.home.names_identity();
+    let is_own = path == own_file && !session.home.names_identity();
     if let Some(owner) = super::home_owner(session).filter(|owner| is_own && *owner != id) {
         return Err(foreign(session.home.dir(), owner, id));
     }
@@ -63,7 +75,7 @@ pub(super) async fn run(session: &Session, args: &IssueArgs) -> Outcome {
     predecessor.epoch = predecessor.epoch.max(Generation(args.epoch.unwrap_or_default()));
     predecessor.stolen = args.stolen;
     history::warn_if_new(args.root.label.as_ref().filter(|_| args.stolen), &predecessor);
-    let key = history::issue(&session.home, &root, predecessor)?;
+    let key = history::issue(&session.home, root, predecessor)?;
     let done = Issue {
         key: KeyFacts::of(&key, path, Some(true)),
         restart_needed: super::needs_restart(session, &key, path).await,

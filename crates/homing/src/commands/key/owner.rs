@@ -40,13 +40,24 @@ pub(super) fn create(session: &Session, path: &Path) -> Outcome {
 }
 
 pub(super) fn parse(text: &str) -> Result<Zeroizing<[u8; 32]>, ApiError> {
-    let digits = text.trim().strip_prefix(PREFIX).unwrap_or_default();
+    let mut found = text.split(PREFIX).skip(1).map(digits_of);
+    let digits = found.next().unwrap_or_default();
+    if found.any(|other| other != digits) {
+        return Err(ApiError::new(Code::IdentityInvalid, "there are several owner secrets")
+            .hint("put the one that you mean into a file of its own"));
+    }
     let bytes = Zeroizing::new(HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).unwrap_or_default());
     match bytes.split_first_chunk() {
         Some((secret, sum)) if checksum(secret) == sum => Ok(Zeroizing::new(*secret)),
         _ => Err(ApiError::new(Code::IdentityInvalid, "the owner secret is incomplete or damaged")
             .hint(format!("copy it again; it is one line that begins with {PREFIX}"))),
     }
+}
+
+/// Returns the digits at the start of `text`, which may be wrapped and followed by notes.
+fn digits_of(text: &str) -> Zeroizing<String> {
+    let digits = text.chars().filter(|c| !c.is_whitespace()).take(2 * (32 + CHECKSUM_BYTES));
+    Zeroizing::new(digits.collect())
 }
 
 fn checksum(secret: &[u8; 32]) -> Vec<u8> {

@@ -81,7 +81,10 @@ pub(super) async fn run(session: &Session, args: &ProtectArgs) -> Outcome {
             (key, outdated)
         }
         None => {
-            backup.iter().try_for_each(|backup| expect_earlier(args, backup, &old))?;
+            match &backup {
+                Some(backup) => expect_earlier(args, backup, &old)?,
+                None => words::test(old.node_id())?,
+            }
             (old.clone(), Vec::new())
         }
     };
@@ -96,11 +99,7 @@ pub(super) async fn run(session: &Session, args: &ProtectArgs) -> Outcome {
 }
 
 fn text(session: &Session, done: &Protection, changed: bool) -> String {
-    let place = done.backup.as_deref().unwrap_or(if changed {
-        "your 24 words"
-    } else {
-        "its earlier backup"
-    });
+    let place = done.backup.as_deref().unwrap_or("your 24 words");
     format!(
         "{} the root is in {place}, and this agent has a working key\n{}\
          Every earlier copy of the key file is still the root. Delete those in images, volumes and backups.\n{}",
@@ -125,7 +124,7 @@ fn expect_replaceable(path: &Path) -> Result<(), ApiError> {
     {
         return Err(refuse(
             Code::Usage,
-            "it is an OpenSSH or PKCS#8 key, which other programs may need".into(),
+            "it is an OpenSSH or PKCS#8 key or a backup, which may be needed as it is".into(),
         ));
     }
     if homing_node::disk::Disk::of(&real).is_some_and(|disk| disk.read_only) {

@@ -75,7 +75,7 @@ async fn root_of(session: &Session, args: &RetireArgs) -> Result<RootKey, ApiErr
     if args.root.is_given()
         || std::env::var_os(homing_node::config::variables::OWNER_SECRET).is_some()
     {
-        return args.root.load();
+        return args.root.load(super::home_owner(session));
     }
     super::own(session).await.ok().as_ref().and_then(RootKey::of).ok_or_else(root::missing)
 }

@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use homing_api::{ApiError, Code};
-use homing_base::{Name, RootKey};
+use homing_base::{Name, NodeId, RootKey};
+use homing_home::{backup, pasted};
 use homing_node::config::variables::OWNER_SECRET;
 use homing_node::identity_file;
 use homing_node::text_file::{SAVE_AS_UTF_8, TextFileError};
@@ -20,7 +21,7 @@ use crate::session::api_error;
 /// Enough for a backup with twenty post-quantum recipients.
 pub(super) const SECRET_BYTES_MAX: usize = 64 * 1_024;
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(super) struct RootArgs {
     /// With an owner secret, the label whose address is meant, such as worker-3
     pub(super) label: Option<Name>,
@@ -36,21 +37,18 @@ impl RootArgs {
         self.label.is_some() || self.root.is_some()
     }
 
-    pub(super) fn load(&self) -> Result<RootKey, ApiError> {
+    /// Reads the root. `expected` decides between readings of words that are ambiguous.
+    pub(super) fn load(&self, expected: Option<NodeId>) -> Result<RootKey, ApiError> {
         let Some(path) = &self.root else {
             let secret = std::env::var(OWNER_SECRET).ok().filter(|text| !text.is_empty());
             return self.derive(&Zeroizing::new(secret.ok_or_else(missing)?));
         };
-        let mut bytes = if files::is_stream(path) && prompt::is_possible() {
-            Zeroizing::new(words::ask()?.as_bytes().to_vec())
-        } else {
-            read_secret(path)?
-        };
+        let mut bytes = read_or_ask(path)?;
         if encryption::is_encrypted(&bytes) {
             bytes = self.unlock.read()?.decrypt(&bytes)?;
         }
-        let text = text_of(&bytes).unwrap_or_default();
-        if text.trim_start().starts_with(owner::PREFIX) {
+        let text = pasted::plain(&bytes);
+        if text.contains(owner::PREFIX) {
             return self.derive(&text);
         }
         if self.label.is_some() {
@@ -60,8 +58,9 @@ impl RootArgs {
             )
             .hint("omit the label, or give the file from `key owner-secret`"));
         }
-        from_key_file(path, &bytes)
-            .or_else(|error| if words::resembles(&text) { words::parse(&text) } else { Err(error) })
+        from_key_file(path, &bytes).or_else(|error| {
+            if words::resembles(&text) { words::parse(&text, expected) } else { Err(error) }
+        })
     }
 
     fn derive(&self, text: &str) -> Result<RootKey, ApiError> {
@@ -89,8 +88,25 @@ pub(super) fn from_key_file(path: &Path, bytes: &[u8]) -> Result<RootKey, ApiErr
     })
 }
 
+/// Works like [`read_backup`], but asks for the words if `-` is a terminal.
+pub(super) fn read_or_ask(path: &Path) -> Result<Zeroizing<Vec<u8>>, ApiError> {
+    if files::is_stream(path) && prompt::is_possible() {
+        return Ok(Zeroizing::new(words::ask()?.as_bytes().to_vec()));
+    }
+    read_backup(path)
+}
+
+/// Works like [`read_secret`], for a file that may hold every key of a machine.
+pub(super) fn read_backup(path: &Path) -> Result<Zeroizing<Vec<u8>>, ApiError> {
+    read(path, backup::BYTES_MAX)
+}
+
 /// Reads a file, a pipe, or standard input for `-`.
 pub(super) fn read_secret(path: &Path) -> Result<Zeroizing<Vec<u8>>, ApiError> {
+    read(path, SECRET_BYTES_MAX)
+}
+
+fn read(path: &Path, bytes_max: usize) -> Result<Zeroizing<Vec<u8>>, ApiError> {
     let given = path.to_string_lossy();
     let is_words = given.split_whitespace().count() >= 12 && words::resembles(&given);
     if (is_words || given.starts_with(owner::PREFIX) || given.contains("AGE-SECRET-KEY-"))
@@ -101,14 +117,14 @@ pub(super) fn read_secret(path: &Path) -> Result<Zeroizing<Vec<u8>>, ApiError> {
             .hint("put it in a file, or pass it on standard input with -"));
     }
     let (mut bytes, max) =
-        (Zeroizing::new(Vec::with_capacity(SECRET_BYTES_MAX + 1)), SECRET_BYTES_MAX as u64);
+        (Zeroizing::new(Vec::with_capacity(SECRET_BYTES_MAX + 1)), bytes_max as u64);
     let read = if files::is_stream(path) {
         io::stdin().take(max + 1).read_to_end(&mut bytes)
     } else {
         File::open(path).and_then(|file| file.take(max + 1).read_to_end(&mut bytes))
     };
     match read {
-        Ok(0..=SECRET_BYTES_MAX) => Ok(bytes),
+        Ok(count) if count <= bytes_max => Ok(bytes),
         Ok(_) => Err(api_error(TextFileError::TooLarge { path: path.into(), max })),
         Err(source) => Err(api_error(TextFileError::Read { path: path.into(), source })),
     }

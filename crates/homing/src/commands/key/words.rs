@@ -1,17 +1,21 @@
 //! A root as 24 English words: its seed, encoded as the entropy of BIP 39.
 
+mod layout;
+#[cfg(test)]
+mod tests;
+
 use std::io::{self, Write};
 
-use bip39::{Language, Mnemonic};
+use bip39::Mnemonic;
 use homing_api::{ApiError, Code};
-use homing_base::RootKey;
+use homing_base::{Address, NodeId, RootKey};
 use zeroize::Zeroizing;
 
+use self::layout::{Fault, WORDS};
 use crate::commands::prompt;
 use crate::output;
 use crate::session::unreadable_stdin;
 
-const WORDS: usize = 24;
 const WORDS_PER_ROW: usize = 4;
 const ATTEMPTS_MAX: usize = 3;
 /// Clears the screen and the lines that have scrolled off it.
@@ -33,7 +37,7 @@ pub(super) fn back_up(root: &RootKey) -> Result<(), ApiError> {
         if !matches!(entered, Ok(1..)) {
             break;
         }
-        match parse(&ask()?) {
+        match parse(&ask()?, Some(root.public().node_id())) {
             Ok(typed) if typed.public() == root.public() => return Ok(()),
             Ok(_) => output::inform("Those are the words of another root."),
             Err(error) => {
@@ -48,7 +52,7 @@ pub(super) fn back_up(root: &RootKey) -> Result<(), ApiError> {
 pub(super) fn ask() -> Result<Zeroizing<String>, ApiError> {
     output::inform("Type the 24 words:");
     let mut text = Zeroizing::new(String::with_capacity(1_024));
-    while split(&text).count() < WORDS
+    while layout::count(&text).1 < WORDS
         && io::stdin().read_line(&mut text).map_err(unreadable_stdin)? > 1
     {}
     clear();
@@ -70,33 +74,55 @@ fn numbered(root: &RootKey) -> Zeroizing<String> {
     text
 }
 
-/// Leaves out numbers and punctuation.
-fn split(text: &str) -> impl Iterator<Item = &str> {
-    text.split(|c: char| !c.is_alphabetic()).filter(|word| !word.is_empty())
-}
-
 /// Returns whether `text` is probably meant to be the words.
 pub(super) fn resembles(text: &str) -> bool {
-    let known =
-        split(text).filter(|word| Language::English.find_word(&word.to_lowercase()).is_some());
-    2 * known.count() > split(text).count()
+    let (known, all) = layout::count(text);
+    2 * known > all
+        || (known >= WORDS - 2 && !text.contains("secret_key") && !text.contains("KEY-"))
 }
 
-/// Decodes the words. An error never quotes one.
-pub(super) fn parse(text: &str) -> Result<RootKey, ApiError> {
-    let words: Vec<_> = split(text).collect();
-    let mut line = Zeroizing::new(words.join(" "));
-    line.make_ascii_lowercase();
-    let why = match Mnemonic::parse_in_normalized(Language::English, &line) {
-        _ if words.len() != WORDS => format!("there must be {WORDS} words, not {}", words.len()),
-        Ok(mnemonic) => {
-            let entropy = Zeroizing::new(mnemonic.to_entropy_array().0);
-            return Ok(RootKey::from_seed(*entropy.first_chunk().expect("24 words hold 32 bytes")));
-        }
-        Err(bip39::Error::UnknownWord(index)) => format!("word {} is misspelt", index + 1),
-        Err(_) => "a word is wrong or out of order".to_owned(),
+/// Decodes the words. Of several valid readings, only the `expected` one is taken. An error never
+/// quotes a word.
+pub(super) fn parse(text: &str, expected: Option<NodeId>) -> Result<RootKey, ApiError> {
+    let refuse = |why: String, hint| {
+        ApiError::new(Code::IdentityInvalid, "the words are not a valid root").why(why).hint(hint)
     };
-    Err(ApiError::new(Code::IdentityInvalid, "the words are not a valid root")
-        .why(why)
-        .hint("compare them with your copy"))
+    let (compare, isolate) =
+        ("compare them with your copy", "put only the 24 words on one line, in their order");
+    let readings = layout::read(text).map_err(|fault| match fault {
+        Fault::Count(count) => refuse(format!("there must be {WORDS} words, not {count}"), compare),
+        Fault::Misspelt(number) => refuse(format!("word {number} is misspelt"), compare),
+        Fault::Checksum => refuse("a word is wrong or out of order".to_owned(), compare),
+        Fault::Crowded => refuse("they cannot be told from the other text".to_owned(), isolate),
+    })?;
+    let mut roots: Vec<_> = readings.seeds.iter().map(|seed| RootKey::from_seed(*seed)).collect();
+    if let Some(at) = roots.iter().position(|root| Some(root.public().node_id()) == expected) {
+        return Ok(roots.swap_remove(at));
+    }
+    let root = roots.pop().filter(|_| roots.is_empty());
+    let root =
+        root.ok_or_else(|| refuse("they can be read in several ways".to_owned(), isolate))?;
+    if readings.is_inferred {
+        output::inform(&format!(
+            "note: the layout allows several readings, and the valid one is the root of {}; check \
+             that this is the agent's address",
+            Address::of(&root.public().node_id())
+        ));
+    }
+    Ok(root)
+}
+
+/// Succeeds if the words that the user types, or pipes in, are the root of `id`.
+pub(super) fn test(id: NodeId) -> Result<(), ApiError> {
+    let text = homing_home::pasted::plain(&super::root::read_or_ask("-".as_ref())?);
+    if text.trim().is_empty() {
+        return Err(ApiError::new(Code::Usage, "no words were given, so none were tested")
+            .why("this agent is already protected, and its root is no longer here")
+            .hint("type them on a terminal, or pass them on standard input"));
+    }
+    if parse(&text, Some(id))?.public().node_id() != id {
+        return Err(ApiError::new(Code::IdentityInvalid, "those are the words of another root")
+            .hint("compare them with your copy"));
+    }
+    Ok(())
 }
