@@ -5,7 +5,8 @@
 #[allow(dead_code, reason = "only the command reads the results")]
 mod layout;
 
-libfuzzer_sys::fuzz_target!(|text: &str| {
+libfuzzer_sys::fuzz_target!(|data: &[u8]| {
+    let text = &String::from_utf8_lossy(data);
     if let Ok(readings) = layout::read(text) {
         assert!(!readings.seeds.is_empty() && layout::count(text).0 >= layout::WORDS);
     }

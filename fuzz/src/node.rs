@@ -73,6 +73,8 @@ pub fn config_file(data: &[u8]) {
 }
 
 /// Checks that a key file in any format either loads or is refused with a cause.
+///
+/// This covers backups too, and keys among other text.
 pub fn key_file(data: &[u8]) {
     let path = std::env::temp_dir().join(format!("homing-fuzz-{}.key", std::process::id()));
     std::fs::write(&path, data).expect("writing to the temporary directory");

@@ -85,7 +85,9 @@ fn due_in(home: &Home, role: &str) -> Vec<String> {
     let names = names.filter(|name| backup::is_fleet_name(name));
     paths.extend(names.map(|name| format!("fleets/{name}/key.json")));
     paths.retain(|path| is_due(home.dir().join(path)));
-    paths.extend((!is_exempt && is_due(identity)).then(|| IDENTITY.to_owned()));
     paths.sort();
+    if !is_exempt && is_due(identity) {
+        paths.insert(0, IDENTITY.to_owned());
+    }
     paths.iter().filter_map(|path| label(role, path)).collect()
 }

@@ -248,7 +248,7 @@ fn combine(here: &Backup, old: &Backup) -> Result<Backup, &'static str> {
             files.extend(step.writes);
         }
         if is_root(old, role) != is_root(&new, own) && is_root(old, role).is_some() {
-            return Err("only one of it and this machine has the agent's root");
+            return Err("a root and a working key never replace each other");
         }
     }
     is_related.then_some(new).ok_or("it holds the keys of another machine")

@@ -129,6 +129,7 @@ fn plan_fleet(here: &Files, saved: &Files) -> (Action, Files) {
     let (own_key, saved_key) = (signer(here, ledger.as_ref()), signer(saved, ledger.as_ref()));
     let action = match (own_key.map(|it| it.0), saved_key.map(|it| it.0)) {
         (None, _) if here.contains_key(KEY) => return skipped,
+        (Some(own), None) if ours.is_none() && !accepts(own) => return skipped,
         (own, saved) if own == saved || saved.is_none() => Action::Unchanged,
         // Only a ledger of this home can show that both keys belong to the same fleet.
         (Some(_), _) if ours.is_none() => return skipped,

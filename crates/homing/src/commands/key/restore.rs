@@ -249,8 +249,9 @@ fn next_steps(session: &Session, place: &Place, steps: &[Step], saved: &Files) -
             format!("Before you sign anything, check the members: {homing} fleet members {name}")
         } else {
             format!(
-                "The key needs its fleet's ledger. On any member: homing fleet export {name} > \
-                 FILE, and then here: {homing} key restore FILE --fleet {name}"
+                "The key works once this agent is a member of {name}. Otherwise, on any member: \
+                 homing fleet export {name} > FILE, and here: \
+                 {homing} key restore FILE --fleet {name}"
             )
         });
     }

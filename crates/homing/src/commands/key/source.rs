@@ -5,6 +5,7 @@ use std::path::Path;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::{Name, RootKey};
 use homing_home::backup::{AGENT, Backup, Files, IDENTITY};
+use homing_node::fleet::update;
 use homing_node::identity_file::{self, IdentityFileError};
 use zeroize::Zeroizing;
 
@@ -42,7 +43,13 @@ pub(super) fn read(
         let failed = |source| api_error(IdentityFileError::Backup { path: path.into(), source });
         return backup.map(Source::Keys).map_err(failed);
     }
-    if let (Some(fleet), Some(_)) = (fleet, merge::ledger_of(&bytes)) {
+    if let (Some(fleet), Some(ledger)) = (fleet, merge::ledger_of(&bytes)) {
+        if ledger.name() != fleet {
+            let message = format!("this is the ledger of fleet {}, not {fleet}", ledger.name());
+            return Err(ApiError::new(Code::Usage, message).hint("check --fleet"));
+        }
+        let text = update::encode(ledger.notices());
+        let bytes = Zeroizing::new(text.into_bytes());
         return Ok(of_files([(format!("fleets/{fleet}/ledger"), bytes)].into()));
     }
     let key = match identity_file::parse(path, &bytes) {

@@ -104,8 +104,7 @@ pub(super) fn parse(text: &str, expected: Option<NodeId>) -> Result<RootKey, Api
         root.ok_or_else(|| refuse("they can be read in several ways".to_owned(), isolate))?;
     if readings.is_inferred {
         output::inform(&format!(
-            "note: the layout allows several readings, and the valid one is the root of {}; check \
-             that this is the agent's address",
+            "note: read the words as the root of {}; check that this is the agent's address",
             Address::of(&root.public().node_id())
         ));
     }

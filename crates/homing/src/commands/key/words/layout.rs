@@ -19,7 +19,7 @@ const READINGS_MAX: usize = 32;
 pub(crate) struct Readings {
     /// Their seeds, of which there is at least one.
     pub(crate) seeds: Zeroizing<Vec<[u8; 32]>>,
-    /// Whether the checksum had to choose between several readings.
+    /// Whether the words had to be told from other text, or their order to be chosen.
     pub(crate) is_inferred: bool,
 }
 
@@ -41,7 +41,7 @@ enum Token {
     Number(usize),
     /// A word of the list, or any other.
     Word(Option<&'static str>),
-    /// The end of a line or of a quoted field.
+    /// The end of a line, a label or a quoted field.
     Break,
 }
 
@@ -57,12 +57,13 @@ pub(crate) fn count(text: &str) -> (usize, usize) {
 pub(crate) fn read(text: &str) -> Result<Readings, Fault> {
     let tokens = tokens(text);
     let mut readings = numbered(&tokens)?;
-    if readings.is_empty() {
+    let is_numbered = !readings.is_empty();
+    if !is_numbered {
         readings = in_lines(&tokens);
     }
     let words = words(&tokens);
-    // Without any other text, a word too many is a mistake and not a title.
-    if readings.is_empty() && words.contains(&None) {
+    // Without any other text, one word too many is more likely a mistake than a title.
+    if readings.is_empty() && (words.contains(&None) || words.len() > WORDS + 1) {
         let windows = words.windows(WORDS).filter_map(|it| it.iter().copied().collect());
         readings = windows.take(READINGS_MAX + 1).collect();
     }
@@ -79,7 +80,8 @@ pub(crate) fn read(text: &str) -> Result<Readings, Fault> {
     if seeds.is_empty() {
         return Err(Fault::Checksum);
     }
-    Ok(Readings { seeds, is_inferred: readings.len() > 1 })
+    let is_inferred = readings.len() > 1 || (!is_numbered && words.len() > WORDS);
+    Ok(Readings { seeds, is_inferred })
 }
 
 fn tokens(text: &str) -> Vec<Token> {
@@ -97,7 +99,7 @@ fn tokens(text: &str) -> Vec<Token> {
             tokens.push(Token::Word(expand(&Zeroizing::new(part.to_lowercase()))));
         } else if first.is_ascii_digit() {
             tokens.push(Token::Number(part.parse().unwrap_or(usize::MAX)));
-        } else if first == '\n' || first == '"' {
+        } else if matches!(first, '\n' | '"' | ':') {
             tokens.push(Token::Break);
         }
     }

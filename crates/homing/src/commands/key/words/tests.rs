@@ -43,7 +43,7 @@ fn every_layout_gives_the_root_or_is_refused_as_ambiguous() {
             };
             let cells: Vec<_> = words.iter().enumerate().map(cell).collect();
             let is_down = pick(3, 2) == 0;
-            let title = ["", "Homing root of worker-3\n", "Secret key\n", "My 24 word phrase:\n"];
+            let title = ["", "Homing root of worker-3\n", "Secret key\n", "My 24 word phrase: "];
             let text = grid(&cells, [1, 2, 3, 4, 5, 6, 12, 24][pick(4, 8)], is_down);
             let note = ["", "\nWritten 2026-01-05, keep safe\n"][pick(6, 2)];
             let text = format!("{}{text}{note}", title[pick(5, 4)]);
