@@ -91,6 +91,11 @@ fn of_own_membership(now: Wall, fleet: &FleetView) -> Option<Warning> {
         Err(_) if late_join::is_waiting(fleet) => return None,
         // After a suspend, the renewal is a moment away.
         Err(FleetError::Expired { .. }) if fleet.ends.is_none() => return None,
+        // An extension does not help a workload, whose rule never expires.
+        Err(FleetError::InvitationExpired { at }) if fleet.ledger.issuer(&invitation).is_some() => {
+            let at = to_the_minute(*at);
+            (MEMBERSHIP_ENDED, format!("its confirmation ended at {at}, so it needs an OIDC token"))
+        }
         Err(error @ FleetError::InvitationExpired { .. }) => {
             (MEMBERSHIP_ENDED, format!("{error}; to restore the membership, {extend}"))
         }

@@ -11,6 +11,7 @@ use clap::Args;
 use homing_api::fleets::{Fleet, JoinFleet, Membership};
 use homing_api::{ApiError, Code};
 use homing_base::fleet::{Notice, Token};
+use homing_node::fleet::oidc::Application;
 use homing_node::fleet::startup::{self, Credential};
 use homing_node::fleet::{token_files, update};
 
@@ -137,11 +138,7 @@ impl JoinFlags {
             {
                 return Ok(None);
             }
-            Credential::Code(application) => {
-                let token = application.to_secret_text().to_string();
-                let request = JoinFleet { token, ephemeral: self.ephemeral };
-                return session.client()?.join_fleet(&request).await.map(Some);
-            }
+            Credential::Code(application) => return self.apply(session, application, is_new).await,
         };
         if session.home.dir().exists() {
             self.watch(session, token)?;
@@ -176,6 +173,40 @@ impl JoinFlags {
                 fleet.name
             ));
         }
+        Ok(Some(fleet))
+    }
+
+    /// Joins with a code. Returns `None` if a daemon that `is_new` is still trying by itself.
+    async fn apply(
+        &self,
+        session: &Session,
+        application: &Application,
+        is_new: bool,
+    ) -> Result<Option<Fleet>, ApiError> {
+        let client = session.client()?;
+        let health = if is_new { client.info().await?.health } else { Vec::new() };
+        if let Some(item) = health.iter().find(|item| item.code == "fleet_application_pending") {
+            output::inform(&format!("warning: {}: {}", item.title, item.text));
+            return Ok(None);
+        }
+        let token = application.to_secret_text().to_string();
+        let request = JoinFleet { token, ephemeral: self.ephemeral };
+        let error = match client.join_fleet(&request).await {
+            Ok(fleet) => {
+                if session.home.dir().exists() {
+                    application.remember(&session.home)?;
+                }
+                return Ok(Some(fleet));
+            }
+            Err(error) if is_new && error.code != Code::NotAMember => error,
+            Err(error) => return Err(error),
+        };
+        let id = application.code.ledger().id().to_string();
+        let mut fleets = client.fleets().await?.fleets.into_iter();
+        let Some(fleet) = fleets.find(|fleet| fleet.id == id && fleet.state == "member") else {
+            return Err(error);
+        };
+        output::inform(&format!("warning: {error}; the agent keeps its membership"));
         Ok(Some(fleet))
     }
 }

@@ -1,6 +1,7 @@
 //! `homing fleet join` and `homing fleet leave`.
 
 use homing_api::fleets::LeaveFleet;
+use homing_api::{ApiError, Code, HOMING};
 use homing_node::fleet::expect_fleet;
 
 use super::Context;
@@ -20,7 +21,11 @@ pub(super) async fn run(context: &Context<'_>, token: String, ephemeral: bool) -
         start.prepare(session)?;
         lifecycle::start(session, &start, &[]).await?;
     }
-    let fleet = start.join.complete(session, is_new).await?.expect("a token was given");
+    let fleet = start.join.complete(session, is_new).await?.ok_or_else(|| {
+        ApiError::new(Code::Timeout, "the fleet has not admitted this agent yet")
+            .why("the daemon keeps trying")
+            .hint(format!("{HOMING} status"))
+    })?;
     session.out.result(&fleet, || vec![fleet.id.clone()], || join_flags::summary(session, &fleet));
     let health = session.client()?.info().await?.health;
     for item in health.iter().filter(|item| item.code.starts_with("fleet_")) {

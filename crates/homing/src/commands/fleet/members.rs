@@ -107,6 +107,8 @@ fn stays(member: &FullFleetMember) -> String {
 pub(super) fn duration(membership: &Membership, confirmed: Option<bool>) -> String {
     let end = membership.renewable_until;
     match confirmed {
+        // An ephemeral member's confirmation ends unless a signer renews it.
+        Some(true) if membership.ephemeral => words::left(end),
         _ if end.0 >= NEVER || confirmed == Some(true) => "until removed".to_owned(),
         Some(_) => format!("unconfirmed, {}", words::left(end)),
         None => words::left(end),
