@@ -169,6 +169,23 @@ impl<'a> Admin<'a> {
         Ok(FleetList { schema: Schema::new(), fleets })
     }
 
+    /// Like [`Admin::list`], but does not count a key that the daemon knows to have been replaced.
+    #[boxed]
+    pub async fn current_list(&self, fleets: Vec<Fleet>) -> Result<FleetList, ApiError> {
+        let mut list = self.list(fleets)?;
+        for mut ledger in self.keyring.ledgers()? {
+            let Some(theirs) = self.daemon_ledger(ledger.id()).await? else { continue };
+            ledger.merge(clock::wall(), theirs.notices().cloned().collect());
+            let id = ledger.id().to_string();
+            let is_replaced =
+                self.keyring.public_key(&ledger).is_some() && !self.keyring.can_sign(&ledger);
+            for fleet in list.fleets.iter_mut().filter(|fleet| fleet.id == id) {
+                fleet.can_sign &= !is_replaced;
+            }
+        }
+        Ok(list)
+    }
+
     /// Fails unless the keyring has a key for the fleet.
     #[boxed]
     pub async fn require_key(&self, fleet: Option<&str>) -> Result<(), ApiError> {

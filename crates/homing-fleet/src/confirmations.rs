@@ -11,16 +11,18 @@ use std::time::Duration;
 use data_encoding::BASE64URL_NOPAD;
 use homing_api::ApiError;
 use homing_base::Name;
-use homing_base::fleet::{Invitation, Ledger, Notice, NoticeId};
+use homing_base::fleet::{FleetId, Invitation, Ledger, Notice, NoticeId};
 use homing_control::agent::blocking;
 use homing_control::problem::fleet as problem;
 use homing_core::Command;
 use homing_core::io::FleetCommand;
+use homing_home::home::Home;
 use homing_streams::dialer::Dialer;
 
 use crate::keyring::Keyring;
 use crate::oidc::authority::Authority;
 use crate::oidc::verifier::Verifiers;
+use crate::oidc::wards;
 
 /// Lists this key's confirmations, one per line, so that a rotation can retain them offline.
 const FILE: &str = "confirmations";
@@ -28,15 +30,20 @@ const FILE: &str = "confirmations";
 const INTERVAL: Duration = Duration::from_millis(500);
 
 /// Runs until the agent stops.
-pub(crate) async fn run(dialer: Dialer, keyring: Keyring) {
+pub(crate) async fn run(dialer: Dialer, home: Home, relay_fleets: Vec<FleetId>) {
+    let keyring = Keyring::of(&home);
     let mut activity = dialer.fleet_activity.subscribe();
     let mut verifiers = Verifiers::new(&dialer);
     loop {
         activity.mark_unchanged();
         let mut names = dialer.fleet_names.read().clone();
         names.retain(|name| keyring.key_file(name).exists());
-        let (has_key, mut problems) = (!names.is_empty(), Vec::new());
-        verifiers.update(authorities(&dialer, &keyring, &names).await).await;
+        let mut all = authorities(&dialer, &keyring, &names).await;
+        all.extend(wards::authorities(&dialer, &home, &relay_fleets).await);
+        verifiers.update(all).await;
+        // A fleet can give a relay its first rule at any time.
+        let has_key = !names.is_empty() || dialer.transport.own_relay().is_some();
+        let mut problems = Vec::new();
         for name in names {
             if let Err(error) = confirm(&dialer, &keyring, name.clone()).await {
                 problems.push(format!("{name}: {error}"));

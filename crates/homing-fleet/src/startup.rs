@@ -220,9 +220,11 @@ pub struct Startup {
     /// Whether the agent has joined with a later token.
     is_superseded: bool,
     /// Whether the identity is older than this start, so that the fleet may know it.
-    pub has_identity: bool,
+    pub(crate) has_identity: bool,
     /// The token file that the environment names.
     environment_file: Option<PathBuf>,
+    /// The fleets that this node admits, if it is a relay that admits only some.
+    relay_fleets: Vec<FleetId>,
     /// The relays from this token and earlier ones.
     pub token_relays: BTreeMap<FleetId, TokenRelays>,
 }
@@ -266,6 +268,7 @@ impl Startup {
             is_member: false,
             is_superseded: token.as_ref().is_some_and(|token| is_superseded(home, token)),
             has_identity: home.identity().exists(),
+            relay_fleets: layers.relay_fleets().map_err(|error| ApiError::from(&error))?,
             environment_file,
             token,
             application,
@@ -334,7 +337,11 @@ impl Startup {
             warn!(%error, "cannot publish the stored fleet changes");
         }
         agent.spawn(monitor.clone().run());
-        agent.spawn(crate::confirmations::run(monitor.dialer.clone(), Keyring::of(home)));
+        agent.spawn(crate::confirmations::run(
+            monitor.dialer.clone(),
+            home.clone(),
+            self.relay_fleets,
+        ));
         let (environment, ephemeral) = (self.environment_file, self.ephemeral);
         let watcher = Watcher { agent: agent.clone(), home: home.clone(), environment, ephemeral };
         agent.spawn(

@@ -4,7 +4,7 @@ use data_encoding::HEXLOWER;
 use homing_api::fleets::FleetChange;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::fleet::limits::NEVER;
-use homing_base::fleet::{Body, Invitation, Issuer, Ledger};
+use homing_base::fleet::{Body, FleetId, Invitation, Issuer, Ledger};
 use homing_base::{Name, PublicKey};
 use homing_home::identity_file;
 use homing_system::{boxed, clock};
@@ -82,6 +82,8 @@ pub struct Trusted {
     pub change: FleetChange,
     /// Why this machine cannot fetch the issuer's keys, if it cannot.
     pub unreachable: Option<String>,
+    /// The fleet's ID, if a relay looks after it.
+    pub ward: Option<FleetId>,
 }
 
 impl Admin<'_> {
@@ -101,7 +103,7 @@ impl Admin<'_> {
         invitation.ephemeral = request.ephemeral.then_some(true);
         let mut issuer = issuer(invitation.key, request)?;
         let mut ledger = self.ledger(fleet).await?;
-        self.keyring.merge(&mut ledger)?;
+        self.hear(&mut ledger).await?;
         let unlisted = self.additions(&ledger, &[]).await?;
         if unlisted.is_empty() && ledger.relays().is_empty() {
             return Err(ApiError::new(
@@ -115,6 +117,7 @@ impl Admin<'_> {
             if !unlisted.is_empty() {
                 signer.sign(|ledger| ledger.relay_change(&unlisted, &[]))?;
             }
+            signer.announce_tags(&invitation.tags)?;
             signer.make_room();
             let known = same_rule(signer.ledger, &signer.key.public(), &invitation, &issuer);
             let Some(known) = known else {
@@ -135,6 +138,7 @@ impl Admin<'_> {
         Ok(Trusted {
             rule: describe(&ledger, &issuer).expect("the ledger has the rule's invitation"),
             change: FleetChange { changed, ..self.publish(&ledger).await? },
+            ward: ledger.trusted_relays().next().map(|_| ledger.id()),
             unreachable: keys::fetch(&issuer).await.err(),
         })
     }

@@ -26,8 +26,7 @@ pub(crate) struct Authority {
 pub(crate) enum KeySource {
     /// The key under this name, which is read for each use.
     Keyring(Keyring, Name),
-    /// A delegate key in memory, which serves while the ledger lists it.
-    #[allow(dead_code, reason = "relays that look after a fleet will use it")]
+    /// A trusted relay's key, which serves while the ledger lists it.
     Delegate(Box<IdentityKey>),
 }
 

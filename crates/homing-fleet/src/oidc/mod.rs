@@ -22,6 +22,7 @@ mod saved;
 mod start;
 mod uses;
 pub(crate) mod verifier;
+pub(crate) mod wards;
 pub mod wire;
 pub mod workload;
 

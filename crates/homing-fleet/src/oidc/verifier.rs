@@ -59,7 +59,12 @@ impl Verifiers {
                 // The workloads of a closed rule are told so, instead of being left to wait.
                 (!rules.is_empty()).then(|| (ledger.relays(), rules))
             });
-            let Ok(Some((relays, rules))) = found.await else { continue };
+            let Ok(Some((mut relays, rules))) = found.await else { continue };
+            // A relay does not call the addresses that a fleet chooses to list.
+            if authority.key.fixed().is_some() {
+                relays =
+                    self.dialer.transport.own_relay().map(|it| it.public).into_iter().collect();
+            }
             for (source, is_open) in rules {
                 if is_open { &mut open } else { &mut closed }.push(source);
             }

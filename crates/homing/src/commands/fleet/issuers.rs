@@ -7,6 +7,7 @@ use homing_node::fleet::oidc::{IssuerRule, TOKEN_FILE_VARIABLE, TrustIssuer};
 use serde::Serialize;
 
 use super::args::IssuerArgs;
+use super::report::Report;
 use super::{Context, read_input};
 use crate::commands::{OK, Outcome};
 use crate::output;
@@ -55,13 +56,18 @@ pub(super) async fn trust(context: &Context<'_>, args: IssuerArgs) -> Outcome {
         rule.issuer,
         rule.audience
     ));
-    if !published {
-        context
-            .advise(&format!("note: the fleet learns of the rule once a daemon runs: {HOMING} up"));
-    }
-    if context.daemon.is_none() || !context.has_own_keys {
-        context
-            .advise("note: workloads can join only while a daemon with a signing key is running");
+    Report::new(context, &trusted.change).print_notes();
+    match trusted.ward {
+        Some(_) if rule.keys == "pinned" => {}
+        Some(id) => context.advise(&format!(
+            "note: the relay admits workloads only if it runs with --fleet {id}, because it fetches \
+             the issuer's keys; otherwise a daemon with a signing key must be running"
+        )),
+        None if context.daemon.is_some() && context.has_own_keys => {}
+        None => context.advise(&format!(
+            "note: workloads can join only while a daemon with a signing key is running. To let \
+             the relay admit them: {HOMING} fleet relay trust"
+        )),
     }
     if let Some(cause) = &trusted.unreachable {
         output::inform(&format!(

@@ -24,7 +24,7 @@ pub(super) async fn list(context: &Context<'_>) -> Outcome {
             Vec::new()
         }
     };
-    let mut list = context.admin.list(joined)?;
+    let mut list = context.admin.current_list(joined).await?;
     if let Some(wanted) = &context.fleet {
         let id = context.admin.ledger(Some(wanted)).await?.id().to_string();
         list.fleets.retain(|fleet| fleet.id == id);
