@@ -310,7 +310,8 @@ impl<'a> Admin<'a> {
             let names = members.iter().filter_map(|m| m.membership.name.as_ref());
             let similar = nearest(text, names.map(Name::as_str));
             let similar = similar.map(|name| format!("did you mean {name}? ")).unwrap_or_default();
-            if self.daemon.is_none() && members.is_empty() {
+            let is_heard = self.hearings.lock().values().any(|it| !it.desks.is_empty());
+            if self.daemon.is_none() && !is_heard {
                 return error
                     .why("neither a daemon nor a relay has answered, so names cannot be looked up")
                     .hint(format!("use the full node ID, or start the daemon: {HOMING} up"));

@@ -119,9 +119,23 @@ impl Admin<'_> {
         let named = self.named(request.fleet.as_deref(), &request.invitation).await?;
         let (notice, mut invitation) = named.invitation()?;
         let mut ledger = named.ledger;
+        // Nothing tells such a token from one that a thief of the earlier key has made.
+        if !ledger.is_authorized(&notice) {
+            let message = format!("invitation {} cannot be extended", short_key(&invitation.key));
+            return Err(ApiError::new(Code::InvitationInvalid, message)
+                .why("its signer's key was revoked, or replaced after the invitation had ended")
+                .hint(format!("create a new one: {HOMING} fleet invite {}", ledger.name())));
+        }
         let changed =
             period.expires > invitation.expires || (period.lasting && !invitation.is_lasting());
         if changed {
+            // Compaction drops a closure once its invitation has ended.
+            if ledger.invitation(&invitation.key).is_none() && !ledger.is_closed(&invitation.key) {
+                let id = short_key(&invitation.key);
+                self.delivery.lock().notes.push(format!(
+                    "the fleet no longer listed invitation {id}; if it was closed, it is open again"
+                ));
+            }
             let extended = self.keyring.edit(&mut ledger, |signer| {
                 signer.extend(&notice, period.expires, period.lasting)
             })?;

@@ -133,9 +133,14 @@ impl Ledger {
         self.rebuild(is_selected);
     }
 
-    /// Returns the date for a new notice, which must come after all the others.
+    /// Returns the date for a new notice, which must come after all the others. A rotation from a fast
+    /// clock does not count, because nodes would refuse whatever is dated after it.
     fn next_date(&self, now: Wall) -> Wall {
-        let dated = self.notices.values().filter(|n| !matches!(n.body(), Body::Rotation { .. }));
+        let is_early_rotation = |notice: &Notice| {
+            matches!(notice.body(), Body::Rotation { .. })
+                && check_date(now, notice.issued().after(CLOCK_SKEW_MAX / 2)).is_err()
+        };
+        let dated = self.notices.values().filter(|notice| !is_early_rotation(notice));
         dated.map(|notice| Wall(notice.issued().0.saturating_add(1))).fold(now, Wall::max)
     }
 
@@ -216,6 +221,12 @@ impl Ledger {
                 self.index(notice.clone());
             }
         }
+    }
+
+    /// Returns whether a notice's signer has the authority for it, or the ledger retains it.
+    #[must_use]
+    pub fn is_authorized(&self, notice: &Notice) -> bool {
+        self.check_authority(notice).is_ok()
     }
 
     fn check_authority(&self, notice: &Notice) -> Result<(), FleetError> {

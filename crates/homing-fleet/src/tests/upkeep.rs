@@ -28,8 +28,8 @@ const TOKENS_KEPT: usize = 5;
 /// What the administrator has been told is true.
 #[derive(Default)]
 struct Promises {
-    /// The hosts that have been confirmed.
-    members: BTreeSet<u32>,
+    /// The hosts that have been confirmed, each with the invitations that it has had since.
+    members: BTreeMap<u32, BTreeSet<PublicKey>>,
     removed: BTreeSet<u32>,
     closed: BTreeSet<PublicKey>,
     revoked: BTreeSet<PublicKey>,
@@ -50,6 +50,8 @@ struct History {
     next_host: u32,
     promises: Promises,
     has_unpublished: bool,
+    /// What was last logged about each host.
+    states: BTreeMap<u32, String>,
     log: Vec<String>,
 }
 
@@ -86,6 +88,7 @@ impl History {
             next_host: 1,
             promises: Promises::default(),
             has_unpublished: false,
+            states: BTreeMap::new(),
             log: Vec::new(),
         };
         history.back_up();
@@ -175,6 +178,26 @@ impl History {
             76..80 => self.audit().await,
             _ => self.administer(host).await,
         }
+        self.note_changes();
+    }
+
+    /// Logs each host whose membership has changed, which explains a failure.
+    fn note_changes(&mut self) {
+        for host in self.hosts.keys().copied().collect::<Vec<_>>() {
+            let view = world::with(|world| world.is_running(host).then(|| world.view(host)));
+            let Some(view) = view.flatten() else { continue };
+            let Some(membership) = view.membership else { continue };
+            let state = format!(
+                "{:.8} {:?}, confirmed: {}, {:?}",
+                membership.invitation().key.to_string(),
+                membership.tags,
+                membership.is_confirmed(),
+                view.validity
+            );
+            if self.states.insert(host, state.clone()).as_ref() != Some(&state) {
+                self.note(format!("  host {host} has {state}"));
+            }
+        }
     }
 
     fn renew_token_file(&mut self, host: u32) {
@@ -185,6 +208,9 @@ impl History {
         self.note(format!("host {host} gets the token {}", token.invitation().key));
         self.promises.tags.remove(&host);
         self.promises.names.remove(&host);
+        if let Some(invitations) = self.promises.members.get_mut(&host) {
+            invitations.insert(token.invitation().key);
+        }
         if world::with(|world| world.is_running(host)) {
             world::with(|world| world.join(host, &token));
         }
@@ -231,7 +257,11 @@ impl History {
             0..9 => {
                 let window_s = Some(60 * 86_400);
                 let request = ExtendInvitation { invitation, window_s, ..Default::default() };
-                laptop.extend(&request).await?.change
+                let change = laptop.extend(&request).await?.change;
+                if laptop.take_delivery().notes.iter().any(|note| note.ends_with("open again")) {
+                    self.promises.closed.remove(&id);
+                }
+                change
             }
             9..11 => {
                 let change = laptop.close(&CloseInvitation { fleet: None, invitation }).await?;
@@ -321,7 +351,7 @@ impl History {
         self.next_host += 1;
         self.hosts.insert(host, colleague.invite(&request).await?.token.parse().unwrap());
         self.boot(host);
-        self.promises.members.insert(host);
+        self.promises.members.insert(host, BTreeSet::new());
         if self.below(2) == 0 {
             world::with(|world| world.stop(host));
         }
@@ -386,18 +416,17 @@ impl History {
         }
         let invitation = membership.as_ref().map(|it| it.invitation().key);
         let boot_line = self.hosts[&host].invitation().key;
-        let is_revoked = [invitation, Some(boot_line)]
-            .iter()
-            .flatten()
-            .any(|it| self.promises.revoked.contains(it));
-        if self.promises.members.contains(&host) && !is_revoked {
+        let present: BTreeSet<_> = invitation.into_iter().chain([boot_line]).collect();
+        let earlier = self.promises.members.get(&host).into_iter().flatten();
+        let is_revoked = earlier.chain(&present).any(|it| self.promises.revoked.contains(it));
+        if self.promises.members.contains_key(&host) && !is_revoked {
             self.check(is_member, &format!("host {host} has lost its access: {validity:?}"));
         }
         match membership
             .filter(|it| is_member && it.is_confirmed() && it.invitation().ends().is_none())
         {
             Some(membership) => {
-                self.promises.members.insert(host);
+                self.promises.members.insert(host, present);
                 let (tag, name) = (self.promises.tags.get(&host), self.promises.names.get(&host));
                 let has_tag = tag.is_none_or(|tag| membership.tags == [tag.clone()]);
                 let has_name = name.is_none_or(|name| membership.name.as_ref() == Some(name));
@@ -422,7 +451,7 @@ impl History {
 
     #[track_caller]
     fn check(&self, holds: bool, complaint: &str) {
-        let recent = &self.log[self.log.len().saturating_sub(80)..];
+        let recent = &self.log[self.log.len().saturating_sub(400)..];
         assert!(holds, "{}\n{complaint}", recent.join("\n"));
     }
 }

@@ -72,7 +72,11 @@ fn confirmed_members_outlast_their_token_which_then_admits_nobody() {
     fleet.skip(400, &[DB, WORKER, 3]);
     fleet.open_stream(WORKER);
     assert!(matches!(fleet.join(WORKER, &worker), Ok(Answer::Done { changed: false })));
-    assert_refused(fleet.join(3, &worker), "expired");
+    // A stranger asks the fleet whether the invitation has been extended, and stays out.
+    assert!(fleet.join(3, &worker).is_ok());
+    fleet.world.run_for(secs(5));
+    assert!(matches!(fleet.view(3).validity, Some(Err(FleetError::InvitationExpired { .. }))));
+    assert!(fleet.roster(DB).iter().all(|entry| entry.membership.node_id() != id(3)));
 }
 
 #[test]
