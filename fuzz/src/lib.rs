@@ -12,6 +12,8 @@ pub mod base;
 pub mod calls;
 pub mod core;
 #[cfg(feature = "node")]
+pub mod desk;
+#[cfg(feature = "node")]
 pub mod evidence;
 #[cfg(feature = "node")]
 pub mod http1;

@@ -42,3 +42,38 @@ fn serves(relay: &RelayRef, listed: &[FleetId], ledger: &Ledger) -> bool {
     }
     relay.authority().starts_with("127.0.0.1:") || ledger.issuers().all(|rule| rule.keys.is_some())
 }
+
+#[cfg(test)]
+mod tests {
+    use homing_base::fleet::limits::NEVER;
+    use homing_base::fleet::{Invitation, Issuer};
+    use homing_base::{IdentityKey, Wall};
+
+    use super::*;
+
+    fn fleet_with_rule(keys: Option<&str>) -> Ledger {
+        let root = IdentityKey::from_seed([1; 32]);
+        let mut ledger = Ledger::new(FleetId(root.public()), "research".parse().unwrap());
+        let mut invitation = Invitation::new(IdentityKey::from_seed([2; 32]).public(), NEVER);
+        invitation.lasting = Some(true);
+        let claims = vec![("sub".to_owned(), "job".to_owned())];
+        let mut rule = Issuer::new(invitation.key, "https://issuer.test".to_owned(), claims);
+        rule.keys = keys.map(str::to_owned);
+        ledger.trust_issuer(Wall(1_800_000_000_000), &root, invitation, rule).unwrap();
+        ledger
+    }
+
+    #[test]
+    fn a_public_relay_fetches_keys_only_for_a_listed_fleet() {
+        let public: RelayRef = "https://relay.example:3340/".parse().unwrap();
+        let local: RelayRef = "https://127.0.0.1:3340/".parse().unwrap();
+        let fetched = fleet_with_rule(None);
+        let pinned = fleet_with_rule(Some("{}"));
+        let other = FleetId(IdentityKey::from_seed([3; 32]).public());
+        assert!(!serves(&public, &[], &fetched));
+        assert!(serves(&public, &[fetched.id()], &fetched));
+        assert!(serves(&public, &[], &pinned));
+        assert!(!serves(&public, &[other], &pinned));
+        assert!(serves(&local, &[], &fetched));
+    }
+}

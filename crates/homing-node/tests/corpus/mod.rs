@@ -3,6 +3,9 @@
 #[path = "../../../../fuzz/src/calls.rs"]
 #[allow(unreachable_pub, reason = "the same file is a public module of the fuzz crate")]
 mod calls;
+#[path = "../../../../fuzz/src/desk.rs"]
+#[allow(unreachable_pub)]
+mod desk;
 #[path = "../../../../fuzz/src/evidence.rs"]
 #[allow(unreachable_pub, reason = "the same file is a public module of the fuzz crate")]
 mod evidence;
@@ -32,6 +35,7 @@ fn committed_inputs_keep_their_promises() {
     replay::replay(http1::TARGETS);
     replay::replay(json::TARGETS);
     replay::replay(node::TARGETS);
+    replay::replay(desk::TARGETS);
     replay::replay(oidc::TARGETS);
     replay::replay(rules::TARGETS);
 }

@@ -29,6 +29,7 @@ mod tags;
 mod token_files;
 mod tokens;
 mod tunnels;
+mod upkeep;
 mod warnings;
 mod years;
 

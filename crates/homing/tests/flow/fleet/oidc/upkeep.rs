@@ -177,3 +177,18 @@ fn a_running_workload_applies_again_when_its_signer_has_been_dismissed() {
     until_state(&pod, "member");
     ping(&admin, "worker.research");
 }
+
+#[test]
+fn a_trusted_relay_admits_workloads_without_any_other_signer() {
+    let (_relay, url) = crate::support::relay();
+    let admin = Home::new();
+    let issuer = Issuer::start();
+    admin.json(&["fleet", "create", "research", "--no-join"]);
+    admin.json(&["fleet", "relay", "add", &url]);
+    admin.json(&["fleet", "relay", "trust"]);
+    let rule = issuer.trust(&admin, &[]);
+    let first = admitted(&issuer, &rule, "first");
+    issuer.rotate();
+    let _second = admitted(&issuer, &rule, "second");
+    ping(&first, "second.research");
+}

@@ -1,0 +1,272 @@
+//! Routine upkeep of a fleet whose relay looks after it. The administrator runs no daemon.
+
+use homing_testing::{ReservedPort, until};
+use serde_json::{Value, json};
+
+use super::clock::{Clock, wake};
+use super::{
+    LOOPBACK, expose_echo, invite, open, ping, set_policy, text, until_confirmed, until_no_warning,
+    until_state,
+};
+use crate::support::{Home, relay, relay_in};
+
+/// Creates the fleet `research` in `admin`, and trusts the relay.
+fn create(admin: &Home, url: &str) {
+    admin.json(&["fleet", "create", "research", "--no-join"]);
+    admin.json(&["fleet", "relay", "add", url]);
+}
+
+fn boot(home: &Home, name: &str, token: &str) {
+    home.json(&[&["up", "--hostname", name, "--join", token], &LOOPBACK[..]].concat());
+}
+
+fn join(home: Home, name: &str, token: &str) -> Home {
+    boot(&home, name, token);
+    until_confirmed(&home);
+    home
+}
+
+/// Stops a host, and starts `next` with nothing but its key and its boot line.
+fn move_host(host: &Home, next: Home, name: &str, token: &str) -> Home {
+    host.json(&["down"]);
+    std::fs::copy(host.path("identity.json"), next.path("identity.json")).unwrap();
+    join(next, name, token)
+}
+
+fn names(admin: &Home) -> Vec<String> {
+    let list = admin.json(&["fleet", "members"]);
+    let mut names: Vec<_> = list["members"].as_array().unwrap().iter().map(name_of).collect();
+    names.sort();
+    names
+}
+
+fn name_of(member: &Value) -> String {
+    text(&member["name"])
+}
+
+#[track_caller]
+fn until_own(home: &Home, field: &str, wanted: &Value) {
+    home.until_json(&["fleet", "list"], |list| list["fleets"][0]["membership"][field] == *wanted);
+}
+
+/// A fleet in the care of its relay, with a token for workers.
+struct Ward {
+    admin: Home,
+    token: String,
+    relay: Home,
+}
+
+impl Ward {
+    fn new() -> Self {
+        let (relay, url) = relay();
+        let admin = Home::new();
+        create(&admin, &url);
+        admin.json(&["fleet", "relay", "trust"]);
+        let token = invite(&admin, &["--tag", "worker"]);
+        Self { admin, token, relay }
+    }
+}
+
+#[test]
+fn a_laptop_is_off_for_400_days_and_is_restored_from_its_first_backup() {
+    let Some(mut clock) = Clock::new("a fleet without its laptop") else { return };
+    let (relay, url) = relay_in(clock.home());
+    let laptop = clock.home();
+    let drive = Home::new();
+    let backup = drive.path("keys.json").display().to_string();
+    laptop.json(&[&["up", "--hostname", "laptop", "--relay", &url], &LOOPBACK[..]].concat());
+    laptop.json(&["fleet", "create", "research", "--trust-relay"]);
+    laptop.json(&["key", "backup", &backup]);
+    let token = invite(&laptop, &["--tag", "worker", "--window", "365d"]);
+    drop(laptop);
+
+    let server = join(clock.home(), "server", &token);
+    expose_echo(&server, &["echo"]);
+    let mut hosts = Vec::new();
+    for day in [40, 200, 364, 400] {
+        clock.step_to(day);
+        hosts.iter().map(|(_, host)| host).chain([&relay, &server]).for_each(wake);
+        if let Some((name, host)) = hosts.pop() {
+            let name: String = name;
+            let next = move_host(&host, clock.home(), &name, &token);
+            hosts.push((name, next));
+        }
+        if day < 365 {
+            let name = format!("day-{day}");
+            let host = join(clock.home(), &name, &token);
+            hosts.push((name, host));
+        }
+        for (name, host) in &hosts {
+            until(&format!("{name} calls on day {day}"), || open(host, "server.research", "echo"));
+        }
+    }
+
+    let stream = open(&hosts[0].1, "server.research", "echo").unwrap();
+    let successor = clock.home();
+    successor.json(&["key", "restore", &backup]);
+    assert_eq!(names(&successor), ["day-200", "day-364", "day-40", "laptop", "server"]);
+    assert_eq!(successor.json(&["fleet", "rotate", "--yes"])["removed"], json!([]));
+    assert!(super::echoes(&stream));
+    let (name, host) = hosts.remove(0);
+    hosts.push((name.clone(), move_host(&host, clock.home(), &name, &token)));
+    for (_, host) in &hosts {
+        until("a call after the rotation", || open(host, "server.research", "echo"));
+        until_no_warning(host);
+    }
+    let log = relay.json(&["audit", "history", "--of", &host.node_id()]);
+    assert!(log["places"].as_array().unwrap().len() >= 2, "{log}");
+}
+
+#[test]
+fn an_expired_token_works_again_after_an_extension() {
+    let Some(mut clock) = Clock::new("an extended token") else { return };
+    let (relay, url) = relay_in(clock.home());
+    let admin = clock.home();
+    create(&admin, &url);
+    admin.json(&["fleet", "relay", "trust"]);
+    let token = invite(&admin, &["--tag", "worker"]);
+    let _first = join(clock.home(), "first", &token);
+    clock.step_to(45);
+    wake(&relay);
+    let late = clock.home();
+    let refusal = late.failure(&[&["up", "--join", &token], &LOOPBACK[..]].concat());
+    assert_eq!(refusal["code"], "invitation_invalid");
+    admin.json(&["fleet", "extend", &token, "--window", "30d"]);
+    ping(&join(late, "second", &token), "first.research");
+}
+
+#[test]
+fn a_new_name_and_new_tags_apply_at_once_and_outlast_the_boot_line() {
+    let ward = Ward::new();
+    let Ward { admin, token, .. } = &ward;
+    let server = join(Home::new(), "server", token);
+    let host = join(Home::new(), "worker-1", token);
+    expose_echo(&server, &["echo"]);
+    set_policy(
+        admin,
+        "default = 'deny'\n[[rule]]\nfrom = 'tag:gpu'\nto = '*'\nservices = ['echo']",
+    );
+    assert!(open(&host, "server.research", "echo").is_err());
+
+    admin.json(&["fleet", "retag", "worker-1", "gpu"]);
+    admin.json(&["fleet", "rename", "worker-1", "builder"]);
+    until_own(&host, "name", &json!("builder"));
+    let stream = until("the new tag is allowed", || open(&host, "server.research", "echo"));
+    assert_eq!(names(admin), ["builder", "server"]);
+    admin.json(&["fleet", "rename", "builder", "mason"]);
+    until_own(&host, "name", &json!("mason"));
+    assert!(super::echoes(&stream));
+
+    let moved = move_host(&host, Home::new(), "worker-1", token);
+    until_own(&moved, "name", &json!("mason"));
+    until_own(&moved, "tags", &json!(["gpu"]));
+    let stream = until("the moved member is allowed", || open(&moved, "server.research", "echo"));
+    admin.json(&["fleet", "retag", "mason", "--none"]);
+    until("the stream of the old tag ends", || !super::echoes(&stream));
+}
+
+#[test]
+fn a_delegate_leaves_and_its_hosts_stay() {
+    let ward = Ward::new();
+    let admin = &ward.admin;
+    let server = join(Home::new(), "server", &ward.token);
+    let colleague = Home::new();
+    let file = colleague.path("ci.key").display().to_string();
+    admin.json(&["fleet", "delegate", "ci", "--to", &file]);
+    colleague.json(&["fleet", "import", &file]);
+    let theirs = invite(&colleague, &["--tag", "builder"]);
+    let running = join(Home::new(), "running", &theirs);
+    let away = join(Home::new(), "away", &theirs);
+    away.json(&["down"]);
+
+    assert_eq!(admin.json(&["fleet", "revoke", "ci", "--keep-members"])["removed"], json!([]));
+    ping(&running, "server.research");
+    boot(&away, "away", &theirs);
+    ping(&server, "away.research");
+    assert_ne!(colleague.run(&["fleet", "remove", "server"]).code, 0);
+    let stranger = Home::new();
+    stranger.run(&[&["up", "--hostname", "stranger", "--join", &theirs], &LOOPBACK[..]].concat());
+    assert_ne!(stranger.run(&["ping", "server.research", "-c", "1"]).code, 0);
+    assert_eq!(names(admin), ["away", "running", "server"]);
+}
+
+#[test]
+fn a_rotation_during_an_outage_waits_and_then_keeps_what_it_had_not_seen() {
+    let port = ReservedPort::any();
+    let listen = port.address().to_string();
+    let serve =
+        ["relay", "serve", "--listen", &listen, "--quic-port", "0", "--hostname", "127.0.0.1"];
+    let mut relay = Home::new();
+    relay.spawn(&serve);
+    let url = text(&relay.until_ok(&["info"])["serving_relay"]["relay"]);
+    let admin = Home::new();
+    let drive = Home::new();
+    let backup = drive.path("keys.json").display().to_string();
+    create(&admin, &url);
+    admin.json(&["fleet", "relay", "trust"]);
+    admin.json(&["key", "backup", &backup]);
+    let token = invite(&admin, &["--tag", "worker"]);
+    let kept = join(Home::new(), "kept", &token);
+    let removed = join(Home::new(), "removed", &token);
+    admin.json(&["fleet", "remove", "removed"]);
+    until_state(&removed, "removed");
+
+    relay.json(&["down"]);
+    let restored = Home::new();
+    restored.json(&["key", "restore", &backup]);
+    let rotation = restored.run(&["fleet", "rotate", "--yes"]);
+    assert!(rotation.stdout.starts_with("signed, not yet published"), "{rotation:?}");
+    relay.spawn(&serve);
+    relay.until_ok(&["info"]);
+    let newer = invite(&restored, &["--tag", "worker"]);
+    ping(&join(Home::new(), "newer", &newer), "kept.research");
+    ping(&kept, "newer.research");
+    assert_eq!(names(&restored), ["kept", "newer"]);
+    assert_ne!(admin.run(&["fleet", "remove", "kept"]).code, 0);
+    until_state(&removed, "removed");
+}
+
+#[test]
+fn absent_members_are_removed_and_an_earlier_policy_returns() {
+    let ward = Ward::new();
+    let Ward { admin, token, .. } = &ward;
+    let present = join(Home::new(), "present", token);
+    let absent = join(Home::new(), "absent", token);
+    absent.json(&["down"]);
+    assert_eq!(admin.json(&["fleet", "remove", "--away", "1d"])["removed"], json!([]));
+    let change = admin.until_json(&["fleet", "remove", "--away", "2s"], |it| it["changed"] == true);
+    assert_eq!(change["removed"], json!([absent.node_id()]));
+
+    set_policy(admin, "default = 'deny'");
+    admin.json(&["fleet", "policy", "revert"]);
+    ping(&join(Home::new(), "caller", token), "present.research");
+    let log = admin.json(&["fleet", "log"]);
+    let changes = log["changes"].as_array().unwrap();
+    let versions: Vec<_> = changes.iter().filter_map(|it| it["policy_version"].as_u64()).collect();
+    assert_eq!(versions, [1, 2, 3]);
+    assert!(changes.iter().all(|change| change["signer"] == "fleet key"));
+    drop(present);
+}
+
+#[test]
+fn a_revoked_relay_keeps_its_members_and_confirms_no_more() {
+    let ward = Ward::new();
+    let Ward { admin, token, relay } = &ward;
+    let first = join(Home::new(), "first", token);
+    let mut silent = Home::new();
+    silent.json(&["config", "set", "audit.keepers", ""]);
+    silent = join(silent, "silent", token);
+    relay.until_json(&["audit", "history", "--of", &first.node_id()], |log| {
+        log["places"][0]["entries"].as_u64() > Some(0)
+    });
+    assert!(!relay.path("audit-copies").join(silent.node_id()).exists());
+
+    let name = text(&admin.json(&["fleet", "show"])["delegates"][0]["name"]);
+    assert_eq!(admin.json(&["fleet", "revoke", &name, "--yes"])["removed"], json!([]));
+    let second = Home::new();
+    boot(&second, "second", token);
+    ping(&second, "first.research");
+    assert!(second.run(&["metrics"]).stdout.contains("fleet_confirmed{fleet=\"research\"} 0"));
+    admin.json(&["fleet", "relay", "trust"]);
+    until_confirmed(&second);
+}
