@@ -62,6 +62,22 @@ func (c *Client) FleetDetails(ctx context.Context, fleet string) (FleetDetails, 
 	return get[FleetDetails](ctx, c, query{"fleet": fleet}.on("/v1/fleets/details"))
 }
 
+// FleetHistory lists a fleet's signed changes and earlier policies, oldest first.
+func (c *Client) FleetHistory(ctx context.Context, fleet string) (FleetHistory, error) {
+	return get[FleetHistory](ctx, c, query{"fleet": fleet}.on("/v1/fleets/history"))
+}
+
+// FleetMemberships lists the signed memberships that a signer needs to confirm the members.
+func (c *Client) FleetMemberships(ctx context.Context, fleet string) (FleetMemberships, error) {
+	return get[FleetMemberships](ctx, c, query{"fleet": fleet}.on("/v1/fleets/memberships"))
+}
+
+// AssignMember gives a member another name, other tags or both.
+// Nil Tags keep the member's tags, and an empty slice removes them all.
+func (c *Client) AssignMember(ctx context.Context, request AssignMember) (FleetChange, error) {
+	return post[FleetChange](ctx, c, "/v1/fleets/assign", request)
+}
+
 // RemoveMember removes a member and closes its connections.
 func (c *Client) RemoveMember(ctx context.Context, request RemoveMember) (FleetChange, error) {
 	return post[FleetChange](ctx, c, "/v1/fleets/remove", request)

@@ -174,6 +174,19 @@ type Asked struct {
 	Why string `json:"why,omitzero"`
 }
 
+// AssignMember is the request body of POST /v1/fleets/assign, which needs a name, tags or
+// both.
+type AssignMember struct {
+	// The fleet's name or ID.
+	Fleet string `json:"fleet,omitzero"`
+	// The member's name, address or node ID.
+	Member string `json:"member"`
+	// Its new name.
+	Name string `json:"name,omitzero"`
+	// The tags that replace its present ones.
+	Tags []string `json:"tags,omitzero"`
+}
+
 // AttestPeerRequest is the request body of POST /v1/attestation/check.
 type AttestPeerRequest struct {
 	// The name, address or node ID of a trusted peer.
@@ -1035,7 +1048,7 @@ type FleetDelegate struct {
 	Key string `json:"key"`
 	// Whether it can only confirm members.
 	ConfirmOnly bool `json:"confirm_only,omitzero"`
-	// The tags that the members it confirms may have, if it can only confirm.
+	// The tags that the members it confirms may have, if it can only confirm; * stands for all.
 	Tags []string `json:"tags,omitzero"`
 }
 
@@ -1059,6 +1072,13 @@ type FleetDetails struct {
 	Removals []FleetRemoval `json:"removals"`
 	// How full the fleet's ledger is.
 	Ledger *LedgerUsage `json:"ledger,omitzero"`
+}
+
+// FleetHistory is the response to GET /v1/fleets/history.
+type FleetHistory struct {
+	// The changes that the fleet still lists, and the policies that this key has seen; oldest
+	// first.
+	Changes []SignedChange `json:"changes"`
 }
 
 // FleetLedgers is the response to GET /v1/fleets/export.
@@ -1152,10 +1172,22 @@ type FleetMember struct {
 type FleetMembers struct {
 	// The fleet's name.
 	Fleet string `json:"fleet"`
-	// The members that this agent knows, including those that are away, ordered by name.
+	// The members that this agent knows, including those that are away or have dropped out,
+	// ordered by name.
 	Members []FleetMember `json:"members"`
 	// Whether a relay or another member contributed to the list, and none of it was cut off.
 	Complete bool `json:"complete,omitzero"`
+}
+
+// FleetMemberships is the response to GET /v1/fleets/memberships: what a signer needs to
+// confirm the members.
+type FleetMemberships struct {
+	// Each member's signed membership, in unpadded base64url.
+	Memberships []string `json:"memberships"`
+	// The signed confirmations that members do not use yet, in the same form.
+	Confirmations []string `json:"confirmations"`
+	// Whether a relay or another member contributed to the list, and none of it was cut off.
+	Complete bool `json:"complete"`
 }
 
 // FleetPolicy is the response to GET /v1/fleets/policy.
@@ -2188,7 +2220,7 @@ type Pong struct {
 }
 
 // PreviewFleetChange is the request body of POST /v1/fleets/preview, which needs exactly one
-// of the three changes.
+// change.
 type PreviewFleetChange struct {
 	// The fleet's name or ID.
 	Fleet string `json:"fleet,omitzero"`
@@ -2198,6 +2230,8 @@ type PreviewFleetChange struct {
 	Remove string `json:"remove,omitzero"`
 	// The ID or token of an invitation to revoke, or a delegate's name.
 	Revoke string `json:"revoke,omitzero"`
+	// Stands for the removal of every member that has not been seen for this long.
+	AwayS uint64 `json:"away_s,omitzero"`
 }
 
 // PublishCardRequest is the request body of POST /v1/card.
@@ -2677,6 +2711,24 @@ type SetPolicy struct {
 	Fleet string `json:"fleet,omitzero"`
 	// The new policy, as TOML.
 	Policy string `json:"policy"`
+}
+
+// SignedChange is one change to a fleet, and the key that signed it.
+type SignedChange struct {
+	// When it was signed, by the signer's clock.
+	At time.Time `json:"at"`
+	// The key that signed it.
+	Key string `json:"key"`
+	// The delegate that has or had this key; unset for a fleet key, or if the name is not known.
+	Delegate string `json:"delegate,omitzero"`
+	// Who signed it, for display: fleet key, earlier fleet key or a delegate.
+	Signer string `json:"signer"`
+	// What it did, such as invited tag:worker (3a91c277e0).
+	Summary string `json:"summary"`
+	// The version, if it is a policy.
+	PolicyVersion *int `json:"policy_version,omitzero"`
+	// That policy as TOML, which POST /v1/fleets/policy takes.
+	Policy string `json:"policy,omitzero"`
 }
 
 // StatementFacts is the user-visible fields of a signed statement.

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::schema::{Schema, described};
 
-/// The request body of `POST /v1/fleets/preview`, which needs exactly one of the three changes.
+/// The request body of `POST /v1/fleets/preview`, which needs exactly one change.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
@@ -19,6 +19,8 @@ pub struct PreviewFleetChange {
     pub remove: Option<String>,
     /// The ID or token of an invitation to revoke, or a delegate's name.
     pub revoke: Option<String>,
+    /// Stands for the removal of every member that has not been seen for this long.
+    pub away_s: Option<u64>,
 }
 
 impl std::fmt::Debug for PreviewFleetChange {

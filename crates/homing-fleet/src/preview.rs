@@ -1,5 +1,7 @@
 //! Works out what a policy, a removal or a revocation would do, without signing it.
 
+use std::time::Duration;
+
 use homing_api::fleet_preview::{FleetPreview, PreviewFleetChange};
 use homing_api::fleets::RevokeInvitation;
 use homing_api::{ApiError, Code};
@@ -12,8 +14,8 @@ impl Admin<'_> {
     #[boxed]
     pub async fn preview(&self, request: &PreviewFleetChange) -> Result<FleetPreview, ApiError> {
         let (fleet, mut preview) = (request.fleet.as_deref(), FleetPreview::default());
-        let plan = match (&request.policy, &request.remove, &request.revoke) {
-            (Some(text), None, None) => {
+        let plan = match (&request.policy, &request.remove, &request.revoke, request.away_s) {
+            (Some(text), None, None, None) => {
                 let ledger = self.ledger(fleet).await?;
                 let (_, review) = self.review_policy(Some(&ledger), text, true).await?;
                 preview.tests = review.tests_passed as u64;
@@ -24,16 +26,19 @@ impl Admin<'_> {
                 }
                 return Ok(preview);
             }
-            (None, Some(member), None) => {
+            (None, Some(member), None, None) => {
                 self.plan_removal(fleet, std::slice::from_ref(member)).await?
             }
-            (None, None, Some(invitation)) => {
+            (None, None, Some(invitation), None) => {
                 let (fleet, invitation) = (request.fleet.clone(), invitation.clone());
                 self.plan_revocation(&RevokeInvitation { fleet, invitation }).await?
             }
+            (None, None, None, Some(away_s)) => {
+                self.plan_removal_of_absent(fleet, Duration::from_secs(away_s)).await?
+            }
             _ => {
                 return Err(ApiError::new(Code::Usage, "a preview needs exactly one change")
-                    .hint("set one of policy, remove and revoke"));
+                    .hint("set one of policy, remove, revoke and away_s"));
             }
         };
         if !plan.knows_members {

@@ -76,11 +76,13 @@ __all__ = [
     "FleetChange",
     "FleetDelegate",
     "FleetDetails",
+    "FleetHistory",
     "FleetLedgers",
     "FleetList",
     "FleetLosses",
     "FleetMember",
     "FleetMembers",
+    "FleetMemberships",
     "FleetPolicy",
     "FleetPreview",
     "FleetRelay",
@@ -170,6 +172,7 @@ __all__ = [
     "ServiceView",
     "Services",
     "Severity",
+    "SignedChange",
     "StatementFacts",
     "Status",
     "StepState",
@@ -1375,7 +1378,8 @@ class FleetDelegate(Model):
     confirm_only: bool = False
     """Whether it can only confirm members."""
     tags: list[str] = dataclasses.field(default_factory=list)
-    """The tags that the members it confirms may have, if it can only confirm."""
+    """The tags that the members it confirms may have, if it can only confirm; `*` stands for
+    all."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -1401,6 +1405,16 @@ class FleetDetails(Model):
     """The removed members, except those that compaction has folded."""
     ledger: LedgerUsage | None = None
     """How full the fleet's ledger is."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class FleetHistory(Model):
+    """The response to `GET /v1/fleets/history`."""
+
+    schema = "homing.fleet_history/v1"
+    changes: list[SignedChange]
+    """The changes that the fleet still lists, and the policies that this key has seen; oldest
+    first."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -1511,8 +1525,23 @@ class FleetMembers(Model):
     fleet: str
     """The fleet's name."""
     members: list[FleetMember]
-    """The members that this agent knows, including those that are away, ordered by name."""
+    """The members that this agent knows, including those that are away or have dropped out,
+    ordered by name."""
     complete: bool = False
+    """Whether a relay or another member contributed to the list, and none of it was cut off."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class FleetMemberships(Model):
+    """The response to `GET /v1/fleets/memberships`: what a signer needs to confirm the
+    members."""
+
+    schema = "homing.fleet_memberships/v1"
+    memberships: list[str]
+    """Each member's signed membership, in unpadded base64url."""
+    confirmations: list[str]
+    """The signed confirmations that members do not use yet, in the same form."""
+    complete: bool
     """Whether a relay or another member contributed to the list, and none of it was cut off."""
 
 
@@ -2972,6 +3001,27 @@ class Services(Model):
     """The services that receive their callers' MCP roots; absent if none does."""
     sticky: list[str] = dataclasses.field(default_factory=list)
     """The services whose callers stay with one member; absent if there is none."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class SignedChange(Model):
+    """One change to a fleet, and the key that signed it."""
+
+    at: datetime
+    """When it was signed, by the signer's clock."""
+    key: str
+    """The key that signed it."""
+    delegate: str | None = None
+    """The delegate that has or had this key; `None` for a fleet key, or if the name is not
+    known."""
+    signer: str
+    """Who signed it, for display: `fleet key`, `earlier fleet key` or a delegate."""
+    summary: str
+    """What it did, such as `invited tag:worker (3a91c277e0)`."""
+    policy_version: int | None = None
+    """The version, if it is a policy."""
+    policy: str | None = None
+    """That policy as TOML, which `POST /v1/fleets/policy` takes."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)

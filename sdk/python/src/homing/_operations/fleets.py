@@ -35,6 +35,14 @@ class FleetOperations(Operations):
         """Lists a fleet's keys, invitations and removals."""
         return await self._call(models.FleetDetails, get("/v1/fleets/details", fleet=fleet))
 
+    async def fleet_history(self, fleet: str | None = None) -> models.FleetHistory:
+        """Lists a fleet's signed changes and earlier policies, oldest first."""
+        return await self._call(models.FleetHistory, get("/v1/fleets/history", fleet=fleet))
+
+    async def fleet_memberships(self, fleet: str | None = None) -> models.FleetMemberships:
+        """Lists the signed memberships that a signer needs to confirm the members."""
+        return await self._call(models.FleetMemberships, get("/v1/fleets/memberships", fleet=fleet))
+
     async def invite(
         self,
         fleet: str | None = None,
@@ -103,6 +111,20 @@ class FleetOperations(Operations):
         request = post("/v1/fleets/close", invitation=invitation, fleet=fleet)
         return await self._call(models.FleetChange, request)
 
+    async def assign_member(
+        self,
+        member: Peer,
+        *,
+        name: str | None = None,
+        tags: Iterable[str] | None = None,
+        fleet: str | None = None,
+    ) -> models.FleetChange:
+        """Gives a member another name, other tags or both. `tags=[]` removes all its tags."""
+        request = post(
+            "/v1/fleets/assign", member=identify(member), name=name, tags=strings(tags), fleet=fleet
+        )
+        return await self._call(models.FleetChange, request)
+
     async def remove_member(self, member: Peer, *, fleet: str | None = None) -> models.FleetChange:
         """Removes a member and resets its streams."""
         request = post("/v1/fleets/remove", member=identify(member), fleet=fleet)
@@ -169,12 +191,20 @@ class FleetOperations(Operations):
         policy: str | None = None,
         remove: Peer | None = None,
         revoke: str | None = None,
+        away: float | None = None,
         fleet: str | None = None,
     ) -> models.FleetPreview:
-        """Says what one change would do: a TOML policy, a removal or an invitation's revocation."""
-        member = remove and identify(remove)
+        """Says what one change would do: a TOML policy, a removal or an invitation's revocation.
+
+        `away` stands for the removal of every member that has not been seen for that many seconds.
+        """
         request = post(
-            "/v1/fleets/preview", policy=policy, remove=member, revoke=revoke, fleet=fleet
+            "/v1/fleets/preview",
+            policy=policy,
+            remove=remove and identify(remove),
+            revoke=revoke,
+            away_s=seconds(away),
+            fleet=fleet,
         )
         return await self._call(models.FleetPreview, request)
 
