@@ -101,6 +101,7 @@ impl Backend {
 /// called what, tokens, or any signature for a fleet other than a removal.
 fn is_local_only(method: &str, path: &str) -> bool {
     let signing = [
+        op::FLEET_ASSIGN,
         op::FLEET_CLOSE,
         op::FLEET_EXTEND,
         op::FLEET_INVITE,
@@ -137,7 +138,7 @@ mod tests {
         for path in ["/v1/calls?denied=true", op::CALL_MAP] {
             assert!(is_local_only("GET", path), "{path}");
         }
-        for path in [op::FLEET_INVITE, op::FLEET_POLICY_SET, op::EXPLAIN] {
+        for path in [op::FLEET_ASSIGN, op::FLEET_INVITE, op::FLEET_POLICY_SET, op::EXPLAIN] {
             assert!(is_local_only("POST", path), "{path}");
         }
     }

@@ -20,5 +20,7 @@ pub(crate) const BODY_BYTES_MAX: usize = 256 * 1_024;
 pub(crate) const NOTICES_MAX: usize = 32;
 /// Rows per page of a table.
 pub(crate) const PAGE_ROWS: usize = 100;
+/// Absent members that one confirmation removes. Each takes a signature; the rest need another.
+pub(crate) const REMOVALS_MAX: usize = 100;
 /// Characters shown of a text that another agent wrote.
 pub(crate) const TEXT_CHARS_MAX: usize = 400;

@@ -33,6 +33,7 @@ const READS: &[&str] = &[
     op::DHT_STATS,
     op::FLEETS,
     op::FLEET_DETAILS,
+    op::FLEET_HISTORY,
     op::FLEET_MEMBERS,
     op::FLEET_POLICY,
     op::FLEET_SERVICES,

@@ -16,16 +16,18 @@ use crate::ui::{self, Tone};
 use crate::visit::Fields;
 
 pub(super) async fn invite(backend: &Backend, form: &Fields) -> Result<Notice, ApiError> {
-    let tags: Vec<_> = form.text("tags").split([',', ' ']).filter(|tag| !tag.is_empty()).collect();
     let uses = form.optional("uses").map(str::parse::<std::num::NonZeroU32>).transpose();
     let mut request = with_period(form)?;
-    request["tags"] = json!(tags);
+    request["tags"] = json!(tags(form));
     request["name"] = json!(form.optional("name"));
     request["uses"] = json!(uses.map_err(|error| invalid("number of uses", &error))?);
     let full: FullInvited = parse(&backend.post(op::FLEET_INVITE, request).await?)?;
     let (invitation, token) = (&full.invited.invitation, &full.invited.token);
-    let name = invitation.name.as_deref().filter(|name| !name.contains('*')).unwrap_or("NAME");
-    let command = format!("homing up --hostname {name} --join {token}");
+    // Without a reserved name, the agent takes its machine's.
+    let command = match invitation.name.as_deref() {
+        None => format!("homing up --join {token}"),
+        Some(name) => format!("homing up --hostname {} --join {token}", name.replace('*', "NAME")),
+    };
     let details = html! {
         p { "It " (terms(invitation, full.lasting)) ". Run this on each new agent:" }
         pre #token { (command) }
@@ -98,12 +100,23 @@ pub(super) async fn remove(backend: &Backend, form: &Fields) -> Result<Notice, A
     Ok(results)
 }
 
-/// Reports a change, with a note if the fleet has not received it.
+/// Reports a change. It counts as a success only if another node has received it.
 pub(crate) fn signed(title: &str, change: &FleetChange) -> Markup {
-    let note = html! { @if change.changed && (!change.published || change.confirmed_by == 0) {
+    if !change.changed {
+        return ui::callout(Tone::Info, title, html! {});
+    }
+    if change.confirmed_by > 0 {
+        return ui::callout(Tone::Good, title, html! {});
+    }
+    let prefix = if change.published { "" } else { "Signed, not yet published: " };
+    let note = html! {
         p { "No other node has confirmed this yet. Keep the daemon running until one connects." }
-    } };
-    ui::callout(if change.changed { Tone::Good } else { Tone::Info }, title, note)
+    };
+    ui::callout(Tone::Warn, &format!("{prefix}{title}"), note)
+}
+
+pub(super) fn tags(form: &Fields) -> Vec<&str> {
+    form.text("tags").split([',', ' ']).filter(|tag| !tag.is_empty()).collect()
 }
 
 /// Starts a request with the form's fleet and period.
@@ -135,6 +148,20 @@ fn terms(invitation: &Invitation, lasting: bool) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_change_is_a_success_only_once_another_node_has_it() {
+        let report = |published: bool, confirmed_by: u64| {
+            let change = json!({
+                "schema": "homing.fleet_change/v1", "fleet": "lab", "changed": true, "removed": [],
+                "published": published, "confirmed_by": confirmed_by, "update": "",
+            });
+            signed("Done", &serde_json::from_value(change).unwrap()).0
+        };
+        assert!(report(true, 1).contains("callout good"));
+        assert!(report(true, 0).contains("callout warn"));
+        assert!(report(false, 0).contains("Signed, not yet published: Done"));
+    }
 
     #[test]
     fn a_form_sets_exactly_one_period() {

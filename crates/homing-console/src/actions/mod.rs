@@ -1,5 +1,7 @@
 //! Turns submitted forms into API calls.
 
+mod absent;
+mod assignment;
 mod fleet;
 
 use homing_api::trust::{FullPending, PendingRequest, TrustFacts, TrustList, WithFleet};
@@ -13,6 +15,7 @@ use crate::backend::Backend;
 use crate::session::{Notice, hash};
 use crate::ui::{Tone, callout};
 use crate::visit::Fields;
+pub(crate) use absent::period as absence;
 pub(crate) use fleet::signed;
 
 /// Performs the action at `path` and describes the results.
@@ -24,6 +27,9 @@ pub(crate) async fn perform(backend: &Backend, path: &str, form: &Fields) -> Not
         "/fleet/close" => {
             Ok(vec![fleet::close(backend, form.text("fleet"), form.text("id")).await])
         }
+        "/fleet/rename" => assignment::rename(backend, form).await,
+        "/fleet/retag" => assignment::retag(backend, form).await,
+        "/fleet/away" => absent::remove(backend, form).await,
         "/fleet/revoke" => fleet::revoke(backend, form).await,
         "/fleet/remove" | "/remove" => fleet::remove(backend, form).await,
         _ => change(backend, path, form).await.map(|message| vec![Ok(done(&message))]),

@@ -1,15 +1,17 @@
 //! The screens that say what a change to a fleet will do, before it is signed.
 
-use homing_api::fleet_admin::{FullFleetDetails, FullFleetMembers, FullInvitationStatus};
+use homing_api::fleet_admin::{
+    FullFleetDetails, FullFleetMember, FullFleetMembers, FullInvitationStatus,
+};
 use homing_api::fleet_preview::FleetPreview;
 use homing_api::fleets::Fleet;
 use homing_api::words::count;
 use homing_api::{ApiError, Code, operations as op};
 use maud::{Markup, html};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::rosters::source;
-use super::{fleets, invitations};
+use super::{assignment, fleets, invitations};
 use crate::backend::parse;
 use crate::routes::check_admin;
 use crate::ui::format::{argument, time};
@@ -29,6 +31,8 @@ pub(super) async fn render(visit: &Visit, verb: &str) -> Result<Screen, ApiError
     }
     let id = visit.query.text("id");
     let (label, effects) = match verb {
+        "rename" => assigning(visit, &fleet, id, assignment::renaming).await?,
+        "retag" => assigning(visit, &fleet, id, assignment::retagging).await?,
         "remove" => removal(visit, &fleet, id).await?,
         "revoke" => revocation(visit, &fleet, id).await?,
         "close" => closure(&invitation(visit, &fleet, id).await?),
@@ -42,17 +46,23 @@ pub(super) async fn render(visit: &Visit, verb: &str) -> Result<Screen, ApiError
         ("name", label.as_str()),
         ("next", next.as_str()),
     ];
+    let is_reversible = matches!(verb, "extend" | "rename" | "retag");
     let controls = html! { div.stack {
         (effects)
         div.buttons {
-            button class=(if verb == "extend" { "primary" } else { "danger" }) data-native { (title) }
+            button class=(if is_reversible { "primary" } else { "danger" }) data-native { (title) }
             a.button href=(next) { "Cancel" }
         }
     } };
     let form = forms::action(visit, &format!("/fleet/{verb}"), &values, controls);
     let summary = format!("Nothing changes in fleet {} until you confirm.", fleet.name);
     let body = html! { div.narrow { (ui::card("What will happen", form)) } };
-    let command = format!("homing fleet {verb} {} --fleet {}", argument(id), fleet.name);
+    let operand = match verb {
+        "rename" => " NAME",
+        "retag" => " TAG",
+        _ => "",
+    };
+    let command = format!("homing fleet {verb} {}{operand} --fleet {}", argument(id), fleet.name);
     Ok(Screen { live: false, ..Screen::new(&title, &summary, body).source(&command, "") })
 }
 
@@ -61,7 +71,7 @@ pub(super) async fn preview(
     visit: &Visit,
     fleet: &Fleet,
     change: &str,
-    value: &str,
+    value: impl Into<Value>,
 ) -> Result<FleetPreview, ApiError> {
     let mut request = json!({"fleet": fleet.id});
     request[change] = value.into();
@@ -75,10 +85,20 @@ pub(super) fn remarks(preview: &FleetPreview) -> Markup {
     }
 }
 
+async fn assigning(
+    visit: &Visit,
+    fleet: &Fleet,
+    id: &str,
+    fields: fn(&FullFleetMember) -> Markup,
+) -> Result<(String, Markup), ApiError> {
+    let roster: FullFleetMembers = visit.fetch(&source(op::FLEET_MEMBERS, fleet)).await?;
+    let member = member(&roster, fleet, id)?;
+    Ok((fleets::summary(member).label(), fields(member)))
+}
+
 async fn removal(visit: &Visit, fleet: &Fleet, id: &str) -> Result<(String, Markup), ApiError> {
     let roster: FullFleetMembers = visit.fetch(&source(op::FLEET_MEMBERS, fleet)).await?;
-    let member = roster.members.iter().find(|member| member.node_id.to_string() == id);
-    let label = fleets::summary(member.ok_or_else(|| unknown("member", fleet))?).label();
+    let label = fleets::summary(member(&roster, fleet, id)?).label();
     let is_local = visit.session.backend.is_local();
     let plan =
         if is_local { preview(visit, fleet, "remove", id).await? } else { FleetPreview::default() };
@@ -154,6 +174,15 @@ fn losses(plan: &FleetPreview, roster: &FullFleetMembers) -> Markup {
         @if lost.iter().any(|member| member.is_self) { p { b { "This agent is one of them." } } }
     };
     ui::callout(Tone::Bad, &format!("This removes {}", count(lost.len(), "known member")), details)
+}
+
+fn member<'r>(
+    roster: &'r FullFleetMembers,
+    fleet: &Fleet,
+    id: &str,
+) -> Result<&'r FullFleetMember, ApiError> {
+    let found = roster.members.iter().find(|member| member.node_id.to_string() == id);
+    found.ok_or_else(|| unknown("member", fleet))
 }
 
 async fn invitation(

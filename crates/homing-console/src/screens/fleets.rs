@@ -9,8 +9,8 @@ use homing_api::{ApiError, Code, operations as op};
 use homing_base::fleet::limits::NEVER;
 use maud::{Markup, html};
 
-use super::invitations;
 use super::rosters::source;
+use super::{absent, history, invitations};
 use crate::backend::local_only;
 use crate::limits::PAGE_ROWS;
 use crate::ui::format::{capitalize, time};
@@ -100,20 +100,38 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
         }
         (ui::card("Members", members))
         (ui::card("Invitations", invitations))
-        (ui::card("Changing tags or a name", retagging(&fleet)))
+        (ui::card("Upkeep", upkeep(visit, &fleet)))
     };
     let known = roster.as_ref().map_or(&[][..], |roster| &roster.members[..]);
-    let online = number(known.iter().filter(|member| is_online(member)).count());
     let name = &fleet.name;
-    let summary = format!("{online} of {} online.", count(known.len(), "member"));
+    let online = number(total(known.iter(), "online"));
+    let dropped = total(known.iter(), "dropped");
+    let mut summary = format!("{online} of {} online.", count(known.len() - dropped, "member"));
+    if dropped > 0 {
+        summary.push_str(&format!(" {} dropped out.", number(dropped)));
+    }
     Ok(Screen::new(&format!("Members of {name}"), &summary, body)
         .source(&format!("homing fleet members {name}"), &source(op::FLEET_MEMBERS, &fleet))
         .source(&format!("homing fleet show {name}"), &source(op::FLEET_DETAILS, &fleet))
         .source(&format!("homing fleet invite {name} --tag worker"), ""))
 }
 
-fn is_online(member: &FleetMember) -> bool {
+pub(super) fn is_online(member: &FleetMember) -> bool {
     member.online || member.is_self
+}
+
+/// Returns whether a filter of the list keeps the member.
+fn passes(member: &FullFleetMember, filter: &str) -> bool {
+    match filter {
+        "online" => !member.has_dropped_out() && is_online(member),
+        "offline" => !member.has_dropped_out() && !is_online(member),
+        "dropped" => member.has_dropped_out(),
+        _ => true,
+    }
+}
+
+fn total<'m>(members: impl Iterator<Item = &'m FullFleetMember>, filter: &str) -> usize {
+    members.filter(|member| passes(member, filter)).count()
 }
 
 /// Returns whether every word of a lower-case search describes the member.
@@ -138,28 +156,20 @@ fn is_found(member: &FleetMember, search: &str) -> bool {
 fn member_list(visit: &Visit, fleet: &Fleet, roster: &FullFleetMembers) -> Markup {
     let search = visit.query.text("q").to_lowercase();
     let mut found: Vec<_> = roster.members.iter().filter(|m| is_found(m, &search)).collect();
-    let online = found.iter().filter(|member| is_online(member)).count();
-    let chips = [
-        ("", "All", found.len()),
-        ("online", "Online", online),
-        ("offline", "Offline", found.len() - online),
-    ];
-    match visit.query.text("filter") {
-        "online" => found.retain(|member| is_online(member)),
-        "offline" => found.retain(|member| !is_online(member)),
-        _ => {}
-    }
+    let filters =
+        [("", "All"), ("online", "Online"), ("offline", "Offline"), ("dropped", "Dropped out")];
+    let chips =
+        filters.map(|(filter, label)| (filter, label, total(found.iter().copied(), filter)));
+    found.retain(|member| passes(member, visit.query.text("filter")));
     let may_remove = fleet.can_sign && visit.is_admin();
     let rows = html! { @for member in found.iter().skip(visit.offset("offset")).take(PAGE_ROWS) {
         tr id={ "member-" (member.node_id) } {
             (row(visit, member))
-            @if may_remove { td { @if !member.is_self {
-                (change_link(fleet, "Remove", &member.node_id.to_string(), &summary(member).label()))
-            } } }
+            @if may_remove { td { (changes(visit, fleet, member)) } }
         }
     } };
     let mut columns = vec!["Member", "State", "Tags", "Address", "Joined", "Invitation", "Stays"];
-    columns.extend(may_remove.then_some("Action"));
+    columns.extend(may_remove.then_some("Actions"));
     html! {
         form.toolbar role="search" data-instant {
             (forms::field("Search", "q", visit.query.text("q"), "name, tag, address or invitation"))
@@ -171,6 +181,10 @@ fn member_list(visit: &Visit, fleet: &Fleet, roster: &FullFleetMembers) -> Marku
         }
         div.long { (ui::table("Members", &columns, rows, ui::empty("No member matches.", ""))) }
         (ui::pager(visit, "offset", found.len()))
+        @if found.iter().any(|member| member.has_dropped_out()) { p.muted {
+            "A member drops out if nobody confirms it before its invitation expires. "
+            "Extend the invitation to bring it back."
+        } }
         @if !roster.complete { p.muted { "The list may be incomplete until a relay or another member answers." } }
     }
 }
@@ -179,6 +193,7 @@ fn row(visit: &Visit, member: &FullFleetMember) -> Markup {
     let (peer, membership) = (summary(member), &member.membership);
     let state = State::of_member(visit, member);
     let stays = member.confirmed == Some(true) || membership.renewable_until.0 >= NEVER;
+    let verb = if member.has_dropped_out() { "ended " } else { "ends " };
     cells(&[
         &html! { @if member.is_self { span.name { (peer.label()) } } @else { (peers::link(&peer)) } },
         &html! { @if member.is_self { (ui::badge(Tone::Info, "This agent")) } @else { (state) } },
@@ -188,8 +203,18 @@ fn row(visit: &Visit, member: &FullFleetMember) -> Markup {
         &html! { @if let Some(id) = &membership.invitation {
             a href=(visit.link("q", id)) { (ui::code(&format!("{id:.10}"))) }
         } },
-        &html! { @if stays { "until removed" } @else { "ends " (time(membership.renewable_until)) } },
+        &html! { @if stays { "until removed" } @else { (verb) (time(membership.renewable_until)) } },
     ])
+}
+
+fn changes(visit: &Visit, fleet: &Fleet, member: &FullFleetMember) -> Markup {
+    let label = summary(member).label();
+    let link = |verb: &str| change_link(fleet, verb, &member.node_id.to_string(), &label);
+    let may_assign = check_signer(visit, fleet).is_ok() && !member.has_dropped_out();
+    html! { div.buttons {
+        @if may_assign { (link("Rename")) (link("Retag")) }
+        @if !member.is_self { (link("Remove")) }
+    } }
 }
 
 /// Links to the screen that confirms a change to the member or invitation `id`.
@@ -199,15 +224,12 @@ pub(super) fn change_link(fleet: &Fleet, verb: &str, id: &str, object: &str) -> 
     html! { a.button href=(target) aria-label={ (verb) " " (object) } { (verb) "…" } }
 }
 
-fn retagging(fleet: &Fleet) -> Markup {
-    html! { ul.prose {
-        li {
-            "Tags come from the invitation. To change them, invite with the new tags and run "
-            (ui::code("homing fleet join TOKEN")) " on the member. It keeps its address."
+fn upkeep(visit: &Visit, fleet: &Fleet) -> Markup {
+    html! {
+        @if check_signer(visit, fleet).is_ok() {
+            p { "Remove the members that have been away for a long time. You see who they are first." }
+            (absent::form(fleet, "30"))
         }
-        li {
-            "To rename a member of " (fleet.name) ", run "
-            (ui::code("homing restart --hostname NAME --join TOKEN")) " on it."
-        }
-    } }
+        div.buttons { a.button href=(source(history::PATH, fleet)) { "See who signed what" } }
+    }
 }

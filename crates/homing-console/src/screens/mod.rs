@@ -1,7 +1,9 @@
 //! The screens. Each fetches API types and turns them into HTML.
 
+mod absent;
 mod agent;
 mod agents;
+mod assignment;
 mod attestation;
 mod audit;
 mod calls;
@@ -9,6 +11,7 @@ mod confirmation;
 mod dht;
 mod explain;
 mod fleets;
+mod history;
 mod invitations;
 mod lab;
 mod map;
@@ -43,7 +46,9 @@ pub(crate) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
         ["audit", "verify"] => Ok(proof::render_blank()),
         ["audit", index] => proof::render(visit, index.parse().map_err(|_| missing())?).await,
         ["fleet"] => fleets::render(visit).await,
-        ["fleet", verb @ ("remove" | "revoke" | "close" | "extend")] => {
+        ["fleet", "away"] => absent::render(visit).await,
+        ["fleet", "history"] => history::render(visit).await,
+        ["fleet", verb @ ("rename" | "retag" | "remove" | "revoke" | "close" | "extend")] => {
             confirmation::render(visit, verb).await
         }
         ["policy"] => policy::render(visit).await,

@@ -7,7 +7,7 @@ use maud::{Markup, html};
 use toml::{Table, Value};
 
 use super::rosters::source;
-use super::{fleets, policy_editor};
+use super::{fleets, history, policy_editor};
 use crate::ui::format::{capitalize, untrusted};
 use crate::ui::{self, Tone, cells, peers};
 use crate::visit::{Screen, Visit};
@@ -30,6 +30,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
     let policy: FullFleetPolicy = visit.fetch(&path).await?;
     let edit = html! { div.buttons {
         a.button.primary href=(source(policy_editor::PATH, &fleet)) { "Edit the policy" }
+        a.button href=(source(history::PATH, &fleet)) { "Earlier versions" }
         a.button href="/explain" { "Explain a call" }
     } };
     let rules =

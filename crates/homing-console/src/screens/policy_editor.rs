@@ -11,7 +11,7 @@ use maud::{Markup, html};
 use serde_json::json;
 
 use super::rosters::source;
-use super::{confirmation, fleets};
+use super::{confirmation, fleets, history};
 use crate::actions::signed;
 use crate::backend::parse;
 use crate::diff::{self, Edit};
@@ -47,6 +47,15 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
     };
     let current = current(visit, &fleet).await?;
     let draft = Draft { fleet: &fleet.id, text: &current.text, base: &revision(&current) };
+    if let Some(fingerprint) = visit.query.optional("earlier") {
+        let text = history::earlier_policy(visit, &fleet, fingerprint).await?;
+        let review = review(visit, &fleet, &current, &text).await;
+        let review = html! {
+            p { "The draft is an earlier policy as it was signed, so it has no " code { "#" } " comments." }
+            (review)
+        };
+        return Ok(editor(visit, &Draft { text: &text, ..draft }, review));
+    }
     let advice = "A preview shows the differences, runs the policy's tests and looks for mistakes.";
     Ok(editor(visit, &draft, ui::empty(advice, "")))
 }
@@ -63,14 +72,13 @@ async fn advance(visit: &Visit, form: &Fields, draft: &Draft<'_>) -> Result<Outc
     let known = visit.fetch::<FleetList>(op::FLEETS).await?.fleets;
     let fleet = fleets::find(&known, draft.fleet)?;
     let current = current(visit, fleet).await?;
-    let (revision, fingerprint) = (revision(&current), hash(draft.text));
-    let changes = changes(&current, draft.text);
+    let revision = revision(&current);
     if draft.base != revision && form.text("rebase") != revision {
-        let review = html! { (overtaken(&current, &revision)) (changes) };
+        let review = html! { (overtaken(&current, &revision)) (changes(&current, draft.text)) };
         return Ok(Outcome::Editing(editor(visit, draft, review)));
     }
     let confirmed = form.optional("sign");
-    if confirmed == Some(fingerprint.as_str()) {
+    if confirmed == Some(hash(draft.text).as_str()) {
         let request = json!({"fleet": fleet.id, "policy": draft.text});
         let reply = visit.session.backend.post(op::FLEET_POLICY_SET, request).await?;
         let change: FleetChange = parse(&reply)?;
@@ -82,18 +90,26 @@ async fn advance(visit: &Visit, form: &Fields, draft: &Draft<'_>) -> Result<Outc
         let next = source("/policy", fleet);
         return Ok(Outcome::Signed { notice: signed(title, &change), next });
     }
-    let preview = confirmation::preview(visit, fleet, "policy", draft.text).await;
+    let review = review(visit, fleet, &current, draft.text).await;
     let review = html! {
         @if confirmed.is_some() {
             (ui::callout(Tone::Warn, "Not signed, because the text changed after its preview", html! {}))
         }
-        (changes)
-        @match &preview {
-            Ok(preview) => (approval(preview, &fingerprint)),
-            Err(error) => (rejection(error)),
-        }
+        (review)
     };
     Ok(Outcome::Editing(editor(visit, &Draft { base: &revision, ..*draft }, review)))
+}
+
+/// Shows what a text changes, and either the button that signs it or why it cannot be signed.
+async fn review(visit: &Visit, fleet: &Fleet, current: &FleetPolicy, text: &str) -> Markup {
+    let preview = confirmation::preview(visit, fleet, "policy", text).await;
+    html! {
+        (changes(current, text))
+        @match &preview {
+            Ok(preview) => (approval(preview, &hash(text))),
+            Err(error) => (rejection(error)),
+        }
+    }
 }
 
 async fn current(visit: &Visit, fleet: &Fleet) -> Result<FleetPolicy, ApiError> {

@@ -21,6 +21,11 @@ impl Roster {
     pub(super) fn is_current(&self) -> bool {
         self.fleet.state == "member" || self.fleet.can_sign
     }
+
+    /// Lists the members that have not dropped out.
+    pub(super) fn present(&self) -> impl Iterator<Item = &FullFleetMember> {
+        self.members.iter().filter(|member| !member.has_dropped_out())
+    }
 }
 
 pub(super) async fn load(visit: &Visit) -> Result<Vec<Roster>, ApiError> {

@@ -5,6 +5,7 @@
 
 use homing_api::attestation::VerdictState;
 use homing_api::directory::{KnownAgent, is_trusted};
+use homing_api::fleet_admin::FullFleetMember;
 use homing_api::fleet_services::ServiceReplica;
 use homing_api::fleets::FleetMember;
 use homing_api::peers::{PathKind, PeerStatus, Presence, WithPresence};
@@ -25,6 +26,8 @@ pub(crate) enum State {
     Degraded,
     /// A replica that keeps failing this agent's calls.
     Paused,
+    /// A member that was not confirmed before its invitation expired.
+    DroppedOut,
     Offline,
     Draining,
     /// One side has asked for trust, and the other has not decided.
@@ -39,7 +42,10 @@ impl State {
         state.attested(visit, agent.peer.node_id)
     }
 
-    pub(crate) fn of_member(visit: &Visit, member: &FleetMember) -> Self {
+    pub(crate) fn of_member(visit: &Visit, member: &FullFleetMember) -> Self {
+        if member.has_dropped_out() {
+            return Self::DroppedOut;
+        }
         Self::of(TrustState::Mutual, true, member.online).attested(visit, member.node_id)
     }
 
@@ -93,6 +99,7 @@ impl State {
             Self::Down => "Down",
             Self::Degraded => "Degraded",
             Self::Paused => "Paused",
+            Self::DroppedOut => "Dropped out",
             Self::Offline => "Offline",
             Self::Draining => "Draining",
             Self::Pending => "Pending",
@@ -104,7 +111,7 @@ impl State {
     pub(crate) fn tone(self) -> Tone {
         match self {
             Self::FailedAttestation | Self::Down => Tone::Bad,
-            Self::Degraded | Self::Paused | Self::Offline => Tone::Warn,
+            Self::Degraded | Self::Paused | Self::DroppedOut | Self::Offline => Tone::Warn,
             Self::Draining | Self::Pending => Tone::Info,
             Self::Untrusted => Tone::Quiet,
             Self::Online => Tone::Good,

@@ -27,7 +27,7 @@ async function invite(page, tag) {
   await page.goto("/fleet");
   await page.getByLabel("Tags", { exact: true }).fill(tag);
   await press(page, "Invite");
-  return /^homing up --hostname NAME --join (\w+)$/.exec(await page.locator("#token").innerText())[1];
+  return /^homing up --join (\w+)$/.exec(await page.locator("#token").innerText())[1];
 }
 
 test("an invited member arrives while its token stays on the page, and nowhere else", async () => {

@@ -34,7 +34,10 @@ pub(super) async fn render(visit: &Visit, peer: &str) -> Result<Screen, ApiError
     let all = || rosters.iter().flat_map(|roster| &roster.members);
     let memberships: Vec<_> = all().filter(|member| member.node_id == id).collect();
     let member = memberships.first().map(|full| &full.member);
-    let state = State::of_peer(visit, &agent.status, member);
+    let mut state = State::of_peer(visit, &agent.status, member);
+    if member.is_some() && memberships.iter().all(|member| member.has_dropped_out()) {
+        state = state.min(State::DroppedOut);
+    }
     let presence = agent.status.presence.unwrap_or_else(|| {
         let online = member.is_some_and(|member| member.online);
         Presence::of(Some(&agent.status.path), online, agent.status.trust.state)
@@ -111,7 +114,7 @@ fn membership(member: &FullFleetMember) -> Markup {
             "Ends",
             &html! {
                 @if is_lasting { "when it is removed" } @else { (format::time(terms.renewable_until)) }
-                @if member.confirmed == Some(false) { ", unless it is confirmed" }
+                @if member.confirmed == Some(false) && !member.has_dropped_out() { ", unless it is confirmed" }
                 @if terms.ephemeral { "; it is ephemeral" }
             },
         ),
@@ -122,6 +125,7 @@ fn membership(member: &FullFleetMember) -> Markup {
             (facts)
             @if let Some(limit) = &terms.may_use { p { "It may use only " (peers::scope(Some(limit.as_slice()))) } }
             @if let Some(limit) = &terms.may_offer { p { "It may offer only " (peers::scope(Some(limit.as_slice()))) } }
+            @if member.has_dropped_out() { p { (State::DroppedOut) " Extend its invitation to bring it back." } }
             @if member.draining { p { (State::Draining) " It takes no new calls." } }
         },
     )

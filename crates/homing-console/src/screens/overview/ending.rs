@@ -52,7 +52,7 @@ pub(super) async fn load(visit: &Visit, rosters: &[Roster]) -> Result<Vec<Ending
 /// Lists the ends of memberships. Members that end together share a row.
 fn memberships(roster: &Roster) -> Vec<Ending> {
     let mut groups = BTreeMap::<Stamp, Vec<&FullFleetMember>>::new();
-    for member in &roster.members {
+    for member in roster.present() {
         groups.entry(member.membership.renewable_until).or_default().push(member);
     }
     let describe = |(at, members): (Stamp, Vec<&FullFleetMember>)| {

@@ -24,7 +24,7 @@ const SAMPLE_MAX: usize = 8;
 /// Counts the members that are online, and all members. An agent in two fleets counts once.
 pub(super) fn online(rosters: &[Roster]) -> (usize, usize) {
     let mut members = BTreeMap::new();
-    for member in rosters.iter().flat_map(|roster| &roster.members) {
+    for member in rosters.iter().flat_map(Roster::present) {
         *members.entry(member.node_id).or_insert(false) |= member.online;
     }
     (members.values().filter(|online| **online).count(), members.len())
@@ -62,7 +62,7 @@ pub(super) fn fleet(visit: &Visit, roster: &Roster) -> Markup {
 
 fn by_tag(roster: &Roster) -> Markup {
     let mut tags = BTreeMap::<&str, (usize, usize)>::new();
-    for member in &roster.members {
+    for member in roster.present() {
         for tag in &member.membership.tags {
             let (online, all) = tags.entry(tag).or_default();
             *online += usize::from(member.online);

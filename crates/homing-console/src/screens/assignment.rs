@@ -1,0 +1,35 @@
+//! The fields and explanations with which a member is renamed or retagged.
+
+use homing_api::fleet_admin::FullFleetMember;
+use maud::{Markup, html};
+
+use super::fleets;
+use crate::ui::{self, forms};
+
+pub(super) fn renaming(member: &FullFleetMember) -> Markup {
+    let membership = &member.membership;
+    let name = membership.name.as_ref().map_or("", |name| name.as_str());
+    html! {
+        p {
+            "It keeps its address and its tags."
+            @if let Some(old) = membership.full_name() {
+                " Callers that use " (ui::code(&old)) " need the new name, and so do rules that name it."
+            }
+        }
+        (timing(member))
+        div.toolbar { (forms::field("New name", "new_name", name, "db-2")) }
+    }
+}
+
+pub(super) fn retagging(member: &FullFleetMember) -> Markup {
+    html! {
+        p { "These tags replace its present ones, which changes the rules that apply to it. It keeps its name." }
+        @if member.is_self { p { b { "This is the agent whose console you are using." } } }
+        (timing(member))
+        div.toolbar { (forms::field("Tags", "tags", &member.membership.tags.join(", "), "none")) }
+    }
+}
+
+fn timing(member: &FullFleetMember) -> Markup {
+    html! { @if !fleets::is_online(member) { p { "It is away, and takes the change when it returns." } } }
+}
