@@ -18,11 +18,11 @@ use homing_system::boxed;
 use parking_lot::Mutex;
 
 use crate::connection::Daemon;
-use crate::hearing::Hearings;
+use crate::delivery::Delivery;
+use crate::desk::client::Hearings;
 use crate::keyring::{self, FIRST_TOKEN, Keyring, POLICY};
 use crate::policy_tests::Known;
-use crate::publishing::Delivery;
-use crate::{clock, policy_file, trusted_relays, update, view};
+use crate::{clock, policy_file, update, view};
 
 /// The join window of the creator's invitation.
 const CREATOR_LIFETIME: Duration = Duration::from_secs(3_650 * 86_400);
@@ -127,7 +127,7 @@ impl<'a> Admin<'a> {
                 .hint(format!("give it one first: {HOMING} up --relay URL")));
         }
         let trusted = if trusts_relays { &relays[..] } else { &[] };
-        let confirmers = trusted_relays::confirmers(&ledger, trusted).await?;
+        let confirmers = Self::confirmers(&ledger, trusted).await?;
         self.keyring.add(&key, &ledger)?;
         keyring::write(&self.keyring.file(name, POLICY), text)?;
         let token = join.then(|| self.invite_creator(&mut ledger)).transpose()?;

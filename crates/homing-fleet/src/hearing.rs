@@ -3,39 +3,25 @@
 //! The relays are asked directly, with or without a daemon. Where none answers, a daemon that has a
 //! link to the fleet stands in for them.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use homing_api::{ApiError, Code, HOMING, words};
 use homing_base::fleet::{FleetId, Ledger, Notice};
-use homing_base::{Mono, Name, RelayRef, Wall};
+use homing_base::{Name, RelayRef, Wall};
 use homing_core::io::RosterEntry;
 use homing_system::boxed;
 use tokio::time::timeout;
 
 use crate::admin::Admin;
-use crate::desk::client::{Desk, Silence};
+use crate::desk::client::{Desk, Hearing, Silence};
 use crate::{clock, roster, update};
 
 /// How long the other relays are awaited after the first has answered.
 const GRACE: Duration = Duration::from_millis(300);
 /// How long an answer serves the next step of a command. An editor may be open between two steps.
 const FRESH: Duration = Duration::from_secs(3);
-
-/// What the relays have told one command, by fleet.
-pub(crate) type Hearings = BTreeMap<FleetId, Hearing>;
-
-/// The result of asking a fleet's relays.
-#[derive(Clone, Debug)]
-pub(crate) struct Hearing {
-    /// The relays that have answered.
-    pub desks: Vec<Desk>,
-    /// The others, if none has.
-    pub silences: Vec<(RelayRef, Silence)>,
-    pub at: Mono,
-}
 
 impl Admin<'_> {
     /// Brings a ledger up to date before it is changed, and stores it.

@@ -1,5 +1,7 @@
 //! Says who has signed what, and keeps the policies that the ledger has replaced.
 
+use std::collections::BTreeMap;
+
 use homing_api::fleet_upkeep::{FleetHistory, SignedChange};
 use homing_api::fleets::{FleetChange, SetPolicy};
 use homing_api::{ApiError, Code, HOMING, Stamp, words};
@@ -19,6 +21,9 @@ const POLICIES_BYTES_MAX: u64 = (2 * POLICIES_MAX * NOTICE_BYTES_MAX) as u64;
 /// The members that a summary names.
 const NAMED_MAX: usize = 3;
 
+/// The present name of each member.
+type Names = BTreeMap<NodeId, Name>;
+
 impl Admin<'_> {
     /// Lists the changes in the ledger and the earlier policies, with their signers.
     #[boxed]
@@ -28,8 +33,14 @@ impl Admin<'_> {
         notices.retain(|notice| notice.fleet() == ledger.id() && !ledger.contains(notice.id()));
         notices.extend(ledger.notices().cloned());
         notices.sort_by_key(Notice::signed);
+        // The names only make the list easier to read, so it does not depend on them.
+        let members = self.roster(&ledger).await.map(|it| it.members).unwrap_or_default();
+        let names: Names = members
+            .iter()
+            .filter_map(|it| Some((it.node_id, it.membership.name.clone()?)))
+            .collect();
         let mut history = FleetHistory::default();
-        history.changes = notices.iter().filter_map(|notice| describe(&ledger, notice)).collect();
+        history.changes = notices.iter().filter_map(|it| describe(&ledger, &names, it)).collect();
         Ok(history)
     }
 
@@ -92,13 +103,13 @@ impl Keyring {
     }
 }
 
-fn describe(ledger: &Ledger, notice: &Notice) -> Option<SignedChange> {
+fn describe(ledger: &Ledger, names: &Names, notice: &Notice) -> Option<SignedChange> {
     let key = notice.signer();
     let mut change = SignedChange::new(
         Stamp(notice.signed()),
         key,
         signer(ledger, key),
-        summary(ledger, notice)?,
+        summary(ledger, names, notice)?,
     );
     change.delegate = delegate_name(ledger, key);
     if let Some((version, policy)) = notice.policy() {
@@ -130,7 +141,7 @@ fn delegate_name(ledger: &Ledger, wanted: PublicKey) -> Option<Name> {
 }
 
 /// Says what a notice does. Returns `None` for one that only serves other notices.
-fn summary(ledger: &Ledger, notice: &Notice) -> Option<String> {
+fn summary(ledger: &Ledger, names: &Names, notice: &Notice) -> Option<String> {
     Some(match notice.body() {
         Body::Rotation { key, .. } => format!("replaced the fleet key by {}", short_key(key)),
         Body::Dismissal { key, .. } => {
@@ -152,10 +163,10 @@ fn summary(ledger: &Ledger, notice: &Notice) -> Option<String> {
         Body::Closure(closure) => format!("closed invitation {}", short_key(&closure.invitation)),
         Body::Revocation { invitation } => format!("revoked invitation {}", short_key(invitation)),
         Body::Removal { members } | Body::Exclusion { members } => {
-            format!("removed {}", named(members)?)
+            format!("removed {}", named(names, members)?)
         }
-        Body::Readmission { members } => format!("readmitted {}", named(members)?),
-        Body::Reassignment { members } => format!("renamed or retagged {}", named(members)?),
+        Body::Readmission { members } => format!("readmitted {}", named(names, members)?),
+        Body::Reassignment { members } => format!("renamed or retagged {}", named(names, members)?),
         Body::Policy { version, policy } => {
             let rules = words::count(policy.rules.len(), "rule");
             format!("set policy {version}: {rules}, default {}", policy.default)
@@ -179,10 +190,14 @@ fn invited(invitation: &Invitation) -> String {
     format!("created invitation {}{tags}", short_key(&invitation.key))
 }
 
-fn named(members: &[NodeId]) -> Option<String> {
+fn named(names: &Names, members: &[NodeId]) -> Option<String> {
+    let label = |id: &NodeId| match names.get(id) {
+        Some(name) => format!("{name} ({})", id.fmt_short()),
+        None => id.fmt_short(),
+    };
     match members.len() {
         0 => None,
-        1..=NAMED_MAX => Some(members.iter().map(NodeId::fmt_short).collect::<Vec<_>>().join(", ")),
+        1..=NAMED_MAX => Some(members.iter().map(label).collect::<Vec<_>>().join(", ")),
         count => Some(words::count(count, "member")),
     }
 }

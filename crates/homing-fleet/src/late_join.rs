@@ -6,15 +6,16 @@
 use std::time::Duration;
 
 use homing_api::ApiError;
+use homing_base::fleet::FleetId;
 use homing_control::agent::AgentHandle;
 use homing_control::problem::fleet as problem;
 use homing_core::Command;
 use homing_core::fleets::is_provisional;
-use homing_core::io::{FleetCommand, FleetView};
+use homing_core::io::FleetCommand;
 use homing_home::home::Home;
 
-use crate::routes;
-use crate::startup::{Join, view};
+use crate::routes::{self, Route};
+use crate::view;
 
 /// How long a join waits for the fleet, before it leaves the agent trying in the background.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -22,24 +23,19 @@ const PATIENCE: Duration = Duration::from_secs(5);
 const AFTERMATH: Duration = Duration::from_millis(750);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Returns whether the agent has only an expired token, and no node of the fleet has answered.
-#[must_use]
-pub fn is_waiting(fleet: &FleetView) -> bool {
-    fleet.peers == 0 && fleet.membership.as_ref().is_some_and(is_provisional)
-}
-
-/// Waits for the fleet's word on a provisional membership. If that is no, it undoes the join.
+/// Waits for the fleet's word on a provisional membership. If it refuses, this undoes the join.
 /// `is_refused` tells whether a relay has turned the agent away.
 pub(crate) async fn settle(
     agent: &AgentHandle,
     home: &Home,
-    join: &Join,
+    id: FleetId,
+    route: &Route,
     is_refused: &(dyn Fn() -> bool + Sync),
 ) -> Result<(), ApiError> {
     let mut deadline = agent.now().mono.after(PATIENCE);
-    let has_route = !(join.route.relays.is_empty() && join.route.peers.is_empty());
+    let has_route = !(route.relays.is_empty() && route.peers.is_empty());
     loop {
-        let Some(fleet) = view(agent, join.fleet).await? else { return Ok(()) };
+        let Some(fleet) = view::fetch(agent, id).await? else { return Ok(()) };
         let is_open = fleet.membership.as_ref().is_some_and(is_provisional);
         let Some(Err(error)) = fleet.validity.as_ref().filter(|_| is_open) else { return Ok(()) };
         let now = agent.now().mono;
@@ -54,8 +50,8 @@ pub(crate) async fn settle(
             return Ok(());
         }
         if !fleet.administered {
-            agent.command("the fleet", Command::Fleet(FleetCommand::Leave(join.fleet))).await?;
-            routes::save(home, join.fleet, None)?;
+            agent.command("the fleet", Command::Fleet(FleetCommand::Leave(id))).await?;
+            routes::save(home, id, None)?;
         }
         return Err(problem::of_membership(fleet.ledger.name(), error));
     }

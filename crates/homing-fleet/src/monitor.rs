@@ -19,7 +19,7 @@ use tracing::{info, warn};
 use crate::keyring::{Keyring, may_administer};
 use crate::policy_conflict::describe_conflict;
 use crate::warnings::{self, Reminders, Warning};
-use crate::{fleet_pass, late_join, view};
+use crate::{fleet_pass, view};
 
 /// The interval between updates while a fleet is changing.
 const INTERVAL: Duration = Duration::from_secs(3);
@@ -149,7 +149,7 @@ impl Monitor {
             describe_conflict(&fleet.ledger).filter(|_| fleet.administered)
         });
         report("fleet_unreachable", &|fleet| {
-            if late_join::is_waiting(fleet) {
+            if view::is_waiting(fleet) {
                 return Some("this agent is not a member until the fleet has answered".to_owned());
             }
             valid_membership(fleet).filter(|_| fleet.peers == 0 && !fleet.administered)?;

@@ -25,7 +25,7 @@ use crate::oidc::application::Application;
 use crate::oidc::code::JoinCode;
 use crate::routes::{self, Route};
 use crate::token_files::{self, Watcher};
-use crate::{fleet_pass, late_join, publishing};
+use crate::{fleet_pass, late_join, publishing, view};
 
 pub use crate::credential::Credential;
 
@@ -321,7 +321,9 @@ impl Startup {
                         denials.any(|text| fleet_pass::refusal(text, token.ledger().id()).is_some())
                     };
                     let made = Join::record(agent, home, token, &answer).await?;
-                    late_join::settle(agent, home, &made, &is_refused).await.map(|()| made)
+                    late_join::settle(agent, home, made.fleet, &made.route, &is_refused)
+                        .await
+                        .map(|()| made)
                 }
                 Err(failure) => Err(problem::of_failure(SUBJECT, &failure, agent.now().wall)),
             };
@@ -436,7 +438,7 @@ impl Join {
         answer: &Answer,
     ) -> Result<Self, ApiError> {
         let fleet = token.ledger().id();
-        let held = view(agent, fleet).await?.and_then(|fleet| fleet.membership);
+        let held = view::fetch(agent, fleet).await?.and_then(|fleet| fleet.membership);
         let is_applied = matches!(answer, Answer::Done { changed: true })
             || held.is_some_and(|held| held.invitation().key == token.invitation().key);
         // An extension makes a later token for the same invitation.
@@ -470,14 +472,8 @@ pub async fn join(
         // This fails for the agent's own ticket.
         let _ = agent.raw_command(Command::AddPeer(hint)).await?;
     }
-    late_join::settle(agent, home, &join, &|| false).await?;
+    late_join::settle(agent, home, join.fleet, &join.route, &|| false).await?;
     Ok(join)
-}
-
-/// Returns the agent's view of one fleet.
-pub(crate) async fn view(agent: &AgentHandle, id: FleetId) -> Result<Option<FleetView>, ApiError> {
-    let now = agent.now();
-    agent.query(move |agent| agent.fleets(now).into_iter().find(|f| f.ledger.id() == id)).await
 }
 
 /// Publishes the stored ledgers, and joins fleets that were created offline, except `joined`.
@@ -489,7 +485,7 @@ async fn publish_keyring(
     let keyring = Keyring::of(home);
     for ledger in keyring.ledgers()? {
         // The rest follows once the fleet has been heard; see `Admin::publish_held_back`.
-        let theirs = view(agent, ledger.id()).await?.map(|fleet| fleet.ledger);
+        let theirs = view::fetch(agent, ledger.id()).await?.map(|fleet| fleet.ledger);
         let part = publishing::harmless_part(&ledger, theirs.as_ref());
         keyring.set_held_back(ledger.name(), part != ledger)?;
         let publish = FleetCommand::Publish(part.notices().cloned().collect());

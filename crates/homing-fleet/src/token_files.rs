@@ -21,7 +21,7 @@ use tokio::sync::watch;
 use tracing::{info, warn};
 use zeroize::Zeroizing;
 
-use crate::{routes, startup, warnings};
+use crate::{routes, startup, view, warnings};
 
 const FILE: &str = "token-files.json";
 const FILE_BYTES_MAX: u64 = 256 * 1_024;
@@ -174,7 +174,7 @@ impl Watcher {
             return Ok(());
         }
         // A member that chose to be ephemeral stays so.
-        let held = startup::view(&self.agent, fleet).await?.and_then(|fleet| fleet.membership);
+        let held = view::fetch(&self.agent, fleet).await?.and_then(|fleet| fleet.membership);
         let chose =
             held.is_some_and(|m| m.is_ephemeral() && m.invitation().ephemeral != Some(true));
         info!(path = %path.display(), "the token file has a new token");

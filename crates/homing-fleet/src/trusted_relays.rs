@@ -31,49 +31,53 @@ impl Admin<'_> {
             return Err(ApiError::new(Code::NotFound, message)
                 .hint(format!("add it first: {HOMING} fleet relay add URL")));
         }
-        let keys = confirmers(&ledger, &relays).await?;
+        let keys = Self::confirmers(&ledger, &relays).await?;
         let changed = keys.iter().any(|(key, _)| !ledger.is_trusted_relay(key));
         self.keyring.edit(&mut ledger, |signer| signer.trust_relays(keys, &[]))?;
         Ok((FleetChange { changed, ..self.publish(&ledger).await? }, relays))
     }
-}
 
-/// Asks relays for their keys, and returns one for each, with its name as a delegate.
-pub(crate) async fn confirmers(
-    ledger: &Ledger,
-    relays: &[RelayRef],
-) -> Result<Vec<(PublicKey, Name)>, ApiError> {
-    let mut chosen = Vec::new();
-    for relay in relays {
-        let refusal = |code| {
-            ApiError::new(code, format!("relay {} cannot look after the fleet", relay.authority()))
-        };
-        if !relay.url.starts_with("https:") && !relay.authority().starts_with("127.0.0.1:") {
-            return Err(refusal(Code::Usage)
+    /// Asks relays for their keys, and returns one for each, with its name as a delegate.
+    pub(crate) async fn confirmers(
+        ledger: &Ledger,
+        relays: &[RelayRef],
+    ) -> Result<Vec<(PublicKey, Name)>, ApiError> {
+        let mut chosen = Vec::new();
+        for relay in relays {
+            let refusal = |code| {
+                ApiError::new(
+                    code,
+                    format!("relay {} cannot look after the fleet", relay.authority()),
+                )
+            };
+            if !relay.url.starts_with("https:") && !relay.authority().starts_with("127.0.0.1:") {
+                return Err(refusal(Code::Usage)
                 .why(
                     "it is reached without TLS, so anyone on the way could send a key of their own",
                 )
                 .hint(format!("list it by an https:// URL: {HOMING} fleet relay add URL")));
+            }
+            let keys = client::confirmers(relay).await.map_err(|cause| {
+                refusal(Code::RelayUnavailable).why(cause).hint("start or upgrade it, then retry")
+            })?;
+            let key =
+                keys.into_iter().find(|key| !is_dismissed(ledger, *key)).ok_or_else(|| {
+                    refusal(Code::LimitReached).why("the fleet has revoked all its keys").hint(
+                        "give the relay a new identity, by moving identity.json out of its home",
+                    )
+                })?;
+            let name = confirmer_name(relay);
+            if ledger.delegates().any(|(other, known)| *known == name && *other != key) {
+                return Err(refusal(Code::AlreadyExists)
+                    .why("the fleet trusts another key at this address, so the relay was rebuilt")
+                    .hint(format!(
+                        "end the old key, which keeps its members: {HOMING} fleet revoke {name}"
+                    )));
+            }
+            chosen.push((key, name));
         }
-        let keys = client::confirmers(relay).await.map_err(|cause| {
-            refusal(Code::RelayUnavailable).why(cause).hint("start or upgrade it, then retry")
-        })?;
-        let key = keys.into_iter().find(|key| !is_dismissed(ledger, *key)).ok_or_else(|| {
-            refusal(Code::LimitReached)
-                .why("the fleet has revoked all its keys")
-                .hint("give the relay a new identity, by moving identity.json out of its home")
-        })?;
-        let name = confirmer_name(relay);
-        if ledger.delegates().any(|(other, known)| *known == name && *other != key) {
-            return Err(refusal(Code::AlreadyExists)
-                .why("the fleet trusts another key at this address, so the relay was rebuilt")
-                .hint(format!(
-                    "end the old key, which keeps its members: {HOMING} fleet revoke {name}"
-                )));
-        }
-        chosen.push((key, name));
+        Ok(chosen)
     }
-    Ok(chosen)
 }
 
 impl Signer<'_> {

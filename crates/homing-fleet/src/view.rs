@@ -1,14 +1,16 @@
 //! Converts the core's view of fleets to API types.
 
 use homing_api::fleet_admin::{FullFleetMember, FullFleetMembers};
-use homing_api::{Schema, Stamp, fleets as api};
-use homing_base::fleet::{FleetError, Invitation, Ledger};
+use homing_api::{ApiError, Schema, Stamp, fleets as api};
+use homing_base::fleet::{FleetError, FleetId, Invitation, Ledger};
 use homing_base::{Address, NodeId};
+use homing_control::agent::AgentHandle;
 use homing_control::memberships::membership;
+use homing_core::fleets::is_provisional;
 use homing_core::io::{FleetView, RosterEntry};
 
 use crate::keyring::Keyring;
-use crate::{late_join, roster, update};
+use crate::{roster, update};
 
 /// Describes a fleet without this agent's membership.
 pub(crate) fn of_ledger(ledger: &Ledger, keyring: &Keyring) -> api::Fleet {
@@ -32,7 +34,7 @@ pub fn fleet(view: &FleetView, keyring: &Keyring, members: usize) -> api::Fleet 
         Some(Ok(())) if lost_name(view).is_some() => "replaced",
         Some(Ok(())) => "member",
         Some(Err(FleetError::Uncounted | FleetError::Reassigned { .. })) => "joining",
-        Some(Err(_)) if late_join::is_waiting(view) => "joining",
+        Some(Err(_)) if is_waiting(view) => "joining",
         Some(Err(FleetError::Expired { .. } | FleetError::InvitationExpired { .. })) => "expired",
         Some(Err(_)) => "removed",
     };
@@ -132,4 +134,16 @@ pub fn change(ledger: &Ledger) -> api::FleetChange {
         confirmed_by: 0,
         update: update::encode(ledger.notices()),
     }
+}
+
+/// Returns whether the agent has only an expired token, and no node of the fleet has answered.
+#[must_use]
+pub fn is_waiting(fleet: &FleetView) -> bool {
+    fleet.peers == 0 && fleet.membership.as_ref().is_some_and(is_provisional)
+}
+
+/// Returns the agent's view of one fleet.
+pub(crate) async fn fetch(agent: &AgentHandle, id: FleetId) -> Result<Option<FleetView>, ApiError> {
+    let now = agent.now();
+    agent.query(move |agent| agent.fleets(now).into_iter().find(|f| f.ledger.id() == id)).await
 }

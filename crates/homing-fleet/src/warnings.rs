@@ -11,7 +11,7 @@ use homing_base::fleet::{FleetError, Membership, short_key};
 use homing_base::{Name, PublicKey, Wall};
 use homing_core::io::{Ending, FleetView};
 
-use crate::late_join;
+use crate::view;
 
 const DAY: Duration = Duration::from_secs(86_400);
 /// How long before its end a member is warned, capped at a quarter of the invitation's lifetime.
@@ -88,7 +88,7 @@ fn of_own_membership(now: Wall, fleet: &FleetView) -> Option<Warning> {
         }
         Err(FleetError::Uncounted | FleetError::Left) => return None,
         // Only the fleet can tell whether the token has really ended.
-        Err(_) if late_join::is_waiting(fleet) => return None,
+        Err(_) if view::is_waiting(fleet) => return None,
         // After a suspend, the renewal is a moment away.
         Err(FleetError::Expired { .. }) if fleet.ends.is_none() => return None,
         // An extension does not help a workload, whose rule never expires.

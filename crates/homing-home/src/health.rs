@@ -16,9 +16,6 @@ use homing_system::clock;
 use homing_system::disk::Disk;
 use parking_lot::Mutex;
 
-use crate::home::Home;
-use crate::reminder;
-
 /// The definition of a health condition.
 #[derive(Clone, Copy, Debug)]
 pub struct Item {
@@ -404,13 +401,6 @@ impl Health {
         if self.holds("name_moved") && !agent.has_contested_name(now) {
             self.clear("name_moved");
         }
-    }
-
-    /// Reports the keys that have only one known copy.
-    #[doc(hidden)]
-    pub fn check_backup(&self, home: &Home) {
-        let due = reminder::due(home);
-        self.set("key_not_backed_up", !due.is_empty(), || due.join(", "));
     }
 
     #[doc(hidden)]

@@ -11,6 +11,7 @@ use std::path::PathBuf;
 use zeroize::Zeroizing;
 
 use crate::backup::{self, CERTIFICATE, Files, IDENTITY, ROLES};
+use crate::health::Health;
 use crate::home::Home;
 use crate::identity_file;
 
@@ -47,6 +48,12 @@ pub fn record(home: &Home, files: &Files) -> io::Result<bool> {
         return Ok(false);
     }
     homing_system::disk::replace_file(&home.backup_mark(), text.as_bytes()).map(|()| true)
+}
+
+/// Reports the keys that have only one known copy.
+pub fn update_health(health: &Health, home: &Home) {
+    let due = due(home);
+    health.set("key_not_backed_up", !due.is_empty(), || due.join(", "));
 }
 
 /// Names the keys in `home`, and in the homes of roles beside it, that need a backup.

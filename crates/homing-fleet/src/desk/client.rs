@@ -1,10 +1,10 @@
 //! The signer's end: asks one relay, and verifies what it says.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use homing_base::fleet::{Ledger, Membership, Notice, NoticeId};
-use homing_base::{IdentityKey, NodeId, PublicKey, RelayRef, Wall, cbor};
+use homing_base::fleet::{FleetId, Ledger, Membership, Notice, NoticeId};
+use homing_base::{IdentityKey, Mono, NodeId, PublicKey, RelayRef, Wall, cbor};
 use homing_core::io::RosterEntry;
 use homing_system::boxed;
 use homing_transport::relay_node;
@@ -41,6 +41,19 @@ pub(crate) struct Desk {
     /// How far this machine's clock is behind the relay's, if that is more than nodes tolerate.
     pub lag: Duration,
     key: IdentityKey,
+}
+
+/// What the relays have told one command, by fleet.
+pub(crate) type Hearings = BTreeMap<FleetId, Hearing>;
+
+/// The result of asking a fleet's relays.
+#[derive(Clone, Debug)]
+pub(crate) struct Hearing {
+    /// The relays that have answered.
+    pub desks: Vec<Desk>,
+    /// The others, if none has.
+    pub silences: Vec<(RelayRef, Silence)>,
+    pub at: Mono,
 }
 
 impl Desk {

@@ -23,7 +23,7 @@ use super::saved;
 use super::workload::{Setback, Workload, merge};
 use crate::monitor::Monitor;
 use crate::relays::for_token;
-use crate::startup;
+use crate::{startup, view};
 
 /// The health item of an agent that is outside a fleet.
 pub(super) const ITEM: &str = "fleet_application_pending";
@@ -167,7 +167,7 @@ impl Applicant {
     ) -> Result<(), ApiError> {
         let agent = &self.monitor.dialer.agent;
         let fleet = application.code.ledger();
-        let held = startup::view(agent, fleet.id()).await?;
+        let held = view::fetch(agent, fleet.id()).await?;
         let now = agent.now();
         let is_settled = |held: &FleetView| {
             if is_usable(now.wall, held) {

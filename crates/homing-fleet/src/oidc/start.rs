@@ -30,6 +30,7 @@ use super::workload::{Setback, Workload};
 use crate::monitor::Monitor;
 use crate::routes::Route;
 use crate::startup::{self, Startup};
+use crate::view;
 
 /// What remains to be done about join codes once the agent runs.
 pub struct Admission {
@@ -183,7 +184,7 @@ impl Applicant {
         let agent = &self.monitor.dialer.agent;
         let deadline = agent.now().mono.after(SYNC_WAIT);
         loop {
-            let held = startup::view(agent, fleet).await?;
+            let held = view::fetch(agent, fleet).await?;
             let is_behind = held.as_ref().is_some_and(|held| held.peers > 0 && held.synced == 0);
             if !is_behind || agent.now().mono >= deadline {
                 return Ok(held);

@@ -91,9 +91,9 @@ keys! {
     "attest.nvidia_ocsp_url" Text "" "OCSP responder for NVIDIA certificates; unset: NVIDIA's service";
     "audit.enabled" Bool "true" "keep an audit log in the home directory";
     "audit.bytes_max" Number "1073741824" "maximum size of the audit log on disk, in bytes";
-    "audit.keepers" List "" "up to four nodes that keep a copy of the audit log: names, addresses or relay; unset: a trusted relay";
+    "audit.keepers" List "" "up to four names, addresses or relay that keep the audit log; unset: a trusted relay";
     "audit.place" Text "" "what a new audit log calls this host; unset: the host name, if there is a keeper";
-    "audit.keep" Bool "false" "keep copies of the audit logs of trusted peers and fleet members that ask; unset: of trusting fleets";
+    "audit.keep" Bool "false" "keep the audit logs of trusted peers and members; unset: only as a trusted relay";
     "audit.keep_bytes_per_agent" Number "67108864" "maximum size of the copies of one agent's logs, in bytes";
     "audit.keep_bytes_max" Number "1073741824" "maximum size of all copies of audit logs, in bytes";
     "audit.witnesses" List "" "external C2SP witnesses that cosign the audit log, each as URL#VKEY";

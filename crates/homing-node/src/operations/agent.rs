@@ -127,7 +127,7 @@ impl Node {
         homing_home::identity_file::update_health(health, &home.identity());
         health.check_disk(home.dir());
         homing_home::descriptors::check(health);
-        health.check_backup(home);
+        homing_home::reminder::update_health(health, home);
         self.shared.exposures.missing.update_health();
         network_health::update(health, &self.shared.transport.network_state());
         self.shared.databases.check_files();

@@ -28,8 +28,8 @@ use homing_fleet::oidc::limits::SHORT_WAIT;
 use homing_fleet::oidc::workload::Workload;
 use homing_fleet::startup::{Credential, Join};
 use homing_fleet::{
-    Admin, Daemon, Keyring, implement_daemon, late_join, losses, roster, select, services, startup,
-    update, view,
+    Admin, Daemon, Keyring, implement_daemon, losses, roster, select, services, startup, update,
+    view,
 };
 use homing_home::config::Value;
 use homing_home::identity_file;
@@ -96,8 +96,7 @@ impl Node {
             f.synced > 0 || is_alone || has_failed
         };
         let fleet = self.wait_for_fleet(id, SYNC_TIMEOUT, &is_settled).await?;
-        if let Some(Err(error)) = fleet.validity.as_ref().filter(|_| !late_join::is_waiting(&fleet))
-        {
+        if let Some(Err(error)) = fleet.validity.as_ref().filter(|_| !view::is_waiting(&fleet)) {
             return Err(problem::of_membership(fleet.ledger.name(), error));
         }
         if fleet.peers == 0 {

@@ -4,7 +4,7 @@
 #[allow(unreachable_pub, reason = "the same file is a public module of the fuzz crate")]
 mod calls;
 #[path = "../../../../fuzz/src/desk.rs"]
-#[allow(unreachable_pub)]
+#[allow(unreachable_pub, reason = "the same file is a public module of the fuzz crate")]
 mod desk;
 #[path = "../../../../fuzz/src/evidence.rs"]
 #[allow(unreachable_pub, reason = "the same file is a public module of the fuzz crate")]
