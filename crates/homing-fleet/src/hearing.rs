@@ -33,7 +33,7 @@ impl Admin<'_> {
         self.keyring.merge(ledger)?;
         for (relay, silence) in self.ask_relays(ledger).await.silences {
             match silence {
-                Silence::Unavailable(_) => {}
+                Silence::Unavailable(_) | Silence::UnknownFleet => {}
                 Silence::UnknownKey => return Err(key_refused(ledger.name())),
                 Silence::ClockAhead(theirs) => return Err(clock_ahead(&relay, theirs)),
             }

@@ -14,7 +14,7 @@ use homing_system::boxed;
 
 use crate::admin::Admin;
 use crate::delivery::{Delivery, Receipt};
-use crate::desk::client::{Desk, Silence};
+use crate::desk::client::{Desk, Hearing, Silence};
 use crate::hearing::key_refused;
 use crate::{clock, losses, roster, update, view};
 
@@ -191,7 +191,7 @@ impl Admin<'_> {
     async fn send_to_relays(&self, ledger: &Ledger, confirmations: &[Notice]) -> Vec<Receipt> {
         let publish =
             async |mut desk: Desk| desk.publish(ledger, confirmations).await.ok().map(|()| desk);
-        let desks = join_all(self.desks(ledger.id()).into_iter().map(publish)).await;
+        let desks = join_all(self.recipients(ledger).await.into_iter().map(publish)).await;
         let desks: Vec<_> = desks.into_iter().flatten().collect();
         let latest = ledger.notices().max_by_key(|notice| notice.signed()).map(Notice::id);
         let served = desks.iter().filter(|it| latest.is_some_and(|id| it.ledger.contains(id)));
@@ -201,9 +201,23 @@ impl Admin<'_> {
         });
         let receipts = receipts.collect();
         if let Some(hearing) = self.hearings.lock().get_mut(&ledger.id()) {
+            hearing.silences.retain(|_| desks.is_empty());
             hearing.desks = desks;
         }
         receipts
+    }
+
+    /// Lists the relays that have answered, or else those that are new to the fleet.
+    async fn recipients(&self, ledger: &Ledger) -> Vec<Desk> {
+        let Hearing { mut desks, silences, .. } = self.ask_relays(ledger).await;
+        // A relay that has lost its store could not tell what a rotation would undo.
+        let is_harmless = !ledger.notices().any(Notice::retires_key);
+        let Some(key) = self.keyring.key(ledger.name()).ok().filter(|_| is_harmless) else {
+            return desks;
+        };
+        let new = silences.into_iter().filter(|(_, silence)| *silence == Silence::UnknownFleet);
+        desks.extend(new.map(|(relay, _)| Desk::empty(relay, ledger, key.clone())));
+        desks
     }
 
     fn note_silences(&self, ledger: &Ledger) {
@@ -212,6 +226,7 @@ impl Admin<'_> {
         let describe = |(relay, silence): &(RelayRef, Silence)| {
             let cause = match silence {
                 Silence::Unavailable(cause) => cause,
+                Silence::UnknownFleet => "no member has connected to it",
                 Silence::UnknownKey => "it does not accept this key",
                 Silence::ClockAhead(_) => "this machine's clock is ahead of its",
             };

@@ -43,6 +43,8 @@ impl Admin<'_> {
                 check(relay).await?;
             }
             self.keyring.sign(&mut ledger, |ledger| ledger.relay_change(&added, &[]))?;
+            // The new relay has not been asked yet.
+            self.hearings.lock().remove(&ledger.id());
         }
         Ok(FleetChange { changed, ..self.publish(&ledger).await? })
     }

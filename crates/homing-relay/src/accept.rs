@@ -153,7 +153,9 @@ impl Acceptor {
             }
             if request.method == Method::POST && request.uri.path() == desk::wire::PATH {
                 let agent = self.join_desk.agent.get().cloned();
-                return async move { Ok(fleet_desk::respond(agent.as_ref(), body).await) }.boxed();
+                let gate = self.gate.clone();
+                return async move { Ok(fleet_desk::respond(agent.as_ref(), &gate, body).await) }
+                    .boxed();
             }
             let (response, protocol) = routes::respond(&request, &self.well_known);
             if let Some(protocol) = protocol {

@@ -7,6 +7,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, OnceLock};
 
+use homing_base::fleet::FleetId;
 use homing_base::{InstanceId, NodeId};
 use homing_fleet::fleet_pass::{FleetPass, SEPARATOR};
 use homing_transport::relay_pass::RelayPass;
@@ -72,6 +73,12 @@ impl Gate {
 
     pub(crate) fn set_fleets(&self, fleets: FleetAccess) {
         self.state.fleets.get_or_init(|| fleets);
+    }
+
+    /// Returns whether the members of a fleet could connect, whoever they are.
+    pub(crate) fn admits_fleet(&self, fleet: FleetId) -> bool {
+        let is_listed = self.state.fleets.get().is_some_and(|it| it.fleets.contains(&fleet));
+        is_listed || allows(&self.state.access.read(), None)
     }
 
     /// Lists the identities that are connected.

@@ -20,17 +20,23 @@ use hyper::header::CONTENT_TYPE;
 use hyper::{Response, StatusCode};
 use minicbor::bytes::ByteVec;
 
+use crate::access::Gate;
+
 /// How long a reply waits for the connected members to acknowledge a change.
 const SPREAD_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Answers one request. `agent` is the relay's node, once that has started.
-pub(crate) async fn respond(agent: Option<&AgentHandle>, body: Incoming) -> Response<Body> {
+pub(crate) async fn respond(
+    agent: Option<&AgentHandle>,
+    gate: &Gate,
+    body: Incoming,
+) -> Response<Body> {
     let body = Limited::new(body, REQUEST_BYTES_MAX).collect().await.ok();
     let request = body.and_then(|body| Request::parse(&body.to_bytes()));
     let reply = match (request, agent) {
         (Some(request), Some(agent)) => {
-            answer(agent, request).await.map_err(|_| StatusCode::SERVICE_UNAVAILABLE)
+            answer(agent, gate, request).await.map_err(|_| StatusCode::SERVICE_UNAVAILABLE)
         }
         (Some(_), None) => Err(StatusCode::SERVICE_UNAVAILABLE),
         (None, _) => Err(StatusCode::BAD_REQUEST),
@@ -44,19 +50,21 @@ pub(crate) async fn respond(agent: Option<&AgentHandle>, body: Incoming) -> Resp
     response.expect("the headers are valid")
 }
 
-async fn answer(agent: &AgentHandle, request: Request) -> Result<Reply, ApiError> {
+async fn answer(agent: &AgentHandle, gate: &Gate, request: Request) -> Result<Reply, ApiError> {
     match request {
         Request::Confirmers => {
             agent.query(|agent| Reply::Confirmers(agent.fleet_state().confirmers().collect())).await
         }
-        Request::Sync { credential, have, notices } => match admit(agent, &credential).await? {
-            Ok(fleet) => {
-                publish(agent, fleet, &notices).await?;
-                agent.query(move |agent| server::state(agent.fleet_state(), fleet, &have)).await
-            }
-            Err(refusal) => Ok(refusal),
-        },
-        Request::Members(credential, after) => match admit(agent, &credential).await? {
+        Request::Sync { credential, have, notices } => {
+            let may_be_new = |fleet| !notices.is_empty() && gate.admits_fleet(fleet);
+            let fleet = match admit(agent, &credential, may_be_new).await? {
+                Ok(fleet) => fleet,
+                Err(refusal) => return Ok(refusal),
+            };
+            publish(agent, fleet, &notices).await?;
+            agent.query(move |agent| server::state(agent.fleet_state(), fleet, &have)).await
+        }
+        Request::Members(credential, after) => match admit(agent, &credential, |_| false).await? {
             Ok(fleet) => {
                 let now = agent.now();
                 agent.query(move |it| server::members(now, it.fleet_state(), fleet, after)).await
@@ -71,6 +79,7 @@ async fn answer(agent: &AgentHandle, request: Request) -> Result<Reply, ApiError
 async fn admit(
     agent: &AgentHandle,
     credential: &Credential,
+    may_be_new: impl FnOnce(FleetId) -> bool,
 ) -> Result<Result<FleetId, Reply>, ApiError> {
     let proof = match server::proof(agent.now().wall, credential) {
         Ok(proof) => proof,
@@ -78,7 +87,7 @@ async fn admit(
     };
     let fleet = proof.fleet;
     let known = agent.query(move |agent| server::authority(agent.fleet_state(), fleet)).await?;
-    Ok(server::admit(&proof, credential, known))
+    Ok(server::admit(&proof, credential, known.or_else(|| may_be_new(fleet).then(Vec::new))))
 }
 
 /// Spreads notices and confirmations, and waits briefly until the connected nodes have the notices.

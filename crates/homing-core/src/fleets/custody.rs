@@ -1,6 +1,6 @@
 //! A relay that looks after a fleet, and an administrator that gives a relay its members back.
 
-use homing_base::fleet::{FleetId, Ledger, Membership};
+use homing_base::fleet::{FleetId, Ledger};
 use homing_base::{IdentityKey, NodeId, Now, PublicKey};
 
 use super::Fleets;
@@ -46,14 +46,13 @@ impl Fleets {
         })
     }
 
-    /// Confirms a member that has just presented itself, unless another relay may know of a closure
-    /// that this one has missed. [`Fleets::confirm_all`] catches up in that case.
-    pub(super) fn confirm_arrival(&mut self, now: Now, membership: &Membership) {
-        let id = membership.fleet();
-        if self.looks_after(id) && self.peers.contains_key(&membership.node_id()) {
+    /// Confirms a linked member that is due, unless another relay may know of a closure that this one
+    /// has missed. [`Fleets::confirm_all`] catches up in that case.
+    pub(super) fn confirm_arrival(&mut self, now: Now, id: FleetId, node: NodeId) {
+        if self.looks_after(id) && self.peers.contains_key(&node) {
             let is_only_relay = self.fleets[&id].directory.ledger.relays().len() <= 1;
             if is_only_relay || self.seeds_of(id).any(|seed| self.is_in_sync(seed, id)) {
-                self.sign_confirmations(now, id, Some(membership.node_id()));
+                self.sign_confirmations(now, id, Some(node));
             }
         }
     }

@@ -219,7 +219,7 @@ impl Fleets {
         if let Some(previous) = previous {
             self.carry_over(now, &previous);
         }
-        self.confirm_arrival(now, &membership);
+        self.confirm_arrival(now, id, node);
         self.report_unconfirmed(now, &membership);
         if is_valid && !is_renewal {
             // A counter that has lost its store rebuilds its count from the memberships it signed.

@@ -8,7 +8,7 @@ use homing_base::fleet::{
 use homing_base::{Name, Now, Wall};
 
 use super::basis::{self, Sources, is_provisional};
-use super::limits::FLEETS_MAX;
+use super::limits::{CARRIED_MAX, FLEETS_MAX};
 use super::rows::Row;
 use super::{Application, Fleet, Fleets, failure};
 use crate::io::{Failure, FleetCause, FleetChange};
@@ -135,10 +135,15 @@ impl Fleets {
         Ok(changed)
     }
 
-    /// Adds and spreads the notices of a fleet that this node carries, and returns whether any was new.
+    /// Adds and spreads a signer's notices, and returns whether any was new. A public node starts to
+    /// carry their fleet, unless that would displace another.
     pub fn pass_on(&mut self, now: Now, notices: Vec<Notice>) -> bool {
-        let id = notices.first().map(Notice::fleet).filter(|id| self.fleets.contains_key(id));
-        id.is_some_and(|id| self.merge(now, id, notices, None))
+        let Some(first) = notices.first() else { return false };
+        let id = first.fleet();
+        if self.fleets.len() < CARRIED_MAX {
+            self.carry(id, first.fleet_name());
+        }
+        self.fleets.contains_key(&id) && self.merge(now, id, notices, None)
     }
 
     /// Returns the ledger that would result from the notices, if this agent can take on the fleet.

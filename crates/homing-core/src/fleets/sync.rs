@@ -224,6 +224,8 @@ impl Fleets {
             }
             if is_first {
                 self.on_follower(now, from, id);
+                // Its record may have brought its membership before this link was up.
+                self.confirm_arrival(now, id, from);
             }
             self.offer_confirmations(now, from, id, is_first || hello.reply);
             self.on_ledger_compared(now, from, id);

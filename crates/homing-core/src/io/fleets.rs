@@ -27,7 +27,7 @@ pub enum FleetCommand {
     Reclaim(FleetId),
     /// Spreads one fleet's notices, and from then on keeps track of all its members.
     Publish(Vec<Notice>),
-    /// Spreads the notices of a fleet that this node carries, on behalf of a signer.
+    /// Carries and spreads a fleet's notices, on behalf of a signer.
     PassOn(Vec<Notice>),
     /// Passes confirmations on to their members.
     Confirm(Vec<Notice>),

@@ -22,8 +22,10 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// Why a relay has not told a signer about its fleet.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Silence {
-    /// It cannot be reached, is too old, or does not know the fleet. The text is for the user.
+    /// It cannot be reached or is too old. The text is for the user.
     Unavailable(String),
+    /// It does not carry the fleet.
+    UnknownFleet,
     /// The fleet no longer accepts the key.
     UnknownKey,
     /// This machine's clock is ahead of the relay's, which shows this time.
@@ -57,6 +59,12 @@ pub(crate) struct Hearing {
 }
 
 impl Desk {
+    /// Stands for a relay that has nothing of a fleet yet.
+    pub(crate) fn empty(relay: RelayRef, ours: &Ledger, key: IdentityKey) -> Self {
+        let ledger = Ledger::new(ours.id(), ours.name().clone());
+        Self { relay, ledger, spread: (0, 0), lag: Duration::ZERO, key }
+    }
+
     /// Fetches what a relay has beyond `ours`.
     #[boxed]
     pub(crate) async fn open(
@@ -64,8 +72,7 @@ impl Desk {
         ours: &Ledger,
         key: IdentityKey,
     ) -> Result<Self, Silence> {
-        let ledger = Ledger::new(ours.id(), ours.name().clone());
-        let mut desk = Self { relay, ledger, spread: (0, 0), lag: Duration::ZERO, key };
+        let mut desk = Self::empty(relay, ours, key);
         match desk.sync(ours, Vec::new()).await {
             Err(Silence::ClockAhead(theirs)) if theirs > clock::wall() => {
                 desk.lag = theirs.since(clock::wall());
@@ -188,9 +195,7 @@ async fn send(relay: &RelayRef, request: &Request) -> Result<Reply, Silence> {
     match Reply::parse(&body).ok_or_else(malformed)? {
         Reply::Clock(theirs) => Err(Silence::ClockAhead(theirs)),
         Reply::UnknownKey => Err(Silence::UnknownKey),
-        Reply::UnknownFleet => {
-            Err(Silence::Unavailable("no member has connected to it".to_owned()))
-        }
+        Reply::UnknownFleet => Err(Silence::UnknownFleet),
         reply => Ok(reply),
     }
 }

@@ -61,7 +61,7 @@ impl Ward {
         let (relay, url) = relay();
         let admin = Home::new();
         create(&admin, &url);
-        admin.json(&["fleet", "relay", "trust"]);
+        assert_eq!(admin.json(&["fleet", "relay", "trust"])["confirmed_by"], 1);
         let token = invite(&admin, &["--tag", "worker"]);
         Self { admin, token, relay }
     }
@@ -219,7 +219,8 @@ fn a_rotation_during_an_outage_waits_and_then_keeps_what_it_had_not_seen() {
     relay.spawn(&serve);
     relay.until_ok(&["info"]);
     let newer = invite(&restored, &["--tag", "worker"]);
-    ping(&join(Home::new(), "newer", &newer), "kept.research");
+    let newer = join(Home::new(), "newer", &newer);
+    ping(&newer, "kept.research");
     ping(&kept, "newer.research");
     assert_eq!(names(&restored), ["kept", "newer"]);
     assert_ne!(admin.run(&["fleet", "remove", "kept"]).code, 0);

@@ -167,8 +167,8 @@ fn a_running_workload_applies_again_when_its_signer_has_been_dismissed() {
     let pod = admitted(&issuer, &rule, "worker");
     std::fs::remove_file(pod.path("oidc-token")).unwrap();
 
-    // Without a daemon, the administrator cannot know whose confirmations to keep.
-    let change = admin.json(&["fleet", "revoke", "relay", "--yes"]);
+    // Offline, the administrator cannot know whose confirmations to keep.
+    let change = admin.json(&["fleet", "revoke", "relay", "--yes", "--offline"]);
     let update = write(&admin, "update", &text(&change["update"]));
     relay.json(&["fleet", "import", &update, "--yes"]);
     until_health(&pod, "oidc-token");
