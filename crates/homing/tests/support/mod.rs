@@ -40,6 +40,7 @@ pub(crate) struct Home {
     pub(crate) binary: PathBuf,
     /// The soft limit on open files for this home's commands, if it is not the test's own.
     pub(crate) open_files: Option<u64>,
+    signs_offline: bool,
     /// Additional variables for this home's commands.
     pub(crate) variables: Vec<(&'static str, OsString)>,
 }
@@ -52,7 +53,21 @@ impl Home {
     /// Creates a home for another build of the program.
     pub(crate) fn of(binary: &Path) -> Self {
         let dir = tempfile::Builder::new().prefix("hc-").tempdir().unwrap();
-        Self { dir, child: None, binary: binary.into(), open_files: None, variables: Vec::new() }
+        Self {
+            dir,
+            child: None,
+            binary: binary.into(),
+            open_files: None,
+            signs_offline: false,
+            variables: Vec::new(),
+        }
+    }
+
+    /// Creates a home whose fleet commands contact nobody.
+    pub(crate) fn offline() -> Self {
+        let mut home = Self::new();
+        home.signs_offline = true;
+        home
     }
 
     pub(crate) fn path(&self, file: &str) -> PathBuf {
@@ -77,7 +92,9 @@ impl Home {
                 command.env_remove(name);
             }
         }
-        command.args(args).env("HOMING_HOME", self.dir.path()).env("NO_COLOR", "1");
+        let is_offline = self.signs_offline && args.first() == Some(&"fleet");
+        command.args(args).args(is_offline.then_some("--offline"));
+        command.env("HOMING_HOME", self.dir.path()).env("NO_COLOR", "1");
         command.envs(self.variables.iter().cloned());
         command.env_remove("COLUMNS").stdin(Stdio::null());
         command

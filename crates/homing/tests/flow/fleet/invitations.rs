@@ -17,7 +17,10 @@ fn members_stay_unless_the_invitation_is_given_an_expiry() {
     let home = Home::new();
     home.json(&["fleet", "create", "research"]);
     let said = home.run(&OFFLINE).stderr;
-    assert!(said.contains("until they are removed") && said.contains("--confirm-only"), "{said}");
+    assert!(
+        said.contains("until they are removed") && said.contains("fleet relay trust"),
+        "{said}"
+    );
     let with = |flags: &[&str]| home.json(&[&OFFLINE[..], flags].concat());
     assert_eq!(with(&["--window", "1h"])["lasting"], true);
     assert!(text(&with(&["--expires", "never"])["expires"]).starts_with("9000-"));

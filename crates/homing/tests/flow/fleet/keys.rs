@@ -14,7 +14,7 @@ pub(super) fn carry(from: &Home, to: &Home) {
 #[test]
 fn keys_that_never_go_online_can_run_a_fleet() {
     let (_relay, url) = relay();
-    let (owner, ci) = (Home::new(), Home::new());
+    let (owner, ci) = (Home::offline(), Home::offline());
     owner.json(&["fleet", "create", "research", "--no-join"]);
     let key = ci.path("ci.key").display().to_string();
     owner.json(&["fleet", "delegate", "ci", "--to", &key]);

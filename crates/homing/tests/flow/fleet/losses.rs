@@ -32,7 +32,7 @@ fn assert_tight(home: &Home) {
 
 #[test]
 fn an_import_that_undoes_a_delegates_changes_is_refused_until_they_are_signed_again() {
-    let ((_relay, url), vault, ci) = (relay(), Home::new(), Home::new());
+    let ((_relay, url), vault, ci) = (relay(), Home::offline(), Home::offline());
     vault.json(&["fleet", "create", "research", "--no-join"]);
     delegate(&vault, &ci, &[]);
     let worker = member("worker", &invite(&vault, &["--relay", &url]));
@@ -63,14 +63,14 @@ fn an_import_that_undoes_a_delegates_changes_is_refused_until_they_are_signed_ag
 
 #[test]
 fn a_daemon_keeps_what_a_revocation_in_its_absence_did_not_know() {
-    let (Fleet { mut admin, url, _relay }, ci) = (Fleet::new(), Home::new());
+    let (Fleet { mut admin, url, _relay }, ci) = (Fleet::new(), Home::offline());
     delegate(&admin, &ci, &[]);
     tighten(&ci);
     // The API bypasses the key directory, as the network does.
     let update = json!({"update": ci.run(&["fleet", "export"]).stdout}).to_string();
     admin.json(&["api", "/v1/fleets/apply", "--data", &update]);
     admin.kill();
-    admin.json(&["fleet", "revoke", "ci"]);
+    admin.json(&["fleet", "revoke", "ci", "--offline"]);
     admin.start(&["--relay", &url, "--listen", "127.0.0.1:0"]);
     admin.until_json(&["fleet", "policy", "show"], |policy| policy["default"] == "deny");
     assert_tight(&admin);
@@ -78,7 +78,7 @@ fn a_daemon_keeps_what_a_revocation_in_its_absence_did_not_know() {
 
 #[test]
 fn confirmed_members_outlast_the_key_that_confirmed_them() {
-    let ((_relay, url), vault) = (relay(), Home::new());
+    let ((_relay, url), vault) = (relay(), Home::offline());
     vault.json(&["fleet", "create", "research", "--no-join"]);
     let keeper = agent("keeper", &url);
     delegate(&vault, &keeper, &["--confirm-only", "--tag", "worker"]);

@@ -95,7 +95,7 @@ fn both_signers_see_a_conflict_until_a_policy_is_signed_again() {
     ci.json(&["fleet", "import", &key]);
 
     set_policy(admin, &denying("22"));
-    set_policy(&ci, &denying("5432"));
+    ci.json(&["fleet", "policy", "set", &write(&ci, "draft.toml", &denying("5432")), "--offline"]);
     let flags = [&["--hostname", "ci", "--join", &token], &LOOPBACK[..]].concat();
     ci.start(&flags);
     for signer in [admin, &ci] {
@@ -139,8 +139,10 @@ fn a_test_that_cannot_be_judged_has_not_passed() {
     assert!(early["warnings"].to_string().contains("until a member has tag:db"), "{early}");
 
     admin.kill();
-    refuses(admin, "laptop", "cannot be judged");
+    refuses(admin, "laptop", "fails");
     let file = write(admin, "draft.toml", &testing("laptop"));
+    let unheard = admin.failure(&["fleet", "policy", "check", &file, "--offline"]);
+    assert!(text(&unheard["message"]).ends_with("cannot be judged"), "{unheard}");
     let error = admin.failure(&["fleet", "create", "other", "--policy", &file]);
     assert_eq!(error["code"], "config_invalid");
     assert_eq!(admin.json(&["fleet", "policy", "show"])["version"], 2);

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::support::{Home, relay, relay_in};
 
-/// Creates the fleet `research` in `admin`, and trusts the relay.
+/// Creates the fleet `research` without a daemon.
 fn create(admin: &Home, url: &str) {
     admin.json(&["fleet", "create", "research", "--no-join"]);
     admin.json(&["fleet", "relay", "add", url]);
@@ -113,8 +113,8 @@ fn a_laptop_is_off_for_400_days_and_is_restored_from_its_first_backup() {
         until("a call after the rotation", || open(host, "server.research", "echo"));
         until_no_warning(host);
     }
-    let log = relay.json(&["audit", "history", "--of", &host.node_id()]);
-    assert!(log["places"].as_array().unwrap().len() >= 2, "{log}");
+    let history = ["audit", "history", "--of", &host.node_id()];
+    relay.until_json(&history, |log| log["places"].as_array().unwrap().len() >= 2);
 }
 
 #[test]
