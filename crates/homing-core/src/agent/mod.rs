@@ -154,6 +154,9 @@ impl Agent {
         if late || jumped {
             tracing::debug!(late, jumped, "woke up late, probing every link");
             self.part::<Connections>().probe_after_suspend();
+            if jumped {
+                self.part::<Connections>().retry_early_records();
+            }
             self.effects.changes.push(Change::Resumed);
             self.apply_changes();
             self.wake_now();

@@ -76,6 +76,8 @@ pub(crate) struct Link {
     pub doubted_at: Option<Mono>,
     /// When the link came up, or last changed between a relayed and a direct path.
     pub path_since: Mono,
+    /// The peer's latest record, if that is dated after this node's clock.
+    pub early_record: Option<Box<[u8]>>,
 }
 
 /// The facts established by a valid `Hello`.
@@ -141,6 +143,7 @@ impl Link {
             is_crowded: false,
             relayed: false,
             doubted_at: None,
+            early_record: None,
             path_since: now,
         }
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use homing_base::limits::RECORDS_PER_MESSAGE_MAX;
-use homing_base::{NodeId, Record};
+use homing_base::{NodeId, Record, RecordError, UnverifiedRecord};
 use minicbor::bytes::ByteVec;
 use tracing::debug;
 
@@ -85,6 +85,24 @@ impl Context<'_, Connections> {
         self.remove(id, reason.label().to_owned(), Some(reason));
     }
 
+    /// Keeps the sender's own record, which it would not send again if this node's clock is the one
+    /// that is wrong. The record also has its renewed memberships.
+    fn hold_early_record(&mut self, id: LinkId, sender: Option<NodeId>, bytes: &[u8]) {
+        let owner = UnverifiedRecord::parse(bytes).ok().map(|record| record.claimed_node_id());
+        if let Some(link) = self.link_mut(id).filter(|_| owner == sender) {
+            link.early_record = Some(bytes.into());
+        }
+    }
+
+    /// Reads the records that were too early again, after the clock has jumped.
+    pub(crate) fn retry_early_records(&mut self) {
+        for id in self.connections.links.select(|link| link.early_record.is_some()) {
+            if let Some(bytes) = self.link_mut(id).and_then(|link| link.early_record.take()) {
+                self.on_records(id, &[bytes.into_vec().into()]);
+            }
+        }
+    }
+
     /// Takes the records that concern this agent. A public node takes all.
     pub(crate) fn on_records(&mut self, id: LinkId, list: &[ByteVec]) {
         if list.len() > RECORDS_PER_MESSAGE_MAX {
@@ -92,7 +110,14 @@ impl Context<'_, Connections> {
         }
         let sender = self.connections.caller_on(id).map(|(peer, _)| peer);
         for bytes in list {
-            let Ok(Some(record)) = self.read_record(id, bytes) else { continue };
+            let record = match self.read_record(id, bytes) {
+                Ok(Some(record)) => record,
+                Err(RecordError::FromTheFuture { .. }) => {
+                    self.hold_early_record(id, sender, bytes);
+                    continue;
+                }
+                _ => continue,
+            };
             let peer = record.node_id();
             let outranks =
                 |own: &Record| own.rank() > record.rank() && own.trust_floor >= record.trust_floor;
