@@ -4,7 +4,7 @@ use homing_base::fleet::{FleetId, Ledger};
 use homing_base::{IdentityKey, NodeId, Now, PublicKey};
 
 use super::Fleets;
-use super::limits::UNCONFIRMED_MAX;
+use super::limits::{HANDOVER, UNCONFIRMED_MAX};
 
 /// Finds the one of a relay's keys that a fleet trusts.
 pub(super) fn trusted_key<'k>(keys: &'k [IdentityKey], ledger: &Ledger) -> Option<&'k IdentityKey> {
@@ -51,7 +51,9 @@ impl Fleets {
     pub(super) fn confirm_arrival(&mut self, now: Now, id: FleetId, node: NodeId) {
         if self.looks_after(id) && self.peers.contains_key(&node) {
             let is_only_relay = self.fleets[&id].directory.ledger.relays().len() <= 1;
-            if is_only_relay || self.seeds_of(id).any(|seed| self.is_in_sync(seed, id)) {
+            // A relay that has not linked by now is down, and members must not wait for it.
+            let is_alone = !self.has_seed(id) && now.mono >= self.started.after(HANDOVER);
+            if is_only_relay || is_alone || self.seeds_of(id).any(|it| self.is_in_sync(it, id)) {
                 self.sign_confirmations(now, id, Some(node));
             }
         }

@@ -49,6 +49,11 @@ impl Fleets {
         let sources = Sources { held, confirmation, token: Some(token), returned: None };
         let offered = basis::offer(&ledger, token);
         let best = basis::choose(now.wall, &ledger, self.me, sources);
+        let has_ended_with_token = |held: &Membership| {
+            held.invitation().key == token.invitation().key
+                && !is_provisional(held)
+                && matches!(ledger.check(now.wall, held), Err(FleetError::InvitationExpired { .. }))
+        };
         let notice = match best {
             Some(best) if invitation_of(best).key == token.invitation().key => best,
             // A boot script passes the same token for years, and it must not undo a later join.
@@ -60,6 +65,8 @@ impl Fleets {
                     _ => Ok(false),
                 };
             }
+            // The member follows the fleet already, and renews if that has extended the invitation.
+            None if held.is_some_and(has_ended_with_token) => return Ok(false),
             // The checks below say why the token cannot be used.
             _ => offered,
         };

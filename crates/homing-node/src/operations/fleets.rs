@@ -92,7 +92,9 @@ impl Node {
         let is_settled = |f: &FleetView| {
             let is_alone = f.peers == 0 && (f.administered || !has_route);
             // A membership that the fleet refuses may give way to one that it still holds.
-            let has_failed = f.peers == 0 && !matches!(f.validity, Some(Ok(())));
+            // An invitation that has expired may have been extended.
+            let has_failed = f.peers == 0
+                && !matches!(f.validity, Some(Ok(()) | Err(FleetError::InvitationExpired { .. })));
             f.synced > 0 || is_alone || has_failed
         };
         let fleet = self.wait_for_fleet(id, SYNC_TIMEOUT, &is_settled).await?;
