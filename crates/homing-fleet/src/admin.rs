@@ -39,6 +39,8 @@ pub struct Admin<'a> {
     pub(crate) daemon: Option<&'a dyn Daemon>,
     /// The agent's relays while no daemon is running.
     pub(crate) configured_relays: Vec<RelayRef>,
+    /// The agent on this machine, which is not away just because its daemon is stopped.
+    pub(crate) own_agent: Option<NodeId>,
     /// Whether it may contact the fleets' relays.
     pub(crate) is_online: bool,
     pub(crate) hearings: Mutex<Hearings>,
@@ -53,6 +55,7 @@ impl<'a> Admin<'a> {
             keyring,
             daemon,
             configured_relays: Vec::new(),
+            own_agent: None,
             is_online: false,
             hearings: Mutex::default(),
             delivery: Mutex::default(),
@@ -70,6 +73,13 @@ impl<'a> Admin<'a> {
     #[must_use]
     pub fn with_relays(self, configured_relays: Vec<RelayRef>) -> Self {
         Self { configured_relays, ..self }
+    }
+
+    /// Names the agent on this machine.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_own_agent(self, own_agent: Option<NodeId>) -> Self {
+        Self { own_agent, ..self }
     }
 
     /// Returns the keyring.

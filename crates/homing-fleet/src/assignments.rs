@@ -13,11 +13,15 @@ use homing_system::{boxed, spelling};
 
 use crate::admin::Admin;
 use crate::clock;
+use crate::desk::client::Silence;
+use crate::hearing::key_refused;
 use crate::invitations::tags;
 
 /// How long a running member may take to use a confirmation.
 const ADOPTION_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(150);
+/// The part of a software string that stands for taking an assigned name or tags.
+const ASSIGN_MARK: &str = "+assign";
 
 impl Admin<'_> {
     /// Gives a member another name, other tags or both. One that is away takes them when it returns.
@@ -33,7 +37,15 @@ impl Admin<'_> {
         self.hear(&mut ledger).await?;
         let entries = self.whole_roster(&ledger).await?;
         let members = self.members(&ledger).await?;
-        let id = self.find(ledger.name(), &members, &request.member).await?.node_id;
+        let member = self.find(ledger.name(), &members, &request.member).await?;
+        let id = member.node_id;
+        // What is signed cannot be taken back, and would apply by surprise after an upgrade.
+        if member.software.as_ref().is_some_and(|software| !software.contains(ASSIGN_MARK)) {
+            let message = format!("{} cannot take another name or other tags", request.member);
+            return Err(ApiError::new(Code::Usage, message)
+                .why("it runs an older version, so nothing was signed")
+                .hint("upgrade it, then repeat this"));
+        }
         let entry = entries.iter().find(|entry| entry.membership.node_id() == id);
         let entry = entry.ok_or_else(|| self.members_unknown(&ledger))?;
         let has_name = |other: &&RosterEntry| name.is_some() && name_of(other) == name;
@@ -64,11 +76,12 @@ impl Admin<'_> {
                 )
             })?;
         if !self.hand_over(&ledger, &[confirmation]).await?.is_empty() {
-            let message = format!("{} has not taken its new name or tags", request.member);
+            let message = format!("{} has not taken its new name or tags yet", request.member);
             return Err(ApiError::new(Code::Timeout, message)
-                .why("it runs an older version, or has stopped answering; it keeps what it has")
+                .why("it has stopped answering; the change is signed, and applies when it answers")
                 .hint(format!(
-                    "upgrade it, then repeat this; to see versions: {HOMING} fleet members"
+                    "repeat this to end its old tags, or assign the old values to undo it: \
+                     {HOMING} fleet members"
                 )));
         }
         self.keyring.edit(&mut ledger, |signer| {
@@ -135,7 +148,15 @@ impl Admin<'_> {
     }
 
     pub(crate) fn members_unknown(&self, ledger: &Ledger) -> ApiError {
-        problem::members_unknown(ledger.name(), self.daemon.is_some())
+        let error = problem::members_unknown(ledger.name(), self.daemon.is_some());
+        let hearings = self.hearings.lock();
+        match hearings.get(&ledger.id()).and_then(|hearing| hearing.silences.first()) {
+            Some((_, Silence::UnknownKey)) => key_refused(ledger.name()),
+            Some((relay, Silence::Unavailable(cause))) => {
+                error.why(format!("relay {} has not answered: {cause}", relay.authority()))
+            }
+            _ => error,
+        }
     }
 }
 

@@ -53,6 +53,11 @@ impl Admin<'_> {
     ) -> Result<(u32, String), ApiError> {
         let ledger = self.ledger(fleet).await?;
         let current = ledger.policy().map_or(0, |(version, _)| version);
+        if version.is_none() && current <= 1 {
+            let message = format!("fleet {} has no earlier policy", ledger.name());
+            return Err(ApiError::new(Code::NotFound, message)
+                .hint(format!("to change this one: {HOMING} fleet policy edit")));
+        }
         let wanted = version.unwrap_or(current.saturating_sub(1));
         let mut changes = self.history(fleet).await?.changes.into_iter().rev();
         let found = changes.find(|change| change.policy_version == Some(wanted));

@@ -62,6 +62,7 @@ impl Admin<'_> {
         let mut ledger = self.ledger(request.fleet.as_deref()).await?;
         let period = Period::new(request.lifetime_s, full.window_s, full.never_expires)?;
         self.hear(&mut ledger).await?;
+        self.follow_rebuilt_relays(&mut ledger).await?;
         let agent = match self.daemon {
             Some(daemon) => Some(daemon.describe().await?),
             None => None,
@@ -86,8 +87,8 @@ impl Admin<'_> {
         }
         let peers = tickets.iter().map(|text| ticket(text)).collect::<Result<Vec<_>, _>>()?;
         let described = view::invitation(&ledger, &invitation);
-        // Members on a relay that is not listed would be cut off from the others. Only `add_relay`
-        // changes a pin, because a script may pass an old one.
+        // Members on a relay that is not listed would be cut off from the others. A request does not
+        // change a pin, because a script may pass an old one.
         let (mut new, listed) = (request.relays.clone(), ledger.relays());
         new.retain(|relay| !listed.iter().any(|other| other.is_same_relay(relay)));
         let added_relays = if new.is_empty() { new } else { self.additions(&ledger, &new).await? };

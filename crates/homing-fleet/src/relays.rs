@@ -99,6 +99,25 @@ impl Admin<'_> {
         self.revoke(&RevokeInvitation { fleet, invitation: name.to_string() }).await
     }
 
+    /// Lists a relay under the URL by which this agent reaches it, if its listed pin no longer works.
+    /// Otherwise no host could use a new token.
+    pub(crate) async fn follow_rebuilt_relays(&self, ledger: &mut Ledger) -> Result<(), ApiError> {
+        let links = self.relay_links().await?.unwrap_or_default();
+        for link in links.into_iter().filter(|link| link.connected) {
+            let is_replaced = |it: &RelayRef| it.is_same_relay(&link.relay) && *it != link.relay;
+            let Some(listed) = ledger.relays().into_iter().find(is_replaced) else { continue };
+            if self.is_online && check(&listed).await.is_err() && check(&link.relay).await.is_ok() {
+                let label = listed.authority();
+                self.keyring.sign(ledger, |ledger| ledger.relay_change(&[link.relay], &[]))?;
+                self.hearings.lock().remove(&ledger.id());
+                let note =
+                    format!("relay {label} has a new certificate, which the fleet now lists");
+                self.delivery.lock().notes.push(note);
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the signed list or, without one, the relays that this agent uses.
     pub(crate) async fn relays_of(&self, ledger: &Ledger) -> Result<Vec<RelayRef>, ApiError> {
         let listed = ledger.relays();

@@ -120,7 +120,8 @@ impl Admin<'_> {
                     && clock::wall().since(signs.fold(membership.from, Wall::max)) >= away
             })
         });
-        let ids: Vec<_> = absent.map(|membership| membership.node_id().to_string()).collect();
+        let others = absent.map(|it| it.node_id()).filter(|id| Some(*id) != self.own_agent);
+        let ids: Vec<_> = others.map(|id| id.to_string()).collect();
         self.plan_removal(Some(&ledger.id().to_string()), &ids).await
     }
 
@@ -363,7 +364,10 @@ impl Plan {
                 ));
             }
         }
-        let delegates = self.ledger.delegates().filter(|(key, _)| Some(**key) != revoked);
+        // A trusted relay's key is never on a member's host.
+        let may_be_held =
+            |key: &PublicKey| Some(*key) != revoked && !self.ledger.is_trusted_relay(key);
+        let delegates = self.ledger.delegates().filter(|(key, _)| may_be_held(key));
         let names: Vec<_> = delegates.map(|(_, name)| name.as_str()).collect();
         if !names.is_empty() && !self.bodies.is_empty() {
             self.warnings.push(format!(

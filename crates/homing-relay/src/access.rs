@@ -75,7 +75,7 @@ impl Gate {
         self.state.fleets.get_or_init(|| fleets);
     }
 
-    /// Returns whether the members of a fleet could connect, whoever they are.
+    /// Returns whether the members of a fleet could connect without being listed themselves.
     pub(crate) fn admits_fleet(&self, fleet: FleetId) -> bool {
         let is_listed = self.state.fleets.get().is_some_and(|it| it.fleets.contains(&fleet));
         is_listed || allows(&self.state.access.read(), None)

@@ -42,8 +42,13 @@ pub fn of_membership(fleet: &Name, error: &FleetError) -> ApiError {
         "on the machine with the fleet key: homing fleet invite {fleet}; then here: {HOMING} fleet join TOKEN"
     );
     let (code, message, hint) = match error {
-        E::InvitationExpired { .. }
-        | E::Revoked { .. }
+        E::InvitationExpired { .. } => (
+            Code::InvitationInvalid,
+            format!("the invitation to fleet {fleet} is no longer valid"),
+            "on the machine with the fleet key: homing fleet extend TOKEN --window 30d; then retry"
+                .to_owned(),
+        ),
+        E::Revoked { .. }
         | E::UsedUp { .. }
         | E::Closed { .. }
         | E::Outdated { .. }

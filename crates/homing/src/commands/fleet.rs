@@ -57,7 +57,9 @@ pub(crate) async fn run(session: &Session, args: FleetArgs) -> Outcome {
     let daemon = daemon.filter(|_| !is_offline);
     let mut admin = Admin::new(keyring, daemon.map(|client| client as &dyn Daemon));
     if daemon.is_none() {
+        let own = homing_node::identity_file::load(&session.home.identity()).ok();
         admin = admin.with_relays(relays.unwrap_or_default());
+        admin = admin.with_own_agent(own.map(|key| key.node_id()));
     }
     if !is_offline {
         admin = admin.online();

@@ -10,8 +10,7 @@ pub(super) async fn rename(context: &Context<'_>, member: String, name: &str) ->
     let what = format!("{member} has the name {name}");
     let mut request = request(context, member);
     request.name = Some(name.to_owned());
-    report(context, &context.admin.assign(&request).await?, &what);
-    Ok(OK)
+    assign(context, &request, &what).await
 }
 
 pub(super) async fn retag(context: &Context<'_>, member: String, tags: Vec<String>) -> Outcome {
@@ -22,7 +21,12 @@ pub(super) async fn retag(context: &Context<'_>, member: String, tags: Vec<Strin
     };
     let mut request = request(context, member);
     request.tags = Some(tags);
-    report(context, &context.admin.assign(&request).await?, &what);
+    assign(context, &request, &what).await
+}
+
+async fn assign(context: &Context<'_>, request: &AssignMember, what: &str) -> Outcome {
+    report(context, &context.admin.assign(request).await?, what);
+    context.advise("This holds until the member joins with a newer token.");
     Ok(OK)
 }
 

@@ -239,8 +239,7 @@ fn next_steps(session: &Session, place: &Place, steps: &[Step], saved: &Files) -
             "Start the {role} with its old host name, port and flags: {homing} {role} serve"
         ));
     } else {
-        let relay =
-            relay.map_or_else(|| "URL".to_owned(), |it| shell_quote(&it.to_string()).into());
+        let relay = relay.map_or_else(|| "URL".to_owned(), |it| shell_quote(&it.to_string()));
         lines.push(format!("Start the agent: {homing} up --hostname NAME --relay {relay}"));
     }
     for name in fleets.iter().filter(|_| place.role == AGENT) {

@@ -17,7 +17,7 @@ use crate::session::{Session, api_error};
 pub(super) enum Source {
     Keys(Backup),
     /// The root of a protected agent, from its words or the file of `key protect`.
-    Root(RootKey),
+    Root(Box<RootKey>),
 }
 
 pub(super) fn read(
@@ -63,7 +63,7 @@ pub(super) fn read(
             if fleet.is_some() || !words::resembles(&text) {
                 return Err(api_error(error).hint("give the file that `key backup` wrote"));
             }
-            return words::parse(&text, super::home_owner(session)).map(Source::Root);
+            return words::parse(&text, super::home_owner(session)).map(Box::new).map(Source::Root);
         }
     };
     // A fleet's key has the format of an identity, so only its place tells them apart.
@@ -71,7 +71,7 @@ pub(super) fn read(
         return read_fleet_key(path, fleet, machine::text_of(&key));
     }
     let root = RootKey::of(&key).filter(|_| is_encrypted);
-    Ok(root.map_or_else(|| Source::Keys(Backup::of(&key)), Source::Root))
+    Ok(root.map(Box::new).map_or_else(|| Source::Keys(Backup::of(&key)), Source::Root))
 }
 
 fn of_files(files: Files) -> Source {

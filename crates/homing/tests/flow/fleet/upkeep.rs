@@ -33,6 +33,23 @@ fn move_host(host: &Home, next: Home, name: &str, token: &str) -> Home {
     join(next, name, token)
 }
 
+/// Starts a relay at a port that outlasts it, and returns it with its URL.
+fn relay_at(port: &ReservedPort, mut home: Home) -> (Home, String) {
+    let listen = port.address().to_string();
+    home.spawn(&[
+        "relay",
+        "serve",
+        "--listen",
+        &listen,
+        "--quic-port",
+        "0",
+        "--hostname",
+        "127.0.0.1",
+    ]);
+    let url = text(&home.until_ok(&["info"])["serving_relay"]["relay"]);
+    (home, url)
+}
+
 fn names(admin: &Home) -> Vec<String> {
     let list = admin.json(&["fleet", "members"]);
     let mut names: Vec<_> = list["members"].as_array().unwrap().iter().map(name_of).collect();
@@ -136,6 +153,24 @@ fn an_expired_token_works_again_after_an_extension() {
 }
 
 #[test]
+fn a_host_that_has_dropped_out_is_listed_and_boots_after_an_extension() {
+    let Some(mut clock) = Clock::new("a member that has dropped out") else { return };
+    let (relay, url) = relay_in(clock.home());
+    let admin = clock.home();
+    create(&admin, &url);
+    let token = invite(&admin, &["--tag", "worker"]);
+    let host = clock.home();
+    boot(&host, "worker", &token);
+    admin.until_json(&["fleet", "members"], |list| list["members"][0]["name"] == "worker");
+    host.json(&["down"]);
+    clock.step_to(31);
+    wake(&relay);
+    assert!(admin.run(&["fleet", "members"]).stdout.contains("dropped out"));
+    admin.json(&["fleet", "extend", &token, "--window", "30d"]);
+    boot(&host, "worker", &token);
+}
+
+#[test]
 fn a_new_name_and_new_tags_apply_at_once_and_outlast_the_boot_line() {
     let ward = Ward::new();
     let Ward { admin, token, .. } = &ward;
@@ -193,12 +228,7 @@ fn a_delegate_leaves_and_its_hosts_stay() {
 #[test]
 fn a_rotation_during_an_outage_waits_and_then_keeps_what_it_had_not_seen() {
     let port = ReservedPort::any();
-    let listen = port.address().to_string();
-    let serve =
-        ["relay", "serve", "--listen", &listen, "--quic-port", "0", "--hostname", "127.0.0.1"];
-    let mut relay = Home::new();
-    relay.spawn(&serve);
-    let url = text(&relay.until_ok(&["info"])["serving_relay"]["relay"]);
+    let (relay, url) = relay_at(&port, Home::new());
     let admin = Home::new();
     let drive = Home::new();
     let backup = drive.path("keys.json").display().to_string();
@@ -216,8 +246,7 @@ fn a_rotation_during_an_outage_waits_and_then_keeps_what_it_had_not_seen() {
     restored.json(&["key", "restore", &backup]);
     let rotation = restored.run(&["fleet", "rotate", "--yes"]);
     assert!(rotation.stdout.starts_with("signed, not yet published"), "{rotation:?}");
-    relay.spawn(&serve);
-    relay.until_ok(&["info"]);
+    let _relay = relay_at(&port, relay);
     let newer = invite(&restored, &["--tag", "worker"]);
     let newer = join(Home::new(), "newer", &newer);
     ping(&newer, "kept.research");
@@ -234,9 +263,14 @@ fn absent_members_are_removed_and_an_earlier_policy_returns() {
     let present = join(Home::new(), "present", token);
     let absent = join(Home::new(), "absent", token);
     absent.json(&["down"]);
+    // The administrator's own agent is stopped too, and must stay.
+    boot(admin, "laptop", token);
+    until_confirmed(admin);
+    admin.json(&["down"]);
     assert_eq!(admin.json(&["fleet", "remove", "--away", "1d"])["removed"], json!([]));
     let change = admin.until_json(&["fleet", "remove", "--away", "2s"], |it| it["changed"] == true);
     assert_eq!(change["removed"], json!([absent.node_id()]));
+    assert_eq!(change["warnings"], json!([]));
 
     set_policy(admin, "default = 'deny'");
     admin.json(&["fleet", "policy", "revert"]);
@@ -270,4 +304,37 @@ fn a_revoked_relay_keeps_its_members_and_confirms_no_more() {
     assert!(second.run(&["metrics"]).stdout.contains("fleet_confirmed{fleet=\"research\"} 0"));
     admin.json(&["fleet", "relay", "trust"]);
     until_confirmed(&second);
+}
+
+#[test]
+fn a_new_token_has_the_certificate_of_a_rebuilt_relay() {
+    let port = ReservedPort::any();
+    let (first, url) = relay_at(&port, Home::new());
+    let admin = Home::new();
+    admin.json(&[&["up", "--hostname", "laptop", "--relay", &url], &LOOPBACK[..]].concat());
+    admin.json(&["fleet", "create", "research"]);
+    drop(first);
+    let (_second, url) = relay_at(&port, Home::new());
+    admin.json(&["restart", "--relay", &url]);
+    let host = join(Home::new(), "worker", &invite(&admin, &[]));
+    ping(&host, "laptop.research");
+}
+
+#[test]
+fn a_renewal_counts_although_the_relay_corrects_its_clock_after_the_member() {
+    let Some(mut clock) = Clock::new("a relay with a late clock") else { return };
+    let Some(mut own_clock) = Clock::new("a member with its own clock") else { return };
+    let (relay, url) = relay_in(clock.home());
+    let admin = clock.home();
+    create(&admin, &url);
+    admin.json(&["fleet", "relay", "trust"]);
+    let token = invite(&admin, &["--window", "60d"]);
+    let early = join(own_clock.home(), "early", &token);
+    own_clock.step_to(31);
+    wake(&early);
+    let is_refused = |line: &str| line.contains("from_the_future") && !line.ends_with(" 0");
+    until("the relay refuses a record", || relay.run(&["metrics"]).stdout.lines().any(is_refused));
+    clock.step_to(31);
+    wake(&relay);
+    ping(&join(clock.home(), "caller", &token), "early.research");
 }
