@@ -131,7 +131,8 @@ fn a_session_that_cannot_move_finishes_its_work_and_then_ends() {
         let mut client = open_session(&caller, flags);
         let old = pid(&mut client);
         let begun = begin_work(&mut client, 1);
-        assert_eq!(host.json(&["drain", "--grace", "0"])["running"], 3);
+        // A request counts until its response has ended, which can be after the client has the result.
+        host.until_json(&["drain", "--grace", "0"], |status| status["running"] == 3);
         finish_work(&mut client, &begun, &old);
         host.json(&["restart"]);
         if flags.contains(&"--http") {
