@@ -15,6 +15,7 @@ mod load;
 mod losses;
 mod members;
 mod messages;
+mod mixed_upkeep;
 mod names;
 mod oidc;
 mod policy;

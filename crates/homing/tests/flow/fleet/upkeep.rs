@@ -11,30 +11,30 @@ use super::{
 use crate::support::{Home, relay, relay_in};
 
 /// Creates the fleet `research` without a daemon.
-fn create(admin: &Home, url: &str) {
+pub(super) fn create(admin: &Home, url: &str) {
     admin.json(&["fleet", "create", "research", "--no-join"]);
     admin.json(&["fleet", "relay", "add", url]);
 }
 
-fn boot(home: &Home, name: &str, token: &str) {
+pub(super) fn boot(home: &Home, name: &str, token: &str) {
     home.json(&[&["up", "--hostname", name, "--join", token], &LOOPBACK[..]].concat());
 }
 
-fn join(home: Home, name: &str, token: &str) -> Home {
+pub(super) fn join(home: Home, name: &str, token: &str) -> Home {
     boot(&home, name, token);
     until_confirmed(&home);
     home
 }
 
 /// Stops a host, and starts `next` with nothing but its key and its boot line.
-fn move_host(host: &Home, next: Home, name: &str, token: &str) -> Home {
+pub(super) fn move_host(host: &Home, next: Home, name: &str, token: &str) -> Home {
     host.json(&["down"]);
     std::fs::copy(host.path("identity.json"), next.path("identity.json")).unwrap();
     join(next, name, token)
 }
 
 /// Starts a relay at a port that outlasts it, and returns it with its URL.
-fn relay_at(port: &ReservedPort, mut home: Home) -> (Home, String) {
+pub(super) fn relay_at(port: &ReservedPort, mut home: Home) -> (Home, String) {
     let listen = port.address().to_string();
     home.spawn(&[
         "relay",
@@ -50,7 +50,7 @@ fn relay_at(port: &ReservedPort, mut home: Home) -> (Home, String) {
     (home, url)
 }
 
-fn names(admin: &Home) -> Vec<String> {
+pub(super) fn names(admin: &Home) -> Vec<String> {
     let list = admin.json(&["fleet", "members"]);
     let mut names: Vec<_> = list["members"].as_array().unwrap().iter().map(name_of).collect();
     names.sort();
@@ -62,7 +62,7 @@ fn name_of(member: &Value) -> String {
 }
 
 #[track_caller]
-fn until_own(home: &Home, field: &str, wanted: &Value) {
+pub(super) fn until_own(home: &Home, field: &str, wanted: &Value) {
     home.until_json(&["fleet", "list"], |list| list["fleets"][0]["membership"][field] == *wanted);
 }
 
