@@ -235,7 +235,7 @@ items! {
         "check the network, or trust the issuer again with --jwks or --ca: " HOMING " fleet trust-issuer --help";
     "issuer_keys_outdated" Warning after 0, None,
         "the keys in an OIDC rule do not verify its issuer's tokens",
-        "on the machine with the fleet key, repeat homing fleet trust-issuer without --jwks, or \
+        "on the machine with the fleet key, sign the rule again without --jwks, or \
          with the current keys";
     "audit_witness_failed" Warning after 0, None,
         "an external witness is not cosigning the audit log",
