@@ -288,6 +288,7 @@ impl History {
             17..20 => {
                 assignment.tags = Some(vec![format!("t{number}")]);
                 let change = laptop.assign(&assignment).await?;
+                self.note_assignment(host);
                 self.promises.tags.insert(host, format!("t{number}").parse().unwrap());
                 change
             }
@@ -295,6 +296,7 @@ impl History {
                 let name = format!("n{number}-{host}");
                 assignment.name = Some(name.clone());
                 let change = laptop.assign(&assignment).await?;
+                self.note_assignment(host);
                 self.promises.names.insert(host, name.parse().unwrap());
                 change
             }
@@ -315,6 +317,13 @@ impl History {
                 change
             }
         }))
+    }
+
+    /// An assignment ends a host's earlier terms, so one whose token has an end keeps that end.
+    fn note_assignment(&mut self, host: u32) {
+        if !self.hosts[&host].invitation().is_lasting() {
+            self.promises.members.remove(&host);
+        }
     }
 
     async fn invite(&mut self, signer: &Admin<'_>) -> Result<(), ApiError> {
