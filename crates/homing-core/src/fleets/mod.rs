@@ -115,7 +115,8 @@ struct Fleet {
     /// Includes this agent's own membership.
     directory: Directory,
     application: Option<Application>,
-    /// Whether this agent had nothing stored about the fleet when it joined in this run.
+    /// Whether this agent had nothing stored about the fleet when it joined. That is remembered
+    /// across restarts until it is confirmed, since the fleet may be out of reach for that long.
     may_have_lost_store: bool,
     /// An earlier membership of this agent, which is weighed once the ledger is current.
     returned: Option<Membership>,

@@ -107,7 +107,10 @@ impl Fleets {
         let named = is_nameless.then(|| sign(suggested).ok()).flatten();
         let membership = named.map_or_else(|| sign(terms), Ok).map_err(invalid)?;
         let is_unknown = held.is_none() && !self.left.contains(&id);
-        self.open(id, ledger.name()).may_have_lost_store |= is_unknown;
+        self.open(id, ledger.name());
+        if is_unknown {
+            self.note_blank_start(id);
+        }
         self.merge(now, id, notices, None);
         if self.left.remove(&id) {
             self.write(id, Row::Left, None);
@@ -192,6 +195,11 @@ impl Fleets {
         true
     }
 
+    fn note_blank_start(&mut self, id: FleetId) {
+        self.fleet_mut(id).may_have_lost_store = true;
+        self.write(id, Row::Blank, Some(&[1]));
+    }
+
     /// Takes back a membership that this identity signed before it lost its store.
     pub(super) fn recover(&mut self, now: Now, membership: &Membership) {
         let (id, name) = (membership.fleet(), membership.fleet_name());
@@ -206,7 +214,10 @@ impl Fleets {
             Some(held) if held == membership => {}
             // It has given that one up, for example by leaving and taking an older token.
             Some(held)
-                if knows_its_past && !is_provisional(held) && held.from > membership.from => {}
+                if knows_its_past
+                    && !is_provisional(held)
+                    && held.from > membership.from
+                    && !improves_on(membership, held) => {}
             // A thief with an earlier key cannot have signed a confirmation.
             Some(_) if is_own_key || (is_earlier_key && membership.is_confirmed()) => {
                 let returned = &mut self.fleet_mut(id).returned;
@@ -218,7 +229,8 @@ impl Fleets {
             Some(_) => {}
             None if is_own_key => {
                 self.note_recovery(id);
-                self.open(id, name).may_have_lost_store = true;
+                self.open(id, name);
+                self.note_blank_start(id);
                 self.adopt(now, membership.clone());
             }
             None if is_earlier_key => self.take_over_returned(now, membership),
@@ -236,7 +248,9 @@ impl Fleets {
         let best = basis::choose(now.wall, &fleet.directory.ledger, self.me, sources);
         let is_its = |it: &Membership, notice| it.invitation().key == invitation_of(notice).key;
         // The name of the new machine must not replace the one that the member had.
-        let is_unnamed = held.name == self.default_name && held.name != returned.name;
+        let is_unnamed = (fleet.may_have_lost_store || returned.from >= held.from)
+            && held.name == self.default_name
+            && held.name != returned.name;
         // Callers may have the returned one, and prefer whichever began later.
         let is_behind = returned.from > held.from;
         let notice = best.filter(|best| *best != held.notice() || is_unnamed || is_behind);
@@ -268,6 +282,9 @@ impl Fleets {
         } else {
             if self.fleet_mut(id).application.take().is_some() {
                 self.write(id, Row::Application, None);
+            }
+            if membership.is_confirmed() && self.fleets[&id].may_have_lost_store {
+                self.write(id, Row::Blank, None);
             }
             self.keep(now, membership);
         }
@@ -347,6 +364,13 @@ impl Fleets {
 
 fn invitation_of(notice: &Notice) -> &Invitation {
     notice.invitation().expect("memberships, tokens and confirmations have an invitation")
+}
+
+/// Returns whether a membership has a later confirmation of the invitation that `held` uses.
+fn improves_on(membership: &Membership, held: &Membership) -> bool {
+    membership.is_confirmed()
+        && membership.invitation().key == held.invitation().key
+        && basis::rank(membership.notice()) > basis::rank(held.notice())
 }
 
 /// Returns the name that a confirmation gives its member, whatever the member calls itself.

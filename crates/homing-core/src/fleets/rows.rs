@@ -22,6 +22,7 @@ pub(super) enum Row {
     Administered,
     Left,
     Recovered,
+    Blank,
     Withheld,
 }
 
@@ -39,6 +40,7 @@ impl Row {
             Row::Use(invitation, id) => (b'u', [invitation.0, id.0].concat()),
             Row::Administered => (b'd', Vec::new()),
             Row::Recovered => (b'r', Vec::new()),
+            Row::Blank => (b'b', Vec::new()),
             Row::Withheld => (b'w', Vec::new()),
             Row::Left => (b'x', Vec::new()),
         };
@@ -56,6 +58,7 @@ impl Row {
             (b'u', both) => Row::Use(PublicKey(*both.first_chunk()?), NodeId(*both.last_chunk()?)),
             (b'd', _) => Row::Administered,
             (b'r', _) => Row::Recovered,
+            (b'b', _) => Row::Blank,
             (b'w', _) => Row::Withheld,
             (b'x', _) => Row::Left,
             _ => return None,
@@ -135,6 +138,7 @@ impl Fleets {
         for ledger in notices.into_values().flat_map(Ledger::restore) {
             self.fleets.insert(ledger.id(), Box::new(Fleet::new(ledger)));
         }
+        let mut blank = Vec::new();
         for ((id, row), value) in rows() {
             match (row, self.fleets.get_mut(&id)) {
                 (Row::Left, _) => {
@@ -167,7 +171,13 @@ impl Fleets {
                     }
                 }
                 (Row::Administered, Some(fleet)) => fleet.administered = true,
+                (Row::Blank, _) => blank.push(id),
                 _ => {}
+            }
+        }
+        for id in blank {
+            if let Some(fleet) = self.fleets.get_mut(&id) {
+                fleet.may_have_lost_store = true;
             }
         }
     }
@@ -205,7 +215,7 @@ impl Fleets {
             self.replica_log.note_all();
         }
         let notices = fleet.directory.ledger.notices().map(|notice| Row::Notice(notice.id()));
-        for row in notices.chain([Row::Application, Row::Administered]) {
+        for row in notices.chain([Row::Application, Row::Administered, Row::Blank]) {
             self.write(id, row, None);
         }
         for member in fleet.directory.iter() {

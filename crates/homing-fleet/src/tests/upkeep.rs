@@ -478,3 +478,54 @@ async fn upkeep_locks_nobody_out_lets_nobody_back_and_loses_no_change() {
     println!("{}; {audits} audits, {} hosts", history.log.last().unwrap(), history.next_host - 1);
     assert!(!history.promises.members.is_empty() || history.next_host > 3);
 }
+
+#[tokio::test]
+async fn a_host_that_moves_and_restarts_while_the_relay_is_down_gets_its_membership_back() {
+    for upkeep in ["handover", "close", "retag"] {
+        let mut history = History::begin(1).await;
+        let laptop = history.laptop();
+        laptop.trust_relays(None, None).await.unwrap();
+        history.audit().await;
+        let host = if upkeep == "handover" { history.next_host } else { 1 };
+        let invitation = history.hosts[&1].to_string();
+        let mut assignment = AssignMember::default();
+        assignment.member = id_of(host);
+        assignment.tags = Some(vec!["other".to_owned()]);
+        match upkeep {
+            "handover" => history.replace_administrator(&laptop, 0).await.unwrap(),
+            "close" => laptop.close(&CloseInvitation { fleet: None, invitation }).await.unwrap(),
+            _ => laptop.assign(&assignment).await.unwrap(),
+        };
+        history.audit().await;
+        let terms = || world::with(|world| world.view(host)?.membership.map(|it| it.tags.clone()));
+        let before = terms().unwrap();
+
+        world::with(|world| world.stop(RELAY));
+        world::with(|world| world.wipe(host));
+        for _ in 0..2 {
+            world::with(|world| world.pass(Duration::from_secs(5)));
+            history.boot(host);
+        }
+        history.audit().await;
+        history.check(world::with(|world| world.is_member(host)), upkeep);
+        assert_eq!(terms(), Some(before), "{upkeep}");
+    }
+}
+
+#[tokio::test]
+async fn a_second_token_for_the_same_tags_warns_that_it_undoes_a_retag() {
+    let history = History::begin(1).await;
+    let laptop = history.laptop();
+    let tags = history.hosts[&1].invitation().tags.iter().map(ToString::to_string).collect();
+    let request = InviteRequest { tags, ..Default::default() };
+    let warns = async || {
+        laptop.invite(&request).await.unwrap();
+        laptop.take_delivery().notes.iter().any(|note| note.contains("retagged member"))
+    };
+    assert!(!warns().await);
+    let mut assignment = AssignMember::default();
+    assignment.member = id_of(1);
+    assignment.tags = Some(vec!["other".to_owned()]);
+    laptop.assign(&assignment).await.unwrap();
+    assert!(warns().await);
+}
