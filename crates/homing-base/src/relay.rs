@@ -39,6 +39,12 @@ impl RelayRef {
         rest.split('/').next().unwrap_or(rest)
     }
 
+    /// Returns whether the relay is on this machine's loopback address.
+    #[must_use]
+    pub fn is_loopback(&self) -> bool {
+        self.authority().starts_with("127.0.0.1:")
+    }
+
     /// Returns whether both name the same host and port, even if the pin or another part differs.
     #[doc(hidden)]
     #[must_use]

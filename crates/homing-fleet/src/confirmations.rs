@@ -42,7 +42,7 @@ pub(crate) async fn run(dialer: Dialer, home: Home, relay_fleets: Vec<FleetId>) 
         all.extend(wards::authorities(&dialer, &home, &relay_fleets).await);
         verifiers.update(all).await;
         // A fleet can give a relay its first rule at any time.
-        let has_key = !names.is_empty() || dialer.transport.own_relay().is_some();
+        let may_sign = !names.is_empty() || dialer.transport.own_relay().is_some();
         let mut problems = Vec::new();
         for name in names {
             if let Err(error) = confirm(&dialer, &keyring, name.clone()).await {
@@ -60,7 +60,7 @@ pub(crate) async fn run(dialer: Dialer, home: Home, relay_fleets: Vec<FleetId>) 
         // The monitor's updates cover new keys, and confirmations that fall due with time.
         tokio::select! {
             () = dialer.fleets_refreshed.notified() => {}
-            () = news, if has_key => {}
+            () = news, if may_sign => {}
         }
     }
 }

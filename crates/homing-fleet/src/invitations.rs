@@ -87,6 +87,7 @@ impl Admin<'_> {
         }
         let peers = tickets.iter().map(|text| ticket(text)).collect::<Result<Vec<_>, _>>()?;
         let described = view::invitation(&ledger, &invitation);
+        self.warn_of_undone_assignments(&ledger, &invitation);
         // Members on a relay that is not listed would be cut off from the others. A request does not
         // change a pin, because a script may pass an old one.
         let (mut new, listed) = (request.relays.clone(), ledger.relays());
@@ -106,6 +107,19 @@ impl Admin<'_> {
         self.publish(&ledger).await?;
         let invited = Invited { schema: Schema::new(), token, invitation: described };
         Ok(FullInvited { invited, lasting: period.lasting, added_relays })
+    }
+
+    /// A token for the same tags as an earlier one is usually meant for the hosts that have that one.
+    fn warn_of_undone_assignments(&self, ledger: &Ledger, new: &Invitation) {
+        let mut listed = ledger.invitations().map(|(_, invitation)| invitation);
+        let earlier = listed.find(|it| it.tags == new.tags && !ledger.is_revoked(&it.key));
+        if let Some(earlier) = earlier.filter(|_| ledger.has_assignments()) {
+            self.delivery.lock().notes.push(format!(
+                "a retagged member that is given this token takes its tags again; to keep them, \
+                 extend invitation {} instead",
+                short_key(&earlier.key)
+            ));
+        }
     }
 
     /// Makes an invitation last longer, or its members stay. It never shortens one.

@@ -106,8 +106,7 @@ impl Keyring {
 
     /// Returns whether there is a key that the fleet currently accepts.
     pub(crate) fn can_sign(&self, ledger: &Ledger) -> bool {
-        self.public_key(ledger)
-            .is_some_and(|key| key == ledger.root() || ledger.delegates().any(|(k, _)| *k == key))
+        self.public_key(ledger).is_some_and(|key| ledger.accepts_signer(key))
     }
 
     /// Returns the public half of the key that is stored under the fleet's name.
@@ -242,8 +241,7 @@ impl Keyring {
 
 /// Returns whether a key may do more than confirm members.
 pub(crate) fn may_administer(ledger: &Ledger, key: PublicKey) -> bool {
-    let is_delegate = ledger.delegates().any(|(other, _)| *other == key);
-    key == ledger.root() || (is_delegate && ledger.confirmer_tags(&key).is_none())
+    key == ledger.root() || (ledger.accepts_signer(key) && ledger.confirmer_tags(&key).is_none())
 }
 
 /// Replaces a private file atomically.

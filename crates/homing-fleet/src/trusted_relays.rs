@@ -50,7 +50,7 @@ impl Admin<'_> {
                     format!("relay {} cannot look after the fleet", relay.authority()),
                 )
             };
-            if !relay.url.starts_with("https:") && !relay.authority().starts_with("127.0.0.1:") {
+            if !relay.url.starts_with("https:") && !relay.is_loopback() {
                 return Err(refusal(Code::Usage)
                 .why(
                     "it is reached without TLS, so anyone on the way could send a key of their own",

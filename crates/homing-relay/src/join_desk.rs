@@ -139,8 +139,7 @@ impl JoinDesk {
         }
         let authority = agent.query(move |agent| {
             let ledger = agent.fleet_ledger(fleet)?;
-            let can_sign = key == ledger.root() || ledger.delegates().any(|(it, _)| *it == key);
-            can_sign.then(|| {
+            ledger.accepts_signer(key).then(|| {
                 ledger.authority().map(|it| it.bytes().to_vec().into()).collect::<Vec<ByteVec>>()
             })
         });

@@ -424,6 +424,12 @@ impl Ledger {
         self.delegates.iter()
     }
 
+    /// Returns whether a key is the fleet's present key or a delegate of any kind.
+    #[must_use]
+    pub fn accepts_signer(&self, key: PublicKey) -> bool {
+        key == self.root || self.delegates.contains_key(&key)
+    }
+
     /// Returns the tags that a delegate may confirm, if confirming is all that it can do.
     #[must_use]
     pub fn confirmer_tags(&self, key: &PublicKey) -> Option<&[Name]> {

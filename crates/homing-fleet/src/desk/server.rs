@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use homing_base::fleet::limits::NEVER;
 use homing_base::fleet::{Body, FleetId, Invitation, Ledger, Notice, NoticeId};
 use homing_base::limits::CLOCK_SKEW_MAX;
-use homing_base::{NodeId, Now, PublicKey, Wall};
+use homing_base::{NodeId, Now, Wall};
 use homing_core::fleets::Fleets;
 use minicbor::bytes::ByteVec;
 
@@ -39,14 +39,10 @@ pub fn admit(
     // The relay's own notices go first, so that a second rotation by an old key loses. Dates do not
     // matter here, because a delegation may have been signed while the clock was ahead.
     ledger.merge(NEVER, known.ok_or(Reply::UnknownFleet)?);
-    if !can_sign(&ledger, proof.key) {
+    if !ledger.accepts_signer(proof.key) {
         ledger.merge(NEVER, parse(proof.fleet, &credential.authority));
     }
-    if can_sign(&ledger, proof.key) { Ok(proof.fleet) } else { Err(Reply::UnknownKey) }
-}
-
-fn can_sign(ledger: &Ledger, key: PublicKey) -> bool {
-    key == ledger.root() || ledger.delegates().any(|(delegate, _)| *delegate == key)
+    if ledger.accepts_signer(proof.key) { Ok(proof.fleet) } else { Err(Reply::UnknownKey) }
 }
 
 fn parse(fleet: FleetId, notices: &[ByteVec]) -> Vec<Notice> {

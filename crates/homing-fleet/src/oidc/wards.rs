@@ -40,7 +40,7 @@ fn serves(relay: &RelayRef, listed: &[FleetId], ledger: &Ledger) -> bool {
     if !listed.is_empty() {
         return listed.contains(&ledger.id());
     }
-    relay.authority().starts_with("127.0.0.1:") || ledger.issuers().all(|rule| rule.keys.is_some())
+    relay.is_loopback() || ledger.issuers().all(|rule| rule.keys.is_some())
 }
 
 #[cfg(test)]

@@ -204,6 +204,13 @@ impl Ledger {
         self.marks.get(&subject).copied().max(self.folded(subject)).filter(|at| *at >= self.horizon)
     }
 
+    /// Returns whether any member has been renamed or retagged.
+    #[must_use]
+    pub fn has_assignments(&self) -> bool {
+        let folded = self.snapshots().flat_map(Snapshot::entries).map(|(subject, _)| subject);
+        self.marks.keys().copied().chain(folded).any(|subject| subject.is(Mark::Reassigned))
+    }
+
     /// Measures the ledger against its limits.
     #[must_use]
     pub fn usage(&self) -> Usage {

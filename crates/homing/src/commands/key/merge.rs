@@ -123,9 +123,7 @@ fn plan_fleet(here: &Files, saved: &Files) -> (Action, Files) {
         },
         _ => ours.clone().or_else(|| theirs.clone()),
     };
-    let accepts = |key: PublicKey| {
-        ledger.as_ref().is_none_or(|it| it.root() == key || it.delegates().any(|(k, _)| *k == key))
-    };
+    let accepts = |key: PublicKey| ledger.as_ref().is_none_or(|it| it.accepts_signer(key));
     let (own_key, saved_key) = (signer(here, ledger.as_ref()), signer(saved, ledger.as_ref()));
     let action = match (own_key.map(|it| it.0), saved_key.map(|it| it.0)) {
         (None, _) if here.contains_key(KEY) => return skipped,
