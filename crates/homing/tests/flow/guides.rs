@@ -66,7 +66,7 @@ macro_rules! guides {
 }
 
 guides! {
-    a2a anchoring attestation audit cards console content dns expose fleet_keys fleet_upkeep fleets
+    a2a anchoring attestation audit cards console content dns expose fleet_keys fleets
     forward getting_started handshakes keys lab mcp messages monitoring references registry
     replicas spot tool_rules troubleshooting
 }
