@@ -1,4 +1,4 @@
-//! Tests the gateway with every client listed in `docs/reference/clients.md`.
+//! Tests the gateway with every client listed in `docs/reference/gateway.md`.
 
 use std::io::{BufRead, Read, Write};
 use std::path::PathBuf;

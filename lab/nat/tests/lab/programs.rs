@@ -1,5 +1,5 @@
 //! Runs third-party programs across two NATs: a first tool call, and every client in
-//! `docs/reference/clients.md`.
+//! `docs/reference/gateway.md`.
 //!
 //! The scripts and servers are shared with the loopback tests in `crates/homing/tests`.
 
