@@ -2,7 +2,7 @@
 //!
 //! To prove that a future is `Send`, the compiler walks every type that it holds, and it does so
 //! again for each future. The state of the transport, the streams and the node reaches thousands of
-//! types. Behind a trait object it is walked once; `docs/figures.md` has what that saves.
+//! types. Behind a trait object it is walked once; `docs/design/node.md` has what that saves.
 
 use std::borrow::Borrow;
 use std::fmt;
