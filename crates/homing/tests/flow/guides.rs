@@ -3,7 +3,8 @@
 //! Every `sh` and `console` block runs, line by line. A prompt such as `worker$`, or a comment such
 //! as `# on worker`, names the host; otherwise it is that of the previous command. Each host has its
 //! own `$HOME` and variables, and all share one working directory. A page that links to "trust each
-//! other" begins with [`PAIR`]. Comments in the page say the rest:
+//! other" begins with [`PAIR`], and one that links to "one fleet" with [`FLEET`]. Comments in the page
+//! say the rest:
 //!
 //! | comment | meaning |
 //! |---|---|
@@ -40,6 +41,18 @@ const PAIR: &str = r#"
 <!-- worker$ homing approve planner -->
 <!-- planner$ homing wait trusted worker -->
 "#;
+/// `laptop` administers the fleet `research`. `planner` and `worker` are ordinary members that have
+/// never been linked. Each has its name as its tag, and joined with the file `NAME.token`.
+const FLEET: &str = r#"
+<!-- laptop$ homing up --hostname laptop --relay "$RELAY_URL" -->
+<!-- laptop$ homing fleet create research -->
+<!-- laptop$ homing fleet invite research --tag worker > worker.token -->
+<!-- laptop$ homing fleet invite research --tag planner > planner.token -->
+<!-- worker$ homing up --hostname worker --join ./worker.token -->
+<!-- planner$ homing up --hostname planner --join ./planner.token -->
+"#;
+/// The ends of the links by which a page asks for a set-up.
+const SETUPS: [(&str, &str); 2] = [("trust each other]", PAIR), ("one fleet]", FLEET)];
 /// The ports in the pages. Each is replaced with a free one.
 const PORTS: [&str; 14] = [
     "53", "5353", "5354", "5432", "7400", "7401", "7421", "7422", "8000", "8080", "8545", "9000",
@@ -107,8 +120,10 @@ fn a_page_that_hangs_is_described_by_its_processes_and_daemons() {
 
 fn follow(file: &str) {
     let page = fs::read_to_string(Path::new(ROOT).join(file)).unwrap();
-    let pair = if page.contains("trust each other]") { PAIR } else { "" };
-    let steps = steps(&with_free_ports(&format!("{pair}{page}")));
+    // A page may mention the other arrangement later, so its first link decides.
+    let linked = SETUPS.iter().filter_map(|(link, setup)| Some((page.find(link)?, *setup)));
+    let setup = linked.min().map_or("", |(_, setup)| setup);
+    let steps = steps(&with_free_ports(&format!("{setup}{page}")));
     let Some(tools) = tool_folders(file, &steps) else { return };
     for step in &steps {
         assert!(step.stays_on_this_machine(), "{file} must mark this as not run: {step:?}");
