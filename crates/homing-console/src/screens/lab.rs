@@ -101,7 +101,7 @@ fn report(plan: &Value) -> Markup {
                 &format!("from {} of {} trials", advice["trials"][0], advice["trials"][1])
             ),
             ("Failed lookups", &format!("< {:.2} %", number(&expected["failure_below"]) * 100.0), &basis),
-            ("Median lookup", &millis(expected["latency_p50_ms"].as_f64()), &basis),
+            ("Median DHT lookup", &millis(expected["network_p50_ms"].as_f64().filter(|ms| *ms > 0.0)), &basis),
             ("Upkeep", &format!("{:.0} B/s", number(&expected["upkeep_bytes"])), &"per agent"),
         ]))
         div.columns {

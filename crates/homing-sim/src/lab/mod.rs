@@ -7,6 +7,7 @@ pub mod events;
 pub mod fleet;
 pub mod limits;
 pub mod plan;
+pub mod relays;
 pub mod report;
 pub mod run;
 pub mod strategy;

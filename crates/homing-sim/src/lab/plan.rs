@@ -8,6 +8,7 @@ use std::fmt::Write;
 use serde::{Deserialize, Serialize};
 
 use super::fleet::Fleet;
+use super::relays::RelayPlan;
 use super::run::Job;
 use super::strategy::Strategy;
 use super::table::{Row, rows};
@@ -128,6 +129,10 @@ pub struct Expected {
     pub latency_p50_ms: f64,
     /// The 95th-percentile latency.
     pub latency_p95_ms: f64,
+    /// Fraction of lookups that an agent answers from its own store.
+    pub local_share: f64,
+    /// Median latency of the other lookups.
+    pub network_p50_ms: f64,
     /// Upkeep per agent-second.
     pub upkeep_bytes: f64,
     /// Whether latency and upkeep are extrapolated.
@@ -162,6 +167,8 @@ pub struct Advice {
     pub wish: Requirements,
     /// Fraction of nodes that leave per hour.
     pub turnover_per_hour: f64,
+    /// What the agents need if they are members of a fleet.
+    pub in_fleet: RelayPlan,
     /// The recommended strategy. The default wins a tie.
     pub strategy: Strategy,
     /// The candidates, highest score first.
@@ -248,6 +255,7 @@ impl Requirements {
         Ok(Advice {
             wish: self.clone(),
             turnover_per_hour: turnover,
+            in_fleet: RelayPlan::of(self.agents),
             strategy,
             candidates,
             expected,
@@ -338,7 +346,8 @@ impl Requirements {
                  verify it"
             }
             (true, true) => {
-                "the log is enabled, with trusted peers as witnesses. Anchoring is off because it \
+                "the log is enabled, with trusted peers as witnesses; in a fleet, name some members in \
+                 audit.witnesses. Anchoring is off because it \
                  needs an external service"
             }
             (false, _) => "not required. The log stays enabled because it costs little",
@@ -350,10 +359,14 @@ impl Requirements {
                 "Churn: with a median lifetime of {lifetime}, {percent:.digits$} % of the fleet \
                  leaves per hour ({leaving:.0} of {agents} agents)."
             ),
-            format!("Discovery: use the DHT in {strategy} mode, because {why}."),
+            format!("Discovery without a fleet: use the DHT in {strategy} mode, because {why}."),
             format!("Content: {content}."),
             format!("Audit: {audit}."),
-            "Infrastructure: only the daemons, plus a relay if agents are behind NATs.".into(),
+            format!(
+                "Infrastructure: a fleet needs {}, so that one may fail. Other agents need a relay \
+                 only if they are behind NATs.",
+                RelayPlan::of(agents).phrase()
+            ),
         ]
     }
 
@@ -368,8 +381,10 @@ impl Requirements {
                      Run homing lab compare with more seeds to measure them.";
         let network = "The trials assume 80 ms round trips and no NATs, packet loss or malicious \
                        nodes. Use homing lab simulate to model your own network.";
+        let members = "The trials, scores and settings are about agents without a fleet. To simulate \
+                       members, run homing lab fleet.";
         let size = expected.extrapolated.then_some(size);
-        size.into_iter().chain([rates.into(), network.into()]).collect()
+        size.into_iter().chain([members, rates, network].map(str::to_owned)).collect()
     }
 }
 
@@ -403,8 +418,28 @@ fn expected(agents: usize, rows: &[&Row]) -> Expected {
         failure_below: (bound / lookups.max(1) as f64).min(1.0),
         latency_p50_ms: along(|r| r.latency_p50_ms.mean),
         latency_p95_ms: along(|r| r.latency_p95_ms.mean),
+        local_share: if extrapolated { 0.0 } else { large.local_share },
+        network_p50_ms: along(|r| r.network_p50_ms),
         upkeep_bytes: along(|r| r.upkeep_bytes.mean),
         extrapolated,
+    }
+}
+
+impl Expected {
+    /// Describes the latency. In a small DHT an agent stores many of the records itself, so the
+    /// median of all lookups would promise far less than a round trip.
+    fn latency(&self) -> String {
+        let (percent, median) = (100.0 * self.local_share, self.network_p50_ms);
+        if median <= 0.0 {
+            "Each agent stores nearly all records itself.".to_owned()
+        } else if percent < 10.0 {
+            format!("A lookup takes a median of {median:.0} ms.")
+        } else {
+            format!(
+                "A lookup over the network takes a median of {median:.0} ms; for about \
+                 {percent:.0} % of lookups, the agent stores the record itself."
+            )
+        }
     }
 }
 
@@ -414,16 +449,18 @@ impl Advice {
     pub fn sentence(&self) -> String {
         let references = if self.wish.content { ", keep references on peers" } else { "" };
         let audit = if self.wish.audit { ", enable the audit log" } else { "" };
-        // Round up to avoid reporting "under 0 ms".
-        let half = self.expected.latency_p50_ms.ceil().max(1.0);
         format!(
-            "Run the DHT in {} mode (k = {}, α = {}){references}{audit}. Expect under {:.2} % failed lookups, \
-             a median latency under {half:.0} ms and {:.0} B/s of upkeep per agent.",
+            "As members of a fleet, the agents need {} and no DHT settings: a lookup is one round \
+             trip to a relay.\n\
+             Without a fleet, run the DHT in {} mode (k = {}, α = {}){references}{audit}. Expect \
+             under {:.2} % failed lookups and {:.0} B/s of upkeep per agent. {}",
+            self.in_fleet.phrase(),
             self.settings.mode,
             self.settings.k,
             self.settings.alpha,
             100.0 * self.expected.failure_below,
-            self.expected.upkeep_bytes
+            self.expected.upkeep_bytes,
+            self.expected.latency()
         )
     }
 
@@ -437,6 +474,7 @@ impl Advice {
             self.wish.lifetime,
             100.0 * self.turnover_per_hour
         );
+        text.push_str("# for agents without a fleet; members leave the DHT to their relays\n");
         let (done, all) = self.trials;
         if done < all {
             let _ = writeln!(text, "# only {done} of {all} trials finished");

@@ -74,6 +74,10 @@ pub struct Row {
     pub latency_p50_ms: Mean,
     /// The 95th-percentile latency.
     pub latency_p95_ms: Mean,
+    /// Fraction of successful lookups that the asker answered from its own store.
+    pub local_share: f64,
+    /// Median latency of the other lookups, or 0 if there were none.
+    pub network_p50_ms: f64,
     /// Mean hops per successful lookup.
     pub hops: Mean,
     /// Timeouts per lookup.
@@ -144,6 +148,8 @@ fn row(job: Job, trials: &[&Figures]) -> Row {
         newest: ratio(sum(|f| f.newest), found),
         latency_p50_ms: successful(|f| f.latency_p50_ms),
         latency_p95_ms: successful(|f| f.latency_p95_ms),
+        local_share: successful(local_share).mean,
+        network_p50_ms: known(&network_median).unwrap_or_default().mean,
         hops: successful(|f| f.hops),
         timeouts: all(|f| f.timeouts),
         upkeep_bytes: all(|f| f.upkeep_bytes),
@@ -154,6 +160,16 @@ fn row(job: Job, trials: &[&Figures]) -> Row {
         diverged: sum(|f| usize::from(f.diverged)),
         partial: trials.iter().any(|f| f.partial),
     }
+}
+
+/// Estimates the share of lookups that took no time, from the quantiles.
+fn local_share(figures: &Figures) -> f64 {
+    ratio(figures.latency_ms.iter().filter(|ms| **ms <= 0.0).count(), figures.latency_ms.len())
+}
+
+fn network_median(figures: &Figures) -> Option<f64> {
+    let timed: Vec<f64> = figures.latency_ms.iter().copied().filter(|ms| *ms > 0.0).collect();
+    timed.get(timed.len() / 2).copied()
 }
 
 /// Column headings for [`cells`].

@@ -194,7 +194,7 @@ fn an_interrupted_plan_prints_a_recommendation_from_the_finished_trials() {
     let trials = || std::fs::read_dir(dir.join("trials")).map_or(0, Iterator::count);
     let done = stopped(command.spawn().unwrap(), Signal::SIGINT, trials);
     assert_eq!((done.code, trials()), (130, 2), "the long third trial is abandoned: {done:?}");
-    assert!(done.stdout.contains("Run the DHT") && done.stdout.contains("2 of 6"), "{done:?}");
+    assert!(done.stdout.contains("run the DHT") && done.stdout.contains("2 of 6"), "{done:?}");
 }
 
 #[test]
@@ -264,6 +264,15 @@ fn a_plan_is_a_configuration_that_the_daemon_takes() {
     let interval = home.json(&["config", "get", "dht.republish_interval_seconds"]);
     let value = interval["value"].to_string();
     assert!(done.stdout.contains(value.trim_matches('"')), "{interval} {done:?}");
+}
+
+#[test]
+fn a_small_plan_counts_relays_and_promises_no_lookup_that_is_faster_than_the_network() {
+    let plan = Home::new().json(&["lab", "plan", "--agents", "30", "--lifetime", "2m"]);
+    let (advice, sentence) = (&plan["advice"], plan["recommendation"].as_str().unwrap());
+    assert_eq!(advice["in_fleet"]["relays"], 2);
+    assert!(advice["expected"]["network_p50_ms"].as_f64().unwrap() > 10.0, "{advice}");
+    assert!(sentence.contains("2 relays") && sentence.contains("over the network"), "{sentence}");
 }
 
 #[test]

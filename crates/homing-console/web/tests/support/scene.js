@@ -70,6 +70,6 @@ export function runPlan(page) {
     await page.getByLabel("Time budget").fill("1s");
     await press(page, "Run plan");
     await page.locator("#notice .good").waitFor();
-    assert.match(await page.locator("#screen > .callout").innerText({ timeout: 300_000 }), /Run the DHT in/);
+    assert.match(await page.locator("#screen > .callout").innerText({ timeout: 300_000 }), /run the DHT in/);
   });
 }
