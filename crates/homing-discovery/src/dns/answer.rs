@@ -19,6 +19,7 @@ use homing_api::Code;
 use homing_base::fleet::{MemberName, TagRef};
 use homing_base::{Address, NodeId, Now, Service};
 use homing_core::Agent;
+use homing_core::access::Relation;
 use homing_core::io::{Failure, PeerRef, TrustState};
 use homing_home::config::DnsScope;
 use homing_streams::dialer::Dialer;
@@ -197,6 +198,12 @@ impl Responder {
         }
     }
 
+    /// Returns whether a fleet could know better than this agent who is meant.
+    async fn may_be_member(&self, peer: &PeerRef) -> bool {
+        let Some(known) = self.dialer.agent.view(&peer.to_string()).await else { return true };
+        matches!(peer, PeerRef::Name(_)) && known.trust.relation == Relation::Member
+    }
+
     /// Looks up a peer within the configured scope.
     async fn find(&self, peer: PeerRef, zone: Zone) -> Result<ResolvedAgent, Reply> {
         if self.scope == DnsScope::All || matches!(peer, PeerRef::Member(_)) {
@@ -204,10 +211,8 @@ impl Responder {
             let command =
                 homing_core::Command::Resolve { peer: peer.clone(), timeout: RESOLVE_MAX };
             let _ = self.dialer.agent.raw_command(command).await;
-        } else if let PeerRef::Name(name) = &peer
-            && self.dialer.agent.holder(name.as_str()).await.is_none()
-        {
-            // A member knows only the members that it has needed.
+        } else if self.may_be_member(&peer).await {
+            // A member knows only the members that it has needed, and a name can change hands.
             let _ = self.dialer.agent.ask_fleets(&peer).await;
         }
         let now = self.dialer.agent.now();
