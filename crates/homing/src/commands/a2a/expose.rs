@@ -57,7 +57,9 @@ pub(super) async fn run(session: &Session, args: &ExposeArgs) -> Outcome {
         warn_about_unserved(client, card, args.name.as_str()).await;
         warn_about_other_ports(card, &origin);
     }
-    report(session, exposed, published, card.as_ref());
+    let info = client.info().await?;
+    let own = info.name.map_or_else(|| info.address.to_string(), |name| name.to_string());
+    report(session, &own, exposed, published, card.as_ref());
     Ok(OK)
 }
 
@@ -76,7 +78,13 @@ fn warn_about_other_ports(card: &Card, origin: &Url) {
     }
 }
 
-fn report(session: &Session, exposed: Exposed, published: Option<bool>, card: Option<&Card>) {
+fn report(
+    session: &Session,
+    own: &str,
+    exposed: Exposed,
+    published: Option<bool>,
+    card: Option<&Card>,
+) {
     let offered = ExposedAgent {
         schema: "homing.a2a_exposed/v1",
         changed: exposed.changed || published == Some(true),
@@ -97,9 +105,7 @@ fn report(session: &Session, exposed: Exposed, published: Option<bool>, card: Op
         super::SERVICE => String::new(),
         name => format!(" --service {name}"),
     };
-    session
-        .out
-        .advise(&format!("trusted peers can run: homing a2a call THIS-AGENT{flag} 'a question'"));
+    session.out.advise(&format!("others can run: homing a2a call {own}{flag} 'a question'"));
 }
 
 /// Returns the origin to expose; exposing only a path would hide the interfaces in the card.

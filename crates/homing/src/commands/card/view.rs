@@ -236,7 +236,13 @@ async fn through_tunnel(
         return Ok(client.card().await?.text.into_bytes());
     }
     let id = record.peer.node_id.to_string();
-    let stream = client.connect(&id, Service::CARD, session.answer_timeout()).await?;
+    // The record's owner is dialled, but an error speaks of the name that the user knows.
+    let stream = client.connect(&id, Service::CARD, session.answer_timeout()).await;
+    let stream = stream.map_err(|mut error| {
+        error.message = error.message.replace(&id, peer);
+        error.hint = error.hint.map(|hint| hint.replace(&id, peer));
+        error
+    })?;
     let path = if path.is_empty() { WELL_KNOWN_PATH } else { path };
     let io = Box::new(stream.io);
     let answer = wire::exchange(io, &id, path, &Validators::default()).await;
