@@ -240,6 +240,9 @@ items! {
     "audit_witness_failed" Warning after 0, None,
         "an external witness is not cosigning the audit log",
         "check audit.witnesses in: " HOMING " config list";
+    "audit_witness_behind" Warning after 10, None,
+        "a member has not cosigned the latest entries of the audit log",
+        "it is asked again automatically; check audit.witnesses in: " HOMING " config list";
     "audit_keeper_behind" Warning after 10, None,
         "a keeper lacks entries of the audit log",
         "the upload is retried automatically; check audit.keepers in: " HOMING " config list";

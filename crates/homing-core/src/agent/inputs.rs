@@ -209,6 +209,7 @@ impl Agent {
             Command::Messages(command) => self.part::<MailState>().on_command(command),
             Command::Reference(command) => self.part::<ReferenceState>().on_command(command),
             Command::Cosign(submission) => self.part::<WitnessState>().cosign(&submission),
+            Command::Witness { slot, peer } => self.part::<WitnessState>().appoint(slot, peer),
             Command::Keeper { peer, link, message } => {
                 self.part::<KeeperState>().send_to(peer, link, &message)
             }

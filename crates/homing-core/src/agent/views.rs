@@ -384,6 +384,12 @@ impl Agent {
         self.state.witness.machine.up().collect()
     }
 
+    /// Returns how many entries of this agent's log a linked witness has cosigned.
+    #[must_use]
+    pub fn cosigned_by(&self, witness: NodeId) -> Option<u64> {
+        self.state.witness.machine.cosigned_by(witness)
+    }
+
     /// Returns the checkpoints that this node has cosigned for `owner`.
     #[must_use]
     pub fn witnessed(&self, owner: NodeId) -> Vec<LogEvidence> {

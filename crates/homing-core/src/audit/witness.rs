@@ -246,6 +246,12 @@ impl Witness {
         self.up.keys().copied()
     }
 
+    /// Returns how many entries of the local log a connected witness has cosigned, once known.
+    #[must_use]
+    pub fn cosigned_by(&self, witness: NodeId) -> Option<u64> {
+        self.own.as_ref()?.witnesses.get(&witness)?.holds
+    }
+
     /// Asks which checkpoint a peer holds, and again after `delay` if it has not answered. A peer
     /// drops the query or its answer while it does not yet see the trust or the link as we do.
     fn query(&mut self, now: Now, peer: NodeId, delay: Duration) {

@@ -219,6 +219,13 @@ pub enum Command {
     /// Cosigns a log head submitted to this node's registry if it is consistent with the previous
     /// one.
     Cosign(Box<Submission>),
+    /// Makes a member a witness of this agent's log whenever the two are linked.
+    Witness {
+        /// Its position in the settings. It replaces the member that had the same name before.
+        slot: usize,
+        /// The member.
+        peer: NodeId,
+    },
     /// Sends a request or reply about copies of logs; nothing changes if there is no link.
     Keeper {
         /// The receiver.

@@ -9,6 +9,8 @@ use std::time::Duration;
 use homing_core::audit::NoteKey;
 use homing_core::audit::limits::EXTERNAL_WITNESSES_MAX;
 use homing_core::audit::note::KeyType;
+use homing_core::io::PeerRef;
+use homing_system::spelling;
 
 use super::error::ConfigError;
 use super::layers::{Layers, duration, one_of};
@@ -62,12 +64,24 @@ pub enum AnchorKind {
     Rfc3161,
 }
 
+/// An entry of `audit.witnesses`.
+pub(super) enum Witness {
+    External,
+    Peer(PeerRef),
+}
+
 impl Layers {
-    pub(super) fn anchor(&self) -> Result<Option<AnchorConfig>, ConfigError> {
-        if self.list(WITNESSES, witness)?.len() > EXTERNAL_WITNESSES_MAX {
+    pub(super) fn witnesses(&self) -> Result<Vec<Witness>, ConfigError> {
+        let witnesses = self.list(WITNESSES, any_witness)?;
+        if witnesses.len() > EXTERNAL_WITNESSES_MAX {
             let why = format!("at most {EXTERNAL_WITNESSES_MAX} witnesses are supported");
             return Err(self.refuse(WITNESSES, why));
         }
+        Ok(witnesses)
+    }
+
+    pub(super) fn anchor(&self) -> Result<Option<AnchorConfig>, ConfigError> {
+        self.witnesses()?;
         let kind = self.maybe("audit.anchor.kind", one_of(KINDS))?;
         let path = |name| self.maybe(name, |text: &str| Ok(PathBuf::from(text)));
         let number = |name, least, most| self.number(name, least, most);
@@ -99,6 +113,14 @@ pub fn witnesses(settings: &[Setting]) -> Vec<(String, NoteKey)> {
         Some(Value::List(list)) => list.iter().filter_map(|text| witness(text).ok()).collect(),
         _ => Vec::new(),
     }
+}
+
+fn any_witness(text: &str) -> Result<Witness, String> {
+    if text.contains('#') {
+        return witness(text).map(|_| Witness::External);
+    }
+    let peer = spelling::peer(text).parse().map(Witness::Peer);
+    peer.map_err(|_| "expected URL#VKEY, or the name of a member".into())
 }
 
 fn witness(text: &str) -> Result<(String, NoteKey), String> {

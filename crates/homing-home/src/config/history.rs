@@ -5,6 +5,7 @@ use homing_base::fleet::FleetId;
 use homing_core::io::PeerRef;
 use homing_system::spelling;
 
+use super::anchor::Witness;
 use super::error::ConfigError;
 use super::layers::{Layers, parsed};
 use crate::machine;
@@ -22,6 +23,8 @@ pub struct HistoryConfig {
     pub keepers: Vec<Keeper>,
     /// Whether no keeper is set, so that a relay that looks after a fleet of this agent is one.
     pub follows_fleet: bool,
+    /// The agents that `audit.witnesses` names.
+    pub witnesses: Vec<PeerRef>,
     /// What the first entry calls this host.
     pub place: Option<String>,
     /// Whether this node accepts copies.
@@ -65,8 +68,13 @@ impl Layers {
             bytes_max: bytes("audit.keep_bytes_max")?,
         };
         let (place, keep) = (self.maybe("audit.place", place)?, self.bool("audit.keep"));
+        let witnesses = self.witnesses()?.into_iter().filter_map(|witness| match witness {
+            Witness::Peer(peer) => Some(peer),
+            Witness::External => None,
+        });
         Ok(HistoryConfig {
             keepers,
+            witnesses: witnesses.collect(),
             follows_fleet: !self.is_set(KEEPERS),
             place,
             keep,

@@ -38,7 +38,11 @@ impl Layers {
                 format!("at most {SEEDS_MAX} peers and relays are used"),
             ),
             ("audit.anchor.kind", no_log(anchor.is_some()), needs_log.clone()),
-            ("audit.witnesses", no_log(!anchor::witnesses(&self.settings()).is_empty()), needs_log),
+            (
+                "audit.witnesses",
+                no_log(self.witnesses().is_ok_and(|all| !all.is_empty())),
+                needs_log,
+            ),
             (
                 "audit.anchor.mode",
                 anchor.is_some_and(|anchor| anchor.updates && anchor.kind != AnchorKind::Evm),

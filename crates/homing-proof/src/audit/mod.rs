@@ -8,6 +8,7 @@
 pub mod error;
 pub mod history;
 pub mod marks;
+mod member_witnesses;
 #[cfg(feature = "anchors")]
 pub(crate) mod witnesses;
 

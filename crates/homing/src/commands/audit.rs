@@ -248,6 +248,12 @@ fn prove(session: &Session, id: u64, to: Option<&Path>) -> Outcome {
             save(path, &json)?;
             view::proof(session, id, path, &bundle);
             output::inform(&format!("check it: {HOMING} verify {}", path.display()));
+            if bundle.witnesses.is_empty() {
+                session.out.advise(&format!(
+                    "note: no peer has cosigned it; in a fleet, name a member that will: \
+                     {HOMING} config set audit.witnesses NAME"
+                ));
+            }
         }
     }
     Ok(OK)

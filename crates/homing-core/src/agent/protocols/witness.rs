@@ -1,6 +1,10 @@
 //! Connects [`crate::audit::witness`] to the agent; connected trusted peers witness each other's
 //! logs.
+//!
+//! A member of a fleet links to thousands in passing, so it asks only the members that its settings
+//! name. It cosigns for any member that asks.
 
+use std::collections::BTreeMap;
 use std::mem::take;
 
 use homing_base::{Mono, NodeId};
@@ -23,6 +27,8 @@ pub(crate) struct WitnessState {
     pub machine: Witness,
     /// The owners of the logs that were known to be forked at the start.
     forked: Vec<NodeId>,
+    /// The members that the settings name as witnesses, by their position there.
+    appointed: BTreeMap<usize, NodeId>,
     up: Partners<LinkId>,
     /// The machine's deadline, which takes a pass over its witnesses to find.
     wakeup: Option<Mono>,
@@ -34,6 +40,7 @@ impl WitnessState {
         Self {
             machine: Witness::new(key, take(&mut stored.heads), take(&mut stored.forks)),
             forked,
+            appointed: BTreeMap::new(),
             up: Partners::new(link_to),
             wakeup: None,
         }
@@ -74,12 +81,16 @@ impl Part for Context<'_, WitnessState> {
 impl Protocol for Context<'_, WitnessState> {
     fn on_message(&mut self, link: LinkId, peer: NodeId, bytes: &[u8]) {
         let now = self.now;
-        if !self.is_active() || !self.has_handshake(peer) {
+        if !self.is_active() || !(self.has_handshake(peer) || self.fleets.is_contact(peer)) {
             return;
         }
         let Ok(message) = WitnessMessage::decode(bytes) else {
             return self.emit(Change::GarbageReceived(link));
         };
+        let is_request = matches!(message, WitnessMessage::Query(_) | WitnessMessage::Submit(_));
+        if !is_request && !is_witness(self, peer) {
+            return;
+        }
         self.own().up.touch(peer);
         self.maintain();
         self.own().machine.on_message(now, peer, message);
@@ -96,6 +107,16 @@ impl Context<'_, WitnessState> {
             LogEvent::Proof { witness, head, proof } => machine.on_proof(witness, &head, proof),
         }
         self.pump();
+    }
+
+    /// Makes a member a witness, in place of the one that had this position in the settings.
+    pub(crate) fn appoint(&mut self, slot: usize, peer: NodeId) -> Outcome {
+        let WitnessState { appointed, up, .. } = self.own();
+        let before = appointed.insert(slot, peer);
+        for peer in before.into_iter().chain([peer]) {
+            up.touch(peer);
+        }
+        Ok(Answer::Done { changed: before != Some(peer) })
     }
 
     /// Cosigns a head submitted over HTTP; the reply follows the write that stores the head.
@@ -171,5 +192,10 @@ impl Context<'_, WitnessState> {
 
 fn link_to(state: &State, peer: NodeId) -> Option<LinkId> {
     let link = state.connections.usable_link(peer)?;
-    state.has_handshake(peer).then_some(link.id)
+    is_witness(state, peer).then_some(link.id)
+}
+
+fn is_witness(state: &State, peer: NodeId) -> bool {
+    let is_appointed = || state.witness.appointed.values().any(|other| *other == peer);
+    state.has_handshake(peer) || (is_appointed() && state.fleets.is_contact(peer))
 }

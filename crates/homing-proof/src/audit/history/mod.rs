@@ -30,7 +30,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use self::exchange::Exchange;
-use super::AuditLog;
+use super::{AuditLog, member_witnesses};
 
 /// How long a new log waits for an answer before it writes its first entry.
 const FIRST_ENTRY_WAIT: Duration = Duration::from_secs(3);
@@ -91,6 +91,7 @@ impl History {
             config,
         });
         agent.spawn(history.clone().serve(requests));
+        member_witnesses::spawn(audit, agent, &history.config.witnesses);
         if !history.config.keepers.is_empty() || history.config.follows_fleet {
             agent.spawn(history.clone().upload(audit.head()));
             let (calls, history) = (calls.clone(), history.clone());

@@ -1,0 +1,102 @@
+//! Links to the members in `audit.witnesses` whenever the log has grown.
+//!
+//! Members have no standing links. Once there is one, the core has the checkpoint cosigned, and the
+//! link closes like any other that is idle.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use homing_base::Service;
+use homing_control::agent::AgentHandle;
+use homing_core::audit::{Checkpoint, SignedNote};
+use homing_core::io::PeerRef;
+use homing_core::{Answer, Command, Failure};
+use homing_home::health::Health;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use super::AuditLog;
+
+/// The pause after a round. It doubles with each failure.
+const PAUSE: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_secs(60);
+const LINK_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time allowed for a cosignature. An idle link closes soon after it.
+const COSIGN_TIMEOUT: Duration = Duration::from_secs(8);
+const POLL: Duration = Duration::from_millis(200);
+
+/// One witness, at its position in the settings.
+struct Witness {
+    slot: usize,
+    name: PeerRef,
+    agent: AgentHandle,
+    health: Arc<Health>,
+    /// Why each witness is behind, for their common health item.
+    causes: Arc<Mutex<BTreeMap<usize, String>>>,
+}
+
+/// Starts one task for each witness, so that one that is away does not delay the others.
+pub(super) fn spawn(audit: &AuditLog, agent: &AgentHandle, names: &[PeerRef]) {
+    let causes = Arc::new(Mutex::default());
+    for (slot, name) in names.iter().cloned().enumerate() {
+        let health = audit.backlog.health.clone();
+        let witness = Witness { slot, name, agent: agent.clone(), health, causes: causes.clone() };
+        agent.spawn(witness.follow(audit.head()));
+    }
+}
+
+impl Witness {
+    /// The first round does not wait for an entry, because the log waits for its witnesses.
+    async fn follow(self, mut head: watch::Receiver<Option<SignedNote>>) {
+        let mut pause = PAUSE;
+        loop {
+            let note = head.borrow_and_update().clone();
+            let latest = note.and_then(|note| Checkpoint::parse(&note.text).ok());
+            let cause = self.cosign(latest.map_or(0, |latest| latest.size)).await.err();
+            let has_failed = cause.is_some();
+            self.report(cause);
+            pause = if has_failed { (pause * 2).min(PAUSE_MAX) } else { PAUSE };
+            sleep(pause).await;
+            if !has_failed && head.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Links to the name's present holder, and waits until it has cosigned `size` entries.
+    async fn cosign(&self, size: u64) -> Result<(), String> {
+        // No grant or policy excludes this service, and only the link is used.
+        let service = Service::CARD.parse().expect("a service name");
+        let connect = Command::Connect { peer: self.name.clone(), service, timeout: LINK_TIMEOUT };
+        let peer = match self.agent.raw_command(connect).await.map_err(|error| error.message)? {
+            Ok(Answer::Connected { peer, .. }) => peer,
+            Ok(other) => return Err(format!("unexpected answer: {other:?}")),
+            // All members may share one list, which then names the witnesses themselves too.
+            Err(Failure::Myself) => return Ok(()),
+            Err(failure) => {
+                return Err(self.agent.explain(&self.name.to_string(), &failure).await.message);
+            }
+        };
+        let _ = self.agent.raw_command(Command::Witness { slot: self.slot, peer }).await;
+        let cosigned = async {
+            let held = || self.agent.query(move |agent| agent.cosigned_by(peer).unwrap_or(0));
+            while held().await.is_ok_and(|held| held < size) {
+                sleep(POLL).await;
+            }
+        };
+        timeout(COSIGN_TIMEOUT, cosigned).await.map_err(|_| {
+            "it does not cosign; it may run an earlier version or witness too many logs".to_owned()
+        })
+    }
+
+    fn report(&self, cause: Option<String>) {
+        let mut causes = self.causes.lock();
+        match cause {
+            Some(cause) => causes.insert(self.slot, format!("{}: {cause}", self.name)),
+            None => causes.remove(&self.slot),
+        };
+        self.health.set_all("audit_witness_behind", causes.values().cloned());
+    }
+}
