@@ -51,9 +51,9 @@ pub use fleets::{
 pub use gossip::{GossipSettings, GossipStats, GossipView};
 pub use links::{DialError, DialTarget, Door, EndpointFacts, LinkUp};
 pub use messages::{
-    Draft, Envelope, FileOffer, FileSource, InboxId, Incoming, MessageCommand, MessageEvent,
-    MessageKind, MessageSummary, MessageWrite, MessagesView, Obstacle, Outgoing, OutgoingState,
-    Placement, StoredMessages, StoredReceipt, Stranded, Subscription, Verdict,
+    Addressee, Draft, Envelope, FileOffer, FileSource, InboxId, Incoming, MessageCommand,
+    MessageEvent, MessageKind, MessageSummary, MessageWrite, MessagesView, Obstacle, Outgoing,
+    OutgoingState, Placement, StoredMessages, StoredReceipt, Stranded, Subscription, Verdict,
 };
 pub use ports::{PortCounts, PortEvent, PortRequest};
 pub use references::{

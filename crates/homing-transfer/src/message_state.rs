@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use homing_api::ApiError;
 use homing_base::{MessageId, NodeId, Topic};
@@ -25,6 +26,8 @@ const ARRIVALS_MAX: usize = 1_024;
 const OUTCOMES_MAX: usize = 256;
 /// The size at which a follower prunes its set of shown messages.
 const SHOWN_MAX: usize = 32_768;
+/// How often a follower of one sender checks who has that name now. It asks nobody else.
+const HOLDER_CHECK: Duration = Duration::from_secs(1);
 
 /// How the delivery of a sent message ended.
 #[derive(Clone, Copy, Debug)]
@@ -46,6 +49,8 @@ pub struct MessageState {
     pub offered: tokio::sync::Notify,
     /// Wakes the task that moves messages for a tag to other members.
     pub sent_to_tag: tokio::sync::Notify,
+    /// Keeps an older list of topics from overtaking a newer one.
+    syncing: tokio::sync::Mutex<()>,
     state: Mutex<State>,
 }
 
@@ -54,8 +59,8 @@ struct State {
     outcomes: VecDeque<Outcome>,
     /// Bytes of files that peers have fetched in this run.
     fetched: BTreeMap<MessageId, u64>,
-    /// How many followers each topic has.
-    followers: BTreeMap<Topic, usize>,
+    /// How many followers each topic has, by the publisher that they have named.
+    followers: BTreeMap<(Topic, Option<NodeId>), usize>,
     /// Inbox follower counts by sender filter; `None` matches all senders.
     readers: BTreeMap<Option<NodeId>, usize>,
     /// Files requested in this run, which are downloaded regardless of size.
@@ -70,13 +75,17 @@ impl MessageState {
             arrivals: broadcast::Sender::new(ARRIVALS_MAX),
             offered: tokio::sync::Notify::new(),
             sent_to_tag: tokio::sync::Notify::new(),
+            syncing: tokio::sync::Mutex::default(),
             state: Mutex::default(),
         }
     }
 
-    /// Tells the core which topics have followers now.
+    /// Tells the core which topics have followers now, and whom they listen to.
     async fn sync_topics(&self) -> Result<(), ApiError> {
-        let topics = self.state().followers.keys().cloned().collect();
+        let _in_order = self.syncing.lock().await;
+        let (topics, publishers): (Vec<_>, Vec<_>) = self.state().followers.keys().cloned().unzip();
+        let publishers = MessageCommand::ListenTo(publishers.into_iter().flatten().collect());
+        self.agent.command("the topics", Command::Messages(publishers)).await?;
         self.agent.command("the topics", Command::Messages(MessageCommand::Listen(topics))).await?;
         Ok(())
     }
@@ -181,11 +190,13 @@ impl InboxFilter {
 pub struct Follower {
     message_state: Arc<MessageState>,
     filter: InboxFilter,
+    /// What the user calls the sender in the filter. A member's name can pass to another agent.
+    sender: Option<String>,
     arrivals: broadcast::Receiver<Arc<Incoming>>,
     ready: VecDeque<Incoming>,
     shown: BTreeSet<u64>,
-    _listening: Option<TopicGuard>,
-    _reading: Option<ReaderGuard>,
+    listening: Option<TopicGuard>,
+    reading: Option<ReaderGuard>,
 }
 
 impl Follower {
@@ -194,24 +205,41 @@ impl Follower {
     pub async fn begin(
         message_state: &Arc<MessageState>,
         filter: InboxFilter,
+        sender: Option<&str>,
     ) -> Result<Self, ApiError> {
-        let listening = match filter.topic.clone() {
-            Some(topic) => Some(TopicGuard::begin(message_state, topic).await?),
-            None => None,
-        };
-        let reading =
-            filter.topic.is_none().then(|| ReaderGuard::begin(message_state, filter.from));
         let mut follower = Self {
             message_state: message_state.clone(),
             filter,
+            sender: sender.map(str::to_owned),
             arrivals: message_state.arrivals.subscribe(),
             ready: VecDeque::new(),
             shown: BTreeSet::new(),
-            _listening: listening,
-            _reading: reading,
+            listening: None,
+            reading: None,
         };
-        follower.read_inbox().await?;
+        follower.apply_filter().await?;
         Ok(follower)
+    }
+
+    /// Asks for what the filter matches, and takes what has already arrived.
+    async fn apply_filter(&mut self) -> Result<(), ApiError> {
+        let (state, from) = (&self.message_state, self.filter.from);
+        match self.filter.topic.clone() {
+            Some(topic) => self.listening = Some(TopicGuard::begin(state, (topic, from)).await?),
+            None => self.reading = Some(ReaderGuard::begin(state, from)),
+        }
+        self.read_inbox().await
+    }
+
+    /// Turns to the agent that has the sender's name now.
+    async fn follow_name(&mut self) -> Result<(), ApiError> {
+        let Some(name) = &self.sender else { return Ok(()) };
+        let holder = self.message_state.agent.holder(name).await;
+        if holder.is_none() || holder == self.filter.from {
+            return Ok(());
+        }
+        self.filter.from = holder;
+        self.apply_filter().await
     }
 
     /// Returns the next message, or `None` when the node has stopped.
@@ -223,9 +251,16 @@ impl Follower {
             let arrived = tokio::select! {
                 arrived = self.arrivals.recv() => arrived,
                 _ = self.message_state.agent.ended() => return None,
+                () = tokio::time::sleep(HOLDER_CHECK), if self.sender.is_some() => {
+                    self.follow_name().await.ok()?;
+                    continue;
+                }
             };
             match arrived {
                 Ok(message) => {
+                    if self.filter.from != Some(message.from) {
+                        self.follow_name().await.ok()?;
+                    }
                     if self.filter.matches(&message) && self.shown.insert(message.number) {
                         self.ready.push_back((*message).clone());
                     }
@@ -280,16 +315,20 @@ impl Drop for ReaderGuard {
 /// Keeps a topic subscribed until it is dropped.
 struct TopicGuard {
     message_state: Arc<MessageState>,
-    topic: Topic,
+    /// The topic, and the publisher if only one is wanted.
+    wish: (Topic, Option<NodeId>),
     /// Allows the guard to be dropped outside the runtime.
     runtime: Handle,
 }
 
 impl TopicGuard {
-    async fn begin(message_state: &Arc<MessageState>, topic: Topic) -> Result<Self, ApiError> {
-        *message_state.state().followers.entry(topic.clone()).or_default() += 1;
+    async fn begin(
+        message_state: &Arc<MessageState>,
+        wish: (Topic, Option<NodeId>),
+    ) -> Result<Self, ApiError> {
+        *message_state.state().followers.entry(wish.clone()).or_default() += 1;
         let listening =
-            Self { message_state: message_state.clone(), topic, runtime: Handle::current() };
+            Self { message_state: message_state.clone(), wish, runtime: Handle::current() };
         listening.message_state.sync_topics().await?;
         Ok(listening)
     }
@@ -299,10 +338,10 @@ impl Drop for TopicGuard {
     fn drop(&mut self) {
         let message_state = &self.message_state;
         let mut state = message_state.state();
-        if let Some(count) = state.followers.get_mut(&self.topic) {
+        if let Some(count) = state.followers.get_mut(&self.wish) {
             *count -= 1;
             if *count == 0 {
-                state.followers.remove(&self.topic);
+                state.followers.remove(&self.wish);
                 let message_state = self.message_state.clone();
                 self.runtime.spawn(async move { drop(message_state.sync_topics().await) });
             }

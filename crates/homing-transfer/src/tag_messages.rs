@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use homing_api::ApiError;
+use homing_api::{ApiError, Code};
 use homing_base::fleet::TagRef;
 use homing_base::{NodeId, Service};
 use homing_core::io::{MessageCommand, PeerRef, Stranded};
@@ -27,18 +27,48 @@ const PAUSE_STEP: Duration = Duration::from_millis(250);
 /// The longest pause while a message for a tag is undelivered.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
-/// Chooses a member other than `except`, and prefers one that answers now: a message that is
-/// transmitted to a dead member has to wait for that member.
+/// Chooses the member for a new message. If none runs, the message waits for one that has stopped,
+/// and [`redirect`] gives it to the first that starts.
 ///
 /// # Errors
-/// Those of [`Dialer::choose_replica`], such as when no replica runs.
+/// Those of [`Dialer::choose_replica`], such as when no member has the tag.
 #[boxed]
-pub async fn choose_recipient(
+pub async fn first_recipient(dialer: &Dialer, tag: &TagRef) -> Result<NodeId, ApiError> {
+    // A call would wait for a successor here, which a message can do in the outbox.
+    if dialer.running_members(tag, &message_service()).await.is_empty()
+        && let Some(member) = any_member(dialer, tag).await
+    {
+        return Ok(member);
+    }
+    match choose_recipient(dialer, tag, None).await {
+        Err(error) if error.code == Code::PeerOffline => any_member(dialer, tag).await.ok_or(error),
+        chosen => chosen,
+    }
+}
+
+/// Returns the healthiest member that may get the message, even if it has stopped.
+async fn any_member(dialer: &Dialer, tag: &TagRef) -> Option<NodeId> {
+    let service = Some(message_service());
+    let list = Command::Replicas { tag: tag.clone(), service, timeout: Duration::ZERO };
+    let Ok(Ok(Answer::Replicas(members))) = dialer.agent.raw_command(list).await else {
+        return None;
+    };
+    members.into_iter().min_by_key(|member| member.health).map(|member| member.peer)
+}
+
+fn message_service() -> Service {
+    Service::MESSAGE.parse().expect("a service name")
+}
+
+/// Chooses a member other than `except`, and prefers one that answers now: a message that is
+/// transmitted to a dead member has to wait for that member.
+#[boxed]
+async fn choose_recipient(
     dialer: &Dialer,
     tag: &TagRef,
     except: Option<NodeId>,
 ) -> Result<NodeId, ApiError> {
-    let service: Service = Service::MESSAGE.parse().expect("a service name");
+    let service = message_service();
     let mut avoid = Vec::from_iter(except);
     let first = dialer.choose_replica(tag, Some(&service), &avoid, CHOICE_TIMEOUT).await?;
     let mut peer = first;

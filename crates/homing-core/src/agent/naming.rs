@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use homing_base::fleet::MemberName;
 use homing_base::{Name, NodeId, Now};
 
 use super::access::Relation;
@@ -50,6 +51,21 @@ pub(super) fn member(
         return Ok(None);
     }
     fleets.resolve(now, fleet_of(reference), &lookup_key(reference))
+}
+
+/// Returns the full name in a fleet by which a reference means `peer`.
+pub(super) fn member_name(state: &State, reference: &PeerRef, peer: NodeId) -> Option<MemberName> {
+    let (now, fleets) = (state.now, &state.fleets.machine);
+    let key = lookup_key(reference);
+    let LookupKey::Name(member) = &key else { return None };
+    if is_personal(state, now, reference) {
+        return None;
+    }
+    let ledgers = fleets.ids(fleet_of(reference)).filter_map(|id| fleets.ledger(id));
+    let fleet = ledgers
+        .map(|ledger| ledger.name())
+        .find(|fleet| fleets.resolve(now, Some(fleet), &key).is_ok_and(|it| it == Some(peer)))?;
+    Some(MemberName { member: member.clone(), fleet: fleet.clone() })
 }
 
 /// Returns whether the reference is an alias, or is tied to a peer that is trusted pairwise.

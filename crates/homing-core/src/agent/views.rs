@@ -483,6 +483,11 @@ impl Agent {
         self.state.mail.machine.outgoing(id)
     }
 
+    /// Iterates over the undelivered messages that the next run will send.
+    pub fn saved_outbox(&self) -> impl Iterator<Item = &Outgoing> {
+        self.state.mail.machine.saved_outbox()
+    }
+
     /// Returns what this agent knows to be in the way of an undelivered message.
     #[must_use]
     pub fn obstacle(&self, now: Now, message: &Outgoing) -> Option<Obstacle> {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use homing_base::fleet::TagRef;
+use homing_base::fleet::{MemberName, TagRef};
 use homing_base::{MessageId, NodeId, Topic, Wall, cbor};
 use minicbor::{Decode, Encode};
 
@@ -74,10 +74,19 @@ pub struct InboxId(#[n(0)] pub u64);
 pub enum Placement {
     /// It is undelivered, and can go to this recipient only.
     Fixed,
-    /// It cannot have arrived, so any member with this tag may get it instead.
-    Movable(TagRef),
+    /// It cannot have arrived, so another member that fits may get it instead.
+    Movable(Addressee),
     /// It was delivered to this inbox, and is kept as a copy until a program has taken it.
     Delivered(InboxId),
+}
+
+/// What a message was sent to, if that can mean another member later.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Addressee {
+    /// Any member with this tag.
+    Tag(TagRef),
+    /// Whichever member holds this name.
+    Name(MemberName),
 }
 
 /// A message for a tag whose member is away or draining, and which cannot have arrived.
@@ -335,6 +344,8 @@ pub enum MessageCommand {
     },
     /// Replaces the list of topics with live subscribers.
     Listen(Vec<Topic>),
+    /// Replaces the list of publishers that a live subscriber has asked for by name.
+    ListenTo(Vec<NodeId>),
     /// Adds or removes a durable subscription.
     Keep(Topic, bool),
     /// Sends an event to all subscribers.

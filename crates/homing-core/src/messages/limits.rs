@@ -79,6 +79,8 @@ pub const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 pub const CALL: Duration = Duration::from_secs(20);
 /// How long a link is needed after a report, which is enough to notice that it was dead.
 pub const CALL_LINKED: Duration = Duration::from_secs(5);
+/// How long some members are dialled before others get their turn, if messages wait for too many.
+pub const TURN: Duration = Duration::from_secs(10);
 /// The first interval between lookups of the recipients of copies, which then doubles.
 pub const LOOK_FIRST: Duration = Duration::from_secs(30);
 /// The longest interval between those lookups.

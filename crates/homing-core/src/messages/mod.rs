@@ -24,13 +24,14 @@ mod tests;
 
 use std::collections::{BTreeSet, VecDeque};
 
+use homing_base::fleet::MemberName;
 use homing_base::{InstanceId, MessageId, Mono, NodeId, Now, Topic};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
 use crate::io::{
-    Draft, Envelope, InboxId, Incoming, MessageEvent, MessageKind, MessageWrite, MessagesView,
-    Outgoing, OutgoingState, Placement, StoredMessages, Stranded, Verdict,
+    Addressee, Draft, Envelope, InboxId, Incoming, MessageEvent, MessageKind, MessageWrite,
+    MessagesView, Outgoing, OutgoingState, Placement, StoredMessages, Stranded, Verdict,
 };
 use copies::Copies;
 use inbox::{Inbox, ReceiptCache};
@@ -205,12 +206,24 @@ impl Messages {
     /// # Errors
     /// If the outbox is full, or the body is too long or malformed.
     pub fn send(&mut self, now: Now, to: NodeId, draft: Draft) -> Result<MessageId, SendError> {
+        self.send_by_name(now, to, None, draft)
+    }
+
+    /// Works like [`Messages::send`]. The message follows `name`, which `to` holds now.
+    pub(crate) fn send_by_name(
+        &mut self,
+        now: Now,
+        to: NodeId,
+        name: Option<MemberName>,
+        draft: Draft,
+    ) -> Result<MessageId, SendError> {
         let Draft { kind, body, source, lifetime, tag } = draft;
+        let addressee = tag.map(Addressee::Tag).or(name.map(Addressee::Name));
         let parcel = Envelope { id: self.random_id(), created: now.wall, kind, topic: None, body };
         check(&parcel)?;
         let id = parcel.id;
         let expires = now.wall.after(lifetime.min(LIFETIME_MAX));
-        let placement = tag.map_or(Placement::Fixed, Placement::Movable);
+        let placement = addressee.map_or(Placement::Fixed, Placement::Movable);
         let make = |number| Outgoing { number, to, parcel, expires, source, placement };
         let message = self.outbox.put(now.mono, to, true, make)?;
         self.schedule_expiry(now, &message);
@@ -277,6 +290,16 @@ impl Messages {
         moved
     }
 
+    /// Gives each of these messages to a name's new holder, unless it may have arrived. Nothing is
+    /// sent until all have moved, so that they keep their order.
+    pub(crate) fn redirect_all(&mut self, now: Now, moves: Vec<(MessageId, NodeId)>) {
+        for (id, to) in moves {
+            self.outbox.redirect(now.mono, id, to);
+        }
+        self.persist_placements();
+        self.pump(now);
+    }
+
     /// Sets what stays in a peer's queue unsent. What this releases goes at the next wakeup.
     pub(crate) fn withhold(&mut self, peer: NodeId, withheld: Withheld) {
         self.outbox.withhold(peer, withheld);
@@ -301,6 +324,22 @@ impl Messages {
     #[must_use]
     pub fn stranded(&self, now: Now) -> Option<Vec<Stranded>> {
         self.outbox.has_tagged().then(|| self.outbox.stranded(now.mono))
+    }
+
+    /// Returns whether the outbox holds as much as one recipient may have.
+    pub(crate) fn is_outbox_crowded(&self) -> bool {
+        let (count, bytes) = self.outbox.len();
+        count >= limits::OUTBOX_PEER_MAX || bytes >= limits::OUTBOX_PEER_BYTES_MAX
+    }
+
+    /// Iterates over the messages that would follow a member's name to its next holder.
+    pub(crate) fn named(&self) -> impl Iterator<Item = (&MemberName, &Outgoing)> {
+        self.outbox.named()
+    }
+
+    /// Iterates over the undelivered messages that the next run will send.
+    pub fn saved_outbox(&self) -> impl Iterator<Item = &Outgoing> {
+        self.outbox.durable()
     }
 
     /// Iterates over the inbox, oldest first, including pending downloads.

@@ -5,13 +5,14 @@
 //! back off from 2 s to 60 s and restart on a new link. What is [`Withheld`] keeps its place, and
 //! batches pass over it.
 //!
-//! A message for a tag can move to another member while each of its transmissions, if any, has been
-//! refused for draining. It is saved as fixed before every transmission, so it never reaches two.
+//! A message for a tag or a member's name can move to another member while each of its transmissions,
+//! if any, has been refused for draining. It is saved as fixed before every transmission, so it never
+//! reaches two.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use homing_base::fleet::TagRef;
+use homing_base::fleet::MemberName;
 use homing_base::{MessageId, Mono, NodeId, Now, Wall};
 
 use super::limits::{
@@ -20,7 +21,9 @@ use super::limits::{
 };
 use super::wire::Receipt;
 use super::wire::cost;
-use crate::io::{Envelope, MessageKind, Outgoing, OutgoingState, Placement, Stranded, Verdict};
+use crate::io::{
+    Addressee, Envelope, MessageKind, Outgoing, OutgoingState, Placement, Stranded, Verdict,
+};
 
 /// A limit that was reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,26 +55,25 @@ struct Entry {
     durable: bool,
     /// When it was queued for this peer.
     since: Mono,
-    /// The tag that it was sent to.
-    tag: Option<TagRef>,
+    addressee: Option<Addressee>,
     /// The transmissions that may have arrived.
     transmissions: u32,
 }
 
 impl Entry {
     fn new(now: Mono, message: Outgoing, durable: bool) -> Self {
-        let tag = match &message.placement {
-            Placement::Movable(tag) => Some(tag.clone()),
+        let addressee = match &message.placement {
+            Placement::Movable(addressee) => Some(addressee.clone()),
             Placement::Fixed | Placement::Delivered(_) => None,
         };
-        Self { message, durable, since: now, tag, transmissions: 0 }
+        Self { message, durable, since: now, addressee, transmissions: 0 }
     }
 
     /// Sets the number of transmissions, and returns the message if it has to be saved again.
     fn set_transmissions(&mut self, transmissions: u32) -> Option<Outgoing> {
         self.transmissions = transmissions;
-        let tag = self.tag.clone().filter(|_| transmissions == 0);
-        let placement = tag.map_or(Placement::Fixed, Placement::Movable);
+        let addressee = self.addressee.clone().filter(|_| transmissions == 0);
+        let placement = addressee.map_or(Placement::Fixed, Placement::Movable);
         if placement == self.message.placement {
             return None;
         }
@@ -354,17 +356,34 @@ impl Outbox {
         std::mem::take(&mut self.changed)
     }
 
-    /// Returns whether any message may still go to another member.
-    pub(super) fn has_tagged(&self) -> bool {
-        self.queues().flat_map(|(_, pending)| pending.queue.values()).any(|e| e.tag.is_some())
+    fn entries(&self) -> impl Iterator<Item = &Entry> {
+        self.queues().flat_map(|(_, pending)| pending.queue.values())
     }
 
-    /// Lists the movable messages whose member is away or draining.
+    /// Returns whether any message may still go to another member with its tag.
+    pub(super) fn has_tagged(&self) -> bool {
+        self.entries().any(|entry| matches!(entry.addressee, Some(Addressee::Tag(_))))
+    }
+
+    /// Iterates over the movable messages that were sent to a member's name.
+    pub(super) fn named(&self) -> impl Iterator<Item = (&MemberName, &Outgoing)> {
+        self.iter().filter_map(|message| match &message.placement {
+            Placement::Movable(Addressee::Name(name)) => Some((name, message)),
+            _ => None,
+        })
+    }
+
+    /// Iterates over the messages that outlast a restart.
+    pub(super) fn durable(&self) -> impl Iterator<Item = &Outgoing> {
+        self.entries().filter(|entry| entry.durable).map(|entry| &entry.message)
+    }
+
+    /// Lists the movable messages for a tag whose member is away or draining.
     pub(super) fn stranded(&self, now: Mono) -> Vec<Stranded> {
         let mut stranded = Vec::new();
         for (to, pending) in self.queues() {
             for Entry { message, since, .. } in pending.queue.values() {
-                if let Placement::Movable(tag) = &message.placement
+                if let Placement::Movable(Addressee::Tag(tag)) = &message.placement
                     && (pending.draining || (!pending.up && now.since(*since) >= MEMBER_WAIT))
                 {
                     stranded.push(Stranded { id: message.parcel.id, to: *to, tag: tag.clone() });
@@ -403,7 +422,7 @@ impl Outbox {
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &Outgoing> {
-        self.queues().flat_map(|(_, pending)| pending.queue.values()).map(|held| &held.message)
+        self.entries().map(|held| &held.message)
     }
 
     pub(super) fn state(&self, message: &Outgoing) -> OutgoingState {

@@ -6,8 +6,8 @@
 
 use homing_base::{MessageId, NodeId, Wall, cbor};
 use homing_core::io::{
-    Envelope, FileSource, InboxId, Incoming, MessageWrite, Outgoing, Placement, StoredMessages,
-    StoredReceipt, Verdict,
+    Addressee, Envelope, FileSource, InboxId, Incoming, MessageWrite, Outgoing, Placement,
+    StoredMessages, StoredReceipt, Verdict,
 };
 use homing_core::messages::limits::BATCH_BYTES_MAX;
 use homing_core::messages::wire::is_well_formed;
@@ -72,7 +72,12 @@ fn put_outgoing(t: &Transaction<'_>, message: &Outgoing) -> rusqlite::Result<()>
     let (id, key) = (message.parcel.id, placement_key(message.number));
     match &message.placement {
         Placement::Fixed => forget_placement(t, message.number)?,
-        Placement::Movable(tag) => set_meta(t, &key, &format!("{id} movable {tag}"))?,
+        Placement::Movable(Addressee::Tag(tag)) => {
+            set_meta(t, &key, &format!("{id} movable {tag}"))?
+        }
+        Placement::Movable(Addressee::Name(name)) => {
+            set_meta(t, &key, &format!("{id} named {name}"))?
+        }
         Placement::Delivered(inbox) => set_meta(t, &key, &format!("{id} delivered {}", inbox.0))?,
     }
     let source = message.source.as_ref();
@@ -102,7 +107,8 @@ fn forget_placement(t: &Transaction<'_>, number: u64) -> rusqlite::Result<()> {
 fn placement_of(text: &str, id: MessageId) -> Option<Placement> {
     let (owner, rest) = text.split_once(' ')?;
     match rest.split_once(' ').filter(|_| owner.parse::<MessageId>() == Ok(id))? {
-        ("movable", tag) => tag.parse().ok().map(Placement::Movable),
+        ("movable", tag) => tag.parse().ok().map(Addressee::Tag).map(Placement::Movable),
+        ("named", name) => name.parse().ok().map(Addressee::Name).map(Placement::Movable),
         ("delivered", inbox) => inbox.parse().ok().map(InboxId).map(Placement::Delivered),
         _ => None,
     }
@@ -184,7 +190,7 @@ mod tests {
         let t = connection.transaction().unwrap();
         let mut outgoing = vec![
             message(0, Placement::Fixed),
-            message(1, Placement::Movable("tag:worker.research".parse().unwrap())),
+            message(1, Placement::Movable(Addressee::Tag("tag:worker.research".parse().unwrap()))),
             message(2, Placement::Delivered(InboxId(u64::MAX))),
         ];
         for number in 0..4 {

@@ -14,6 +14,7 @@ use homing_api::messages::{
 use homing_api::{ApiError, Code, HOMING, Schema, Stamp};
 use homing_base::{MessageId, NodeId, Topic};
 use homing_control::agent::{expect_answer, peer_ref, tag_ref};
+use homing_core::access::Relation;
 use homing_core::io::{
     Draft, Incoming, MessageCommand, MessageKind, Obstacle, Outgoing, OutgoingState, PeerRef,
     Subscription,
@@ -23,7 +24,7 @@ use homing_core::messages::wire::file_offer;
 use homing_core::writes::Subject;
 use homing_core::{Agent, Answer, Command};
 use homing_transfer::message_state::{Follower, InboxFilter};
-use homing_transfer::tag_messages::choose_recipient;
+use homing_transfer::tag_messages::first_recipient;
 
 use crate::node::Node;
 
@@ -36,7 +37,7 @@ impl Node {
     ///
     /// # Errors
     /// `usage` for an oversized body or unreadable file, `peer_not_trusted`, `scope_denied`,
-    /// `disk_full`, or `limit_reached` if the outbox is full. A tag fails if no replica runs.
+    /// `disk_full`, or `limit_reached` if the outbox is full. A tag fails if no member has it.
     pub async fn send_message(&self, mut request: SendRequest) -> Result<Sent, ApiError> {
         let json = request.json.take().map(|json| json.to_string().parse()).transpose();
         let json = json.map_err(|error: serde_json::Error| {
@@ -79,9 +80,7 @@ impl Node {
         let has_tag = tag.is_some();
         let sending = async {
             let reference = match &tag {
-                Some(tag) => {
-                    PeerRef::NodeId(choose_recipient(&self.shared.dialer, tag, None).await?)
-                }
+                Some(tag) => PeerRef::NodeId(first_recipient(&self.shared.dialer, tag).await?),
                 None => peer_ref(&peer)?,
             };
             let draft = Draft { kind, body, source, lifetime, tag };
@@ -246,8 +245,26 @@ impl Node {
         from: Option<&str>,
         topic: Option<Topic>,
     ) -> Result<Follower, ApiError> {
-        let from = self.sender(from).await?;
-        Follower::begin(&self.shared.message_state, InboxFilter { from, topic }).await
+        let filter = InboxFilter { from: self.sender(from).await?, topic };
+        if let (Some(name), Some(publisher), Some(_)) = (from, filter.from, &filter.topic) {
+            self.check_subscription(name, publisher).await?;
+        }
+        Follower::begin(&self.shared.message_state, filter, from).await
+    }
+
+    /// Fails if the policy keeps a member's events from this agent, which would wait in vain.
+    async fn check_subscription(&self, name: &str, publisher: NodeId) -> Result<(), ApiError> {
+        let now = self.now();
+        let topic = homing_base::Service::TOPIC.parse().expect("a valid service name");
+        let denial = self.query(move |agent| {
+            let decision = agent.access(now, publisher).outgoing(&topic);
+            let is_member = decision.relation == Relation::Member;
+            decision.check().err().filter(|_| is_member)
+        });
+        match denial.await? {
+            Some(failure) => Err(self.shared.agent.explain(name, &failure).await),
+            None => Ok(()),
+        }
     }
 
     /// Publishes an event to a topic's subscribers.
@@ -321,6 +338,8 @@ impl Node {
     /// Resolves `--from`.
     async fn sender(&self, from: Option<&str>) -> Result<Option<NodeId>, ApiError> {
         let Some(text) = from else { return Ok(None) };
+        // The holder that is known here may have been replaced since.
+        self.shared.agent.ask_fleets(&peer_ref(text)?).await?;
         self.identify(text).await.map(Some)
     }
 }

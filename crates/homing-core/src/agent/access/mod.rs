@@ -136,7 +136,10 @@ impl Decision {
     }
 
     /// Turns a denial into its failure.
-    pub(crate) fn check(self) -> Result<Evidence, Failure> {
+    ///
+    /// # Errors
+    /// Fails with the reason if the call is not permitted.
+    pub fn check(self) -> Result<Evidence, Failure> {
         if let Verdict::Deny(failure) = self.verdict { Err(failure) } else { Ok(self.evidence) }
     }
 }

@@ -15,7 +15,7 @@ use crate::agent::state::State;
 use crate::agent::{dialer, overload};
 use crate::deadlines::Deadlines;
 use crate::fleets::Need;
-use crate::fleets::limits::{REPEATS_MAX, STARTUP_SLOW};
+use crate::fleets::limits::{REPEATS_MAX, STARTUP_SLOW, WATCHES_MAX};
 use crate::io::{Command, Failure, PeerRef, RequestId};
 use crate::limits::BUSY_MAX;
 use crate::links::Link;
@@ -152,6 +152,13 @@ impl Context<'_, FleetState> {
             // No command waits for the answer. The IDs of commands count up and never get this high.
             let request = RequestId(self.rng().token() | (1 << 63));
             self.own().machine.find(now, request, None, key, Need::Answer);
+        }
+    }
+
+    /// Asks a new seed who holds the names that undelivered messages were sent to.
+    pub(super) fn look_up_addressees(&mut self) {
+        for name in self.mail.awaited_names().into_iter().take(WATCHES_MAX) {
+            self.look_up_member(&LookupKey::Name(name));
         }
     }
 

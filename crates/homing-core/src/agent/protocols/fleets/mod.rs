@@ -279,6 +279,7 @@ impl Protocol for Context<'_, FleetState> {
             self.review_soon(peer);
             if is_new && is_seed {
                 self.refresh_commands();
+                self.look_up_addressees();
                 self.review_grants();
             }
         }

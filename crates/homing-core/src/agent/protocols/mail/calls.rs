@@ -1,4 +1,5 @@
-//! Gets the short links that settle copies of delivered messages.
+//! Gets the links to members: to recipients, to publishers that a subscriber has named, and the short
+//! ones that settle copies of delivered messages. If there are too many, they take turns.
 //!
 //! Members have no standing links, and a successor does not know who wrote to its predecessor. So a
 //! sender watches the records of the holders of its copies, and calls a new instance. A recipient
@@ -17,15 +18,21 @@ use crate::deadlines::Deadlines;
 use crate::fleets::limits::MAIL_LINKS_MAX;
 use crate::io::LinkId;
 use crate::message::LookupKey;
-use crate::messages::limits::{CALL, CALL_LINKED, LOOK_FIRST, LOOK_MAX, LOOKS_PER_SECOND};
+use crate::messages::limits::{CALL, CALL_LINKED, LOOK_FIRST, LOOK_MAX, LOOKS_PER_SECOND, TURN};
 
 #[derive(Default)]
 pub(super) struct Calls {
     /// The peers to link to.
     called: BTreeSet<NodeId>,
     until: Deadlines<NodeId>,
-    /// The members among those and among the recipients whose turn it is to be linked.
+    /// The publishers that a local subscriber has named.
+    publishers: BTreeSet<NodeId>,
+    /// The members among all those and among the recipients whose turn it is to be linked.
     wanted: BTreeSet<NodeId>,
+    /// The member with which the present turn begins.
+    first: Option<NodeId>,
+    /// If some members have to wait: when the next turn begins, and with whom.
+    next_turn: Option<(Mono, NodeId)>,
     is_wanted_stale: bool,
     /// The links to seeds at the last tick.
     seed_links: BTreeSet<LinkId>,
@@ -44,7 +51,8 @@ impl MailState {
 
     pub(super) fn calls_deadline(&self) -> Option<Mono> {
         let look = self.machine.holders().next().map(|_| self.calls.look_at);
-        self.calls.until.next().into_iter().chain(look).min()
+        let turn = self.calls.next_turn.map(|(at, _)| at);
+        self.calls.until.next().into_iter().chain(look).chain(turn).min()
     }
 }
 
@@ -56,6 +64,17 @@ impl Context<'_, MailState> {
         if self.own().calls.called.insert(peer) {
             self.note_need(peer);
         }
+    }
+
+    /// Replaces the named publishers, and returns whether they have changed.
+    pub(super) fn listen_to(&mut self, peers: Vec<NodeId>) -> bool {
+        let peers = BTreeSet::from_iter(peers);
+        let changed = &peers ^ &self.mail.calls.publishers;
+        self.own().calls.publishers = peers;
+        for peer in &changed {
+            self.note_need(*peer);
+        }
+        !changed.is_empty()
     }
 
     /// Calls the subscribers that may have taken this ephemeral member for gone during its outage.
@@ -83,7 +102,9 @@ impl Context<'_, MailState> {
             Change::AccessChanged(Some(peer))
             | Change::StatementsChanged(peer)
             | Change::TrustChanged { peer, .. } => {
-                machine.recipients().contains(peer) || calls.called.contains(peer)
+                [machine.recipients(), &calls.called, &calls.publishers]
+                    .iter()
+                    .any(|it| it.contains(peer))
             }
             _ => false,
         };
@@ -91,11 +112,19 @@ impl Context<'_, MailState> {
 
     fn review_wanted(&mut self) {
         let MailState { machine, calls, .. } = &self.mail;
-        let waiting = machine.recipients().union(&calls.called).copied();
-        let members = waiting.filter(|peer| self.access(self.now, *peer).is_member());
-        let wanted: BTreeSet<NodeId> = members.take(MAIL_LINKS_MAX).collect();
+        let is_member = |peer: &NodeId| self.access(self.now, *peer).is_member();
+        let waiting = || machine.recipients().union(&calls.called).copied();
+        let is_due = |peer: &NodeId| Some(*peer) >= calls.first;
+        let ring = waiting().filter(is_due).chain(waiting().filter(|peer| !is_due(peer)));
+        let mut members = ring.filter(is_member);
+        let mut wanted: BTreeSet<NodeId> = members.by_ref().take(MAIL_LINKS_MAX).collect();
+        // Members that are gone for good would otherwise keep the others waiting for ever.
+        let at = calls.next_turn.map_or(self.now.mono.after(TURN), |(at, _)| at);
+        let next_turn = members.next().map(|peer| (at, peer));
+        wanted.extend(calls.publishers.iter().copied().filter(is_member));
         let changed = &wanted ^ &calls.wanted;
         self.own().calls.wanted = wanted;
+        self.own().calls.next_turn = next_turn;
         for peer in changed {
             self.emit(Change::NeedChanged(peer));
         }
@@ -124,6 +153,11 @@ impl Context<'_, MailState> {
         for peer in self.own().calls.until.take_due(now) {
             self.own().calls.called.remove(&peer);
             self.note_need(peer);
+        }
+        let calls = &mut self.own().calls;
+        if let Some((_, first)) = calls.next_turn.take_if(|(at, _)| *at <= now) {
+            calls.first = Some(first);
+            calls.is_wanted_stale = true;
         }
         if self.mail.machine.holders().next().is_some() {
             self.review_holders();

@@ -1,9 +1,10 @@
 //! Connects [`crate::messages`] to the agent.
 //!
 //! A sender needs access to the receiver's service `message`, and a subscriber to the publisher's
-//! `topic`. `calls` gets the links that copies of delivered messages need.
+//! `topic`. `calls` gets the links to members, and `names` follows a name to its next holder.
 
 mod calls;
+mod names;
 mod obstacles;
 
 use std::mem::take;
@@ -15,11 +16,12 @@ use crate::agent::access::built_in;
 use crate::agent::authorization::{Call, Gate};
 use crate::agent::change::Change;
 use crate::agent::context::{Context, Outcome, Part};
+use crate::agent::naming;
 use crate::agent::state::{Setup, State};
 use crate::agent::touched::{Partners, Review};
 use crate::io::{
     Answer, Batch, Command, Draft, Envelope, Event, EvidenceStatus, Failure, LinkId,
-    MessageCommand, MessageEvent, Verdict, Write,
+    MessageCommand, MessageEvent, PeerRef, Verdict, Write,
 };
 use crate::message::Message;
 use crate::messages::wire::{self, Mail, Receipt};
@@ -34,13 +36,21 @@ pub(crate) struct MailState {
     /// The machine's deadline, which takes a pass over its queues to find.
     wakeup: Option<Mono>,
     calls: calls::Calls,
+    /// Whether a name that a message waits for may have a new holder.
+    are_holders_stale: bool,
 }
 
 impl MailState {
     pub(crate) fn new(Setup { now, me, stored, rng, .. }: &mut Setup<'_>) -> Self {
         let machine = Messages::new(*me, rng.bytes(), take(&mut stored.messages), *now);
         let wakeup = machine.next_wakeup();
-        Self { machine, up: Partners::new(link_to), wakeup, calls: calls::Calls::default() }
+        Self {
+            machine,
+            up: Partners::new(link_to),
+            wakeup,
+            calls: calls::Calls::default(),
+            are_holders_stale: true,
+        }
     }
 }
 
@@ -50,8 +60,8 @@ impl Part for Context<'_, MailState> {
         self.review_wanted_after(change);
         match change {
             Change::CommandResolved { request, peer, command } => {
-                if let Command::Send { draft, .. } = &**command {
-                    let outcome = self.send_message(*peer, draft.clone());
+                if let Command::Send { peer: reference, draft } = &**command {
+                    let outcome = self.send_message(reference, *peer, draft.clone());
                     self.finish(*request, outcome);
                 }
             }
@@ -63,6 +73,7 @@ impl Part for Context<'_, MailState> {
                 }
             }
             Change::LinkUp { peer, .. } if self.dialer.is_seed(*peer) => self.call_listeners(),
+            Change::AccessChanged(_) => self.own().are_holders_stale = true,
             Change::ContactDropped(peer) => self.own().machine.forget_listener(*peer),
             Change::RecordAccepted { record, .. } => self.on_record(record.node_id()),
             Change::AvailabilityChanged(peer) if *peer == self.me => {
@@ -84,6 +95,7 @@ impl Part for Context<'_, MailState> {
             return;
         }
         self.update_peers();
+        self.follow_names();
         self.mail.up.check(self);
         if self.mail.wakeup.is_some_and(|at| at <= self.now.mono) {
             self.feed(MessagesInput::Wakeup);
@@ -135,8 +147,15 @@ impl Protocol for Context<'_, MailState> {
                 self.report_refusal(peer, first, Verdict::ScopeDenied);
             }
         }
+        // What a draining holder refuses is free to follow its name again.
+        let is_draining = matches!(&mail,
+            Mail::Receipts(all) if all.iter().any(|receipt| receipt.draining == Some(true)));
         self.feed(MessagesInput::Mail { from: peer, mail, rights });
         self.pump();
+        if is_draining {
+            self.own().are_holders_stale = true;
+            self.follow_names();
+        }
     }
 }
 
@@ -208,14 +227,17 @@ impl Context<'_, MailState> {
     }
 
     /// Queues a message for a peer that lets this agent send one.
-    fn send_message(&mut self, peer: NodeId, draft: Draft) -> Outcome {
+    fn send_message(&mut self, reference: &PeerRef, peer: NodeId, draft: Draft) -> Outcome {
         let now = self.now;
         self.check_active()?;
         if self.directory.known.is_retired(peer) {
             return Err(Failure::Retired { peer });
         }
         self.access(now, peer).outgoing(&built_in(Service::MESSAGE)).check()?;
-        let sent = self.own().machine.send(now, peer, draft);
+        // Earlier messages to the name go first.
+        self.follow_names();
+        let name = naming::member_name(self, reference, peer);
+        let sent = self.own().machine.send_by_name(now, peer, name, draft);
         self.pump();
         Ok(Answer::Sent { peer, id: sent.map_err(failure)? })
     }
@@ -236,10 +258,15 @@ impl Context<'_, MailState> {
                 Ok(done(messages.fetched(from, id, outcome)))
             }
             MessageCommand::Listen(topics) => messages.listen(topics).map(done).map_err(full),
+            MessageCommand::ListenTo(peers) => Ok(done(self.listen_to(peers))),
             MessageCommand::Keep(topic, keep) => messages.keep(topic, keep).map(done).map_err(full),
             MessageCommand::Publish { topic, body } => {
                 let mut allowed = messages.subscribers();
-                allowed.retain(|(peer, _)| self.may_subscribe(*peer));
+                // The subscriptions of replaced members never end, and must not fill the outbox.
+                let is_crowded = messages.is_outbox_crowded();
+                allowed.retain(|(peer, _)| {
+                    self.may_subscribe(*peer) && !(is_crowded && self.is_replaced(*peer))
+                });
                 let is_allowed = |peer| allowed.iter().any(|(other, _)| *other == peer);
                 let sent = self.own().machine.publish(now, &topic, &body, is_allowed);
                 sent.map(|peers| Answer::Published { peers }).map_err(failure)

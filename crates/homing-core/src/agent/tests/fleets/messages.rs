@@ -117,3 +117,50 @@ fn a_copy_is_not_delivered_again_against_a_new_policy() {
     assert_eq!(fleet.unread(), 0);
     fleet.assert_one_is_withheld();
 }
+
+#[test]
+fn members_that_are_gone_do_not_keep_a_message_from_one_that_runs() {
+    let (mut fleet, _, token) = Fleet::new(member);
+    let send = |fleet: &mut Fleet, n| {
+        let (kind, body) = (MessageKind::Text, b"hi".to_vec());
+        let draft = Draft { kind, body, source: None, lifetime: LIFETIME, tag: None };
+        fleet.world.command(WORKER, Command::Send { peer: PeerRef::NodeId(id(n)), draft }).unwrap();
+    };
+    let mut others: Vec<u8> = (10..).take(crate::fleets::limits::MAIL_LINKS_MAX + 1).collect();
+    others.sort_by_key(|n| id(*n));
+    let last = others.pop().unwrap();
+    for n in others {
+        fleet.add(n, &format!("gone-{n}"), &token);
+        fleet.world.kill(n);
+        send(&mut fleet, n);
+    }
+    fleet.add(last, "running", &token);
+    send(&mut fleet, last);
+    fleet.world.run_for(secs(25));
+    assert_eq!(fleet.world.agent(last).inbox().count(), 1);
+}
+
+#[test]
+fn subscribers_that_were_replaced_share_the_room_of_one() {
+    let (mut fleet, token, _) = Fleet::new(member);
+    let topic: homing_base::Topic = "news".parse().unwrap();
+    for n in [10, 11, 12] {
+        fleet.add(n, "reader", &token);
+        let keep = MessageCommand::Keep(topic.clone(), true);
+        fleet.world.command(n, Command::Messages(keep)).unwrap();
+        fleet.connect(n, "worker-1.research", "ping").unwrap();
+        fleet.world.run_for(secs(2));
+        fleet.world.kill(n);
+    }
+    fleet.world.run_for(secs(60));
+    let mut publish = || {
+        let body = vec![b'x'; crate::messages::limits::BODY_BYTES_MAX];
+        let publish = MessageCommand::Publish { topic: topic.clone(), body };
+        match fleet.world.command(WORKER, Command::Messages(publish)) {
+            Ok(Answer::Published { peers }) => peers,
+            other => panic!("{other:?}"),
+        }
+    };
+    let reached: Vec<_> = (0..60).map(|_| publish()).collect();
+    assert_eq!((reached[0], reached[59]), (3, 1));
+}
