@@ -5,6 +5,7 @@ use std::time::Duration;
 use homing_base::NodeId;
 use serde::{Deserialize, Serialize};
 
+use crate::peers::PeerSummary;
 use crate::schema::{Schema, described};
 
 /// The longest grace period, which is as long as a model may think.
@@ -68,6 +69,12 @@ pub struct DrainStatus {
     /// Up to 100 pieces of the work that is unfinished or was cut.
     #[serde(default)]
     pub work: Vec<Work>,
+    /// The messages that were left in the outbox when the daemon stopped.
+    #[serde(default)]
+    pub undelivered: u64,
+    /// Up to 100 of their recipients.
+    #[serde(default)]
+    pub undelivered_to: Vec<PeerSummary>,
 }
 
 /// A request, question or task that a stop cuts.

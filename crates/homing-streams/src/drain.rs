@@ -4,7 +4,10 @@
 //! refuse new work    → tell the peers → wait for unfinished work  → work before a stop → stop
 //!                                       at most the grace period    └── only when stopping ──┘
 //! ```
+//! A stop also uses its grace period to deliver the outbox.
 //! Not here: what counts as work (`crate::streams`).
+
+mod outbox;
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -24,6 +27,7 @@ use tracing::{info, warn};
 use crate::dialer::Dialer;
 use crate::streams::Streams;
 use crate::streams::survey::Survey;
+pub use outbox::Undelivered;
 
 /// How often a drain checks whether the running requests have ended.
 const CHECK_PERIOD: Duration = Duration::from_millis(20);
@@ -67,6 +71,7 @@ pub struct Drain {
     announcing: tokio::sync::Mutex<()>,
     /// The work that the stop has cut.
     cut: OnceLock<Survey>,
+    undelivered: OnceLock<Undelivered>,
 }
 
 impl Drain {
@@ -82,6 +87,7 @@ impl Drain {
             causes: Mutex::default(),
             announcing: tokio::sync::Mutex::default(),
             cut: OnceLock::new(),
+            undelivered: OnceLock::new(),
         })
     }
 
@@ -93,6 +99,11 @@ impl Drain {
     /// Returns the work that was cut, once the agent has stopped.
     pub fn cut(&self) -> Option<&Survey> {
         self.cut.get()
+    }
+
+    /// Returns what was left in the outbox, once the agent has stopped.
+    pub fn undelivered(&self) -> Option<&Undelivered> {
+        self.undelivered.get()
     }
 
     /// Returns whether the agent drains because it is about to stop.
@@ -170,8 +181,17 @@ impl Drain {
     async fn finish(&self, grace: Duration) {
         self.announce().await;
         if !grace.is_zero() {
-            self.wait(grace).await;
+            // Recipients fetch files over new streams, which the end of the wait refuses.
+            let began = self.agent.clock.mono();
+            let is_working = || self.streams.survey(self.outgoing_end(), 0).running > 0;
+            let _ = timeout(grace, outbox::deliver(&self.agent, is_working)).await;
+            self.wait(grace.saturating_sub(self.agent.clock.mono().since(began))).await;
             self.agent.run_stop_work().await;
+        }
+        let undelivered = outbox::undelivered(&self.agent).await;
+        let messages = undelivered.messages;
+        if self.undelivered.set(undelivered).is_ok() && messages > 0 {
+            warn!(messages, "stopping with undelivered messages in the outbox");
         }
         let mut cut = self.unfinished();
         cut.add_calls(self.streams.calls_from(self.outgoing_end()));

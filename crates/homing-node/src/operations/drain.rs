@@ -57,6 +57,10 @@ impl Node {
             status.unattended = unfinished.unattended as u64;
             status.work = unfinished.named;
         }
+        if let Some(undelivered) = self.shared.drain.undelivered() {
+            status.undelivered = undelivered.messages;
+            status.undelivered_to.clone_from(&undelivered.recipients);
+        }
         status.grace_ms = self.shared.drain.grace.as_millis() as u64;
         status
     }

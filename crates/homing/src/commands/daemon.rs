@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use homing_api::drain::{DrainStatus, Work};
+use homing_api::peers::PeerSummary;
 use homing_api::{ApiError, Code, HOMING};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -83,6 +84,10 @@ struct Stopped {
     cut: u64,
     /// The first of them.
     work: Vec<Work>,
+    /// The messages that are left in the outbox.
+    undelivered: u64,
+    /// The first of their recipients.
+    undelivered_to: Vec<PeerSummary>,
 }
 
 pub(crate) async fn stop(session: &Session, grace: Grace) -> Outcome {
@@ -95,12 +100,16 @@ pub(crate) async fn stop(session: &Session, grace: Grace) -> Outcome {
         state: DaemonState::new(None, Some(changed)),
         cut: status.cut,
         work: status.work.clone(),
+        undelivered: status.undelivered,
+        undelivered_to: status.undelivered_to.clone(),
     };
-    session.finish(&stopped, Vec::new, || match (changed, status.cut) {
+    let outcome = session.finish(&stopped, Vec::new, || match (changed, status.cut) {
         (false, _) => "unchanged: the daemon is not running\n".to_owned(),
         (true, 0) => "✓ daemon stopped\n".to_owned(),
         (true, _) => format!("daemon stopped; {}\n", drain::describe_cut(&status)),
-    })
+    });
+    drain::warn_if_undelivered(&status);
+    outcome
 }
 
 /// Stops the daemon, if one is running, so that another can start.

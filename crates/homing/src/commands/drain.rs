@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use homing_api::drain::{DrainRequest, DrainStatus, GRACE_MAX, Work};
+use homing_api::peers::PeerSummary;
 use homing_api::{ApiError, Client, Code, HOMING, words};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -138,6 +139,19 @@ pub(super) fn warn_if_cut(status: &DrainStatus) {
         let was_awaited = status.work.first().is_none_or(|work| !work.unattended);
         let hint = if was_awaited { "\nto wait longer, use --grace" } else { "" };
         output::inform(&format!("warning: {}{hint}", describe_cut(status)));
+    }
+}
+
+/// Warns that a stop has left messages in the outbox, if it has.
+pub(super) fn warn_if_undelivered(status: &DrainStatus) {
+    if status.undelivered > 0 {
+        let count = words::count_as(status.undelivered, "message stays", "messages stay");
+        let names = status.undelivered_to.iter().map(PeerSummary::label);
+        let names = words::abridged(names, LISTED_MAX).join(", ");
+        output::inform(&format!(
+            "warning: {count} undelivered in the outbox, for {names}\n  \
+             only this home has the outbox; delivery continues after: {HOMING} up"
+        ));
     }
 }
 
