@@ -30,6 +30,7 @@ mod tags;
 mod token_files;
 mod tokens;
 mod tunnels;
+mod unlinked;
 mod upkeep;
 mod warnings;
 mod years;
