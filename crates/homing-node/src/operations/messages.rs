@@ -252,7 +252,7 @@ impl Node {
         Follower::begin(&self.shared.message_state, filter, from).await
     }
 
-    /// Fails if the policy keeps a member's events from this agent, which would wait in vain.
+    /// Fails if the policy keeps a member's events from this agent, so that none would come.
     async fn check_subscription(&self, name: &str, publisher: NodeId) -> Result<(), ApiError> {
         let now = self.now();
         let topic = homing_base::Service::TOPIC.parse().expect("a valid service name");
