@@ -821,6 +821,10 @@ type DrainStatus struct {
 	GraceMs uint64 `json:"grace_ms"`
 	// Up to 100 pieces of the work that is unfinished or was cut.
 	Work []Work `json:"work"`
+	// The messages that were left in the outbox when the daemon stopped.
+	Undelivered uint64 `json:"undelivered"`
+	// Up to 100 of their recipients.
+	UndeliveredTo []PeerSummary `json:"undelivered_to"`
 }
 
 // Event is a change that a user or operator would notice.

@@ -1201,6 +1201,10 @@ class DrainStatus(Model):
     """The configured grace period, `drain.grace`."""
     work: list[Work]
     """Up to 100 pieces of the work that is unfinished or was cut."""
+    undelivered: int
+    """The messages that were left in the outbox when the daemon stopped."""
+    undelivered_to: list[PeerSummary]
+    """Up to 100 of their recipients."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
