@@ -3,6 +3,7 @@
 use homing_base::{Address, Name, NodeId};
 use serde::{Deserialize, Serialize};
 
+pub use crate::compat::find::{FullFindRequest, FullFound, FullFoundAgent};
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
 
@@ -79,7 +80,7 @@ pub struct FoundAgent {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Asked {
-    /// Its node ID or URL.
+    /// Its node ID or URL, or `fleet NAME`.
     pub peer: String,
     /// `answered`, `timeout`, `unreachable` or `refused`.
     pub state: String,

@@ -218,7 +218,8 @@ impl Builder {
         } else {
             None
         };
-        let registry = BoundRegistry::open(&config.registry, &home).await?;
+        let registry =
+            BoundRegistry::open(&config.registry, layers.registry_publish()?, &home).await?;
         let tun = preflight::open_interface(&config.tun, &key)?;
         let resources = Resources {
             options: self,
@@ -383,6 +384,8 @@ impl Resources {
             call_maps: homing_monitoring::call_map::Gatherer::start(&dialer),
             members: homing_fleet::member_cache::MemberCache::default(),
             planner: crate::planner::Planner::new(self.options.program),
+            #[cfg(feature = "registry")]
+            found_cards: std::sync::OnceLock::new(),
             first_join: OnceLock::new(),
             dht_lookups: AtomicU64::default(),
             relay: self.relay,

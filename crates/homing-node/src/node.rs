@@ -75,6 +75,9 @@ pub(crate) struct Shared {
     pub(crate) tunnels: Tunnels,
     pub(crate) console: Option<Arc<crate::console::Console>>,
     pub(crate) members: homing_fleet::member_cache::MemberCache,
+    /// The members' cards that searches have fetched.
+    #[cfg(feature = "registry")]
+    pub(crate) found_cards: OnceLock<homing_registry::cards::Fetcher>,
     /// The join that this start has made.
     pub(crate) first_join: OnceLock<Option<Join>>,
     pub(crate) monitoring: Arc<homing_monitoring::Monitoring>,

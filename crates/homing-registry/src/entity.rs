@@ -1,13 +1,14 @@
 //! Entities: the latest record of each identity, as stored by a registry.
 //!
 //! ```text
-//! key  = node ID (64 hex) | address (fd…) | name (a DNS label, may be ambiguous)
+//! key  = node ID (64 hex) | address (fd…) | name (a DNS label, may be ambiguous) | name.fleet
 //! record  signed by the agent, ≤ 1 000 bytes, expires ≤ 24 h after it was issued
 //! status  active: not expired, not withdrawn · expired · withdrawn (a tombstone outlives what it withdraws)
 //! ```
 
 use std::str::FromStr;
 
+use homing_base::fleet::MemberName;
 use homing_base::name::LabelError;
 use homing_base::{Address, Name, NodeId, Now, Record, Wall};
 use serde::{Deserialize, Serialize};
@@ -23,6 +24,8 @@ pub enum EntityKey {
     Address(Address),
     /// A name that the entity claims.
     Name(Name),
+    /// The name that the entity holds in one of the registry's fleets.
+    Member(MemberName),
 }
 
 impl EntityKey {
@@ -32,7 +35,7 @@ impl EntityKey {
         match self {
             Self::NodeId(own) => own == id,
             Self::Address(address) => address.matches(id),
-            Self::Name(_) => false,
+            Self::Name(_) | Self::Member(_) => false,
         }
     }
 }
@@ -47,7 +50,11 @@ impl FromStr for EntityKey {
         if let Ok(address) = text.parse() {
             return Ok(Self::Address(address));
         }
-        text.parse().map(Self::Name)
+        if text.contains('.') {
+            text.parse().map(Self::Member)
+        } else {
+            text.parse().map(Self::Name)
+        }
     }
 }
 

@@ -20,6 +20,7 @@ pub mod entity;
 pub mod http;
 pub mod limits;
 pub mod listing;
+pub mod members;
 pub mod network;
 pub mod proof;
 pub mod storage;

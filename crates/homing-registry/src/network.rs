@@ -1,5 +1,6 @@
 //! The interface through which a registry uses its node.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -9,6 +10,7 @@ pub use homing_http::Stream as Tunnel;
 use serde::{Deserialize, Serialize};
 
 use crate::entity::EntityKey;
+use crate::members::Members;
 
 /// The lookup layers, in the order in which they are tried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -176,6 +178,11 @@ pub trait Network: Send + Sync + 'static {
     /// Returns the memberships that are valid under each fleet's latest notices.
     async fn valid_memberships(&self, _claimed: Vec<Membership>) -> Vec<Membership> {
         Vec::new()
+    }
+
+    /// Returns the members of the node's own fleets, or `None` if the node is stopping.
+    async fn members(&self) -> Option<Arc<Members>> {
+        Some(Arc::default())
     }
 
     /// Returns node statistics.

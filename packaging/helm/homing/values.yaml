@@ -58,6 +58,9 @@ registry:
   # Both from `homing fleet trust-issuer`, to make the registry a member that lists the fleet.
   join: ""
   audience: ""
+  # The members that its HTTP clients see: "*", "none", or a list such as "tag:shop,tag:docs".
+  # Default: "*" for a ClusterIP Service without publicUrl, and otherwise "none".
+  publish: ""
   service:
     type: ClusterIP
     port: 7400

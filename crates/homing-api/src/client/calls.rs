@@ -10,7 +10,7 @@ use super::{Client, RawStream, SocketStream, internal, read_body, read_error};
 use crate::dht::{DhtLookup, DhtLookupRequest};
 use crate::error::ApiError;
 use crate::exact_json::WithExactJson;
-use crate::find::{FindRequest, Found};
+use crate::find::{FindRequest, Found, FullFindRequest, FullFound};
 use crate::messages::{ExactInboxList, SendRequest, Sent};
 use crate::operations as op;
 use crate::peers::{PingRequest, Pong, ResolveRequest};
@@ -39,6 +39,20 @@ impl Client {
     ) -> Result<crate::keys::FullResolution, ApiError> {
         let timeout_ms = millis(timeout);
         self.post(op::RESOLVE, &ResolveRequest { what: what.into(), timeout_ms }).await
+    }
+
+    /// Searches for agents in this agent's fleets and registries.
+    pub async fn find(&self, request: &FindRequest) -> Result<Found, ApiError> {
+        self.post(op::FIND, request).await
+    }
+
+    /// Works like [`Client::find`] or [`Client::find_in_fleet`], and knows services.
+    pub async fn full_find(
+        &self,
+        fleet: Option<&str>,
+        request: &FullFindRequest,
+    ) -> Result<FullFound, ApiError> {
+        self.post(&target(op::FIND, &json!({"fleet": fleet})), request).await
     }
 
     /// Searches among the members of a fleet.

@@ -6,6 +6,7 @@
 
 mod client;
 pub(crate) mod exposures;
+pub(crate) mod find;
 pub(crate) mod fleets;
 pub(crate) mod messages;
 pub(crate) mod peers;

@@ -25,6 +25,8 @@ use homing_base::{ContentId, MessageId, Topic};
 use self::types::*;
 // In `types`, the plain name is promised for the plain struct.
 use crate::exposures::FullExposeRequest as ExposeRequest;
+#[cfg(test)]
+use crate::find::FullFindRequest as FindRequest;
 
 operations! {
     // The variables that the daemon's calls use
@@ -107,9 +109,9 @@ operations! {
     /// Look up an agent's current verified record
     RESOLVE = POST "/v1/resolve" ResolveRequest -> FullResolution
         fn resolve(..) { node.full_resolve(request).await }
-    /// Search for agents locally and in registries
-    FIND = POST "/v1/find" ?[fleet] FindRequest -> Found
-        fn find(request);
+    /// Search for agents in this agent's fleets and registries
+    FIND = POST "/v1/find" ?[fleet] FindRequest -> FullFound
+        fn find(..);
 
     // Streams and services
     /// Open a stream to a trusted peer's service

@@ -21,7 +21,11 @@ pub enum BoundRegistry {}
 
 impl BoundRegistry {
     /// Returns `None`, because this build cannot serve a registry.
-    pub async fn open(_: &RegistryConfig, _: &Home) -> Result<Option<Self>, RegistryStartError> {
+    pub async fn open(
+        _: &RegistryConfig,
+        _: Vec<String>,
+        _: &Home,
+    ) -> Result<Option<Self>, RegistryStartError> {
         Ok(None)
     }
 

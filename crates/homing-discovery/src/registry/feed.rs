@@ -1,4 +1,4 @@
-//! Copies the agent's own, peer and gossip records into the registry.
+//! Copies the agent's own, peer, member and gossip records into the registry.
 //!
 //! Records are copied as they arrive, and all of them again every [`RESYNC_INTERVAL`] or after an
 //! overflow or outage. Storage decides which version is newer.
@@ -75,6 +75,9 @@ async fn own(agent: &AgentHandle, registry: &Registry) {
 async fn everything(agent: &AgentHandle, registry: &Registry) {
     own(agent, registry).await;
     registry.ingest_all(peers(agent).await).await;
+    let now = agent.now();
+    let members = agent.query(move |agent| super::members::records(agent, now)).await;
+    registry.ingest_all(members.unwrap_or_default()).await;
     let mut after = None;
     while let Some(page) = gossiped(agent, after).await {
         after = page.last().map(Record::node_id);

@@ -11,6 +11,7 @@
 mod announcer;
 mod error;
 mod feed;
+pub mod members;
 mod monitor;
 mod network;
 
@@ -53,6 +54,7 @@ pub struct BoundRegistry {
     listener: TcpListener,
     storage: Arc<dyn Storage>,
     wanted: RegistryConfig,
+    published: Vec<String>,
     facts: ServedRegistry,
 }
 
@@ -65,10 +67,12 @@ pub struct RegistryRole {
 }
 
 impl BoundRegistry {
-    /// Opens the database and the port, if the registry is enabled.
+    /// Opens the database and the port, if the registry is enabled. `published` has the tags of the
+    /// members that anyone may see.
     #[boxed]
     pub async fn open(
         wanted: &RegistryConfig,
+        published: Vec<String>,
         home: &Home,
     ) -> Result<Option<Self>, RegistryStartError> {
         let (storage, database): (Arc<dyn Storage>, _) = match &wanted.database {
@@ -91,7 +95,7 @@ impl BoundRegistry {
             None => format!("http://{listen}"),
         };
         let facts = ServedRegistry { url, listen, database };
-        Ok(Some(Self { listener, storage, wanted: wanted.clone(), facts }))
+        Ok(Some(Self { listener, storage, wanted: wanted.clone(), published, facts }))
     }
 
     /// Returns the service name that the registry advertises.
@@ -109,12 +113,12 @@ impl BoundRegistry {
         let (storage, agent, service) = (self.storage.clone(), &dialer.agent, self.service());
         let (announcer, announcing) =
             announcer::Announcer::new(storage.clone(), agent.clone(), gossip_restored);
-        let network = Arc::new(NodeNetwork::new(dialer).with_announcer(announcer));
+        let network = Arc::new(NodeNetwork::for_registry(dialer, announcer));
         let fetcher = FetcherConfig {
             allow_private: self.wanted.card_networks.clone(),
             ..FetcherConfig::default()
         };
-        let settings = settings(&self.wanted, self.facts.url.clone());
+        let settings = settings(&self.wanted, self.facts.url.clone(), self.published);
         let registry = Registry::new(self.storage, network, Fetcher::new(fetcher), settings);
         let recovered = Arc::new(tokio::sync::Notify::new());
         let mut side = vec![
@@ -205,10 +209,13 @@ fn of_file(home: &Home, error: StorageError) -> RegistryStartError {
     }
 }
 
-fn settings(wanted: &RegistryConfig, public_url: String) -> Settings {
+fn settings(wanted: &RegistryConfig, public_url: String, published: Vec<String>) -> Settings {
     let rate = wanted.rate_per_second;
     Settings {
         public_url,
+        published,
+        // Nothing but a proxy can bring a public URL to a loopback port.
+        has_local_proxy: wanted.public_url.is_some() && wanted.listen.ip().is_loopback(),
         title: wanted.title.clone(),
         cors_origins: wanted.cors_origins.clone(),
         trusted_proxies: wanted.trusted_proxies.clone(),

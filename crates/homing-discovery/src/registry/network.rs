@@ -1,5 +1,6 @@
 //! Implements the registry's `Network` trait on top of the agent.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -13,12 +14,14 @@ use homing_core::view::PeerView;
 use homing_core::{Agent, Answer, Command, Failure};
 use homing_registry::entity::EntityKey;
 use homing_registry::http::REGISTRY_SERVICE;
+use homing_registry::members::Members;
 use homing_registry::network::{
     Cosigning, Found, Layer, Network, NetworkError, NetworkPeer, NetworkStats, Submission, Tunnel,
 };
 use homing_streams::dialer::Dialer;
 
 use super::announcer::Announcer;
+use super::members;
 
 /// How long a stream to a peer may take to open.
 const OPEN_MAX: Duration = Duration::from_secs(5);
@@ -26,18 +29,24 @@ const OPEN_MAX: Duration = Duration::from_secs(5);
 /// Gives a registry access to the network through this node's agent.
 pub struct NodeNetwork {
     dialer: Dialer,
-    /// Absent for the temporary index of `find`, which accepts no registrations.
-    announcer: Option<Announcer>,
+    purpose: Purpose,
+}
+
+enum Purpose {
+    /// The registry role, which announces registrations.
+    Registry(Announcer),
+    /// The index of one search, with the members that its fleets listed.
+    Search(Arc<Members>),
 }
 
 impl NodeNetwork {
-    /// Creates network access for an index that accepts no registrations.
-    pub fn new(dialer: &Dialer) -> Self {
-        Self { dialer: dialer.clone(), announcer: None }
+    /// Creates network access for the index of one search, which accepts no registrations.
+    pub fn for_search(dialer: &Dialer, members: Arc<Members>) -> Self {
+        Self { dialer: dialer.clone(), purpose: Purpose::Search(members) }
     }
 
-    pub(super) fn with_announcer(self, announcer: Announcer) -> Self {
-        Self { announcer: Some(announcer), ..self }
+    pub(super) fn for_registry(dialer: &Dialer, announcer: Announcer) -> Self {
+        Self { dialer: dialer.clone(), purpose: Purpose::Registry(announcer) }
     }
 
     /// Queries the agent, returning the default value if the node is stopping.
@@ -72,8 +81,16 @@ impl Network for NodeNetwork {
         .await
     }
 
+    async fn members(&self) -> Option<Arc<Members>> {
+        if let Purpose::Search(members) = &self.purpose {
+            return Some(members.clone());
+        }
+        let now = self.dialer.agent.now();
+        self.look(move |agent| Some(Arc::new(members::of_carrier(agent, now)))).await
+    }
+
     async fn announce(&self, record: Record) {
-        if let Some(announcer) = &self.announcer {
+        if let Purpose::Registry(announcer) = &self.purpose {
             announcer.announce(record);
         }
     }
@@ -83,6 +100,7 @@ impl Network for NodeNetwork {
             EntityKey::NodeId(id) => PeerRef::NodeId(*id),
             EntityKey::Address(address) => PeerRef::Address(*address),
             EntityKey::Name(name) => PeerRef::Name(name.clone()),
+            EntityKey::Member(name) => PeerRef::Member(name.clone()),
         };
         let command = Command::Resolve { peer, timeout };
         match self.dialer.agent.raw_command(command).await.map_err(|_| stopping())? {

@@ -144,6 +144,7 @@ keys! {
     "registry.public_url" Text "" "public URL of the registry; unset: derived from registry.listen";
     "registry.title" Text "Homing registry" "the registry's title in catalogues";
     "registry.peers" List "" "URLs of other registries to search";
+    "registry.publish" List "" "members of the registry's fleets that anyone may see: tag:TAG, or * for all";
     "registry.cors_origins" List "" "web origins allowed to read the registry's responses";
     "registry.allowed_hosts" List "" "Host headers to accept besides localhost, IP addresses and the public URL";
     "registry.trusted_proxies" List "" "addresses or ranges of proxies whose X-Forwarded-For header is trusted";

@@ -58,7 +58,14 @@ impl Layers {
         self.optional("metrics.listen")
     }
 
+    /// Returns the tags of the members that a registry shows to anyone; `*` stands for all members.
+    #[doc(hidden)]
+    pub fn registry_publish(&self) -> Result<Vec<String>, ConfigError> {
+        self.list("registry.publish", published)
+    }
+
     pub(super) fn registry(&self) -> Result<RegistryConfig, ConfigError> {
+        self.registry_publish()?;
         Ok(RegistryConfig {
             enabled: self.bool("registry.enabled"),
             listen: self.one("registry.listen", parsed)?,
@@ -82,6 +89,14 @@ fn database(text: &str) -> Result<RegistryDatabase, String> {
     match postgres {
         true => Ok(RegistryDatabase::Postgres(text.to_owned())),
         false => Err("expected postgres://USER@HOST/DATABASE; leave it unset to use SQLite".into()),
+    }
+}
+
+fn published(text: &str) -> Result<String, String> {
+    match text.strip_prefix("tag:") {
+        Some(tag) => parsed::<homing_base::Name>(tag).map(|tag| tag.to_string()),
+        None if text == "*" => Ok(text.to_owned()),
+        None => Err("expected tag:TAG, or * for all members".into()),
     }
 }
 
@@ -157,6 +172,7 @@ mod tests {
             layers.resolve().unwrap_err().to_string()
         };
         assert!(refused("registry.database", "mysql://x").contains("postgres://"));
+        assert!(refused("registry.publish", "gpu").contains("tag:TAG"));
         assert!(refused("registry.peers", "ftp://x").contains("https://"));
         assert!(refused("registry.cors_origins", "https://x/page").contains("origin"));
         assert!(refused("registry.trusted_proxies", "10.0.0.0/99").contains("range"));

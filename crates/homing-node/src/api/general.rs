@@ -6,7 +6,7 @@ use axum::response::{IntoResponse, Response};
 use homing_api::Schema;
 use homing_api::agent::Done;
 use homing_api::drain::DrainRequest;
-use homing_api::find::Found;
+use homing_api::find::FullFound;
 use homing_api::peers::Pong;
 use serde::Deserialize;
 
@@ -33,11 +33,9 @@ pub(super) async fn find(
     State(s): AppState,
     query: Parameters<FindQuery>,
     bytes: Body,
-) -> Answer<Found> {
-    json(match parameters(query)?.fleet {
-        Some(fleet) => s.node.find_in_fleet(&fleet, &body(bytes)?).await,
-        None => s.node.find(&body(bytes)?).await,
-    })
+) -> Answer<FullFound> {
+    let FindQuery { fleet } = parameters(query)?;
+    json(s.node.full_find(fleet.as_deref(), &body(bytes)?).await)
 }
 
 pub(super) async fn metrics(State(s): AppState) -> Result<Response, ErrorResponse> {

@@ -1,33 +1,63 @@
-//! Implements `find` over the local index and all configured or trusted registries.
+//! Implements `find` over the agent's fleets, its known records and its registries.
+//!
+//! ```text
+//! each fleet's roster ──┐
+//! known records ────────┼─► an index for this search ─► federated search ─► present members, others
+//! cards, if no registry ┘
+//! ```
+//! A node that is a registry searches its own index instead.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use homing_api::find::{Asked, FindRequest, Found, FoundAgent};
-use homing_api::{ApiError, Code, Schema, Stamp};
+use homing_api::find::{
+    Asked, FindRequest, Found, FoundAgent, FullFindRequest, FullFound, FullFoundAgent,
+};
+use homing_api::{ApiError, Code, Stamp};
+use homing_base::fleet::Membership;
 use homing_base::{Record, Wall};
-use homing_discovery::registry::{self, NodeNetwork};
+use homing_core::io::FleetView;
+use homing_discovery::registry::{self, NodeNetwork, members};
+use homing_fleet::roster;
 use homing_registry::cards::{Fetcher, FetcherConfig};
 use homing_registry::http::{Registry, Settings};
+use homing_registry::limits::HITS_MAX;
+use homing_registry::listing::fleet_tag;
+use homing_registry::members::Members;
 use homing_registry::storage::SqliteStorage;
 use serde_json::{Value, json};
 
 use crate::node::Node;
 
-/// Default timeout for remote registries.
-const TIMEOUT_DEFAULT: Duration = Duration::from_millis(2_000);
+const HITS_DEFAULT: u32 = 20;
+/// How long registries, or the members that are asked for their cards, may take.
+const TIMEOUT_DEFAULT_MS: u64 = 2_000;
+const TIMEOUT_MAX_MS: u64 = 10_000;
+/// The members without an answer that a result names.
+const SILENT_SHOWN_MAX: usize = 16;
+
+/// What the fleets have said at the start of a search.
+#[derive(Default)]
+struct Rosters {
+    members: Arc<Members>,
+    /// The records of the present members.
+    records: Vec<Record>,
+    /// The fleets that could not say who runs.
+    silent: Vec<Asked>,
+}
 
 impl Node {
-    /// Searches for agents by keyword, tag, skill and protocol.
+    /// Searches this agent's fleets and registries by keyword, tag, skill and protocol.
     ///
     /// # Errors
     /// `usage` if the query exceeds a limit; `internal` if the index fails.
     pub async fn find(&self, request: &FindRequest) -> Result<Found, ApiError> {
-        self.search(request, Vec::new()).await
+        self.full_find(None, &request.clone().into()).await.map(Into::into)
     }
 
-    /// Searches among the current members of a fleet.
+    /// Searches among the present members of a fleet.
     ///
     /// # Errors
     /// `not_found` if this agent is not in that fleet; otherwise as [`Node::find`].
@@ -36,51 +66,173 @@ impl Node {
         fleet: &str,
         request: &FindRequest,
     ) -> Result<Found, ApiError> {
-        let fleet = self.fleet(Some(fleet)).await?;
-        let roster = self.roster(&fleet).await?;
-        let mut request = request.clone();
-        request.tags.push(homing_registry::listing::fleet_tag(fleet.ledger.id()));
-        let records = roster.iter().filter_map(|entry| entry.record.clone()).collect();
-        let mut found = self.search(&request, records).await?;
-        found.hits.retain(|hit| roster.iter().any(|e| e.membership.node_id() == hit.node_id));
+        self.full_find(Some(fleet), &request.clone().into()).await.map(Into::into)
+    }
+
+    /// Works like [`Node::find`] or [`Node::find_in_fleet`], and knows services.
+    ///
+    /// # Errors
+    /// As [`Node::find_in_fleet`].
+    pub async fn full_find(
+        &self,
+        fleet: Option<&str>,
+        request: &FullFindRequest,
+    ) -> Result<FullFound, ApiError> {
+        let FullFindRequest { search, services, .. } = request;
+        let limit = search.limit.unwrap_or(HITS_DEFAULT);
+        let timeout_ms = search.timeout_ms.unwrap_or(TIMEOUT_DEFAULT_MS);
+        let mut tags = search.tags.clone();
+        let fleets = match fleet {
+            Some(name) => vec![self.fleet(Some(name)).await?],
+            None => self.fleet_monitor().refresh().await?,
+        };
+        tags.extend(fleet.map(|_| fleet_tag(fleets[0].ledger.id())));
+        // Some hits are dropped below. A limit that is out of range is left for the registry to refuse.
+        let may_drop = !fleets.is_empty() && (1..=HITS_MAX).contains(&limit);
+        let body = json!({
+            "query": search.query, "tags": tags, "skills": search.skills,
+            "protocols": search.protocols, "services": services, "timeout_ms": timeout_ms,
+            "max_results": if may_drop { HITS_MAX } else { limit }, "federated": true,
+        });
+        let mut rosters = self.rosters(fleets).await?;
+        let answer = match &self.shared.registry {
+            Some(role) => {
+                role.registry.ingest_all(rosters.records).await;
+                role.registry.search(body).await?
+            }
+            None => {
+                let dir = tempfile::tempdir().map_err(|e| failed(&e))?;
+                let index = self.temporary_index(dir.path(), &rosters).await?;
+                let timeout = Duration::from_millis(timeout_ms.min(TIMEOUT_MAX_MS));
+                // No card can make up for a missing service.
+                rosters.records.retain(|it| services.iter().all(|name| it.services.contains(name)));
+                let silent = self.collect_cards(&index, &rosters, timeout).await;
+                rosters.silent.extend(silent);
+                index.search(body).await?
+            }
+        };
+        let mut found = found(&answer).ok_or_else(|| {
+            ApiError::new(Code::Internal, "the search returned an unexpected result")
+        })?;
+        found.hits = self.present(found.hits, rosters.members).await?;
+        found.hits.retain(|hit| fleet.is_none() || hit.fleet.is_some());
+        found.hits.retain(|hit| services.iter().all(|service| hit.services.contains(service)));
+        found.hits.truncate(limit as usize);
+        found.partial |= !rosters.silent.is_empty();
+        found.asked.extend(rosters.silent);
         Ok(found)
     }
 
-    /// Searches the known records, the registries and `extra` records.
-    async fn search(&self, request: &FindRequest, extra: Vec<Record>) -> Result<Found, ApiError> {
-        let role = self.shared.registry.as_ref().map(|role| role.registry.clone());
-        // Removed when the search is over.
-        let dir;
-        let registry = match role {
-            Some(registry) => registry,
-            None => {
-                dir = tempfile::tempdir().map_err(|e| failed(&e))?;
-                self.temporary_index(dir.path()).await?
+    /// Asks each fleet for its members.
+    async fn rosters(&self, fleets: Vec<FleetView>) -> Result<Rosters, ApiError> {
+        let (mut rosters, mut lists) = (Rosters::default(), Vec::new());
+        for fleet in fleets {
+            let began = self.now().mono;
+            let (entries, is_complete) = if members::is_inside(&fleet) {
+                roster::all(&self.shared.agent, fleet.ledger.id()).await?
+            } else {
+                (Vec::new(), true)
+            };
+            // Only the node that all members link to knows who runs: a relay, or else the administrator.
+            let id = fleet.ledger.id();
+            let has_seed = self.query(move |agent| agent.fleet_state().has_seed(id)).await?;
+            let is_hub = fleet.administered && fleet.ledger.relays().is_empty();
+            let is_known = is_hub || (is_complete && has_seed);
+            if members::is_inside(&fleet) && !is_known {
+                rosters.silent.push(Asked {
+                    peer: format!("fleet {}", fleet.ledger.name()),
+                    state: "unreachable".to_owned(),
+                    elapsed_ms: self.now().mono.since(began).as_millis() as u64,
+                    why: Some("no relay has listed all of its running members".to_owned()),
+                });
             }
+            rosters.records.extend(entries.iter().filter_map(|entry| entry.record.clone()));
+            lists.push((fleet, entries));
+        }
+        let now = self.now();
+        let describe = move |agent: &homing_core::Agent| {
+            let mut all = Members::default();
+            for (fleet, entries) in &lists {
+                members::add_fleet(&mut all, agent, now, fleet, entries);
+            }
+            all
         };
-        registry.index(extra).await;
-        let body = json!({
-            "query": request.query, "tags": request.tags, "skills": request.skills,
-            "protocols": request.protocols, "max_results": request.limit.unwrap_or(20),
-            "timeout_ms": request.timeout_ms.unwrap_or(TIMEOUT_DEFAULT.as_millis() as u64),
-            "federated": true,
-        });
-        let answer = registry.search(body).await?;
-        found(&answer).ok_or_else(|| {
-            ApiError::new(Code::Internal, "the search returned an unexpected result")
-        })
+        let all = self.shared.agent.query(describe).await?;
+        rosters.records.retain(|record| all.of(&record.node_id()).iter().any(|it| it.is_present));
+        Ok(Rosters { members: Arc::new(all), ..rosters })
     }
 
-    /// Builds an index of the agent's known records for a single search.
-    async fn temporary_index(&self, dir: &Path) -> Result<Registry, ApiError> {
+    /// Builds an index of the members and the agent's known records for a single search.
+    async fn temporary_index(&self, dir: &Path, rosters: &Rosters) -> Result<Registry, ApiError> {
         let storage = SqliteStorage::open(dir.join("index.db")).map_err(|e| failed(&e))?;
-        let network = Arc::new(NodeNetwork::new(&self.shared.dialer));
-        let cards = Fetcher::new(FetcherConfig::default());
+        let network = NodeNetwork::for_search(&self.shared.dialer, rosters.members.clone());
+        let cards = self.shared.found_cards.get_or_init(|| Fetcher::new(FetcherConfig::default()));
         let settings =
             Settings { peers: self.shared.config.registry.peers.clone(), ..Settings::default() };
-        let registry = Registry::new(Arc::new(storage), network, cards, settings);
-        registry.index(registry::known(&self.shared.agent).await).await;
-        Ok(registry)
+        let index = Registry::new(Arc::new(storage), Arc::new(network), cards.clone(), settings);
+        let mut records = registry::known(&self.shared.agent).await;
+        if rosters.members.has_fleets() {
+            // Gossip also brings the members of other fleets on the same relay, with their tags.
+            let views = self.views().await?.into_iter();
+            let trusted = views.filter(|peer| peer.trust.relation.is_trusted());
+            let trusted: BTreeSet<_> = trusted.map(|peer| peer.node_id).collect();
+            records.retain(|record| {
+                trusted.contains(&record.node_id()) || Membership::encoded_in(record).is_empty()
+            });
+        }
+        records.extend(rosters.records.iter().cloned());
+        index.index(records).await;
+        Ok(index)
+    }
+
+    /// Asks the members of fleets without a registry for their cards, and returns who is silent.
+    async fn collect_cards(
+        &self,
+        index: &Registry,
+        Rosters { members, records, .. }: &Rosters,
+        timeout: Duration,
+    ) -> Vec<Asked> {
+        let registries = members.iter().filter(|(_, it)| it.is_present && it.is_registry);
+        let served: Vec<_> = registries.map(|(_, registry)| registry.fleet).collect();
+        let is_wanted = |record: &&Record| {
+            record.node_id() != self.node_id()
+                && !members.of(&record.node_id()).iter().any(|it| served.contains(&it.fleet))
+        };
+        let began = self.now().mono;
+        let wanted = records.iter().filter(is_wanted).cloned().collect();
+        let missing = index.fetch_cards(wanted, timeout).await;
+        let elapsed_ms = self.now().mono.since(began).as_millis() as u64;
+        let silent = missing.into_iter().take(SILENT_SHOWN_MAX).map(|member| Asked {
+            peer: member.to_string(),
+            state: "unreachable".to_owned(),
+            elapsed_ms,
+            why: Some("its card was not searched".to_owned()),
+        });
+        silent.collect()
+    }
+
+    /// Drops the members that are not present and the former ones, and describes the others.
+    async fn present(
+        &self,
+        mut hits: Vec<FullFoundAgent>,
+        all: Arc<Members>,
+    ) -> Result<Vec<FullFoundAgent>, ApiError> {
+        let now = self.now();
+        let review = move |agent: &homing_core::Agent| {
+            hits.retain_mut(|hit| {
+                let memberships = all.of(&hit.agent.node_id);
+                let Some(member) = memberships.iter().find(|it| it.is_present) else {
+                    return memberships.is_empty()
+                        && !members::is_former_member(agent, now, hit.agent.node_id);
+                };
+                hit.fleet = Some(member.fleet_name.clone());
+                hit.agent.name.clone_from(&member.name);
+                hit.services.retain(|name| memberships.iter().any(|it| !it.denied.contains(name)));
+                true
+            });
+            hits
+        };
+        self.shared.agent.query(review).await
     }
 }
 
@@ -88,18 +240,20 @@ fn failed(error: &dyn std::fmt::Display) -> ApiError {
     ApiError::new(Code::Internal, "the search index failed").why(error.to_string())
 }
 
-fn found(answer: &Value) -> Option<Found> {
-    let hits = answer["hits"].as_array()?.iter().map(hit).collect::<Option<Vec<_>>>()?;
-    let asked = answer["peers"].as_array()?.iter().map(asked).collect::<Option<Vec<_>>>()?;
-    Some(Found { schema: Schema::new(), hits, partial: answer["partial"].as_bool()?, asked })
+fn found(answer: &Value) -> Option<FullFound> {
+    let mut found = FullFound::default();
+    found.hits = answer["hits"].as_array()?.iter().map(hit).collect::<Option<_>>()?;
+    found.asked = answer["peers"].as_array()?.iter().map(asked).collect::<Option<_>>()?;
+    found.partial = answer["partial"].as_bool()?;
+    Some(found)
 }
 
-fn hit(hit: &Value) -> Option<FoundAgent> {
+fn hit(hit: &Value) -> Option<FullFoundAgent> {
     let entity = &hit["entity"];
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let words = |value: &Value| -> Vec<String> { items(value).map(text).collect() };
     let place = |m: &Value| format!("{} in {}", text(&m["word"]), text(&m["field"]));
-    Some(FoundAgent {
+    let mut found = FullFoundAgent::from(FoundAgent {
         node_id: entity["node_id"].as_str()?.parse().ok()?,
         address: entity["address"].as_str()?.parse().ok()?,
         name: entity["name"].as_str().and_then(|name| name.parse().ok()),
@@ -112,7 +266,9 @@ fn hit(hit: &Value) -> Option<FoundAgent> {
         matched: items(&hit["score"]["matched"]).map(place).collect(),
         origin: text(&hit["origin"]),
         expires: Stamp(entity["expires"].as_str()?.parse::<Wall>().ok()?),
-    })
+    });
+    found.services = items(&entity["services"]).filter_map(|it| text(it).parse().ok()).collect();
+    Some(found)
 }
 
 fn items(value: &Value) -> impl Iterator<Item = &Value> {

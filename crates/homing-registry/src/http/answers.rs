@@ -15,7 +15,7 @@ use homing_base::{Name, NodeId, Now, Wall};
 use parking_lot::RwLock;
 use sha2::{Digest, Sha256};
 
-use super::views::{EntityView, MembershipView};
+use super::views::EntityView;
 use crate::entity::{Entity, HEARTBEAT_LIFE_MS, Status};
 use crate::listing::FLEET_TAG_PREFIX;
 
@@ -43,9 +43,8 @@ pub(super) struct RenderedEntity {
 }
 
 impl RenderedEntity {
-    pub(super) fn of(entity: &Entity, now: Now, fleets: Vec<MembershipView>) -> Self {
-        let view = EntityView { fleets, ..EntityView::of(entity, now) };
-        let mut json = serde_json::to_vec(&view).expect("plain values serialise");
+    pub(super) fn of(entity: &Entity, now: Now, view: &EntityView) -> Self {
+        let mut json = serde_json::to_vec(view).expect("plain values serialise");
         json.pop();
         let hex = |bytes: &[u8]| data_encoding::HEXLOWER.encode(&Sha256::digest(bytes)[..16]);
         let etag = |text: String| HeaderValue::try_from(text).expect("hexadecimal digits");
@@ -175,7 +174,7 @@ mod tests {
             updated: wall,
             heartbeat: None,
         };
-        Arc::new(RenderedEntity::of(&entity, now(), Vec::new()))
+        Arc::new(RenderedEntity::of(&entity, now(), &EntityView::of(&entity, now())))
     }
 
     #[test]

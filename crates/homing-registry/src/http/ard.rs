@@ -6,19 +6,19 @@
 use std::collections::BTreeMap;
 
 use axum::body::Body;
-use axum::extract::State;
 use axum::http::HeaderMap;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::entities::{fill_page, uncached};
+use super::entities::uncached;
 use super::problem::{Outcome, Problem};
+use super::reader::Reader;
 use super::request::{self, NoParams, Params};
 use super::search::{self, SEARCH_BYTES_MAX, SearchBody};
 use super::views::EntityView;
 use super::{App, ard_filter, clock, federation};
 use crate::limits::HITS_MAX;
-use crate::storage::{Browse, Filter, SortKey};
+use crate::storage::{Browse, SortKey};
 
 /// Routes whose errors carry the ARD fields.
 pub(super) const PATHS: [&str; 5] =
@@ -116,7 +116,10 @@ fn entry(app: &App, view: &EntityView) -> CatalogEntry {
         ("homing.nodeId", id.clone()),
         ("homing.address", view.address.clone()),
         ("homing.record", view.record.clone()),
+        ("homing.member", view.member.clone().unwrap_or_default()),
+        ("homing.services", view.services.join(",")),
     ];
+    let metadata = metadata.into_iter().filter(|(_, value)| !value.is_empty());
     CatalogEntry {
         identifier: format!("urn:air:{}:agent:{id}", publisher(app)),
         display_name: if view.title.is_empty() { id.clone() } else { view.title.clone() },
@@ -127,14 +130,14 @@ fn entry(app: &App, view: &EntityView) -> CatalogEntry {
         tags: view.tags.clone(),
         capabilities: view.skills.iter().map(|s| s.id.clone()).filter(|s| !s.is_empty()).collect(),
         updated_at: Some(view.updated.clone()),
-        metadata: metadata.into_iter().map(|(k, v)| (k.to_owned(), v)).collect(),
+        metadata: metadata.map(|(k, v)| (k.to_owned(), v)).collect(),
     }
 }
 
 /// Handles `GET /.well-known/ai-catalog.json`.
-pub(super) async fn catalog(State(app): State<App>, _: Params<NoParams>) -> Outcome {
+pub(super) async fn catalog(app: Reader, _: Params<NoParams>) -> Outcome {
     let now = clock::now();
-    let page = app.storage.page(now, &Filter::default(), None, CATALOG_MAX).await?;
+    let page = app.page(now, &Browse::default(), None, CATALOG_MAX, |it| Some(it.clone())).await?;
     let registry = CatalogEntry {
         identifier: format!("urn:air:{}:registry:search", publisher(&app)),
         display_name: app.settings.title.clone(),
@@ -147,7 +150,7 @@ pub(super) async fn catalog(State(app): State<App>, _: Params<NoParams>) -> Outc
         updated_at: None,
         metadata: BTreeMap::new(),
     };
-    let agents = page.items.iter().map(|e| entry(&app, &EntityView::of(e, now)));
+    let agents = page.items.iter().map(|e| entry(&app, &app.brief_view(e, now)));
     Ok(uncached(&Catalog {
         spec_version: "1.0",
         host: CatalogHost {
@@ -341,7 +344,7 @@ fn unsupported(text: &str, supported: &str) -> Box<Problem> {
 
 /// Handles `POST /search`.
 pub(super) async fn search(
-    State(app): State<App>,
+    app: Reader,
     _: Params<NoParams>,
     headers: HeaderMap,
     body: Body,
@@ -410,20 +413,18 @@ pub(super) struct ArdPage {
 }
 
 /// Handles `GET /agents`.
-pub(super) async fn agents(
-    State(app): State<App>,
-    Params(params): Params<AgentsParams>,
-) -> Outcome {
+pub(super) async fn agents(app: Reader, Params(params): Params<AgentsParams>) -> Outcome {
     let limit = request::page_limit(params.page_size, PAGE_DEFAULT, PAGE_MAX)?;
     let cursor = request::cursor(params.page_token.as_deref())?;
     let mut browse = order(params.order_by.as_deref().unwrap_or_default())?;
     let unindexed = apply_filter(params.filter.as_deref().unwrap_or_default(), &mut browse)?;
     let now = clock::now();
-    let page = fill_page(&app, &browse, cursor, limit, |entity| {
-        let entry = entry(&app, &EntityView::of(entity, now));
-        unindexed.iter().all(|(field, values)| entry.matches(field, values)).then_some(entry)
-    })
-    .await?;
+    let page = app
+        .page(now, &browse, cursor, limit, |entity| {
+            let entry = entry(&app, &app.brief_view(entity, now));
+            unindexed.iter().all(|(field, values)| entry.matches(field, values)).then_some(entry)
+        })
+        .await?;
     let page_token = page.next.as_ref().map(request::cursor_text);
     Ok(uncached(&ArdPage { items: page.items, page_token }))
 }

@@ -1,6 +1,5 @@
 //! Serves an agent's card unmodified, with the result of checking its signatures.
 
-use axum::extract::State;
 use axum::http::{HeaderMap, HeaderName, StatusCode, header};
 use axum::response::IntoResponse;
 use homing_api::Code;
@@ -8,6 +7,7 @@ use homing_base::Record;
 
 use super::lookup;
 use super::problem::{Outcome, Problem};
+use super::reader::Reader;
 use super::request::{self, NoParams, Params, Segments};
 use super::{App, clock, describe};
 use crate::entity::{Entity, Status, StoredCard};
@@ -16,7 +16,7 @@ const SIGNATURE: HeaderName = HeaderName::from_static("homing-card-signature");
 
 /// Handles `GET /v1/entities/{id}/card`.
 pub(super) async fn read(
-    State(app): State<App>,
+    app: Reader,
     _: Params<NoParams>,
     Segments(id): Segments<String>,
     headers: HeaderMap,
@@ -38,7 +38,7 @@ pub(super) async fn read(
 }
 
 /// Looks up an entity whose record is currently valid.
-pub(super) async fn alive(app: &App, id: &str) -> Outcome<Entity> {
+pub(super) async fn alive(app: &Reader, id: &str) -> Outcome<Entity> {
     let found = lookup::find(app, id, true).await?;
     let node_id = found.answer.node_id;
     let entity = app.storage.entity(&node_id).await?;
@@ -71,7 +71,7 @@ pub(super) async fn fetch_and_store(app: &App, record: &Record) -> Outcome<Store
             "the downloaded card does not match the signed digest",
         ));
     }
-    let listing = describe::checked_listing(app, now, record, Some(&card)).await;
+    let listing = describe::checked_listing(app, now, record, Some(&card)).await?;
     if app.storage.set_card(&id, card.clone(), listing).await? {
         app.changed(&id, None);
     }

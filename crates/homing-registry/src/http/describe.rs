@@ -3,10 +3,12 @@
 use homing_base::{Now, Record};
 
 use super::Shared;
+use super::problem::Outcome;
 use crate::cards::Card;
 use crate::cards::signature::{self, Keys};
 use crate::entity::StoredCard;
 use crate::listing::Listing;
+use crate::members::Members;
 use crate::proof::{OwnerProof, generation_of};
 
 /// Wraps a card with its digest.
@@ -16,28 +18,43 @@ pub(super) fn stored(bytes: Vec<u8>, now: Now) -> StoredCard {
 }
 
 /// Derives the listing, including the owner only if the proof is valid at `now`.
-pub(super) fn listing(now: Now, record: &Record, card: Option<&[u8]>) -> Listing {
+pub(super) fn listing(
+    now: Now,
+    members: &Members,
+    record: &Record,
+    card: Option<&[u8]>,
+) -> Listing {
     let parsed = card.and_then(|bytes| Card::parse(bytes).ok());
     let mut listing = Listing::of(record, parsed.as_ref());
+    members.complete(record, &mut listing);
     let owner = card.and_then(|bytes| valid_owner_proof(now, record, bytes));
     listing.owner = owner.map(|(proof, _)| proof.owner.node_id().to_string());
     listing
 }
 
-/// Works like [`listing`], and leaves out an owner whose proof was signed by a stolen key.
+/// Works like [`listing`] for an entity that is about to be stored. It leaves out an owner whose
+/// proof was signed by a stolen key.
 pub(super) async fn checked_listing(
     app: &Shared,
     now: Now,
     record: &Record,
     card: Option<&StoredCard>,
-) -> Listing {
-    let mut listing = listing(now, record, card.map(|card| card.bytes.as_slice()));
+) -> Outcome<Listing> {
+    let members = app.members().await?;
+    let mut listing = listing(now, &members, record, card.map(|card| card.bytes.as_slice()));
+    // A former member drops its membership from its record, but its card and history stay stored.
+    if members.has_fleets()
+        && let Some(earlier) = app.storage.entity(&record.node_id()).await?
+        && members.is_private(&record.node_id(), &earlier.listing)
+    {
+        listing.make_private();
+    }
     if let Some(card) = card.filter(|_| listing.owner.is_some())
         && checked_owner_proof(app, now, record, &card.bytes).await.is_none()
     {
         listing.owner = None;
     }
-    listing
+    Ok(listing)
 }
 
 /// Returns the card's valid owner proof, unless the owner has reported its key stolen.

@@ -1,20 +1,25 @@
 //! Routes for categories, tags, names, network status and registry information.
 
-use axum::extract::State;
+use std::collections::BTreeMap;
+
 use axum::response::Response;
 use homing_base::Address;
 use serde::{Deserialize, Serialize};
 
 use super::entities::uncached;
 use super::problem::{Candidate, Outcome, Problem};
+use super::reader::Reader;
 use super::request::{self, NoParams, Params, Segments};
-use super::{App, clock, lookup};
-use crate::entity::EntityKey;
+use super::{clock, lookup};
+use crate::entity::{Entity, EntityKey};
+use crate::listing::is_hidden;
 use crate::network::NetworkPeer;
 use crate::storage::Count;
 
 const WORDS_DEFAULT: u32 = 100;
 const WORDS_MAX: u32 = 1_000;
+/// Further words that are read in place of those that are left out.
+const SPARE_WORDS: u32 = 1_000;
 
 /// Parameters of the tag and category lists.
 #[derive(Deserialize)]
@@ -33,23 +38,33 @@ pub(super) struct WordsView {
     items: Vec<Count>,
 }
 
-fn words(items: Vec<Count>) -> Response {
+/// Answers with the most common words, without those of the `unlisted` entities.
+fn words(mut items: Vec<Count>, unlisted: &BTreeMap<String, u64>, limit: u32) -> Response {
+    for item in &mut items {
+        item.count = item.count.saturating_sub(unlisted.get(&item.name).copied().unwrap_or(0));
+    }
+    items.retain(|item| item.count > 0 && !is_hidden(&item.name));
+    items.sort_by_key(|item| std::cmp::Reverse(item.count));
+    items.truncate(limit as usize);
     uncached(&WordsView { schema: "homing.words/v1", items })
 }
 
 /// Handles `GET /v1/categories`.
-pub(super) async fn categories(
-    State(app): State<App>,
-    Params(params): Params<WordsParams>,
-) -> Outcome {
+pub(super) async fn categories(app: Reader, Params(params): Params<WordsParams>) -> Outcome {
     let limit = request::page_limit(params.limit, WORDS_DEFAULT, WORDS_MAX)?;
-    Ok(words(app.storage.categories(clock::now(), limit).await?))
+    let now = clock::now();
+    let all = app.storage.categories(now, limit + SPARE_WORDS).await?;
+    let unlisted = app.unlisted(now, |entity| vec![entity.listing.category.clone()]).await?;
+    Ok(words(all, &unlisted, limit))
 }
 
 /// Handles `GET /v1/tags`.
-pub(super) async fn tags(State(app): State<App>, Params(params): Params<WordsParams>) -> Outcome {
+pub(super) async fn tags(app: Reader, Params(params): Params<WordsParams>) -> Outcome {
     let limit = request::page_limit(params.limit, WORDS_DEFAULT, WORDS_MAX)?;
-    Ok(words(app.storage.tags(clock::now(), limit).await?))
+    let now = clock::now();
+    let all = app.storage.tags(now, limit + SPARE_WORDS).await?;
+    let unlisted = app.unlisted(now, |entity| entity.listing.tags.clone()).await?;
+    Ok(words(all, &unlisted, limit))
 }
 
 /// The claimants of a name.
@@ -62,25 +77,35 @@ pub(super) struct NameView {
     name: String,
     /// Whether the name is unclaimed in this registry. Names cannot be reserved.
     available: bool,
-    /// Up to 32 agents whose valid records claim the name, oldest registration first.
+    /// Up to 32 agents whose valid records claim the name, oldest registration first; or the
+    /// member that holds it.
     claimants: Vec<Candidate>,
 }
 
 /// Handles `GET /v1/names/{name}`.
 pub(super) async fn name(
-    State(app): State<App>,
+    app: Reader,
     _: Params<NoParams>,
     Segments(text): Segments<String>,
 ) -> Outcome {
-    let EntityKey::Name(name) = lookup::key(&text)? else {
-        return Err(Problem::usage("this is a node ID or an address, not a name").into());
+    let key = lookup::key(&text)?;
+    let name = match &key {
+        EntityKey::Name(name) => name.to_string(),
+        EntityKey::Member(name) => name.to_string(),
+        _ => return Err(Problem::usage("this is a node ID or an address, not a name").into()),
     };
-    let entities = app.storage.by_name(clock::now(), &name).await?;
+    let entities = app.by_key(clock::now(), &key).await?;
+    // A renamed member's record still has the name from its settings.
+    let claimant = |entity: &Entity| {
+        let held = app.member(&entity.node_id()).and_then(|member| member.name.as_ref());
+        let claim = lookup::candidate(entity);
+        Candidate { name: held.map_or(claim.name.clone(), ToString::to_string), ..claim }
+    };
     Ok(uncached(&NameView {
         schema: "homing.name/v1",
-        name: name.to_string(),
+        name,
         available: entities.is_empty(),
-        claimants: entities.iter().map(lookup::candidate).collect(),
+        claimants: entities.iter().map(claimant).collect(),
     }))
 }
 
@@ -103,10 +128,10 @@ pub(super) struct NetworkStatusView {
 }
 
 /// Handles `GET /v1/network/status`.
-pub(super) async fn network_status(State(app): State<App>, _: Params<NoParams>) -> Outcome {
+pub(super) async fn network_status(app: Reader, _: Params<NoParams>) -> Outcome {
     let id = app.network.node_id();
     let peers = app.network.stats().await.peers;
-    let registries = app.network.registries().await.len() + app.settings.peers.len();
+    let registries = app.registries().await.len() + app.settings.peers.len();
     Ok(uncached(&NetworkStatusView {
         schema: "homing.network/v1",
         node_id: id.to_string(),
@@ -151,8 +176,9 @@ impl From<NetworkPeer> for NetworkPeerView {
 }
 
 /// Handles `GET /v1/network/peers`.
-pub(super) async fn network_peers(State(app): State<App>, _: Params<NoParams>) -> Outcome {
-    let peers = app.network.peers().await;
+pub(super) async fn network_peers(app: Reader, _: Params<NoParams>) -> Outcome {
+    let mut peers = app.network.peers().await;
+    peers.retain(|it| app.members.of(&it.node_id).is_empty() || app.member(&it.node_id).is_some());
     let items = peers.into_iter().take(1_000).map(Into::into).collect();
     Ok(uncached(&NetworkPeersView { schema: "homing.network_peers/v1", items }))
 }
@@ -188,14 +214,22 @@ pub(super) struct NetworkStatsView {
 }
 
 /// Handles `GET /v1/network/stats`.
-pub(super) async fn network_stats(State(app): State<App>, _: Params<NoParams>) -> Outcome {
-    let totals = app.storage.totals(clock::now()).await?;
+pub(super) async fn network_stats(app: Reader, _: Params<NoParams>) -> Outcome {
+    let now = clock::now();
+    let totals = app.storage.totals(now).await?;
+    let parts = |entity: &Entity| {
+        let card = entity.card.as_ref().map(|_| "card".to_owned());
+        card.into_iter().chain(["entity".to_owned()]).collect()
+    };
+    let unlisted = app.unlisted(now, parts).await?;
+    let listed =
+        |all: u64, part: &str| all.saturating_sub(unlisted.get(part).copied().unwrap_or(0));
     let stats = app.network.stats().await;
     Ok(uncached(&NetworkStatsView {
         schema: "homing.network_stats/v1",
-        entities: totals.entities,
+        entities: listed(totals.entities, "entity"),
         withdrawn: totals.withdrawn,
-        cards: totals.cards,
+        cards: listed(totals.cards, "card"),
         changes: totals.changes,
         evidence: totals.evidence,
         peers: stats.peers,
@@ -233,7 +267,7 @@ pub(super) struct InfoView {
 }
 
 /// Handles `GET /v1/info`.
-pub(super) async fn info(State(app): State<App>, _: Params<NoParams>) -> Outcome {
+pub(super) async fn info(app: Reader, _: Params<NoParams>) -> Outcome {
     let id = app.network.node_id();
     Ok(uncached(&InfoView {
         schema: "homing.info/v1",

@@ -4,7 +4,6 @@
 //! durably before the response is sent.
 
 use axum::body::{Body, Bytes};
-use axum::extract::State;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use homing_api::Code;
@@ -15,14 +14,15 @@ use serde::Deserialize;
 use super::answers::RenderedEntity;
 use super::lookup::{self, Found};
 use super::problem::{Outcome, Problem};
+use super::reader::Reader;
 use super::request::{self, NoParams, Params, Segments};
-use super::views::{EntityPage, EntityView, FoundView, HistoryPage};
+use super::views::{EntityPage, FoundView, HistoryPage};
 use super::{App, Shared, card_queue, clock, describe, fleets};
 use crate::cards::signature;
 use crate::entity::{Entity, EntityKey, Source, Status, StoredCard};
-use crate::limits::{CARD_BYTES_MAX, PAGE_DEFAULT, PAGE_MAX, PAGE_READS_MAX};
-use crate::listing::EntityKind;
-use crate::storage::{Browse, Cursor, Filter, Page, Put, Registration};
+use crate::limits::{CARD_BYTES_MAX, PAGE_DEFAULT, PAGE_MAX};
+use crate::listing::{EntityKind, Listing, service_tag};
+use crate::storage::{Browse, Filter, Put, Registration};
 
 /// The media type of signed objects (RFC 9052 §11.3.1).
 pub(super) const COSE: &str = "application/cose";
@@ -109,7 +109,7 @@ fn accepted_card(now: Now, record: &Record, bytes: Vec<u8>) -> Outcome<StoredCar
 
 /// Handles `POST /v1/entities`.
 pub(super) async fn register(
-    State(app): State<App>,
+    app: Reader,
     _: Params<NoParams>,
     headers: HeaderMap,
     body: Body,
@@ -121,7 +121,7 @@ pub(super) async fn register(
 
 /// Handles `PUT /v1/entities/{id}`.
 pub(super) async fn replace(
-    State(app): State<App>,
+    app: Reader,
     _: Params<NoParams>,
     Segments(id): Segments<String>,
     headers: HeaderMap,
@@ -135,7 +135,7 @@ pub(super) async fn replace(
 
 /// Handles `DELETE /v1/entities/{id}`.
 pub(super) async fn withdraw(
-    State(app): State<App>,
+    app: Reader,
     _: Params<NoParams>,
     Segments(id): Segments<String>,
     headers: HeaderMap,
@@ -156,8 +156,8 @@ pub(super) async fn withdraw(
 fn matches_path(text: &str, record: &Record) -> Outcome<()> {
     let id = record.node_id();
     let key = lookup::key(text)?;
-    if let EntityKey::Name(name) = key {
-        return Err(Problem::usage(format!("an entity cannot be changed by name ({name})"))
+    if matches!(key, EntityKey::Name(_) | EntityKey::Member(_)) {
+        return Err(Problem::usage(format!("an entity cannot be changed by name ({text})"))
             .hint("use the node ID or address in the path")
             .into());
     }
@@ -168,7 +168,7 @@ fn matches_path(text: &str, record: &Record) -> Outcome<()> {
     Err(Problem::usage(format!("the record belongs to {id}, but the path refers to {text}")).into())
 }
 
-async fn keep(app: &App, now: Now, incoming: Incoming) -> Outcome {
+async fn keep(app: &Reader, now: Now, incoming: Incoming) -> Outcome {
     let Incoming { record, card } = incoming;
     let id = record.node_id();
     if let Some(limiter) = &app.per_key
@@ -177,7 +177,7 @@ async fn keep(app: &App, now: Now, incoming: Incoming) -> Outcome {
     {
         return Err(too_many("updates for this identity", ms));
     }
-    let listing = describe::checked_listing(app, now, &record, card.as_ref()).await;
+    let listing = describe::checked_listing(app, now, &record, card.as_ref()).await?;
     let has_card = card.is_some();
     let source = Source::Registered;
     let registration = Registration { record: record.clone(), listing, card, source };
@@ -206,8 +206,8 @@ async fn keep(app: &App, now: Now, incoming: Incoming) -> Outcome {
         let _ = limiter.take(id, 1, now.mono);
     }
     // Repeats count too: the first attempt may have been committed without confirmation.
-    propagate(app, record, has_card).await;
-    answer(app, &id, status).await
+    propagate(app, record.clone(), has_card).await;
+    answer(app, record, status).await
 }
 
 /// A later key is exempt from its identity's rate limit, which a thief may have used up.
@@ -242,13 +242,19 @@ fn stale(record: &Record, current: u64) -> Box<Problem> {
         .into()
 }
 
-async fn answer(app: &App, id: &NodeId, status: StatusCode) -> Outcome {
-    let now = clock::now();
-    let entity = app.storage.entity(id).await?;
-    // A record that just expired may be swept between the write and this read.
-    let entity = entity.ok_or_else(|| Problem::not_found(&id.to_string()))?;
-    let fleets = fleets::verified(&*app.network, &entity.record).await;
-    let rendered = RenderedEntity::of(&entity, now, fleets);
+async fn answer(app: &Reader, record: Record, status: StatusCode) -> Outcome {
+    let (now, id) = (clock::now(), record.node_id());
+    // Anyone can repeat a member's record, and gets back no more than that record says.
+    let entity = app.entity(&id).await?.unwrap_or_else(|| Entity {
+        listing: Listing::of(&record, None),
+        record,
+        card: None,
+        source: Source::Registered,
+        registered: now.wall,
+        updated: now.wall,
+        heartbeat: None,
+    });
+    let rendered = RenderedEntity::of(&entity, now, &app.view(&entity, now).await);
     let mut json = rendered.json.to_vec();
     json.push(b'}');
     let fields = [(header::CONTENT_TYPE, "application/json"), (header::CACHE_CONTROL, "no-store")];
@@ -269,7 +275,7 @@ const SERVER_TIMING: HeaderName = HeaderName::from_static("server-timing");
 
 /// Handles `GET /v1/entities/{id}`.
 pub(super) async fn read(
-    State(app): State<App>,
+    app: Reader,
     Params(params): Params<ReadParams>,
     Segments(id): Segments<String>,
     headers: HeaderMap,
@@ -356,6 +362,7 @@ pub(super) struct ListParams {
     tags: Option<String>,
     skills: Option<String>,
     protocols: Option<String>,
+    services: Option<String>,
     #[serde(rename = "type")]
     kind: Option<EntityKind>,
     status: Option<Status>,
@@ -365,9 +372,11 @@ pub(super) struct ListParams {
 
 impl ListParams {
     fn filter(&self) -> Outcome<Filter> {
+        let mut tags = request::words(self.tags.as_deref())?;
+        tags.extend(request::words(self.services.as_deref())?.iter().map(|it| service_tag(it)));
         Ok(Filter {
             category: self.category.as_deref().map(category).transpose()?,
-            tags: fleets::with_tag(request::words(self.tags.as_deref())?, self.fleet.as_deref())?,
+            tags: fleets::with_tag(tags, self.fleet.as_deref())?,
             skills: request::words(self.skills.as_deref())?,
             protocols: request::words(self.protocols.as_deref())?,
             kind: self.kind,
@@ -395,16 +404,15 @@ pub(super) fn owner(text: &str) -> Outcome<String> {
 }
 
 /// Handles `GET /v1/entities`.
-pub(super) async fn list(State(app): State<App>, Params(params): Params<ListParams>) -> Outcome {
+pub(super) async fn list(app: Reader, Params(params): Params<ListParams>) -> Outcome {
     let limit = request::page_limit(params.limit, PAGE_DEFAULT, PAGE_MAX)?;
     let cursor = request::cursor(params.cursor.as_deref())?;
-    let filter = params.filter()?;
+    let browse = Browse { filter: params.filter()?, ..Browse::default() };
     let now = clock::now();
-    let page = app.storage.page(now, &filter, cursor.as_ref(), limit).await?;
+    let page = app.page(now, &browse, cursor, limit, |entity| Some(entity.clone())).await?;
     let mut items = Vec::new();
     for entity in &page.items {
-        let fleets = fleets::verified(&*app.network, &entity.record).await;
-        items.push(EntityView { fleets, ..EntityView::of(entity, now) });
+        items.push(app.view(entity, now).await);
     }
     items.retain(|item| fleets::matches(item, params.fleet.as_deref()));
     let view = EntityPage {
@@ -413,32 +421,6 @@ pub(super) async fn list(State(app): State<App>, Params(params): Params<ListPara
         next: page.next.as_ref().map(request::cursor_text),
     };
     Ok(uncached(&view))
-}
-
-/// Fills a page with the entities that `select` accepts. After [`PAGE_READS_MAX`] reads it returns
-/// a short page with a cursor.
-pub(super) async fn fill_page<T>(
-    app: &App,
-    browse: &Browse,
-    after: Option<Cursor>,
-    limit: u32,
-    select: impl Fn(&Entity) -> Option<T>,
-) -> Outcome<Page<T>> {
-    let (now, mut page) = (clock::now(), Page { items: Vec::new(), next: after });
-    let index_only = *browse == Browse { filter: browse.filter.clone(), ..Browse::default() };
-    for _ in 0..PAGE_READS_MAX {
-        let (after, missing) = (page.next.as_ref(), limit - page.items.len() as u32);
-        let read = match index_only {
-            true => app.storage.page(now, &browse.filter, after, missing).await?,
-            false => app.storage.browse(now, browse, after, missing).await?,
-        };
-        page.items.extend(read.items.iter().filter_map(&select));
-        page.next = read.next;
-        if page.next.is_none() || page.items.len() == limit as usize {
-            break;
-        }
-    }
-    Ok(page)
 }
 
 /// Builds a JSON response that clients must revalidate.
@@ -456,7 +438,7 @@ pub(super) struct HistoryParams {
 
 /// Handles `GET /v1/entities/{id}/history`, including for withdrawn agents.
 pub(super) async fn history(
-    State(app): State<App>,
+    app: Reader,
     Params(params): Params<HistoryParams>,
     Segments(id): Segments<String>,
 ) -> Outcome {

@@ -15,7 +15,6 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::IntoResponse;
 use axum::response::sse::{Event, KeepAlive, Sse};
@@ -23,7 +22,9 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, OwnedSemaphorePermit, watch};
 
+use super::audience::Audience;
 use super::problem::{Outcome, Problem};
+use super::reader::Reader;
 use super::request::Params;
 use super::views::time;
 use super::{App, clock};
@@ -137,6 +138,7 @@ fn event(change: &Change) -> Event {
 
 struct Stream {
     app: App,
+    audience: Audience,
     at: u64,
     newest: watch::Receiver<u64>,
     stopping: watch::Receiver<bool>,
@@ -146,7 +148,7 @@ struct Stream {
 
 /// Handles `GET /v1/events`.
 pub(super) async fn stream(
-    State(app): State<App>,
+    app: Reader,
     Params(params): Params<EventParams>,
     headers: HeaderMap,
 ) -> Outcome {
@@ -172,7 +174,8 @@ pub(super) async fn stream(
         at = last;
     }
     let stopping = app.events.stopping.subscribe();
-    let state = Stream { app, at, newest, stopping, queue, _place: place };
+    let (app, audience) = (App::clone(&app), app.audience);
+    let state = Stream { app, audience, at, newest, stopping, queue, _place: place };
     let stream = futures_util::stream::unfold(state, |mut state| async move {
         let event = state.next().await?;
         Some((Ok::<_, Infallible>(event), state))
@@ -191,8 +194,9 @@ impl Stream {
                 return Some(event);
             }
             self.newest.borrow_and_update();
+            let before = self.at;
             self.fill().await;
-            if !self.queue.is_empty() {
+            if self.at != before {
                 continue;
             }
             tokio::select! {
@@ -208,9 +212,11 @@ impl Stream {
             // After a database error, the next change triggers a retry.
             None => self.app.storage.changes(self.at, BATCH).await.unwrap_or_default(),
         };
-        if let Some(last) = changes.last() {
-            self.at = last.number;
+        let Ok(reader) = Reader::new(&self.app, self.audience).await else { return };
+        for change in &changes {
+            let Ok(is_visible) = reader.may_follow(&change.node_id).await else { return };
+            self.queue.extend(is_visible.then(|| event(change)));
+            self.at = change.number;
         }
-        self.queue.extend(changes.iter().map(event));
     }
 }

@@ -20,12 +20,13 @@ use serde::{Deserialize, Serialize};
 
 use super::exchange::{self, Peer};
 use super::problem::{Outcome, Problem};
+use super::reader::Reader;
 use super::search::{self, HitView, HitsView, SearchBody};
 use super::views::{EntityMetadata, EntityView, SourceView};
 use super::{App, clock, describe};
-use crate::entity::Status;
+use crate::entity::{Entity, Status};
 use crate::limits::HITS_MAX;
-use crate::listing::{EntityKind, Listing};
+use crate::listing::{EntityKind, Listing, service_tag};
 use crate::storage::{Filter, Match, Query, Score};
 
 /// Maximum registries queried per search.
@@ -88,7 +89,7 @@ struct RemoteEntity {
 }
 
 /// Searches this registry and its peers.
-pub(super) async fn search(app: &App, body: &SearchBody) -> Outcome<HitsView> {
+pub(super) async fn search(app: &Reader, body: &SearchBody) -> Outcome<HitsView> {
     let query = body.query()?;
     let timeout = match body.timeout_ms {
         None => TIMEOUT,
@@ -121,7 +122,7 @@ pub(super) async fn search(app: &App, body: &SearchBody) -> Outcome<HitsView> {
     while let Some((mut view, answer)) = asked.next().await {
         let hits = answer.map(|answer| answer.hits).unwrap_or_default();
         for hit in hits.into_iter().take(HITS_MAX as usize) {
-            let Some((record, hit)) = verify(now, hit, &query, &view.peer, body.enrich) else {
+            let Some((record, hit)) = verify(app, now, hit, &query, &view.peer, body.enrich) else {
                 view.dropped += 1;
                 continue;
             };
@@ -131,8 +132,17 @@ pub(super) async fn search(app: &App, body: &SearchBody) -> Outcome<HitsView> {
                 view.dropped += 1;
                 continue;
             }
+            if is_outdated_member(app, &record).await? {
+                view.dropped += 1;
+                continue;
+            }
             view.hits += 1;
-            if merged.get(&id).is_none_or(|(have, _)| have.precedence(&record).is_lt()) {
+            // With the same record, the copy that has its card describes the agent better.
+            let is_better = |(known, old): &(Record, HitView)| {
+                let by_card = || has_card(old).cmp(&has_card(&hit));
+                known.precedence(&record).then_with(by_card).is_lt()
+            };
+            if merged.get(&id).is_none_or(is_better) {
                 merged.insert(id, (record, hit));
             }
         }
@@ -141,17 +151,37 @@ pub(super) async fn search(app: &App, body: &SearchBody) -> Outcome<HitsView> {
     }
     local.peers.sort_by(|a, b| a.peer.cmp(&b.peer));
     for (record, hit) in merged.values_mut().filter(|(_, hit)| hit.origin != "local") {
-        hit.entity.fleets = super::fleets::verified(&*app.network, record).await;
+        app.add_fleets(record, &mut hit.entity).await;
     }
     merged.retain(|_, (_, hit)| super::fleets::matches(&hit.entity, body.fleet.as_deref()));
     local.hits = page(merged, &query);
     Ok(local)
 }
 
-async fn peers(app: &App) -> Vec<Peer> {
-    let me = app.network.node_id();
+/// Returns whether a member has a newer record, which may have other tags or services.
+async fn is_outdated_member(app: &Reader, record: &Record) -> Outcome<bool> {
+    if app.members.of(&record.node_id()).is_empty() {
+        return Ok(false);
+    }
+    let Some(Entity { record: stored, .. }) = app.entity(&record.node_id()).await? else {
+        return Ok(false);
+    };
+    let differs = || {
+        stored.services != record.services
+            || stored.card != record.card
+            || Listing::of(&stored, None) != Listing::of(record, None)
+    };
+    Ok(stored.precedence(record).is_gt() && differs())
+}
+
+/// Returns whether a hit was described from its agent's card.
+fn has_card(hit: &HitView) -> bool {
+    !hit.entity.summary.is_empty() || !hit.entity.skills.is_empty()
+}
+
+async fn peers(app: &Reader) -> Vec<Peer> {
     let urls = app.settings.peers.iter().cloned().map(Peer::Url);
-    let nodes = app.network.registries().await.into_iter().filter(|id| *id != me).map(Peer::Node);
+    let nodes = app.registries().await.into_iter().map(Peer::Node);
     urls.chain(nodes).take(PEERS_MAX).collect()
 }
 
@@ -177,8 +207,20 @@ async fn one(
         timeout_ms: None,
         ..body.clone()
     };
-    let json = Bytes::from(serde_json::to_vec(&question).expect("plain values serialise"));
-    let exchange = exchange::post(&*app.network, peer, "/v1/search", json);
+    let post = |question: &SearchBody| {
+        let json = Bytes::from(serde_json::to_vec(question).expect("plain values serialise"));
+        exchange::post(&*app.network, peer, "/v1/search", json)
+    };
+    let exchange = async {
+        match post(&question).await {
+            // An older registry refuses this filter. Its hits are filtered here like any others.
+            Ok((400, _)) if !question.services.is_empty() => {
+                let max_results = Some(HITS_MAX.into());
+                post(&SearchBody { services: Vec::new(), max_results, ..question.clone() }).await
+            }
+            answer => answer,
+        }
+    };
     let (state, why, answer) = match tokio::time::timeout(timeout, exchange).await {
         Err(_) => (PeerState::Timeout, None, None),
         Ok(Err(why)) => (PeerState::Unreachable, Some(why), None),
@@ -194,6 +236,7 @@ async fn one(
 
 /// Verifies a hit from the registry `origin`, and describes it from its signed parts.
 fn verify(
+    app: &Reader,
     now: Now,
     hit: RemoteHit,
     query: &Query,
@@ -209,8 +252,11 @@ fn verify(
         let card = describe::stored(BASE64URL_NOPAD.decode(text.as_bytes()).ok()?, now);
         (record.card.as_ref()?.sha256 == card.sha256).then_some(card)
     });
-    let listing = describe::listing(now, &record, card.as_ref().map(|c| c.bytes.as_slice()));
-    let score = fits(&listing, &query.filter).then(|| score(&record, &listing, query, now))??;
+    let bytes = card.as_ref().map(|card| card.bytes.as_slice());
+    let listing = describe::listing(now, &app.members, &record, bytes);
+    // The other registry answers as it would to this node, not to the caller.
+    let is_wanted = app.lists(&record.node_id(), &listing) && fits(&listing, &query.filter);
+    let score = is_wanted.then(|| score(&record, &listing, query, now))??;
     let known = EntityMetadata {
         status: Status::Active,
         source: SourceView::Federation,
@@ -219,7 +265,7 @@ fn verify(
         heartbeat: None,
         card_stored: false,
     };
-    let entity = EntityView::build(&record, &listing, &known);
+    let entity = app.corrected(&record, EntityView::build(&record, &listing, &known));
     let card = card.filter(|_| enrich).map(|c| BASE64URL_NOPAD.encode(&c.bytes));
     Some((record, HitView { entity, score, origin: origin.to_owned(), card }))
 }
@@ -274,6 +320,8 @@ fn score(record: &Record, listing: &Listing, query: &Query, now: Now) -> Option<
             "name"
         } else if in_tags {
             "tags"
+        } else if listing.tags.contains(&service_tag(word)) {
+            "services"
         } else if listing.skills.iter().any(in_skills) {
             "skills"
         } else if contains(&listing.summary, word) {

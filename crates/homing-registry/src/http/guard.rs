@@ -83,6 +83,11 @@ async fn guard(State(app): State<App>, request: Request, next: Next) -> Response
         let methods = HeaderValue::from_static("GET, PUT, OPTIONS");
         response.headers_mut().insert(header::ACCESS_CONTROL_ALLOW_METHODS, methods);
     }
+    if app.member_cache.has_fleets() && !is_routing {
+        // A shared cache would pass a member's answer on to anyone.
+        let private = HeaderValue::from_static("private, no-cache");
+        response.headers_mut().insert(header::CACHE_CONTROL, private);
+    }
     let took = clock::mono().since(began);
     let path = path.as_ref().map(MatchedPath::as_str);
     app.metrics.answered(path, response.status().as_u16(), took);

@@ -16,11 +16,11 @@ use parking_lot::Mutex;
 
 use super::answers::RenderedEntity;
 use super::problem::{Candidate, Outcome, Problem};
+use super::reader::Reader;
 use super::views::{SpentView, time};
-use super::{App, Shared, clock, describe, fleets};
+use super::{App, Shared, clock, role};
 use crate::entity::{Entity, EntityKey, Source, Status};
 use crate::network::{Layer, NetworkError};
-use crate::storage::{Put, Registration};
 
 /// How long a miss is cached.
 const MISS_LIFE: Duration = Duration::from_secs(2);
@@ -93,19 +93,15 @@ pub(super) fn key(text: &str) -> Outcome<EntityKey> {
             .why(e.to_string())
             .hint(
                 "a node ID has 64 hexadecimal digits, an address begins with fd, \
-                   and a name is a DNS label",
+                   and a name is a DNS label or NAME.FLEET",
             )
             .into()
     })
 }
 
 /// Looks up a single entity of any status in local storage.
-pub(super) async fn local(app: &Shared, key: &EntityKey, now: Now) -> Outcome<Option<Entity>> {
-    let mut entities = match key {
-        EntityKey::NodeId(id) => app.storage.entity(id).await?.into_iter().collect(),
-        EntityKey::Address(address) => app.storage.by_address(address).await?,
-        EntityKey::Name(name) => app.storage.by_name(now, name).await?,
-    };
+pub(super) async fn local(app: &Reader, key: &EntityKey, now: Now) -> Outcome<Option<Entity>> {
+    let mut entities = app.by_key(now, key).await?;
     match entities.len() {
         0 => Ok(None),
         1 => Ok(entities.pop()),
@@ -118,6 +114,7 @@ fn ambiguous(key: &EntityKey, entities: &[Entity]) -> Box<Problem> {
         EntityKey::NodeId(id) => id.to_string(),
         EntityKey::Address(address) => address.to_string(),
         EntityKey::Name(name) => name.to_string(),
+        EntityKey::Member(name) => name.to_string(),
     };
     let candidates = entities.iter().map(candidate).collect();
     Problem::new(Code::AmbiguousName, format!("{} agents claim {what}", entities.len()))
@@ -139,26 +136,35 @@ pub(super) fn candidate(entity: &Entity) -> Candidate {
 
 /// Returns the cached response unless the entity is withdrawn.
 pub(super) fn rendered(app: &App, text: &str, began: Now) -> Option<Found> {
-    let answer = app.answers.find(text, began)?;
+    let answer = app.answers.find(text, began).filter(|_| !app.member_cache.has_fleets())?;
     finish(answer, Layer::Local, vec![spent(Layer::Local, began)]).ok()
 }
 
 /// Looks up `text` locally, then in the network if `outside` is set.
-pub(super) async fn find(app: &App, text: &str, outside: bool) -> Outcome<Found> {
+pub(super) async fn find(app: &Reader, text: &str, outside: bool) -> Outcome<Found> {
     let began = clock::now();
-    if let Some(answer) = app.answers.find(text, began) {
+    // In a fleet, the answer depends on who asks and on who runs.
+    let is_shared = !app.members.has_fleets();
+    if is_shared && let Some(answer) = app.answers.find(text, began) {
         app.metrics.answer_hit();
         return finish(answer, Layer::Local, vec![spent(Layer::Local, began)]);
     }
     app.metrics.answer_miss();
-    let key = key(text)?;
+    let key = held(app, key(text)?);
     let ticket = app.answers.ticket();
     let answer = unexpired(app, &key, began).await?;
     let taken = vec![spent(Layer::Local, began)];
     if let Some(answer) = answer {
         let name = if let EntityKey::Name(name) = &key { Some(name) } else { None };
-        app.answers.keep(ticket, text, name, &answer);
+        if is_shared {
+            app.answers.keep(ticket, text, name, &answer);
+        }
         return finish(answer, Layer::Local, taken);
+    }
+    if matches!(key, EntityKey::Member(_)) {
+        let hint =
+            "a registry resolves NAME.FLEET only for the members of a fleet that it has joined";
+        return Err(Problem::not_found(text).hint(hint).into());
     }
     if !outside || app.flights.missed_recently(&key, began.mono) {
         return Err(Problem::not_found(text).into());
@@ -166,8 +172,23 @@ pub(super) async fn find(app: &App, text: &str, outside: bool) -> Outcome<Found>
     beyond(app, text, &key, taken).await
 }
 
+/// Replaces a member's name with its one holder, whose record the network can then be asked for.
+fn held(app: &Reader, key: EntityKey) -> EntityKey {
+    let holders = match &key {
+        EntityKey::Name(name) => app.holders(name, None),
+        EntityKey::Member(name) => app.holders(&name.member, Some(&name.fleet)),
+        EntityKey::NodeId(_) | EntityKey::Address(_) => return key,
+    };
+    holders.first().filter(|_| holders.len() == 1).map_or(key, |id| EntityKey::NodeId(*id))
+}
+
 /// Queries the network, merging concurrent lookups for the same key.
-async fn beyond(app: &App, text: &str, key: &EntityKey, taken: Vec<SpentView>) -> Outcome<Found> {
+async fn beyond(
+    app: &Reader,
+    text: &str,
+    key: &EntityKey,
+    taken: Vec<SpentView>,
+) -> Outcome<Found> {
     let flight = app.flights.of(key);
     let _alone = flight.lock().await;
     if app.flights.missed_recently(key, clock::mono()) {
@@ -182,7 +203,12 @@ async fn beyond(app: &App, text: &str, key: &EntityKey, taken: Vec<SpentView>) -
     outcome
 }
 
-async fn ask(app: &App, text: &str, key: &EntityKey, mut taken: Vec<SpentView>) -> Outcome<Found> {
+async fn ask(
+    app: &Reader,
+    text: &str,
+    key: &EntityKey,
+    mut taken: Vec<SpentView>,
+) -> Outcome<Found> {
     // A concurrent lookup may have stored it.
     if let Some(answer) = unexpired(app, key, clock::now()).await? {
         return finish(answer, Layer::Local, taken);
@@ -209,11 +235,15 @@ async fn ask(app: &App, text: &str, key: &EntityKey, mut taken: Vec<SpentView>) 
 }
 
 /// Renders the stored entity, unless its record has expired.
-async fn unexpired(app: &App, key: &EntityKey, now: Now) -> Outcome<Option<Arc<RenderedEntity>>> {
+async fn unexpired(
+    app: &Reader,
+    key: &EntityKey,
+    now: Now,
+) -> Outcome<Option<Arc<RenderedEntity>>> {
     let entity = local(app, key, now).await?.filter(|entity| entity.status(now) != Status::Expired);
     let Some(entity) = entity else { return Ok(None) };
-    let fleets = fleets::verified(&*app.network, &entity.record).await;
-    Ok(Some(Arc::new(RenderedEntity::of(&entity, now, fleets))))
+    let view = app.view(&entity, now).await;
+    Ok(Some(Arc::new(RenderedEntity::of(&entity, now, &view))))
 }
 
 /// Stores a record from the network if it matches the requested key.
@@ -227,14 +257,8 @@ async fn remember(app: &App, key: &EntityKey, record: Record, layer: Layer) -> O
     if !fits || record.check_lifetime(now).is_err() {
         return Ok(());
     }
-    let listing = describe::listing(now, &record, None);
     let source = if layer == Layer::Dht { Source::Dht } else { Source::Gossip };
-    let name = record.name.clone();
-    let put = app.storage.put(now, Registration { record, listing, card: None, source }).await?;
-    if matches!(put, Put::Created | Put::Updated) {
-        app.changed(&id, name.as_ref());
-    }
-    Ok(())
+    role::store(app, record, source).await
 }
 
 fn finish(answer: Arc<RenderedEntity>, layer: Layer, taken: Vec<SpentView>) -> Outcome<Found> {
@@ -258,7 +282,7 @@ impl Shared {
 }
 
 /// Loads the full entity from local storage.
-pub(super) async fn known(app: &App, text: &str, now: Now) -> Outcome<Entity> {
+pub(super) async fn known(app: &Reader, text: &str, now: Now) -> Outcome<Entity> {
     let key = key(text)?;
     local(app, &key, now).await?.ok_or_else(|| Problem::not_found(text).into())
 }

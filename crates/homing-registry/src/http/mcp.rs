@@ -1,23 +1,24 @@
 //! The read-only routes of the MCP registry API v0.1.
 //!
-//! A server is an entity with a public MCP endpoint. Its name, `homing.<node ID>/<name>`, is unique
+//! A server is an entity with a public MCP endpoint, or a member with an MCP service. Its
+//! name, `homing.<node ID>/<name>`, is unique
 //! and its version is `0.0.<sequence>`. Old cards are not stored, so only earlier records with the
 //! current card count as versions. Source: modelcontextprotocol/registry,
 //! `docs/reference/api/openapi.yaml` of 2025-12-01.
 
-use axum::extract::State;
 use homing_base::{Address, NodeId, Record};
 use serde::{Deserialize, Serialize};
 
-use super::entities::{self, uncached};
+use super::clock;
+use super::entities::uncached;
 use super::problem::{Outcome, Problem};
+use super::reader::Reader;
 use super::request::{self, Params, Segments};
 use super::views::time;
-use super::{App, clock};
 use crate::cards::Card;
 use crate::entity::{Entity, Status};
 use crate::limits::{HISTORY_MAX, PAGE_DEFAULT, PAGE_MAX};
-use crate::listing::Listing;
+use crate::listing::{Listing, speaks};
 use crate::storage::{Browse, Filter, Version};
 
 /// A list of servers.
@@ -126,24 +127,37 @@ pub(super) struct EntityMeta {
 
 const SCHEMA: &str = "https://static.modelcontextprotocol.io/schemas/2025-12-11/server.schema.json";
 
-fn server(entity: &Entity) -> Option<ServerResponse> {
-    described(entity, true)
+fn server(app: &Reader, entity: &Entity) -> Option<ServerResponse> {
+    described(app, entity, true)
 }
 
 /// Describes an earlier version if it has the current name and card.
-fn older(entity: &Entity, version: &Version) -> Option<ServerResponse> {
+fn older(app: &Reader, entity: &Entity, version: &Version) -> Option<ServerResponse> {
     let (present, past) = (&entity.record, &version.record);
     let card = |record: &Record| record.card.as_ref().map(|card| card.sha256);
     let same = present.name == past.name && card(present) == card(past) && !past.is_withdrawn();
     let then = Entity { record: past.clone(), updated: version.received, ..entity.clone() };
-    same.then(|| described(&then, false)).flatten()
+    same.then(|| described(app, &then, false)).flatten()
 }
 
-fn described(entity: &Entity, is_latest: bool) -> Option<ServerResponse> {
+/// Lists the endpoint in the card, then a member's MCP services as its fellows' gateways name them.
+fn remotes(app: &Reader, entity: &Entity) -> Vec<ServerRemote> {
     let id = entity.node_id();
-    let card = Card::parse(&entity.card.as_ref()?.bytes).ok()?;
-    let url = Listing::mcp_url(&card, &Address::of(&id))?;
-    let short = entity.record.name.as_ref().map_or("agent".to_owned(), ToString::to_string);
+    let card = entity.card.as_ref().and_then(|card| Card::parse(&card.bytes).ok());
+    let mut urls = Vec::from_iter(card.and_then(|card| Listing::mcp_url(&card, &Address::of(&id))));
+    if let Some(member) = app.member(&id) {
+        let host = member.full_name().unwrap_or_else(|| format!("{id}.id"));
+        let services = entity.record.services.iter().filter(|service| speaks(service, "mcp"));
+        urls.extend(services.map(|service| format!("http://{service}.{host}.agent.internal/")));
+    }
+    urls.into_iter().map(|url| ServerRemote { kind: "streamable-http", url }).collect()
+}
+
+fn described(app: &Reader, entity: &Entity, is_latest: bool) -> Option<ServerResponse> {
+    let id = entity.node_id();
+    let remotes = Some(remotes(app, entity)).filter(|remotes| !remotes.is_empty())?;
+    let name = app.member(&id).map_or(&entity.record.name, |member| &member.name);
+    let short = name.as_ref().map_or("agent".to_owned(), ToString::to_string);
     let cut = |text: &str| text.chars().take(100).collect::<String>();
     let title = match entity.listing.title.as_str() {
         "" => short.clone(),
@@ -160,7 +174,7 @@ fn described(entity: &Entity, is_latest: bool) -> Option<ServerResponse> {
             description,
             title,
             version: version(entity),
-            remotes: vec![ServerRemote { kind: "streamable-http", url }],
+            remotes,
         },
         meta: ServerMeta {
             official: OfficialMeta {
@@ -197,7 +211,7 @@ pub(super) struct ServersParams {
 }
 
 /// Handles `GET /v0.1/servers`.
-pub(super) async fn list(State(app): State<App>, Params(params): Params<ServersParams>) -> Outcome {
+pub(super) async fn list(app: Reader, Params(params): Params<ServersParams>) -> Outcome {
     let limit = request::page_limit(params.limit, PAGE_DEFAULT, PAGE_MAX)?;
     let cursor = request::cursor(params.cursor.as_deref())?;
     let since = params.updated_since.as_deref().map(|t| request::timestamp("updated_since", t));
@@ -213,7 +227,7 @@ pub(super) async fn list(State(app): State<App>, Params(params): Params<ServersP
         name && version.is_none_or(|v| v == "latest" || *v == s.server.version)
     };
     let page =
-        entities::fill_page(&app, &browse, cursor, limit, |e| server(e).filter(wanted)).await?;
+        app.page(clock::now(), &browse, cursor, limit, |e| server(&app, e).filter(wanted)).await?;
     let servers = page.items;
     let count = servers.len() as u64;
     let next_cursor = page.next.as_ref().map(request::cursor_text);
@@ -230,33 +244,34 @@ pub(super) struct ServerParams {
 }
 
 /// Looks up a server by its full name.
-async fn named(app: &App, name: &str) -> Outcome<(Entity, ServerResponse)> {
+async fn named(app: &Reader, name: &str) -> Outcome<(Entity, ServerResponse)> {
     let shown: String = name.chars().take(160).collect();
     let missing =
         || Box::new(Problem::not_found(&shown).hint("GET /v0.1/servers lists the server names"));
     let id = name.strip_prefix("homing.").and_then(|rest| rest.split_once('/'));
     let id: NodeId = id.and_then(|(id, _)| id.parse().ok()).ok_or_else(missing)?;
-    let entity = app.storage.entity(&id).await?.ok_or_else(missing)?;
+    let entity = app.entity(&id).await?.ok_or_else(missing)?;
     let alive = matches!(entity.status(clock::now()), Status::Active | Status::Inactive);
-    let server = server(&entity).filter(|s| alive && s.server.name == name);
+    let server = server(app, &entity).filter(|s| alive && s.server.name == name);
     server.map(|s| (entity, s)).ok_or_else(missing)
 }
 
 /// Returns up to [`HISTORY_MAX`] versions, newest first.
-async fn all_versions(app: &App, name: &str) -> Outcome<Vec<ServerResponse>> {
+async fn all_versions(app: &Reader, name: &str) -> Outcome<Vec<ServerResponse>> {
     let (entity, newest) = named(app, name).await?;
     let history = app.storage.history(&entity.node_id(), None, HISTORY_MAX).await?;
     let before = |version: &&Version| {
         version.record.rank() < entity.record.rank()
             && version.record.generation() >= entity.record.epoch()
     };
-    let past = history.items.iter().filter(before).filter_map(|version| older(&entity, version));
+    let past =
+        history.items.iter().filter(before).filter_map(|version| older(app, &entity, version));
     Ok(std::iter::once(newest).chain(past).collect())
 }
 
 /// Handles `GET /v0.1/servers/{name}/versions`.
 pub(super) async fn versions(
-    State(app): State<App>,
+    app: Reader,
     Params(_): Params<ServerParams>,
     Segments(name): Segments<String>,
 ) -> Outcome {
@@ -267,7 +282,7 @@ pub(super) async fn versions(
 
 /// Handles `GET /v0.1/servers/{name}/versions/{version}`.
 pub(super) async fn one_version(
-    State(app): State<App>,
+    app: Reader,
     Params(_): Params<ServerParams>,
     Segments((name, asked)): Segments<(String, String)>,
 ) -> Outcome {

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! connection ─► serve (timeouts, drain) ─► hot (cached lookups) or guard (middleware) ─► routes
-//! routes ─► answers (response cache) ─► lookup ─► storage, then network
+//! routes ─► answers (response cache) ─► lookup ─► reader (what the caller may see) ─► storage, then network
 //! storage ─► change_feed ─► answers, events
 //! ```
 //! The router and `/openapi.json` are both generated from the table in `operations.rs`. Only
@@ -11,6 +11,7 @@
 mod answers;
 mod ard;
 pub mod ard_filter;
+mod audience;
 mod card;
 mod card_queue;
 mod change_feed;
@@ -37,6 +38,7 @@ mod operations;
 mod owners;
 mod page;
 mod problem;
+mod reader;
 mod request;
 mod role;
 mod search;
@@ -71,6 +73,7 @@ struct Shared {
     cards: Fetcher,
     card_queue: card_queue::CardQueue,
     settings: Settings,
+    member_cache: audience::MemberCache,
     answers: answers::Answers,
     flights: lookup::PendingLookups,
     events: events::Events,
@@ -105,6 +108,7 @@ impl Registry {
     ) -> Self {
         let now = clock::mono();
         let shared = Arc::new(Shared {
+            member_cache: audience::MemberCache::default(),
             answers: answers::Answers::default(),
             flights: lookup::PendingLookups::default(),
             card_queue: card_queue::CardQueue::default(),

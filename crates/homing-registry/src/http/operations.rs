@@ -163,10 +163,11 @@ const CURSOR: Param = query(
     "The cursor returned with the previous page",
 );
 const WORD_LIST: &str = r#"{"type":"string","minLength":1,"maxLength":1024}"#;
-const FILTERS: [Param; 8] = [
+const FILTERS: [Param; 9] = [
     query("category", r#"{"type":"string","minLength":1,"maxLength":128}"#, "Required category"),
     query("tags", WORD_LIST, "All of these tags, separated by commas"),
     query("skills", WORD_LIST, "All of these skills, separated by commas"),
+    query("services", WORD_LIST, "All of these services, separated by commas"),
     query("protocols", WORD_LIST, "One of these protocols, separated by commas"),
     query("type", r#"{"type":"string","enum":["agent","service"]}"#, "Required entity type"),
     query(

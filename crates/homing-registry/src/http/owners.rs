@@ -3,13 +3,13 @@
 //! This relies on two signatures: the agent's record covers its card, and the card contains the
 //! owner's proof for that agent. Claimants without a valid proof are ignored.
 
-use axum::extract::State;
 use homing_api::Code;
 use homing_base::{Name, Now};
 use serde::Serialize;
 
 use super::entities::uncached;
 use super::problem::{Outcome, Problem};
+use super::reader::Reader;
 use super::request::{NoParams, Params, Segments};
 use super::views::{EntityView, time};
 use super::{App, card, clock, describe, lookup};
@@ -35,7 +35,7 @@ pub(super) struct OwnedView {
 
 /// Handles `GET /v1/resolve/{owner}/{agent}`.
 pub(super) async fn resolve(
-    State(app): State<App>,
+    app: Reader,
     _: Params<NoParams>,
     Segments((owner, agent)): Segments<(String, String)>,
 ) -> Outcome {
@@ -47,7 +47,7 @@ pub(super) async fn resolve(
             .into());
     };
     let owner_key = owner_id(&app, &owner, now).await?;
-    let claimants = app.storage.by_name(now, &name).await?;
+    let claimants = app.by_key(now, &EntityKey::Name(name.clone())).await?;
     let unproven = claimants.len();
     let mut owned = Vec::new();
     for entity in claimants {
@@ -70,7 +70,7 @@ pub(super) async fn resolve(
     Ok(uncached(&OwnedView {
         schema: "homing.owned/v1",
         owner: proof.owner.node_id().to_string(),
-        entity: EntityView::of(&entity, now),
+        entity: app.view(&entity, now).await,
         vouched_until: time(proof.expires),
         proof: data_encoding::BASE64URL_NOPAD.encode(&bytes),
     }))
@@ -91,9 +91,9 @@ fn unowned(owner: &str, name: &Name, claimants: usize) -> Problem {
 }
 
 /// Resolves the owner. An ID or address needs no record, but a name must be unambiguous.
-async fn owner_id(app: &App, text: &str, now: Now) -> Outcome<EntityKey> {
+async fn owner_id(app: &Reader, text: &str, now: Now) -> Outcome<EntityKey> {
     let key = lookup::key(text)?;
-    if !matches!(key, EntityKey::Name(_)) {
+    if !matches!(key, EntityKey::Name(_) | EntityKey::Member(_)) {
         return Ok(key);
     }
     let unknown = || Problem::not_found(text).hint("specify the owner by node ID or address");

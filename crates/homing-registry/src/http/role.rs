@@ -3,49 +3,32 @@
 //! Records from the node are stored like registered ones but are not announced again. Missing cards
 //! go to the card queue.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use futures_util::future::join_all;
+use futures_util::stream::{self, StreamExt};
 use homing_api::ApiError;
 use homing_base::{Mono, NodeId, Record};
 
-use super::problem::Problem;
+use super::audience::Audience;
+use super::problem::{Outcome, Problem};
+use super::reader::Reader;
 use super::search::SearchBody;
-use super::{Registry, card_queue, clock, describe, federation};
+use super::{App, Registry, card, card_queue, clock, describe, federation};
 use crate::entity::Source;
 use crate::storage::{Put, Registration};
 
 /// Records indexed in one transaction.
 const BATCH: usize = 512;
+/// Cards that one search fetches at once.
+const CARD_FETCHES_MAX: usize = 16;
 
 impl Registry {
     /// Lists a verified record that the node published or received.
     pub async fn ingest(&self, record: Record, source: Source) {
-        let app = &self.shared;
-        let (now, id) = (clock::now(), record.node_id());
-        // An expired record still proves that a key has been replaced.
-        let is_current = record.check_lifetime(now).is_ok();
-        if !is_current && record.certificate().is_none() {
-            return;
-        }
-        // Keep the stored card if the new record has the same digest.
-        let known = app.storage.entity(&id).await.ok().flatten().and_then(|entity| entity.card);
-        let named = record.card.as_ref().map(|named| named.sha256);
-        let card = known.filter(|card| Some(card.sha256) == named);
-        let listing = describe::checked_listing(app, now, &record, card.as_ref()).await;
-        let wanted = card.is_none() && is_current;
-        let registration = Registration { record: record.clone(), listing, card, source };
-        match app.storage.put(now, registration).await {
-            Ok(Put::Created | Put::Updated) => {
-                app.flights.forget_misses(&record);
-                app.changed(&id, record.name.as_ref());
-            }
-            Ok(Put::Superseded { .. }) => return,
-            Ok(_) => {}
-            Err(error) => return tracing::debug!(%error, "cannot store a received record"),
-        }
-        if wanted {
-            card_queue::request(app, &record);
+        if let Err(problem) = store(&self.shared, record, source).await {
+            tracing::debug!(?problem, "cannot store a received record");
         }
     }
 
@@ -73,17 +56,37 @@ impl Registry {
 
     /// Lists many verified records at once, without their cards.
     pub async fn index(&self, records: Vec<Record>) {
+        let Ok(members) = self.shared.members().await else { return };
         let now = clock::now();
         let mut records = records.into_iter().filter(|r| r.check_lifetime(now).is_ok()).peekable();
         while records.peek().is_some() {
             let listed = records.by_ref().take(BATCH).map(|record| {
-                let listing = describe::listing(now, &record, None);
+                let listing = describe::listing(now, &members, &record, None);
                 Registration { record, listing, card: None, source: Source::Gossip }
             });
             if let Err(error) = self.shared.storage.put_many(now, listed.collect()).await {
                 return tracing::warn!(%error, "cannot index records");
             }
         }
+    }
+
+    /// Adds the cards of indexed records for up to `timeout`, and returns whose are missing.
+    pub async fn fetch_cards(&self, mut records: Vec<Record>, timeout: Duration) -> Vec<NodeId> {
+        records.retain(|record| record.card.is_some());
+        let mut missing: BTreeSet<NodeId> = records.iter().map(Record::node_id).collect();
+        let fetch = |record: Record| {
+            let app = self.shared.clone();
+            async move { card::fetch_and_store(&app, &record).await.map(|_| record.node_id()) }
+        };
+        let fetches: Vec<_> = records.into_iter().map(fetch).collect();
+        let mut fetches = stream::iter(fetches).buffer_unordered(CARD_FETCHES_MAX);
+        let deadline = tokio::time::Instant::now() + timeout;
+        while let Ok(Some(fetched)) = tokio::time::timeout_at(deadline, fetches.next()).await {
+            if let Ok(agent) = fetched {
+                missing.remove(&agent);
+            }
+        }
+        missing.into_iter().collect()
     }
 
     /// Runs a federated search with the request and response formats of `POST /v1/search`.
@@ -93,7 +96,45 @@ impl Registry {
     pub async fn search(&self, body: serde_json::Value) -> Result<serde_json::Value, ApiError> {
         let body: SearchBody = serde_json::from_value(body)
             .map_err(|e| Problem::usage("invalid search request").why(e.to_string()))?;
-        let found = federation::search(&self.shared, &body).await.map_err(|problem| *problem)?;
+        let reader =
+            Reader::new(&self.shared, Audience::Local).await.map_err(|problem| *problem)?;
+        let found = federation::search(&reader, &body).await.map_err(|problem| *problem)?;
         Ok(serde_json::to_value(&found).expect("plain values serialise"))
     }
+}
+
+/// Stores a verified record from the network, and queues its card if that is missing.
+pub(super) async fn store(app: &App, record: Record, source: Source) -> Outcome<()> {
+    let (now, id) = (clock::now(), record.node_id());
+    // An expired record still proves that a key has been replaced.
+    let is_current = record.check_lifetime(now).is_ok();
+    if !is_current && record.certificate().is_none() {
+        return Ok(());
+    }
+    let earlier = app.storage.entity(&id).await.ok().flatten();
+    let was_private = earlier.as_ref().is_some_and(|entity| entity.listing.is_private());
+    // Keep the stored card if the new record has the same digest.
+    let named = record.card.as_ref().map(|named| named.sha256);
+    let card = earlier.and_then(|entity| entity.card).filter(|card| Some(card.sha256) == named);
+    let mut listing = describe::checked_listing(app, now, &record, card.as_ref()).await?;
+    // Other fleets on the same relay have not asked a fleet's registry to list their members.
+    let is_overheard = listing.claims_fleet() && app.members().await?.has_fleets();
+    // A private entity stays so even if the registry has left the fleet since.
+    if was_private || is_overheard {
+        listing.make_private();
+    }
+    let wanted = card.is_none() && is_current;
+    let registration = Registration { record: record.clone(), listing, card, source };
+    match app.storage.put(now, registration).await? {
+        Put::Created | Put::Updated => {
+            app.flights.forget_misses(&record);
+            app.changed(&id, record.name.as_ref());
+        }
+        Put::Superseded { .. } => return Ok(()),
+        _ => {}
+    }
+    if wanted {
+        card_queue::request(app, &record);
+    }
+    Ok(())
 }

@@ -1,19 +1,19 @@
 //! Local and federated search at `POST /v1/search`.
 
 use axum::body::Body;
-use axum::extract::State;
 use axum::http::HeaderMap;
 use data_encoding::BASE64URL_NOPAD;
 use serde::{Deserialize, Serialize};
 
 use super::entities::{self, uncached};
 use super::problem::{Outcome, Problem};
+use super::reader::Reader;
 use super::request::{self, NoParams, Params};
 use super::views::EntityView;
-use super::{App, clock, federation, fleets};
+use super::{clock, federation, fleets};
 use crate::entity::Status;
 use crate::limits::{HITS_MAX, OFFSET_MAX, QUERY_BYTES_MAX};
-use crate::listing::EntityKind;
+use crate::listing::{EntityKind, service_tag};
 use crate::storage::{Filter, Query, Score};
 
 pub(super) const SEARCH_BYTES_MAX: usize = 16 * 1_024;
@@ -42,6 +42,10 @@ pub(super) struct SearchBody {
     /// Protocols of which at least one must be supported.
     #[cfg_attr(test, schema(max_items = 20, required = false))]
     pub(super) protocols: Vec<String>,
+    /// Services that must all be offered.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(test, schema(max_items = 20, required = false))]
+    pub(super) services: Vec<String>,
     /// The required entity type.
     #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schema(nullable = false))]
@@ -132,9 +136,11 @@ impl SearchBody {
             request::check_words(&words)?;
             Ok(words)
         };
+        let mut tags = lower(&self.tags)?;
+        tags.extend(lower(&self.services)?.iter().map(|service| service_tag(service)));
         let filter = Filter {
             category: self.category.as_deref().map(entities::category).transpose()?,
-            tags: fleets::with_tag(lower(&self.tags)?, self.fleet.as_deref())?,
+            tags: fleets::with_tag(tags, self.fleet.as_deref())?,
             skills: lower(&self.skills)?,
             protocols: lower(&self.protocols)?,
             kind: self.kind,
@@ -160,7 +166,7 @@ impl SearchBody {
 
 /// Handles `POST /v1/search`.
 pub(super) async fn search(
-    State(app): State<App>,
+    app: Reader,
     _: Params<NoParams>,
     headers: HeaderMap,
     body: Body,
@@ -175,9 +181,13 @@ pub(super) async fn search(
     Ok(uncached(&view))
 }
 
-pub(super) async fn search_local(app: &App, body: &SearchBody, query: &Query) -> Outcome<HitsView> {
+pub(super) async fn search_local(
+    app: &Reader,
+    body: &SearchBody,
+    query: &Query,
+) -> Outcome<HitsView> {
     let now = clock::now();
-    let found = app.storage.search(now, query).await?;
+    let found = app.search(now, query).await?;
     let mut room = CARDS_BYTES_MAX;
     let mut hits = Vec::new();
     for hit in &found.hits {
@@ -186,11 +196,23 @@ pub(super) async fn search_local(app: &App, body: &SearchBody, query: &Query) ->
             room -= c.bytes.len();
             BASE64URL_NOPAD.encode(&c.bytes)
         });
-        let fleets = fleets::verified(&*app.network, &hit.entity.record).await;
-        let entity = EntityView { fleets, ..EntityView::of(&hit.entity, now) };
-        hits.push(HitView { entity, score: hit.score.clone(), origin: "local".into(), card });
+        let entity = app.view(&hit.entity, now).await;
+        let score = name_service_matches(hit.score.clone(), &entity);
+        hits.push(HitView { entity, score, origin: "local".into(), card });
     }
     hits.retain(|hit| fleets::matches(&hit.entity, body.fleet.as_deref()));
     let total = found.total.saturating_sub((found.hits.len() - hits.len()) as u64);
     Ok(HitsView { schema: "homing.hits/v1", hits, total, partial: false, peers: Vec::new() })
+}
+
+/// Reports the words that match a service as such, although the index keeps services as tags.
+fn name_service_matches(mut score: Score, entity: &EntityView) -> Score {
+    let has = |list: &[String], word: &str| list.iter().any(|item| item.contains(word));
+    for found in &mut score.matched {
+        let is_service = !has(&entity.tags, &found.word) && has(&entity.services, &found.word);
+        if found.field == "tags" && is_service {
+            found.field = "services".into();
+        }
+    }
+    score
 }

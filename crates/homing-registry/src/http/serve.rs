@@ -24,6 +24,7 @@ use hyper_util::service::TowerToHyperService;
 use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpStream};
 
+use super::audience::Audience;
 use super::hosts::{Hosts, Misdirected};
 use super::limiter::one_address;
 use super::{App, Caller, Registry, Settings, hot};
@@ -75,7 +76,8 @@ pub async fn serve(listener: TcpListener, registry: Registry, shutdown: impl Fut
 /// Rate limits use the peer's Homing address, so each identity has its own bucket.
 pub async fn serve_peer(stream: impl Tunnel, peer: NodeId, registry: &Registry) {
     let from = SocketAddr::new(Address::of(&peer).ip().into(), 0);
-    let service = tower_service(Arc::clone(&registry.shared), registry.router(), from, None);
+    let router = registry.router().layer(axum::Extension(Audience::Peer(peer)));
+    let service = tower_service(Arc::clone(&registry.shared), router, from, None);
     let mut protocol = server::http1(registry.shared.settings.head_timeout);
     // Peer disconnects are normal.
     let _ =

@@ -22,6 +22,10 @@ pub struct Settings {
     /// Hosts accepted besides `localhost`, IP addresses and the public URL. If this is empty (the
     /// default), a registry that is not on loopback accepts every host.
     pub allowed_hosts: Vec<String>,
+    /// Whether a proxy on this host forwards requests, so that callers on loopback may be remote.
+    pub has_local_proxy: bool,
+    /// The tags of the members that anyone may see; `*` stands for all members. Default: none.
+    pub published: Vec<String>,
     /// Optional request rate limit per client address.
     pub per_address: Option<Rate>,
     /// Optional update rate limit per signing key.
@@ -59,6 +63,8 @@ impl Default for Settings {
             cors_origins: Vec::new(),
             trusted_proxies: Vec::new(),
             allowed_hosts: Vec::new(),
+            has_local_proxy: false,
+            published: Vec::new(),
             per_address: Some(Rate::new(100, 500)),
             per_key: Some(Rate::new(1, 30)),
             peers: Vec::new(),

@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use crate::entity::{Entity, Source, Status};
-use crate::listing::{EntityKind, FLEET_TAG_PREFIX, Listing, Skill};
+use crate::listing::{EntityKind, Listing, Skill, is_hidden};
 use crate::network::Layer;
 use crate::storage::Version;
 
@@ -22,10 +22,14 @@ pub(super) struct EntityView {
     pub(super) node_id: String,
     /// The agent's permanent IPv6 address.
     pub(super) address: String,
-    /// The name it claims.
+    /// The name it claims, or the one that it holds as a member of the registry's fleets.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schema(nullable = false))]
     pub(super) name: Option<String>,
+    /// Its full name as a member of the registry's fleets, such as `gpu-1.research`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schema(nullable = false))]
+    pub(super) member: Option<String>,
     /// The current status.
     pub(super) status: Status,
     /// The record's sequence: the highest wins.
@@ -185,6 +189,7 @@ impl EntityView {
             node_id: record.node_id().to_string(),
             address: Address::of(&record.node_id()).to_string(),
             name: record.name.as_ref().map(ToString::to_string),
+            member: None,
             status: known.status,
             sequence: record.sequence.0,
             issued: time(record.issued),
@@ -197,12 +202,7 @@ impl EntityView {
             title: listing.title.clone(),
             summary: listing.summary.clone(),
             category: listing.category.clone(),
-            tags: listing
-                .tags
-                .iter()
-                .filter(|tag| !tag.starts_with(FLEET_TAG_PREFIX))
-                .cloned()
-                .collect(),
+            tags: listing.tags.iter().filter(|tag| !is_hidden(tag)).cloned().collect(),
             fleets: Vec::new(),
             skills: listing.skills.clone(),
             protocols: listing.protocols.clone(),

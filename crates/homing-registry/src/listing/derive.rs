@@ -25,15 +25,15 @@ impl Listing {
     /// The caller sets `owner` after verifying [`Card::owner_proof`].
     #[must_use]
     pub fn of(record: &Record, card: Option<&Card>) -> Self {
+        let memberships = Membership::of_record(record);
+        // A fleet can give a member another name than the one in its settings.
+        let name = memberships.iter().find_map(|it| it.name.as_ref()).or(record.name.as_ref());
         let mut listing = Self {
-            title: record
-                .name
-                .as_ref()
+            title: name
                 .map_or_else(|| Address::of(&record.node_id()).to_string(), ToString::to_string),
             ..Self::default()
         };
         add_words(&mut listing.tags, record.tags.iter().map(String::as_str), TAGS_MAX);
-        let memberships = Membership::of_record(record);
         let fleets: Vec<_> = memberships.iter().map(|m| super::fleet_tag(m.fleet())).collect();
         let tags = memberships.iter().flat_map(|m| &m.tags).map(Name::as_str);
         add_words(&mut listing.tags, fleets.iter().map(String::as_str).chain(tags), TAGS_MAX);

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use clap::Args;
-use homing_api::find::{FindRequest, Found};
+use homing_api::find::{FindRequest, FullFindRequest, FullFound, FullFoundAgent};
+use homing_base::Service;
 
 use super::{OK, Outcome};
 use crate::output;
@@ -13,7 +14,7 @@ use crate::session::Session;
 /// The longest wait that a registry accepts for a federated search.
 const REGISTRY_WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// Search for agents by keyword, tag, skill or protocol
+/// Search your fleets and registries by keyword, tag, service or protocol
 #[derive(Debug, Args)]
 #[command(after_help = help_text!("find"))]
 pub(crate) struct FindArgs {
@@ -22,6 +23,9 @@ pub(crate) struct FindArgs {
     /// Require this tag; may be repeated
     #[arg(long, value_name = "TAG")]
     tag: Vec<String>,
+    /// Require this service; may be repeated
+    #[arg(long, value_name = "SERVICE")]
+    service: Vec<Service>,
     /// Require this skill; may be repeated
     #[arg(long, value_name = "SKILL")]
     skill: Vec<String>,
@@ -37,19 +41,17 @@ pub(crate) struct FindArgs {
 }
 
 pub(crate) async fn run(session: &Session, args: &FindArgs) -> Outcome {
-    let request = FindRequest {
+    let mut request = FullFindRequest::from(FindRequest {
         query: args.query.join(" "),
-        tags: args.tag.clone(),
+        tags: args.tag.iter().map(|tag| tag.trim_start_matches("tag:").to_owned()).collect(),
         skills: args.skill.clone(),
         protocols: args.protocol.clone(),
         limit: Some(args.limit),
         timeout_ms: session.timeout.map(|t| t.min(REGISTRY_WAIT_MAX).as_millis().max(1) as u64),
-    };
-    let found = match &args.fleet {
-        Some(fleet) => session.client()?.find_in_fleet(fleet, &request).await?,
-        None => session.client()?.find(&request).await?,
-    };
-    let names = || found.hits.iter().map(|hit| hit.address.to_string()).collect();
+    });
+    request.services.clone_from(&args.service);
+    let found = session.client()?.full_find(args.fleet.as_deref(), &request).await?;
+    let names = || found.hits.iter().map(|hit| hit.agent.address.to_string()).collect();
     session.out.result(&found, names, || text(&found));
     if found.partial && session.timeout.is_some_and(|timeout| timeout > REGISTRY_WAIT_MAX) {
         output::inform(&format!(
@@ -59,17 +61,24 @@ pub(crate) async fn run(session: &Session, args: &FindArgs) -> Outcome {
     Ok(OK)
 }
 
-fn text(found: &Found) -> String {
+/// Returns the name to call an agent by, which for a member includes its fleet.
+fn name(hit: &FullFoundAgent) -> Option<String> {
+    let name = hit.agent.name.as_ref()?;
+    Some(hit.fleet.as_ref().map_or_else(|| name.to_string(), |fleet| format!("{name}.{fleet}")))
+}
+
+fn text(found: &FullFound) -> String {
     let mut text = Table::of(&found.hits)
-        .column("SCORE", |hit| format!("{:.2}", hit.score))
-        .list("NAME", |hit| &hit.name)
-        .column("ADDRESS", |hit| hit.address)
-        .column("TITLE", |hit| &hit.title)
-        .column("TAGS", |hit| hit.tags.join(" "))
+        .column("SCORE", |hit| format!("{:.2}", hit.agent.score))
+        .list("NAME", name)
+        .column("ADDRESS", |hit| hit.agent.address)
+        .column("TITLE", |hit| &hit.agent.title)
+        .column("TAGS", |hit| hit.agent.tags.join(" "))
+        .list("SERVICES", |hit| &hit.services)
         .optional(&["SCORE", "TAGS", "TITLE"])
         .notes(|hit| {
-            let note = || format!("{} · from {}", hit.matched.join(", "), hit.origin);
-            (!hit.matched.is_empty()).then(note)
+            let note = || format!("{} · from {}", hit.agent.matched.join(", "), hit.agent.origin);
+            (!hit.agent.matched.is_empty()).then(note)
         })
         .render_or("no matching agents found\n");
     for asked in found.asked.iter().filter(|asked| asked.state != "answered") {

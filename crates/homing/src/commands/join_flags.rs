@@ -49,6 +49,13 @@ impl JoinFlags {
         Self { join: None, ephemeral, is_deliberate: false, token: OnceLock::from(None) }
     }
 
+    /// Takes the token of `other`, if its flag names one.
+    pub(super) fn adopt(&mut self, other: &Self) {
+        if other.join.is_some() {
+            self.join.clone_from(&other.join);
+        }
+    }
+
     /// Reads the token or join code from the flag or else the environment.
     pub(super) fn credential(&self) -> Result<Option<&Credential>, ApiError> {
         if let Some(credential) = self.token.get() {

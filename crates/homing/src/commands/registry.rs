@@ -12,6 +12,7 @@ use homing_base::{Address, Name, NodeId, RelayRef};
 use serde::Serialize;
 
 use super::Outcome;
+use super::join_flags::JoinFlags;
 use super::role;
 use super::start::Settings;
 use crate::output::{self, Format, Output};
@@ -53,6 +54,11 @@ pub(crate) struct ServeArgs {
     /// A peer to join through; may be repeated
     #[arg(long, value_name = "PEER")]
     peer: Vec<String>,
+    #[command(flatten)]
+    pub(super) join: JoinFlags,
+    /// Show these members to callers outside the fleet: tag:TAG, or '*' for all; may be repeated
+    #[arg(long, value_name = "MEMBERS")]
+    publish: Vec<String>,
     /// Keep copies of the audit logs of fleet members that ask
     #[arg(long)]
     keep_logs: bool,
@@ -74,7 +80,7 @@ struct Ready {
 
 pub(crate) async fn run(session: &Session, command: RegistryCommand) -> Outcome {
     let RegistryCommand::Serve(args) = command;
-    role::serve(session, "registry", settings(&args), print).await
+    role::serve(session, "registry", settings(&args), Some(&args.join), print).await
 }
 
 pub(super) fn settings(args: &ServeArgs) -> Settings {
@@ -89,6 +95,8 @@ pub(super) fn settings(args: &ServeArgs) -> Settings {
         ("registry.public_url", args.public_url.clone()),
         ("registry.title", args.title.clone()),
         ("registry.peers", list(&args.registry)),
+        ("registry.publish", list(&args.publish)),
+        ("ephemeral", args.join.ephemeral.then(|| "true".to_owned())),
         ("name", args.hostname.as_ref().map(ToString::to_string)),
         ("relays", list(&relays)),
         ("audit.keep", args.keep_logs.then(|| "true".to_owned())),

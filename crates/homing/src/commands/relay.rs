@@ -92,7 +92,7 @@ struct Ready {
 
 pub(crate) async fn run(session: &Session, command: RelayCommand) -> Outcome {
     let RelayCommand::Serve(args) = command;
-    role::serve(session, "relay", settings(&args), print).await
+    role::serve(session, "relay", settings(&args), None, print).await
 }
 
 pub(super) fn settings(args: &ServeArgs) -> Settings {

@@ -3,13 +3,14 @@
 //! Unless `--home` or `HOMING_HOME` is set, it uses `~/.homing-ROLE`, so an agent can run
 //! alongside.
 
-use homing_api::ApiError;
 use homing_api::agent::{ConfigView, Info};
+use homing_api::{ApiError, Client};
 use homing_node::home::Home;
 use homing_node::logs::LogTarget;
 
 use super::Outcome;
 use super::daemon_run::{self, NodeOptions};
+use super::join_flags::{self, JoinFlags};
 use super::start::Settings;
 use crate::output::{self, Output};
 use crate::session::{Session, api_error};
@@ -22,23 +23,44 @@ pub(super) async fn serve(
     session: &Session,
     role: &str,
     settings: Settings,
+    join: Option<&JoinFlags>,
     announcement: Announcement,
 ) -> Outcome {
     let session = session.with_home(home_of(session, role));
     session.home.ensure().map_err(api_error)?;
     let log = LogTarget::File(session.home.log());
     let serving = NodeOptions { settings, takeover: false, log };
-    let out = session.out;
-    let ready = move |client: homing_api::Client| {
-        drop(tokio::spawn(async move {
-            let result =
-                async { announcement(out, &client.info().await?, &client.config().await?) }.await;
-            if let Err(error) = result {
-                output::fail(&error, out.format);
-            }
-        }));
+    if let Some(join) = join {
+        join.load(&session)?;
+        join.stage(&session)?;
+    }
+    let (ready, started) = tokio::sync::oneshot::channel();
+    let report = async {
+        if let Ok(client) = started.await
+            && let Err(error) = announce(&session, &client, join, announcement).await
+        {
+            output::fail(&error, session.out.format);
+        }
     };
-    daemon_run::serve(&session, serving, ready).await
+    let serving = daemon_run::serve(&session, serving, |client| drop(ready.send(client)));
+    tokio::join!(serving, report).0
+}
+
+/// Prints the role's details, and then the result of its join.
+async fn announce(
+    session: &Session,
+    client: &Client,
+    join: Option<&JoinFlags>,
+    announcement: Announcement,
+) -> Result<(), ApiError> {
+    announcement(session.out, &client.info().await?, &client.config().await?)?;
+    if let Some(join) = join
+        && let Some(fleet) = join.complete(session, true).await?
+        && !session.out.format.is_json()
+    {
+        output::inform(join_flags::summary(session, &fleet).trim_end());
+    }
+    Ok(())
 }
 
 /// Returns the role's home, which is separate from the agent's by default.

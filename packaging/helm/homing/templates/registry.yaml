@@ -28,6 +28,13 @@ spec:
             - {name: HOMING_REGISTRY_ENABLED, value: "true"}
             - {name: HOMING_REGISTRY_LISTEN, value: "[::]:7400"}
             - {name: HOMING_REGISTRY_PUBLIC_URL, value: {{ $registry.publicUrl | default $inCluster | quote }}}
+            {{- /* Unless it says otherwise, a registry that only the cluster reaches lists its fleet. */}}
+            {{- $isInternal := and (eq $registry.service.type "ClusterIP") (not $registry.publicUrl) }}
+            {{- with $registry.publish | default (ternary "*" "none" $isInternal) }}
+            {{- if ne . "none" }}
+            - {name: HOMING_REGISTRY_PUBLISH, value: {{ quote . }}}
+            {{- end }}
+            {{- end }}
             {{- with $registry.databaseSecret }}
             - {name: HOMING_REGISTRY_DATABASE, valueFrom: {secretKeyRef: {name: {{ quote . }}, key: url}}}
             {{- end }}

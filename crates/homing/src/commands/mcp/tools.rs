@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use homing_api::attestation::ConditionalApproval;
 use homing_api::exposures::{ExposeRequest, Exposed, Target, UnexposeRequest};
-use homing_api::find::FindRequest;
+use homing_api::find::{FindRequest, FullFindRequest};
 use homing_api::trust::{ApproveRequest, FullApproval, FullHandshake, HandshakeRequest};
 use homing_api::{ApiError, Client, Code};
 use homing_base::Service;
@@ -43,6 +43,11 @@ pub(super) struct Find {
     query: String,
     /// Require all of these tags
     tags: Vec<String>,
+    /// Require all of these services
+    #[schemars(with = "Vec<String>")]
+    services: Vec<homing_base::Service>,
+    /// Search only the members of this fleet [default: all fleets and registries]
+    fleet: Option<String>,
     /// Require all of these skills
     skills: Vec<String>,
     /// Require one of these protocols, such as mcp or a2a
@@ -135,19 +140,20 @@ impl Agent {
     }
 
     #[tool(
-        description = "Search registries and neighbours for agents by capability; every record is verified",
+        description = "Search this agent's fleets and registries by words, tag, service or protocol",
         annotations(title = "Find agents", read_only_hint = true, open_world_hint = true)
     )]
     async fn find(&self, Parameters(what): Parameters<Find>) -> CallToolResult {
-        let request = FindRequest {
+        let mut request = FullFindRequest::from(FindRequest {
             query: what.query,
             tags: what.tags,
             skills: what.skills,
             protocols: what.protocols,
             limit: what.limit,
             timeout_ms: self.timeout.map(|timeout| timeout.as_millis() as u64),
-        };
-        answer(self.client.find(&request).await)
+        });
+        request.services = what.services;
+        answer(self.client.full_find(what.fleet.as_deref(), &request).await)
     }
 
     #[tool(

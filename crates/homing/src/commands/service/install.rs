@@ -88,6 +88,9 @@ pub(super) async fn run(session: &Session, selection: &Selection, args: &Install
     args.start.owner.refuse("a service runs until it is stopped")?;
     let mut flags = args.start.clone();
     flags.set.extend(role_settings);
+    if let Some(RoleArgs::Registry(registry)) = &args.role {
+        flags.join.adopt(&registry.join);
+    }
     let target = Target::select(session, selection, role)?;
     let mut home = Home::locate(Some(target.home.clone())).map_err(api_error)?;
     if session.identity_given {

@@ -24,6 +24,7 @@ mod relays;
 mod removals;
 mod routes;
 mod scale;
+mod search;
 mod sessions;
 mod slow_disks;
 mod tags;

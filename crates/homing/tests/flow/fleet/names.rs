@@ -136,6 +136,8 @@ fn searches_show_a_membership_only_while_it_is_valid() {
     drop(worker);
     registry.json(&["fleet", "remove", "worker-3"]);
     until_value(&list, "/items/0", None);
-    until_value(&entity, "/fleets", None);
+    until("the former member is not shown", || {
+        get(&server, &entity).is_err_and(|answer| answer.to_string().contains("not_found"))
+    });
     assert_eq!(registry.json(&find)["hits"], json!([]));
 }
