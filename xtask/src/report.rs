@@ -10,9 +10,11 @@ use crate::times::{self, Time};
 use crate::{failures, run};
 
 /// The beginnings of the only skips that CI accepts. Nothing installs what these need.
-const EXPECTED_SKIPS: [&str; 4] = [
+const EXPECTED_SKIPS: [&str; 5] = [
     // The comparison with boxo needs a program that is built by hand.
     "boxo:",
+    // Debian does not package kubo.
+    "kubo:",
     // Compiling `cargo-deny` takes several minutes.
     "deny:",
     // Recorded evidence from vendors is not in the repository.

@@ -29,6 +29,7 @@ mod guides;
 mod history;
 mod homes;
 mod keys;
+mod kubo;
 mod last_bytes;
 mod launchd;
 mod local_servers;
