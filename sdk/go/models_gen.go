@@ -164,7 +164,7 @@ type ApproveRequest struct {
 
 // Asked is a registry that was asked.
 type Asked struct {
-	// Its node ID or URL.
+	// Its node ID or URL, or fleet NAME.
 	Peer string `json:"peer"`
 	// answered, timeout, unreachable or refused.
 	State string `json:"state"`
@@ -1003,6 +1003,8 @@ type FindRequest struct {
 	Limit int `json:"limit,omitzero"`
 	// The timeout for registries, from 1 to 10,000 ms; defaults to 2,000.
 	TimeoutMs uint64 `json:"timeout_ms,omitzero"`
+	// Services that must all be offered.
+	Services []string `json:"services,omitzero"`
 }
 
 // Fleet is a fleet and this agent's status in it.
@@ -1304,9 +1306,9 @@ type FollowReady struct {
 type Found struct {
 	// The matches, best first; each record was verified locally.
 	Hits []FoundAgent `json:"hits"`
-	// Whether a registry failed to respond in time.
+	// Whether a registry, a fleet or a member failed to respond in time.
 	Partial bool `json:"partial"`
-	// The registries that were queried.
+	// The registries that were queried, and the fleets and members that did not answer.
 	Asked []Asked `json:"asked"`
 }
 
@@ -1336,6 +1338,10 @@ type FoundAgent struct {
 	Origin string `json:"origin"`
 	// When the record expires.
 	Expires time.Time `json:"expires"`
+	// The fleet that it shares with this agent. Its name is then the one that it holds there.
+	Fleet string `json:"fleet,omitzero"`
+	// The services in its record, without those that a fleet's policy denies to this agent.
+	Services []string `json:"services,omitzero"`
 }
 
 // GossipReconciliations: Counters of set reconciliations with peers.

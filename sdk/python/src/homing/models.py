@@ -538,7 +538,7 @@ class Asked(Model):
     """A registry that was asked."""
 
     peer: str
-    """Its node ID or URL."""
+    """Its node ID or URL, or `fleet NAME`."""
     state: str
     """`answered`, `timeout`, `unreachable` or `refused`."""
     elapsed_ms: int
@@ -1686,9 +1686,9 @@ class Found(Model):
     hits: list[FoundAgent]
     """The matches, best first; each record was verified locally."""
     partial: bool
-    """Whether a registry failed to respond in time."""
+    """Whether a registry, a fleet or a member failed to respond in time."""
     asked: list[Asked]
-    """The registries that were queried."""
+    """The registries that were queried, and the fleets and members that did not answer."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -1719,6 +1719,11 @@ class FoundAgent(Model):
     """The source of the result: `local`, a node ID or a URL."""
     expires: datetime
     """When the record expires."""
+    fleet: str | None = None
+    """The fleet that it shares with this agent. Its `name` is then the one that it holds
+    there."""
+    services: list[str] = dataclasses.field(default_factory=list)
+    """The services in its record, without those that a fleet's policy denies to this agent."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
