@@ -6,7 +6,7 @@ use futures_util::future::BoxFuture;
 use homing_api::peers::PeerSummary;
 use homing_api::{ApiError, Code, HOMING, HomeFlag};
 use homing_base::fleet::MemberName;
-use homing_base::{NodeId, Now, Record};
+use homing_base::{Name, NodeId, Now, Record};
 use homing_core::io::PeerRef;
 use homing_core::view::PeerView;
 use homing_core::writes::Subject;
@@ -90,8 +90,28 @@ impl AgentHandle {
     /// Turns a failure into an error about `subject`.
     #[boxed]
     pub async fn explain(&self, subject: &str, failure: &Failure) -> ApiError {
-        let error = self.detailed_error(subject, failure).await;
-        error.unwrap_or_else(|| problem::of_failure(subject, failure, self.now().wall))
+        match self.detailed_error(subject, failure).await {
+            Some(error) => error,
+            None => self.plain_error(subject, failure).await,
+        }
+    }
+
+    /// Describes a failure. For an unknown name, a member is sent to its fleets and not to a ticket.
+    #[boxed]
+    pub async fn plain_error(&self, subject: &str, failure: &Failure) -> ApiError {
+        let error = problem::of_failure(subject, failure, self.now().wall);
+        if !matches!(failure, Failure::NotFound { what, .. } if what.parse::<Name>().is_ok()) {
+            return error;
+        }
+        let listings = self.query(|agent| {
+            let state = agent.fleet_state();
+            let ledgers = state.ids(None).filter_map(|id| state.ledger(id));
+            ledgers.map(|it| format!("{HOMING} fleet members {}", it.name())).collect::<Vec<_>>()
+        });
+        match listings.await.unwrap_or_default().as_slice() {
+            [] => error,
+            listings => error.hint(format!("check the name: {}", listings.join("; or: "))),
+        }
     }
 
     /// Describes a failure that the agent's state explains better: by a key of this agent or of the

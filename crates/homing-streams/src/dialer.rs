@@ -329,7 +329,7 @@ impl Dialer {
         if let Some(error) = self.agent.detailed_error(what, failure).await {
             return error;
         }
-        let mut error = problem::of_failure(what, failure, self.agent.now().wall);
+        let mut error = self.agent.plain_error(what, failure).await;
         error = self.with_missing_relay(error);
         if let Some(skew) = self.health.text_of("clock_skew") {
             error = problem::with_wrong_clock(error, failure, &skew);

@@ -11,7 +11,6 @@ use homing_api::{ApiError, Code, HOMING};
 use homing_base::{NodeId, Service};
 use homing_control::agent::{expect_answer, peer_ref, tag_ref};
 use homing_control::events::known_peer;
-use homing_control::problem;
 use homing_core::io::{PeerRef, Replica};
 use homing_core::view::PeerView;
 use homing_core::{Answer, Command, Failure};
@@ -105,7 +104,7 @@ impl Node {
         }
         let error = match locally().await? {
             Ok(id) => return Ok(id),
-            Err(failure) => problem::of_failure(what, &failure, self.now().wall),
+            Err(failure) => self.shared.agent.plain_error(what, &failure).await,
         };
         match error.code {
             Code::NotFound => Err(self.shared.dialer.with_nearest_name(what, error).await?),
