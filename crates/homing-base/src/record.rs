@@ -5,7 +5,8 @@
 //!   1 public key bstr32 | 2 instance bstr32 | 3 sequence | 4 issued ms | 5 expires ms | 6 name?
 //!   7 relays [{1 url, 2 pin?, 3 quic port?}] | 8 direct [bstr 6|18] | 9 services [tstr]
 //!   10 card {1 url, 2 sha256}? | 11 tags [tstr] | 12 attestation bstr32? | 13 withdrawn?
-//!   14 trust floor ms? | 15 fleet memberships [bstr]? | 16 number of lasting services? }
+//!   14 trust floor ms? | 15 fleet memberships [bstr]? | 16 number of lasting services?
+//!   17 MCP services bits? | 18 A2A services bits? }
 //! ```
 //! A signed record is at most 1,000 bytes and authorises one instance until `expires`. The highest
 //! [`Rank`] wins. Two different records with the same rank are an equivocation, and the one
@@ -30,6 +31,7 @@ use crate::limits::{
 use crate::name::{Name, Service};
 use crate::node_id::NodeId;
 use crate::relay::RelayRef;
+use crate::service_protocol::{ServiceProtocol, ServiceProtocols};
 use crate::sign1::{self, Domain, Envelope};
 use crate::time::{Now, Wall};
 
@@ -163,9 +165,32 @@ impl AgentRecord {
         key: &IdentityKey,
         lasting: usize,
     ) -> Result<Record, RecordError> {
-        let count = u8::try_from(lasting).ok().filter(|_| lasting < self.services.len());
+        self.sign_with_protocols(key, lasting, &ServiceProtocols::new())
+    }
+
+    /// Works like [`AgentRecord::sign_with_lasting`], and states what services speak.
+    ///
+    /// # Errors
+    /// Those of [`AgentRecord::sign`].
+    pub fn sign_with_protocols(
+        self,
+        key: &IdentityKey,
+        lasting: usize,
+        protocols: &ServiceProtocols,
+    ) -> Result<Record, RecordError> {
+        let speaking = |protocol| {
+            let services = with_bits(&self.services);
+            let speakers =
+                services.filter(|(service, _)| protocols.get(*service) == Some(&protocol));
+            speakers.map(|(_, bit)| bit).reduce(|all, bit| all | bit)
+        };
+        let fields = ServiceFields {
+            lasting: u8::try_from(lasting).ok().filter(|_| lasting < self.services.len()),
+            mcp: speaking(ServiceProtocol::Mcp),
+            a2a: speaking(ServiceProtocol::A2a),
+        };
         let mut payload = cbor::encode(&self);
-        append_fields(&mut payload, &LastingField { count });
+        append_fields(&mut payload, &fields);
         self.sign_payload(key, &payload)
     }
 
@@ -222,12 +247,23 @@ impl AgentRecord {
     }
 }
 
-/// Field 16 of a record, kept separate because callers build [`AgentRecord`] as a struct literal.
+/// Fields 16 to 18, kept separate because callers build [`AgentRecord`] as a struct literal.
 #[derive(Default, Encode, Decode)]
 #[cbor(map)]
-pub(crate) struct LastingField {
+pub(crate) struct ServiceFields {
     #[n(16)]
-    count: Option<u8>,
+    lasting: Option<u8>,
+    #[n(17)]
+    mcp: Option<u64>,
+    #[n(18)]
+    a2a: Option<u64>,
+}
+
+const _: () = assert!(SERVICES_MAX <= u64::BITS as usize);
+
+/// Pairs each service with its bit in fields 17 and 18. Names would crowd out the memberships.
+fn with_bits(services: &[Service]) -> impl Iterator<Item = (&Service, u64)> {
+    services.iter().zip((0..u64::BITS).map(|position| 1 << position))
 }
 
 /// Adds the entries of the map `fields`, whose keys are higher, to an encoded record.
@@ -363,11 +399,27 @@ impl Record {
     /// Returns the services that are meant to outlast the run: all but those that a program holds.
     #[must_use]
     pub fn lasting_services(&self) -> &[Service] {
-        let (all, lasting) = (&self.content.services, self.lasting_field().count);
+        let all = &self.content.services;
+        let lasting = self.service_fields().lasting;
         &all[..lasting.map_or(all.len(), usize::from).min(all.len())]
     }
 
-    pub(crate) fn lasting_field(&self) -> LastingField {
+    /// Returns the protocols that the agent states for its services.
+    #[must_use]
+    pub fn protocols(&self) -> ServiceProtocols {
+        if self.content.services.is_empty() {
+            return ServiceProtocols::new();
+        }
+        let ServiceFields { mcp, a2a, .. } = self.service_fields();
+        let fields = [(ServiceProtocol::Mcp, mcp), (ServiceProtocol::A2a, a2a)];
+        let stated = with_bits(&self.content.services).filter_map(|(service, bit)| {
+            let (protocol, _) = fields.iter().find(|(_, bits)| bits.unwrap_or(0) & bit != 0)?;
+            Some((service.clone(), *protocol))
+        });
+        stated.collect()
+    }
+
+    pub(crate) fn service_fields(&self) -> ServiceFields {
         Envelope::open(&self.bytes, RECORD_BYTES_MAX)
             .and_then(|envelope| envelope.decode())
             .unwrap_or_default()

@@ -13,6 +13,7 @@
 //! registry.db     the registry role's entities
 //! card.json       the published agent card
 //! services.json   exposed services
+//! protocols.json  which of them speak MCP or A2A
 //! homing.db       the agent's record, trust, names and peers
 //! audit/          the audit log
 //! audit-earlier/  the audit logs from before a theft of the key

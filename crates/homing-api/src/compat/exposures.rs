@@ -1,6 +1,6 @@
 //! The twins that have a service's later options.
 
-use homing_base::Service;
+use homing_base::{Service, ServiceProtocol};
 use serde::{Deserialize, Serialize};
 
 use crate::exposures::{ExposeRequest, Services};
@@ -21,13 +21,17 @@ pub struct FullExposeRequest {
     /// Whether each caller stays with one member of a tag, and is told when its session is lost.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub sticky: bool,
+    /// What the service speaks, `mcp` or `a2a`, so that a search by protocol finds it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
+    pub protocol: Option<ServiceProtocol>,
 }
 
 impl FullExposeRequest {
     /// Adds the choice whether callers' roots reach the server.
     #[must_use]
     pub fn new(exposure: ExposeRequest, allow_roots: bool) -> Self {
-        Self { exposure, allow_roots, sticky: false }
+        Self { exposure, allow_roots, sticky: false, protocol: None }
     }
 }
 

@@ -360,7 +360,7 @@ impl Membership {
             let content = AgentRecord::clone(&record);
             let mut payload = cbor::encode(&content);
             append_fields(&mut payload, &field);
-            append_fields(&mut payload, &record.lasting_field());
+            append_fields(&mut payload, &record.service_fields());
             match content.sign_payload(key, &payload) {
                 Ok(longer) => record = longer,
                 Err(_) => drop(field.memberships.pop()),

@@ -176,10 +176,10 @@ impl Agent {
             Command::Retire(tombstone) => self.part::<Directory>().retire(*tombstone),
             Command::AddPeer(hint) => self.part::<Dialer>().add_peer(hint),
             Command::SetServices(services) => {
-                self.part::<Instance>().set_services(services, vec![])
+                self.part::<Instance>().set_services(services, vec![], Default::default())
             }
-            Command::SetServicesWithHeld { lasting, held } => {
-                self.part::<Instance>().set_services(lasting, held)
+            Command::DescribeServices { lasting, held, protocols } => {
+                self.part::<Instance>().set_services(lasting, held, protocols)
             }
             Command::SetCard(card) => self.part::<Instance>().set_card(card),
             Command::SetDraining(on) => self.part::<AvailabilityState>().set_draining(on),

@@ -6,7 +6,9 @@ use homing_base::attestation::Requirement;
 use homing_base::fleet::{MemberName, TagRef};
 use homing_base::permit::GrantLimits;
 use homing_base::record::CardRef;
-use homing_base::{Address, InstanceId, MessageId, Name, NodeId, Record, Scope, Service, Wall};
+use homing_base::{
+    Address, InstanceId, MessageId, Name, NodeId, Record, Scope, Service, ServiceProtocols, Wall,
+};
 
 use super::audit::CosignError;
 use super::dht::Mode;
@@ -172,12 +174,14 @@ pub enum Command {
     AddPeer(PeerHint),
     /// Replaces the advertised services.
     SetServices(Vec<Service>),
-    /// Replaces the advertised services, some of which end with the programs that hold them.
-    SetServicesWithHeld {
+    /// Replaces the advertised services, and what the record says about each.
+    DescribeServices {
         /// The services that are meant to outlast this run.
         lasting: Vec<Service>,
-        /// The others.
+        /// The others, which end with the programs that hold them.
         held: Vec<Service>,
+        /// What they speak.
+        protocols: ServiceProtocols,
     },
     /// Sets or removes the agent card in the record.
     SetCard(Option<CardRef>),

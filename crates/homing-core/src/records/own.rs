@@ -18,7 +18,7 @@ use homing_base::limits::{DIRECT_ADDRESSES_MAX, RECORD_LIFETIME_MAX, RELAYS_MAX,
 use homing_base::record::CardRef;
 use homing_base::{
     AgentRecord, Generation, IdentityKey, InstanceId, Mono, Now, Record, RecordError, Seq, Service,
-    Wall,
+    ServiceProtocols, Wall,
 };
 
 use crate::io::{EndpointFacts, Settings};
@@ -50,6 +50,9 @@ pub(crate) struct OwnRecord {
     pub held: usize,
     /// That number at the time of the current record.
     published_held: usize,
+    pub protocols: ServiceProtocols,
+    /// The protocols at the time of the current record.
+    published_protocols: ServiceProtocols,
     pub card: Option<CardRef>,
     /// The digest of this instance's published evidence.
     pub attestation: Option<[u8; 32]>,
@@ -101,6 +104,8 @@ impl OwnRecord {
             services: settings.services.clone(),
             held: 0,
             published_held: 0,
+            protocols: ServiceProtocols::new(),
+            published_protocols: ServiceProtocols::new(),
             card: stored.filter(|r| r.generation() >= key.epoch()).and_then(|r| r.card.clone()),
             attestation: None,
             started: now.mono,
@@ -228,6 +233,7 @@ impl OwnRecord {
         }
         self.memberships != self.attached
             || self.held != self.published_held
+            || self.protocols != self.published_protocols
             || self.differs(key, settings, facts)
     }
 
@@ -283,11 +289,9 @@ impl OwnRecord {
         let most =
             if self.is_ephemeral() { EPHEMERAL_RECORD_LIFETIME } else { RECORD_LIFETIME_MAX };
         record.expires = now.wall.after(settings.record_lifetime.min(most));
+        let lasting = self.services.len().saturating_sub(self.held);
         loop {
-            match record
-                .clone()
-                .sign_with_lasting(key, self.services.len().saturating_sub(self.held))
-            {
+            match record.clone().sign_with_protocols(key, lasting, &self.protocols) {
                 Err(RecordError::Encoding(CborError::TooLong { .. })) if shrink(&mut record) => {}
                 Err(e) => return Err(e),
                 Ok(record) => {
@@ -313,6 +317,7 @@ impl OwnRecord {
         self.wanted = Some(signed.content);
         self.attached.clone_from(&self.memberships);
         self.published_held = self.held;
+        self.published_protocols.clone_from(&self.protocols);
         self.is_short_lived = self.is_ephemeral();
         self.published = Some(now.mono);
         self.outbid = false;

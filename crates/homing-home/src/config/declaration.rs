@@ -17,8 +17,8 @@ use homing_api::ApiError;
 use homing_api::attestation::NO_REQUIREMENT;
 use homing_api::exposures::{ExposeRequest, FullExposeRequest, Mode, Target};
 use homing_api::hint::shell_quote;
-use homing_base::Service;
 use homing_base::attestation::Requirement;
+use homing_base::{Service, ServiceProtocol};
 use nix::unistd::{AccessFlags, access};
 
 /// The key under which the settings declare services.
@@ -28,7 +28,7 @@ pub const CARD: &str = "card";
 
 const FORM: &str = "expected NAME=TARGET, such as web=8080, or NAME=-- CMD ARGS for a command";
 const OPTIONS: &str = "--http, --tcp, --keep-host, --allow-roots, --sticky, --unlisted, --cwd, \
-                       --require, --measurement, --max-age and --allow-advisories";
+                       --protocol, --require, --measurement, --max-age and --allow-advisories";
 
 /// One declared service.
 #[derive(Clone, Debug)]
@@ -116,6 +116,7 @@ impl Declaration {
         let request = ExposeRequest { target, name: Some(name.clone()), mode, keep_host, unlisted };
         let mut request = FullExposeRequest::new(request, arguments.has("--allow-roots"));
         request.sticky = arguments.has("--sticky");
+        request.protocol = arguments.protocol()?;
         let Arguments { kinds, conditions, options, .. } = arguments;
         let declaration = Self { name, request, kinds, conditions, options };
         declaration.requirement().map(|_| declaration)
@@ -163,6 +164,7 @@ struct Arguments {
     target: Option<String>,
     command: Option<Vec<String>>,
     cwd: Option<String>,
+    protocol: Option<String>,
     kinds: Vec<String>,
     conditions: Vec<String>,
     options: Vec<String>,
@@ -188,7 +190,7 @@ impl Arguments {
                     found.conditions.push("allow-advisories".into());
                     found.options.push(word.clone());
                 }
-                "--cwd" | "--require" | "--measurement" | "--max-age" => {
+                "--cwd" | "--protocol" | "--require" | "--measurement" | "--max-age" => {
                     // An unset shell variable must not weaken a requirement.
                     let value = value.or_else(|| words.next());
                     let value = value.filter(|v| !v.trim().is_empty() && !v.starts_with("--"));
@@ -214,6 +216,7 @@ impl Arguments {
                 self.cwd = Some(value);
                 return;
             }
+            "--protocol" => self.protocol = Some(value.clone()),
             "--require" => self.kinds.push(value.clone()),
             "--max-age" => self.conditions.push(format!("max-age={value}")),
             _ => self.conditions.push(value.clone()),
@@ -223,6 +226,11 @@ impl Arguments {
 
     fn has(&self, option: &str) -> bool {
         self.options.iter().any(|given| given == option)
+    }
+
+    fn protocol(&self) -> Result<Option<ServiceProtocol>, String> {
+        let parsed = self.protocol.as_deref().map(str::parse::<ServiceProtocol>);
+        parsed.transpose().map_err(|e| e.to_string())
     }
 
     fn mode(&self) -> Result<Mode, String> {

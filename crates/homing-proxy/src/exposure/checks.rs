@@ -9,6 +9,7 @@ use super::proxy::Proxy;
 
 pub(super) fn check(request: &FullExposeRequest) -> Result<(), ApiError> {
     check_allow_roots(request)?;
+    check_protocol(request)?;
     let request = &request.exposure;
     check_keep_host(request)?;
     request.target.check()?;
@@ -83,6 +84,19 @@ fn check_allow_roots(request: &FullExposeRequest) -> Result<(), ApiError> {
     Err(ApiError::new(Code::Usage, format!("--allow-roots cannot be used with {other}"))
         .why("it only applies to an MCP server on stdio or HTTP")
         .hint("omit --allow-roots"))
+}
+
+/// Refuses a protocol that the record cannot or should not state.
+fn check_protocol(request: &FullExposeRequest) -> Result<(), ApiError> {
+    let other = match request.exposure.target {
+        _ if request.protocol.is_none() => return Ok(()),
+        _ if request.exposure.unlisted => "--unlisted",
+        Target::Directory { .. } => "a directory",
+        _ => return Ok(()),
+    };
+    Err(ApiError::new(Code::Usage, format!("--protocol cannot be used with {other}"))
+        .why("it lists an MCP or A2A server in the agent record")
+        .hint("omit --protocol"))
 }
 
 fn fits(target: &Target, mode: Mode) -> Result<(), ApiError> {

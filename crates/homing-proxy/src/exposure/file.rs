@@ -13,10 +13,11 @@ use std::path::Path;
 use homing_api::exposures::{ExposeRequest, FullExposeRequest, Mode, Target};
 use homing_api::streams::{Handling, Protocol, Reads};
 use homing_api::{ApiError, Code, Described, HOMING, Schema, Stamp};
-use homing_base::Service;
+use homing_base::{Service, ServiceProtocol};
 use serde::{Deserialize, Serialize};
 
 use super::limits::{FILE_BYTES_MAX, SERVICES_MAX};
+use super::protocols;
 
 /// A stored service.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -33,13 +34,26 @@ pub(super) struct Entry {
     pub(super) sticky: bool,
     pub(super) unlisted: bool,
     pub(super) since: Stamp,
+    /// What the record says that the service speaks; stored by [`protocols`].
+    #[serde(skip)]
+    pub(super) speaks: Option<ServiceProtocol>,
 }
 
 impl Entry {
     pub(super) fn new(name: Service, request: FullExposeRequest, since: Stamp) -> Self {
-        let FullExposeRequest { exposure, allow_roots, sticky, .. } = request;
+        let FullExposeRequest { exposure, allow_roots, sticky, protocol, .. } = request;
         let ExposeRequest { target, mode, keep_host, unlisted, .. } = exposure;
-        Self { name, target, mode, keep_host, allow_roots, sticky, unlisted, since }
+        Self {
+            name,
+            target,
+            mode,
+            keep_host,
+            allow_roots,
+            sticky,
+            unlisted,
+            since,
+            speaks: protocol,
+        }
     }
 
     /// Returns the protocol announced to peers. For a plain port it is not known in advance.
@@ -60,7 +74,7 @@ impl Entry {
         Handling { is_sticky: self.sticky, reads }
     }
 
-    /// Returns whether both entries have the same target and options.
+    /// Returns whether both entries have the same target, and options that serve it alike.
     pub(super) fn is_same(&self, other: &Self) -> bool {
         let how = |e: &Self| (e.mode, e.keep_host, e.allow_roots, e.sticky, e.unlisted);
         self.name == other.name && self.target == other.target && how(self) == how(other)
@@ -99,7 +113,7 @@ pub(super) fn read(path: &Path) -> Result<Vec<Entry>, ApiError> {
         _ => std::fs::read(path).map_err(|e| damaged(e.to_string()))?,
     };
     let document: Document = serde_json::from_slice(&text).map_err(|e| damaged(e.to_string()))?;
-    let services = document.services;
+    let mut services = document.services;
     if services.len() > SERVICES_MAX {
         let count = services.len();
         return Err(damaged(format!("it lists {count} services; the limit is {SERVICES_MAX}")));
@@ -110,6 +124,7 @@ pub(super) fn read(path: &Path) -> Result<Vec<Entry>, ApiError> {
             return Err(damaged(format!("{} is listed twice", entry.name)));
         }
     }
+    protocols::read(path, &mut services);
     Ok(services)
 }
 
@@ -118,6 +133,7 @@ pub(super) fn read(path: &Path) -> Result<Vec<Entry>, ApiError> {
 /// # Errors
 /// `disk_full` or `permission_denied`. The old file is kept.
 pub(super) fn write(path: &Path, services: Vec<Entry>) -> Result<(), ApiError> {
+    protocols::write(path, &services)?;
     let document = Document { schema: Schema::new(), services };
     let text = serde_json::to_vec_pretty(&document).expect("services serialise");
     homing_system::disk::save(path, &text)
@@ -139,6 +155,7 @@ mod tests {
             sticky: false,
             unlisted: false,
             since: Stamp(homing_base::Wall(0)),
+            speaks: None,
         }
     }
 
@@ -151,6 +168,20 @@ mod tests {
         let back = read(&path).unwrap();
         assert!(back.len() == 2 && back[1].is_same(&entry("b")) && !back[1].is_same(&entry("a")));
         assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
+    }
+
+    #[test]
+    fn a_protocol_is_stored_apart_and_ends_with_its_service() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("services.json");
+        write(&path, vec![entry("a")]).unwrap();
+        let plain = std::fs::read_to_string(&path).unwrap();
+        write(&path, vec![Entry { speaks: Some(ServiceProtocol::Mcp), ..entry("a") }]).unwrap();
+        assert_eq!(std::fs::read_to_string(&path).unwrap(), plain);
+        assert_eq!(read(&path).unwrap()[0].speaks, Some(ServiceProtocol::Mcp));
+        // An older release has exposed something else under the name.
+        std::fs::write(&path, plain.replace("1970", "1971")).unwrap();
+        assert_eq!(read(&path).unwrap()[0].speaks, None);
     }
 
     #[test]

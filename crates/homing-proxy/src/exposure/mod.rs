@@ -43,6 +43,7 @@ mod probe;
 mod problem;
 mod process;
 mod program;
+mod protocols;
 mod proxy;
 mod record;
 mod replay;
@@ -67,7 +68,7 @@ use homing_api::exposures::{Exposed, FullExposeRequest, FullServices, ServiceVie
 use homing_api::streams::Protocol;
 use homing_api::{ApiError, Code, HOMING, Schema, Stamp};
 use homing_base::limits::SERVICES_MAX as RECORD_SERVICES_MAX;
-use homing_base::{NodeId, Service};
+use homing_base::{NodeId, Service, ServiceProtocols};
 use homing_control::agent::{AgentHandle, blocking};
 use homing_core::Command;
 use homing_core::io::ExposedPorts;
@@ -207,7 +208,8 @@ impl Exposures {
         let _changing = self.changing.lock().await;
         self.usable()?;
         if let Some(view) = self.existing(&entry, false)? {
-            return Ok(Exposed { schema: Schema::new(), changed: false, service: view });
+            let changed = self.restate_protocol(entry).await?;
+            return Ok(Exposed { schema: Schema::new(), changed, service: view });
         }
         self.expect_undeclared(&entry.name)?;
         let running = self.start(&entry, None).await?;
@@ -217,6 +219,20 @@ impl Exposures {
             return Err(error);
         }
         Ok(self.insert(entry, None, running).await)
+    }
+
+    /// Gives a running service the protocol of `wanted`, if that has one, without restarting it.
+    async fn restate_protocol(&self, wanted: Entry) -> Result<bool, ApiError> {
+        let key = (wanted.name, None);
+        let stored = self.table.lock().get(&key).map(|exposure| exposure.entry.clone());
+        let differs = |stored: &Entry| wanted.speaks.is_some() && stored.speaks != wanted.speaks;
+        let Some(stored) = stored.filter(differs) else { return Ok(false) };
+        self.expect_undeclared(&stored.name)?;
+        let entry = Entry { speaks: wanted.speaks, ..stored };
+        self.save(Some(&entry), None).await?;
+        self.table.lock().entry(key).and_modify(|exposure| exposure.entry = entry);
+        self.publish_services().await;
+        Ok(true)
     }
 
     /// Withdraws a service, or dismisses the report that it is missing.
@@ -324,10 +340,12 @@ impl Exposures {
         let is_held =
             |name: &Service| named(&self.table.lock(), name).any(|(key, _)| key.1.is_some());
         let (held, lasting): (Vec<_>, Vec<_>) = self.advertised().into_iter().partition(is_held);
-        if held.is_empty() {
+        let stated = |it: &Exposure| Some((it.entry.name.clone(), it.entry.speaks?));
+        let protocols: ServiceProtocols = self.table.lock().values().filter_map(stated).collect();
+        if held.is_empty() && protocols.is_empty() {
             return Command::SetServices(lasting);
         }
-        Command::SetServicesWithHeld { lasting, held }
+        Command::DescribeServices { lasting, held, protocols }
     }
 
     fn probe(&self, entry: &Entry, running: &RunningService) -> Option<Probe> {

@@ -117,6 +117,7 @@ impl ProgramListener {
             sticky: false,
             unlisted: true,
             since: Stamp(self.agent.now().wall),
+            speaks: None,
         };
         let host = Host {
             agent: self.agent.clone(),

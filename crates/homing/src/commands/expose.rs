@@ -9,7 +9,7 @@ use homing_api::exposures::{
 };
 use homing_api::streams::Protocol;
 use homing_api::{ApiError, Code, HOMING, Schema};
-use homing_base::Service;
+use homing_base::{Service, ServiceProtocol};
 use serde::Serialize;
 
 use super::attest::require::RequireArgs;
@@ -53,6 +53,9 @@ pub(crate) struct ExposeArgs {
     /// Keep each caller with one replica, and report lost MCP sessions
     #[arg(long)]
     sticky: bool,
+    /// Let `homing find --protocol` find the service: mcp or a2a
+    #[arg(long, value_name = "PROTOCOL")]
+    protocol: Option<ServiceProtocol>,
     /// Do not list the service to peers or in the agent record
     #[arg(long)]
     unlisted: bool,
@@ -180,7 +183,45 @@ fn request(args: &ExposeArgs) -> Result<FullExposeRequest, ApiError> {
     };
     let mut request = FullExposeRequest::new(exposure, args.allow_roots);
     request.sticky = args.sticky;
+    request.protocol = args.protocol;
     Ok(request)
+}
+
+/// Exposes a service for `mcp expose` or `a2a expose`, with its protocol if the daemon takes that.
+pub(super) async fn expose_speaking(
+    session: &Session,
+    plain: &FullExposeRequest,
+    protocol: ServiceProtocol,
+) -> Result<Exposed, ApiError> {
+    let client = session.client()?;
+    let mut request = plain.clone();
+    request.protocol = Some(protocol);
+    let remedy = match client.full_expose(&request).await {
+        // An older daemon refuses a field that it does not know.
+        Err(error) if error.code == Code::Usage => {
+            format!("run {HOMING} restart to update the daemon, and repeat this command")
+        }
+        // A declared service stays as it was declared.
+        Err(error) if error.code == Code::AlreadyExists => {
+            format!("add --protocol {protocol} to its declaration")
+        }
+        outcome => return outcome,
+    };
+    // Any other cause fails again here.
+    let exposed = client.full_expose(plain).await?;
+    let name = &exposed.service.name;
+    if name.as_str() != protocol.as_str() {
+        session
+            .out
+            .advise(&format!("note: {name} is not listed as {protocol} for searches; {remedy}"));
+    }
+    Ok(exposed)
+}
+
+/// Returns what peers call this agent: its name, or else its address.
+pub(super) async fn own_name(session: &Session) -> Result<String, ApiError> {
+    let info = session.client()?.info().await?;
+    Ok(info.name.map_or_else(|| info.address.to_string(), |name| name.to_string()))
 }
 
 /// Canonicalises a directory, so that equivalent paths count as the same target.
@@ -224,10 +265,8 @@ async fn show(session: &Session, exposed: &Exposed) {
         format!("{mark} {} exposes {} to trusted peers\n", service.name, service.target)
     });
     if session.out.format.is_text()
-        && let Ok(client) = session.client()
-        && let Ok(info) = client.info().await
+        && let Ok(me) = own_name(session).await
     {
-        let me = info.name.map_or_else(|| info.address.to_string(), |name| name.to_string());
         if let Some(requirement) = view::fetch(session).await.requirement_of(&service.name) {
             output::print(&format!("  requires:   {requirement}\n"));
         }

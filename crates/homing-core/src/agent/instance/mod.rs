@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 
 use homing_base::limits::{CARD_URL_BYTES_MAX, SERVICES_MAX};
 use homing_base::record::CardRef;
-use homing_base::{Generation, Mono, Rank, Record, Service, StatementKind, Wall};
+use homing_base::{Generation, Mono, Rank, Record, Service, ServiceProtocols, StatementKind, Wall};
 use tracing::{info, warn};
 
 use super::change::Change;
@@ -132,6 +132,7 @@ impl Context<'_, Instance> {
         &mut self,
         mut services: Vec<Service>,
         held: Vec<Service>,
+        protocols: ServiceProtocols,
     ) -> Outcome {
         let held_count = held.len();
         services.extend(held);
@@ -141,6 +142,7 @@ impl Context<'_, Instance> {
         let changed = self.instance.own.services != services;
         self.own().own.services = services;
         self.own().own.held = held_count;
+        self.own().own.protocols = protocols;
         Ok(Answer::Done { changed })
     }
 

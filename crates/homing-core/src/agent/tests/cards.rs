@@ -67,7 +67,10 @@ fn a_trusted_peer_may_have_the_card_whatever_it_is_trusted_for() {
 fn an_agent_without_its_store_learns_what_its_last_record_offered_for_good() {
     let mut world = World::fleet(&[1]);
     let (lasting, held) = (vec!["web".parse().unwrap()], vec!["job".parse().unwrap()]);
-    world.command(1, Command::SetServicesWithHeld { lasting: lasting.clone(), held }).unwrap();
+    let protocols = Default::default();
+    world
+        .command(1, Command::DescribeServices { lasting: lasting.clone(), held, protocols })
+        .unwrap();
     world.command(1, Command::SetCard(card("/card"))).unwrap();
     world.run_for(secs(3));
     world.kill(1);

@@ -7,13 +7,14 @@ use clap::Args;
 use homing_api::cards::PublishCardRequest;
 use homing_api::exposures::{ExposeRequest, Exposed, Mode, Target};
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::Service;
+use homing_base::{Service, ServiceProtocol};
 use homing_registry::cards::lint::lint;
 use homing_registry::cards::{Card, WELL_KNOWN_PATH, WELL_KNOWN_PATH_OLD};
 use serde::Serialize;
 use url::Url;
 
 use crate::commands::card::{hex, local_fetcher, warn_about_local_urls, warn_about_unserved};
+use crate::commands::expose::{expose_speaking, own_name};
 use crate::commands::{OK, Outcome};
 use crate::output;
 use crate::session::Session;
@@ -47,7 +48,8 @@ pub(super) async fn run(session: &Session, args: &ExposeArgs) -> Outcome {
     let client = session.client()?;
     let target = Target::Url { url: origin.to_string() };
     let request = ExposeRequest { mode: Mode::Http, ..ExposeRequest::new(target) };
-    let exposed = client.expose(&request.named(args.name.clone())).await?;
+    let request = request.named(args.name.clone()).into();
+    let exposed = expose_speaking(session, &request, ServiceProtocol::A2a).await?;
     let mut published = None;
     if let Some(card) = &card {
         let text = String::from_utf8(card.bytes().to_vec()).expect("JSON is UTF-8");
@@ -57,9 +59,7 @@ pub(super) async fn run(session: &Session, args: &ExposeArgs) -> Outcome {
         warn_about_unserved(client, card, args.name.as_str()).await;
         warn_about_other_ports(card, &origin);
     }
-    let info = client.info().await?;
-    let own = info.name.map_or_else(|| info.address.to_string(), |name| name.to_string());
-    report(session, &own, exposed, published, card.as_ref());
+    report(session, &own_name(session).await?, exposed, published, card.as_ref());
     Ok(OK)
 }
 

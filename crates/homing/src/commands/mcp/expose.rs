@@ -8,9 +8,10 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use homing_api::exposures::{ExposeRequest, Exposed, FullExposeRequest, Mode, Target};
 use homing_api::{ApiError, Code};
-use homing_base::Service;
+use homing_base::{Service, ServiceProtocol};
 
 use super::limits::PROBE_TIMEOUT;
+use crate::commands::expose::{expose_speaking, own_name, warn_of_other_names};
 use crate::commands::{OK, Outcome};
 use crate::output;
 use crate::session::Session;
@@ -51,14 +52,14 @@ pub(super) async fn run(session: &Session, args: &ExposeArgs) -> Outcome {
     request.target.check()?;
     let mut request = FullExposeRequest::new(request, args.allow_roots);
     request.sticky = args.sticky;
-    let exposed = session.client()?.full_expose(&request).await?;
-    report(session, &exposed);
+    let exposed = expose_speaking(session, &request, ServiceProtocol::Mcp).await?;
+    report(session, &own_name(session).await?, &exposed);
     if args.sticky {
         session
             .out
             .advise("sticky: each caller stays with one replica, and its sessions do not move");
     }
-    crate::commands::expose::warn_of_other_names(session, &exposed.service).await;
+    warn_of_other_names(session, &exposed.service).await;
     if let Some(url) = &args.url
         && let Some(error) = connection_error(url).await
     {
@@ -76,7 +77,7 @@ async fn connection_error(url: &str) -> Option<std::io::Error> {
     tokio::time::timeout(PROBE_TIMEOUT, connecting).await.ok()?.err()
 }
 
-fn report(session: &Session, exposed: &Exposed) {
+fn report(session: &Session, own: &str, exposed: &Exposed) {
     let service = &exposed.service;
     let name = &service.name;
     let verb = if exposed.changed { ":" } else { " already points to" };
@@ -84,8 +85,8 @@ fn report(session: &Session, exposed: &Exposed) {
         || format!("{} {name}{verb} {}\n", session.out.mark(exposed.changed), service.target);
     session.out.result(exposed, || vec![name.to_string()], text);
     let server = if name.as_str() == super::SERVICE { String::new() } else { format!("/{name}") };
-    session.out.advise(&format!("trusted peers can run: homing mcp connect THIS-AGENT{server}"));
-    session.out.advise(&format!("  or, for an HTTP client: homing url THIS-AGENT {name}"));
+    session.out.advise(&format!("trusted peers can run: homing mcp connect {own}{server}"));
+    session.out.advise(&format!("  or, for an HTTP client: homing url {own} {name}"));
 }
 
 /// Resolves the program and working directory, because the daemon has its own `PATH` and directory.

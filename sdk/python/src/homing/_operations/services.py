@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import functools
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any, Literal, cast
 
 from .. import errors, models
 from .._acceptor import Acceptor, Handler
@@ -107,19 +107,22 @@ class ServiceOperations(Operations):
         shutdown_timeout: float = SHUTDOWN_SECONDS,
         allow_roots: bool = False,
         sticky: bool = False,
+        protocol: Literal["mcp", "a2a"] | None = None,
     ) -> Opening[Server]:
         """Serves an ASGI application, with the authenticated caller in `scope["peer"]`.
 
         `Host` is rewritten to `localhost` unless `keep_host` is set, which an application needs to
         build links to itself. See `serve` for `shared` and `shutdown_timeout`, and `expose` for
-        `allow_roots` and `sticky`. This needs the `asgi` extra.
+        `allow_roots`, `sticky` and `protocol`. This needs the `asgi` extra.
         """
         from .. import _asgi
 
         _asgi.check(app)
         name = _name_of(app, type(app).__qualname__)
         offer = Offer(str(service), name, shared, shutdown_timeout)
-        options = _options("http", keep_host, unlisted, allow_roots=allow_roots, sticky=sticky)
+        options = _options(
+            "http", keep_host, unlisted, allow_roots=allow_roots, sticky=sticky, protocol=protocol
+        )
 
         @contextlib.asynccontextmanager
         async def running() -> AsyncIterator[asyncio.Task[None]]:
@@ -168,13 +171,17 @@ class ServiceOperations(Operations):
         unlisted: bool = False,
         allow_roots: bool = False,
         sticky: bool = False,
+        protocol: Literal["mcp", "a2a"] | None = None,
     ) -> models.Exposed:
         """Exposes a local port, URL or `models.Target` until `unexpose`, like `homing expose`.
 
         An MCP server receives its callers' roots only with `allow_roots`. With `sticky`, each
         caller of a tag stays with one member, and is told when its MCP session is lost.
+        `protocol` says what the service speaks, so that `find` finds it by that.
         """
-        options = _options(mode, keep_host, unlisted, allow_roots=allow_roots, sticky=sticky)
+        options = _options(
+            mode, keep_host, unlisted, allow_roots=allow_roots, sticky=sticky, protocol=protocol
+        )
         request = _exposure("/v1/services", name, target, **options)
         return await self._call(models.Exposed, request)
 
@@ -190,13 +197,16 @@ class ServiceOperations(Operations):
         shutdown_timeout: float = SHUTDOWN_SECONDS,
         allow_roots: bool = False,
         sticky: bool = False,
+        protocol: Literal["mcp", "a2a"] | None = None,
     ) -> Opening[Server]:
         """Works like `expose`, but only until the server is closed or this program exits.
 
         Running streams then have `shutdown_timeout` to finish. See `serve` for `shared`.
         """
         offer = Offer(str(name), None, shared, shutdown_timeout)
-        options = _options(mode, keep_host, unlisted, allow_roots=allow_roots, sticky=sticky)
+        options = _options(
+            mode, keep_host, unlisted, allow_roots=allow_roots, sticky=sticky, protocol=protocol
+        )
         return serving(self._servers.start(offer, self._exposing(offer, target, options)))
 
     async def unexpose(self, name: str | int) -> models.Done:
@@ -258,9 +268,9 @@ def _name_of(handler: object, default: object) -> object:
     return getattr(handler, "__qualname__", default)
 
 
-def _options(mode: str, keep_host: bool, unlisted: bool, **later: bool) -> dict[str, Any]:
+def _options(mode: str, keep_host: bool, unlisted: bool, **later: object) -> dict[str, Any]:
     # An older daemon refuses a field that it does not know.
-    chosen = {name: True for name, is_set in later.items() if is_set}
+    chosen = {name: value for name, value in later.items() if value}
     return {"mode": mode, "keep_host": keep_host, "unlisted": unlisted, **chosen}
 
 
