@@ -24,6 +24,12 @@ pub const PAGE_DEFAULT: u32 = 50;
 pub const PAGE_MAX: u32 = 200;
 /// Maximum hits per search.
 pub const HITS_MAX: u32 = 100;
+/// The matches that a search reads only to count those that the caller may see.
+pub const COUNTED_MAX: u32 = 1_000;
+/// Cards that one search fetches at once.
+pub const CARD_FETCHES_MAX: usize = 16;
+/// The members without a stored card that an answer names, which keeps it to a few kilobytes.
+pub const MISSING_CARDS_MAX: usize = 100;
 /// Maximum size of a search query.
 pub const QUERY_BYTES_MAX: usize = 512;
 /// Versions kept per entity.

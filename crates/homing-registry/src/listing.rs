@@ -4,8 +4,8 @@
 //! can change the description but not the identity.
 
 mod derive;
+pub(crate) mod services;
 
-use homing_base::Service;
 use homing_base::fleet::FleetId;
 use serde::{Deserialize, Serialize};
 
@@ -15,8 +15,6 @@ pub(crate) const FLEET_TAG_PREFIX: &str = "fleet-id:";
 /// The hidden tag of a member's listing, and the prefix of each [`service_tag`]. No agent can claim
 /// it, because listings drop control characters.
 pub(crate) const PRIVATE_TAG: &str = "\u{1}";
-/// The protocols that a service can be named after.
-const NAMED_PROTOCOLS: [&str; 6] = ["a2a", "grpc", "http", "https", "mcp", "ssh"];
 
 /// Returns the hidden tag used to index records that offer a service.
 pub(crate) fn service_tag(service: &str) -> String {
@@ -26,11 +24,6 @@ pub(crate) fn service_tag(service: &str) -> String {
 /// Returns whether a tag exists only for the index.
 pub(crate) fn is_hidden(tag: &str) -> bool {
     tag.starts_with(FLEET_TAG_PREFIX) || tag.starts_with(PRIVATE_TAG)
-}
-
-/// Returns whether a service is named after a protocol, like `mcp` and `notes-mcp`.
-pub(crate) fn speaks(service: &Service, protocol: &str) -> bool {
-    service.as_str().split('-').any(|word| word == protocol)
 }
 
 /// Returns the hidden tag used to index records that claim membership of a fleet.
@@ -97,19 +90,6 @@ pub struct Listing {
 }
 
 impl Listing {
-    /// Makes services searchable, and adds the protocols that they are named after.
-    pub(crate) fn add_services(&mut self, services: &[Service]) {
-        for service in services {
-            self.add_tag(service_tag(service.as_str()));
-        }
-        for protocol in NAMED_PROTOCOLS {
-            let is_listed = self.protocols.iter().any(|known| known == protocol);
-            if !is_listed && services.iter().any(|service| speaks(service, protocol)) {
-                self.protocols.push(protocol.to_owned());
-            }
-        }
-    }
-
     /// Marks the listing as that of a member of the registry's fleets.
     pub(crate) fn make_private(&mut self) {
         self.add_tag(PRIVATE_TAG.to_owned());

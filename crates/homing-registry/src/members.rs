@@ -3,11 +3,12 @@
 //! A record says what its agent claims. Only the fleet says whether the agent is still a member,
 //! holds its name and runs, and none of that changes the record.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use homing_base::fleet::FleetId;
+use homing_base::fleet::{FleetId, Ledger, Membership};
 use homing_base::{Name, NodeId, Record, Service};
 
+use crate::listing::services::Denied;
 use crate::listing::{Listing, PRIVATE_TAG, fleet_tag};
 
 /// One valid membership.
@@ -19,13 +20,15 @@ pub struct Member {
     pub fleet_name: Name,
     /// The name that the member holds, if any.
     pub name: Option<Name>,
-    /// The tags that the fleet gave it.
-    pub tags: Vec<Name>,
+    /// The signed membership, with the tags that the fleet gave.
+    pub membership: Membership,
     /// Whether it runs and has not been replaced under its name.
     pub is_present: bool,
     /// Whether it runs a registry that this node may use.
     pub is_registry: bool,
-    /// The services to leave out of its listing.
+    /// Whether its record names a card, or is not known yet.
+    pub may_have_card: bool,
+    /// The services that this node may not use.
     pub denied: Vec<Service>,
 }
 
@@ -41,7 +44,7 @@ impl Member {
 #[derive(Clone, Debug, Default)]
 pub struct Members {
     /// The fleets, including those in which the node's own membership has ended.
-    pub fleets: BTreeSet<FleetId>,
+    pub fleets: BTreeMap<FleetId, Ledger>,
     /// The memberships of each agent.
     pub by_agent: BTreeMap<NodeId, Vec<Member>>,
 }
@@ -64,36 +67,47 @@ impl Members {
         self.by_agent.iter().flat_map(|(agent, all)| all.iter().map(|member| (*agent, member)))
     }
 
-    /// Lists the services in a record that are not denied. One fleet that allows is enough.
-    #[must_use]
-    pub fn services(&self, record: &Record) -> Vec<Service> {
-        let memberships = self.of(&record.node_id());
-        let is_denied = |service: &Service| {
-            !memberships.is_empty() && memberships.iter().all(|it| it.denied.contains(service))
+    /// Returns what `caller`, or else this node, may not use of an agent. One shared fleet that
+    /// allows a service is enough.
+    pub(crate) fn denied(&self, record: &Record, caller: Option<NodeId>) -> Denied {
+        let hosts = self.of(&record.node_id());
+        let is_denied = |service: &&Service| {
+            let verdicts = hosts.iter().filter_map(|host| self.allows(caller, host, service));
+            verdicts.reduce(|one, other| one || other) == Some(false)
         };
-        record.services.iter().filter(|service| !is_denied(service)).cloned().collect()
+        Denied::new(record, record.services.iter().filter(is_denied).cloned().collect())
+    }
+
+    /// Returns `None` if the host's fleet has no rules for the caller.
+    fn allows(&self, caller: Option<NodeId>, host: &Member, service: &Service) -> Option<bool> {
+        let Some(caller) = caller else { return Some(!host.denied.contains(service)) };
+        let own = &self.of(&caller).iter().find(|own| own.fleet == host.fleet)?.membership;
+        let ledger =
+            self.fleets.get(&host.fleet).filter(|_| caller != host.membership.node_id())?;
+        Some(ledger.decide(own.party(), host.membership.party(), service).allowed)
     }
 
     /// Returns whether a listing is that of a member or a former member.
     pub(crate) fn is_private(&self, agent: &NodeId, listing: &Listing) -> bool {
         self.by_agent.contains_key(agent)
             || listing.is_private()
-            || self.fleets.iter().any(|fleet| listing.tags.contains(&fleet_tag(*fleet)))
+            || self.fleets.keys().any(|fleet| listing.tags.contains(&fleet_tag(*fleet)))
     }
 
     /// Lists the index tags, of which every private listing has at least one.
     pub(crate) fn private_tags(&self) -> Vec<String> {
-        self.fleets.iter().copied().map(fleet_tag).chain([PRIVATE_TAG.to_owned()]).collect()
+        self.fleets.keys().copied().map(fleet_tag).chain([PRIVATE_TAG.to_owned()]).collect()
     }
 
     /// Adds an agent's services to its listing, and what its fleets say about it.
     pub(crate) fn complete(&self, record: &Record, listing: &mut Listing) {
         let agent = record.node_id();
-        listing.add_services(&self.services(record));
+        listing.add_services(record);
+        self.denied(record, None).remove_from(listing);
         // A record has no room for the memberships of many fleets.
         for member in self.of(&agent) {
             listing.add_tag(fleet_tag(member.fleet));
-            member.tags.iter().for_each(|tag| listing.add_tag(tag.to_string()));
+            member.membership.tags.iter().for_each(|tag| listing.add_tag(tag.to_string()));
         }
         if self.is_private(&agent, listing) {
             listing.make_private();

@@ -23,7 +23,7 @@ pub fn add_fleet(
     fleet: &FleetView,
     roster: &[RosterEntry],
 ) {
-    members.fleets.insert(fleet.ledger.id());
+    members.fleets.insert(fleet.ledger.id(), fleet.ledger.clone());
     let holders = roster.iter().filter(|entry| entry.holds_name).map(|entry| &entry.membership);
     let holders: BTreeMap<_, &Membership> = holders.map(|it| (&it.name, it)).collect();
     for entry in roster {
@@ -41,9 +41,10 @@ pub fn add_fleet(
             fleet: fleet.ledger.id(),
             fleet_name: fleet.ledger.name().clone(),
             name: membership.name.clone().filter(|_| entry.holds_name),
-            tags: membership.tags.to_vec(),
+            membership: membership.clone(),
             is_present: entry.presence.online && !is_replaced,
             is_registry: allowed.iter().any(|service| service.as_str() == REGISTRY_SERVICE),
+            may_have_card: entry.record.as_ref().is_none_or(|record| record.card.is_some()),
             denied,
         });
     }

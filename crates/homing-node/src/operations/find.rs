@@ -17,7 +17,7 @@ use homing_api::find::{
 };
 use homing_api::{ApiError, Code, Stamp};
 use homing_base::fleet::Membership;
-use homing_base::{Record, Wall};
+use homing_base::{NodeId, Record, Service, Wall};
 use homing_core::io::FleetView;
 use homing_discovery::registry::{self, NodeNetwork, members};
 use homing_fleet::roster;
@@ -86,7 +86,9 @@ impl Node {
             Some(name) => vec![self.fleet(Some(name)).await?],
             None => self.fleet_monitor().refresh().await?,
         };
-        tags.extend(fleet.map(|_| fleet_tag(fleets[0].ledger.id())));
+        if fleet.is_some() {
+            tags.extend(fleets.iter().map(|only| fleet_tag(only.ledger.id())));
+        }
         // Some hits are dropped below. A limit that is out of range is left for the registry to refuse.
         let may_drop = !fleets.is_empty() && (1..=HITS_MAX).contains(&limit);
         let body = json!({
@@ -94,38 +96,38 @@ impl Node {
             "protocols": search.protocols, "services": services, "timeout_ms": timeout_ms,
             "max_results": if may_drop { HITS_MAX } else { limit }, "federated": true,
         });
-        let mut rosters = self.rosters(fleets).await?;
+        let rosters = self.rosters(fleets).await?;
+        let began = self.now().mono;
         let answer = match &self.shared.registry {
             Some(role) => {
-                role.registry.ingest_all(rosters.records).await;
-                role.registry.search(body).await?
+                role.registry.ingest_all(rosters.records.clone()).await;
+                role.registry.search(body, rosters.members.clone()).await?
             }
             None => {
                 let dir = tempfile::tempdir().map_err(|e| failed(&e))?;
                 let index = self.temporary_index(dir.path(), &rosters).await?;
                 let timeout = Duration::from_millis(timeout_ms.min(TIMEOUT_MAX_MS));
-                // No card can make up for a missing service.
-                rosters.records.retain(|it| services.iter().all(|name| it.services.contains(name)));
-                let silent = self.collect_cards(&index, &rosters, timeout).await;
-                rosters.silent.extend(silent);
-                index.search(body).await?
+                index.fetch_cards(self.without_registry(&rosters, services), timeout).await;
+                index.search(body, rosters.members.clone()).await?
             }
         };
         let mut found = found(&answer).ok_or_else(|| {
             ApiError::new(Code::Internal, "the search returned an unexpected result")
         })?;
+        let elapsed_ms = self.now().mono.since(began).as_millis() as u64;
+        found.asked.extend(unsearched(&answer, &rosters, services, elapsed_ms));
         found.hits = self.present(found.hits, rosters.members).await?;
         found.hits.retain(|hit| fleet.is_none() || hit.fleet.is_some());
-        found.hits.retain(|hit| services.iter().all(|service| hit.services.contains(service)));
         found.hits.truncate(limit as usize);
-        found.partial |= !rosters.silent.is_empty();
         found.asked.extend(rosters.silent);
+        found.partial = found.asked.iter().any(|asked| asked.state != "answered");
         Ok(found)
     }
 
     /// Asks each fleet for its members.
     async fn rosters(&self, fleets: Vec<FleetView>) -> Result<Rosters, ApiError> {
-        let (mut rosters, mut lists) = (Rosters::default(), Vec::new());
+        let mut rosters = Rosters::default();
+        let mut lists = Vec::new();
         for fleet in fleets {
             let began = self.now().mono;
             let (entries, is_complete) = if members::is_inside(&fleet) {
@@ -185,30 +187,17 @@ impl Node {
         Ok(index)
     }
 
-    /// Asks the members of fleets without a registry for their cards, and returns who is silent.
-    async fn collect_cards(
-        &self,
-        index: &Registry,
-        Rosters { members, records, .. }: &Rosters,
-        timeout: Duration,
-    ) -> Vec<Asked> {
+    /// Lists the other members that offer `services` and have no registry to keep their cards.
+    fn without_registry(&self, rosters: &Rosters, services: &[Service]) -> Vec<Record> {
+        let Rosters { members, records, .. } = rosters;
         let registries = members.iter().filter(|(_, it)| it.is_present && it.is_registry);
         let served: Vec<_> = registries.map(|(_, registry)| registry.fleet).collect();
         let is_wanted = |record: &&Record| {
             record.node_id() != self.node_id()
+                && offers(record, services)
                 && !members.of(&record.node_id()).iter().any(|it| served.contains(&it.fleet))
         };
-        let began = self.now().mono;
-        let wanted = records.iter().filter(is_wanted).cloned().collect();
-        let missing = index.fetch_cards(wanted, timeout).await;
-        let elapsed_ms = self.now().mono.since(began).as_millis() as u64;
-        let silent = missing.into_iter().take(SILENT_SHOWN_MAX).map(|member| Asked {
-            peer: member.to_string(),
-            state: "unreachable".to_owned(),
-            elapsed_ms,
-            why: Some("its card was not searched".to_owned()),
-        });
-        silent.collect()
+        records.iter().filter(is_wanted).cloned().collect()
     }
 
     /// Drops the members that are not present and the former ones, and describes the others.
@@ -227,13 +216,37 @@ impl Node {
                 };
                 hit.fleet = Some(member.fleet_name.clone());
                 hit.agent.name.clone_from(&member.name);
-                hit.services.retain(|name| memberships.iter().any(|it| !it.denied.contains(name)));
                 true
             });
             hits
         };
         self.shared.agent.query(review).await
     }
+}
+
+/// Returns whether a record has the services. No card can make up for a missing one.
+fn offers(record: &Record, services: &[Service]) -> bool {
+    services.iter().all(|service| record.services.contains(service))
+}
+
+/// Names the members whose cards the search has missed, and that could have been hits.
+fn unsearched(
+    answer: &Value,
+    rosters: &Rosters,
+    services: &[Service],
+    elapsed_ms: u64,
+) -> Vec<Asked> {
+    let unfit = rosters.records.iter().filter(|record| !offers(record, services));
+    let unfit: BTreeSet<NodeId> = unfit.map(Record::node_id).collect();
+    let missing =
+        items(&answer["missing_cards"]).filter_map(|id| id.as_str()?.parse::<NodeId>().ok());
+    let describe = |member: NodeId| Asked {
+        peer: member.to_string(),
+        state: "unreachable".to_owned(),
+        elapsed_ms,
+        why: Some("its card was not searched".to_owned()),
+    };
+    missing.filter(|id| !unfit.contains(id)).take(SILENT_SHOWN_MAX).map(describe).collect()
 }
 
 fn failed(error: &dyn std::fmt::Display) -> ApiError {
@@ -244,7 +257,6 @@ fn found(answer: &Value) -> Option<FullFound> {
     let mut found = FullFound::default();
     found.hits = answer["hits"].as_array()?.iter().map(hit).collect::<Option<_>>()?;
     found.asked = answer["peers"].as_array()?.iter().map(asked).collect::<Option<_>>()?;
-    found.partial = answer["partial"].as_bool()?;
     Some(found)
 }
 

@@ -9,7 +9,7 @@
 //! are derived locally. Invalid, expired and irrelevant hits are dropped and counted. Requests are
 //! not forwarded further, which prevents loops.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use axum::body::Bytes;
@@ -25,7 +25,7 @@ use super::search::{self, HitView, HitsView, SearchBody};
 use super::views::{EntityMetadata, EntityView, SourceView};
 use super::{App, clock, describe};
 use crate::entity::{Entity, Status};
-use crate::limits::HITS_MAX;
+use crate::limits::{HITS_MAX, MISSING_CARDS_MAX};
 use crate::listing::{EntityKind, Listing, service_tag};
 use crate::storage::{Filter, Match, Query, Score};
 
@@ -70,10 +70,12 @@ pub(super) enum PeerState {
     Refused,
 }
 
-/// The signed parts of a remote response.
+/// The signed parts of a remote response, and what it admits to lack.
 #[derive(Deserialize)]
 struct RemoteAnswer {
     hits: Vec<RemoteHit>,
+    #[serde(default)]
+    missing_cards: Vec<String>,
 }
 
 #[derive(Deserialize)]
@@ -104,8 +106,9 @@ pub(super) async fn search(app: &Reader, body: &SearchBody) -> Outcome<HitsView>
     let wanted = query.limit.saturating_add(query.offset).min(HITS_MAX);
     let whole = Query { limit: wanted, offset: 0, ..query.clone() };
     let peers = peers(app).await;
+    let mut missing = app.missing_cards().await?;
     if peers.is_empty() {
-        return search::search_local(app, body, &query).await;
+        return Ok(search::search_local(app, body, &query).await?.without_cards(&missing));
     }
     // Peers cannot filter by alternatives, so fetch a full page and filter it here.
     let has_alternatives = !body.any_tag.is_empty() || !body.any_skill.is_empty();
@@ -120,6 +123,9 @@ pub(super) async fn search(app: &Reader, body: &SearchBody) -> Outcome<HitsView>
         merged.insert(record.node_id(), (record, hit));
     }
     while let Some((mut view, answer)) = asked.next().await {
+        if let Some(answer) = &answer {
+            remove_searched(app, &view.peer, answer, &mut missing);
+        }
         let hits = answer.map(|answer| answer.hits).unwrap_or_default();
         for hit in hits.into_iter().take(HITS_MAX as usize) {
             let Some((record, hit)) = verify(app, now, hit, &query, &view.peer, body.enrich) else {
@@ -155,7 +161,26 @@ pub(super) async fn search(app: &Reader, body: &SearchBody) -> Outcome<HitsView>
     }
     merged.retain(|_, (_, hit)| super::fleets::matches(&hit.entity, body.fleet.as_deref()));
     local.hits = page(merged, &query);
-    Ok(local)
+    Ok(local.without_cards(&missing))
+}
+
+/// Takes the members whose cards a registry of their fleet has searched out of `missing`.
+fn remove_searched(
+    app: &Reader,
+    peer: &str,
+    answer: &RemoteAnswer,
+    missing: &mut BTreeSet<NodeId>,
+) {
+    let Ok(registry) = peer.parse::<NodeId>() else { return };
+    // A full list may have been cut short, so it vouches for nobody.
+    if answer.missing_cards.len() >= MISSING_CARDS_MAX {
+        return;
+    }
+    let fleets: Vec<_> = app.members.of(&registry).iter().map(|it| it.fleet).collect();
+    missing.retain(|agent| {
+        let is_fellow = app.members.of(agent).iter().any(|it| fleets.contains(&it.fleet));
+        !is_fellow || answer.missing_cards.contains(&agent.to_string())
+    });
 }
 
 /// Returns whether a member has a newer record, which may have other tags or services.
@@ -168,6 +193,7 @@ async fn is_outdated_member(app: &Reader, record: &Record) -> Outcome<bool> {
     };
     let differs = || {
         stored.services != record.services
+            || stored.protocols() != record.protocols()
             || stored.card != record.card
             || Listing::of(&stored, None) != Listing::of(record, None)
     };
@@ -253,7 +279,8 @@ fn verify(
         (record.card.as_ref()?.sha256 == card.sha256).then_some(card)
     });
     let bytes = card.as_ref().map(|card| card.bytes.as_slice());
-    let listing = describe::listing(now, &app.members, &record, bytes);
+    let mut listing = describe::listing(now, &app.members, &record, bytes);
+    app.denied(&record).remove_from(&mut listing);
     // The other registry answers as it would to this node, not to the caller.
     let is_wanted = app.lists(&record.node_id(), &listing) && fits(&listing, &query.filter);
     let score = is_wanted.then(|| score(&record, &listing, query, now))??;

@@ -1,10 +1,9 @@
 //! The read-only routes of the MCP registry API v0.1.
 //!
-//! A server is an entity with a public MCP endpoint, or a member with an MCP service. Its
-//! name, `homing.<node ID>/<name>`, is unique
-//! and its version is `0.0.<sequence>`. Old cards are not stored, so only earlier records with the
-//! current card count as versions. Source: modelcontextprotocol/registry,
-//! `docs/reference/api/openapi.yaml` of 2025-12-01.
+//! A server is an entity with a public MCP endpoint, or a member with an MCP service. Its name,
+//! `homing.<node ID>/<name>`, is unique and its version is `0.0.<sequence>`. Old cards are not
+//! stored, so only earlier records with the current card count as versions. Source:
+//! modelcontextprotocol/registry, `docs/reference/api/openapi.yaml` of 2025-12-01.
 
 use homing_base::{Address, NodeId, Record};
 use serde::{Deserialize, Serialize};
@@ -18,7 +17,8 @@ use super::views::time;
 use crate::cards::Card;
 use crate::entity::{Entity, Status};
 use crate::limits::{HISTORY_MAX, PAGE_DEFAULT, PAGE_MAX};
-use crate::listing::{Listing, speaks};
+use crate::listing::Listing;
+use crate::listing::services::spoken;
 use crate::storage::{Browse, Filter, Version};
 
 /// A list of servers.
@@ -147,8 +147,12 @@ fn remotes(app: &Reader, entity: &Entity) -> Vec<ServerRemote> {
     let mut urls = Vec::from_iter(card.and_then(|card| Listing::mcp_url(&card, &Address::of(&id))));
     if let Some(member) = app.member(&id) {
         let host = member.full_name().unwrap_or_else(|| format!("{id}.id"));
-        let services = entity.record.services.iter().filter(|service| speaks(service, "mcp"));
-        urls.extend(services.map(|service| format!("http://{service}.{host}.agent.internal/")));
+        let denied = app.denied(&entity.record);
+        for (service, protocol) in spoken(&entity.record) {
+            if protocol == "mcp" && !denied.has_service(service.as_str()) {
+                urls.push(format!("http://{service}.{host}.agent.internal/"));
+            }
+        }
     }
     urls.into_iter().map(|url| ServerRemote { kind: "streamable-http", url }).collect()
 }

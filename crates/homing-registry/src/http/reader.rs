@@ -7,6 +7,8 @@
 //! | a stopped or replaced member | the same | nobody |
 //! | a former member, or another fleet's | nobody | nobody |
 //!
+//! A service that the policy denies to the caller is left out, and makes no hit.
+//!
 //! Every route that shows entities reads through a [`Reader`]. See spec/10-registry.md, "Fleets".
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,13 +25,11 @@ use super::problem::{Outcome, Problem};
 use super::views::EntityView;
 use super::{App, fleets};
 use crate::entity::{Entity, EntityKey, Status};
-use crate::limits::{HITS_MAX, OFFSET_MAX, PAGE_MAX, PAGE_READS_MAX};
+use crate::limits::{COUNTED_MAX, HITS_MAX, OFFSET_MAX, PAGE_MAX, PAGE_READS_MAX};
+use crate::listing::services::Denied;
 use crate::listing::{Listing, fleet_tag};
 use crate::members::{Member, Members};
-use crate::storage::{Browse, Cursor, Filter, Hits, Page, Query};
-
-/// The matches that a search reads only to count those that the caller may see.
-const COUNTED_MAX: u32 = 1_000;
+use crate::storage::{Browse, Cursor, Filter, Hit, Hits, Page, Query};
 
 /// The registry as one caller sees it.
 pub(super) struct Reader {
@@ -58,17 +58,22 @@ impl FromRequestParts<App> for Reader {
 
 impl Reader {
     pub(super) async fn new(app: &App, audience: Audience) -> Outcome<Self> {
-        let members = app.members().await?;
+        Ok(Self::among(app, audience, app.members().await?))
+    }
+
+    /// Creates a reader that takes its members from the caller and not from the registry's node.
+    pub(super) fn among(app: &App, audience: Audience, members: Arc<Members>) -> Self {
         let open = match audience {
-            Audience::Local => members.fleets.clone(),
+            Audience::Local => members.fleets.keys().copied().collect(),
             Audience::Peer(peer) => members.of(&peer).iter().map(|member| member.fleet).collect(),
             Audience::Public => BTreeSet::new(),
         };
-        Ok(Self { app: Arc::clone(app), audience, members, open })
+        Self { app: Arc::clone(app), audience, members, open }
     }
 
     fn sees(&self, member: &Member) -> bool {
-        let has = |tag: &String| tag == "*" || member.tags.iter().any(|own| own.as_str() == tag);
+        let tags = &member.membership.tags;
+        let has = |tag: &String| tag == "*" || tags.iter().any(|own| own.as_str() == tag);
         self.open.contains(&member.fleet) || self.settings.published.iter().any(has)
     }
 
@@ -88,6 +93,43 @@ impl Reader {
     pub(super) fn lists(&self, agent: &NodeId, listing: &Listing) -> bool {
         !self.members.is_private(agent, listing)
             || self.member(agent).is_some_and(|member| member.is_present)
+    }
+
+    /// Returns what the caller may not use of an agent.
+    pub(super) fn denied(&self, record: &Record) -> Denied {
+        match self.audience {
+            Audience::Peer(peer) => self.members.denied(record, Some(peer)),
+            Audience::Local | Audience::Public => self.members.denied(record, None),
+        }
+    }
+
+    /// Returns whether the caller gets an entity that has passed a filter in storage.
+    fn selects(&self, entity: &Entity, filter: &Filter) -> bool {
+        self.lists(&entity.node_id(), &entity.listing)
+            && self.denied(&entity.record).still_fits(&entity.listing, filter)
+    }
+
+    /// Takes the denied services out of a hit's matches, and drops a hit that has no others.
+    fn narrowed(&self, mut hit: Hit) -> Option<Hit> {
+        let denied = self.denied(&hit.entity.record);
+        let had_words = !hit.score.matched.is_empty();
+        hit.score.matched.retain(|found| !denied.explains(&hit.entity.listing, found));
+        (!had_words || !hit.score.matched.is_empty()).then_some(hit)
+    }
+
+    /// Lists the present members whose cards a search misses, because they are not stored yet.
+    pub(super) async fn missing_cards(&self) -> Outcome<BTreeSet<NodeId>> {
+        let counts = |it: &Member| it.is_present && it.may_have_card && self.sees(it);
+        let members = self.members.iter().filter(|(_, member)| counts(member));
+        let mut missing: BTreeSet<NodeId> = members.map(|(agent, _)| agent).collect();
+        missing.remove(&self.network.node_id());
+        if !missing.is_empty() {
+            let stored = self.storage.summaries(missing.iter().copied().collect()).await?;
+            for summary in stored.iter().filter(|summary| summary.has_card) {
+                missing.remove(&summary.node_id);
+            }
+        }
+        Ok(missing)
     }
 
     /// Returns whether the caller may hear of a change to an agent.
@@ -169,13 +211,14 @@ impl Reader {
         let mut page = Page { items: Vec::new(), next: after };
         let index_only = *browse == Browse { filter: browse.filter.clone(), ..Browse::default() };
         for _ in 0..PAGE_READS_MAX {
-            let (after, missing) = (page.next.as_ref(), limit - page.items.len() as u32);
+            let after = page.next.as_ref();
+            let missing = limit - page.items.len() as u32;
             let read = if index_only {
                 self.storage.page(now, &browse.filter, after, missing).await?
             } else {
                 self.storage.browse(now, browse, after, missing).await?
             };
-            let listed = read.items.iter().filter(|it| self.lists(&it.node_id(), &it.listing));
+            let listed = read.items.iter().filter(|it| self.selects(it, &browse.filter));
             page.items.extend(listed.filter_map(&select));
             page.next = read.next;
             if page.next.is_none() || page.items.len() == limit as usize {
@@ -200,11 +243,10 @@ impl Reader {
             let part = Query { offset, limit: HITS_MAX, ..query.clone() };
             let hits = self.storage.search(now, &part).await?.hits;
             let is_last = hits.len() < HITS_MAX as usize;
-            for hit in hits {
-                if self.lists(&hit.entity.node_id(), &hit.entity.listing) {
-                    found.hits.extend(wanted.contains(&found.total).then_some(hit));
-                    found.total += 1;
-                }
+            let selected = hits.into_iter().filter(|it| self.selects(&it.entity, &query.filter));
+            for hit in selected.filter_map(|hit| self.narrowed(hit)) {
+                found.hits.extend(wanted.contains(&found.total).then_some(hit));
+                found.total += 1;
             }
             if is_last || (found.total >= wanted.end && offset >= COUNTED_MAX) {
                 break;
@@ -220,7 +262,8 @@ impl Reader {
         words: impl Fn(&Entity) -> Vec<String>,
     ) -> Outcome<BTreeMap<String, u64>> {
         let filter = Filter { tag_groups: vec![self.members.private_tags()], ..Filter::default() };
-        let (mut counts, mut after) = (BTreeMap::new(), None);
+        let mut counts = BTreeMap::new();
+        let mut after = None;
         loop {
             let page = self.storage.page(now, &filter, after.as_ref(), PAGE_MAX).await?;
             let unlisted = page.items.iter().filter(|it| !self.lists(&it.node_id(), &it.listing));
@@ -251,7 +294,9 @@ impl Reader {
         let Some(member) = self.member(&record.node_id()) else { return view };
         view.name = member.name.as_ref().map(ToString::to_string);
         view.member = member.full_name();
-        view.services = self.members.services(record).iter().map(ToString::to_string).collect();
+        let denied = self.denied(record);
+        view.services.retain(|service| !denied.has_service(service));
+        view.protocols.retain(|protocol| !denied.has_protocol(protocol));
         if !member.is_present && view.status == Status::Active {
             view.status = Status::Inactive;
         }

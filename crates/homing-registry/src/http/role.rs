@@ -3,7 +3,8 @@
 //! Records from the node are stored like registered ones but are not announced again. Missing cards
 //! go to the card queue.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -17,12 +18,12 @@ use super::reader::Reader;
 use super::search::SearchBody;
 use super::{App, Registry, card, card_queue, clock, describe, federation};
 use crate::entity::Source;
+use crate::limits::CARD_FETCHES_MAX;
+use crate::members::Members;
 use crate::storage::{Put, Registration};
 
 /// Records indexed in one transaction.
 const BATCH: usize = 512;
-/// Cards that one search fetches at once.
-const CARD_FETCHES_MAX: usize = 16;
 
 impl Registry {
     /// Lists a verified record that the node published or received.
@@ -70,34 +71,32 @@ impl Registry {
         }
     }
 
-    /// Adds the cards of indexed records for up to `timeout`, and returns whose are missing.
-    pub async fn fetch_cards(&self, mut records: Vec<Record>, timeout: Duration) -> Vec<NodeId> {
+    /// Adds the cards of indexed records for up to `timeout`. A search names those that are missing.
+    pub async fn fetch_cards(&self, mut records: Vec<Record>, timeout: Duration) {
         records.retain(|record| record.card.is_some());
-        let mut missing: BTreeSet<NodeId> = records.iter().map(Record::node_id).collect();
-        let fetch = |record: Record| {
-            let app = self.shared.clone();
-            async move { card::fetch_and_store(&app, &record).await.map(|_| record.node_id()) }
-        };
-        let fetches: Vec<_> = records.into_iter().map(fetch).collect();
-        let mut fetches = stream::iter(fetches).buffer_unordered(CARD_FETCHES_MAX);
-        let deadline = tokio::time::Instant::now() + timeout;
-        while let Ok(Some(fetched)) = tokio::time::timeout_at(deadline, fetches.next()).await {
-            if let Ok(agent) = fetched {
-                missing.remove(&agent);
-            }
-        }
-        missing.into_iter().collect()
+        let fetches =
+            stream::iter(records).for_each_concurrent(CARD_FETCHES_MAX, |record| async move {
+                if let Err(problem) = card::fetch_and_store(&self.shared, &record).await {
+                    let id = record.node_id();
+                    tracing::debug!(peer = %id.fmt_short(), ?problem, "cannot fetch the agent card");
+                }
+            });
+        let _ = tokio::time::timeout(timeout, fetches).await;
     }
 
-    /// Runs a federated search with the request and response formats of `POST /v1/search`.
+    /// Runs a federated search with the request and response formats of `POST /v1/search`, among
+    /// the members as this node sees them when it calls.
     ///
     /// # Errors
     /// Returns the same error codes as the route.
-    pub async fn search(&self, body: serde_json::Value) -> Result<serde_json::Value, ApiError> {
+    pub async fn search(
+        &self,
+        body: serde_json::Value,
+        members: Arc<Members>,
+    ) -> Result<serde_json::Value, ApiError> {
         let body: SearchBody = serde_json::from_value(body)
             .map_err(|e| Problem::usage("invalid search request").why(e.to_string()))?;
-        let reader =
-            Reader::new(&self.shared, Audience::Local).await.map_err(|problem| *problem)?;
+        let reader = Reader::among(&self.shared, Audience::Local, members);
         let found = federation::search(&reader, &body).await.map_err(|problem| *problem)?;
         Ok(serde_json::to_value(&found).expect("plain values serialise"))
     }

@@ -1,8 +1,11 @@
 //! Local and federated search at `POST /v1/search`.
 
+use std::collections::BTreeSet;
+
 use axum::body::Body;
 use axum::http::HeaderMap;
 use data_encoding::BASE64URL_NOPAD;
+use homing_base::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::entities::{self, uncached};
@@ -12,7 +15,7 @@ use super::request::{self, NoParams, Params};
 use super::views::EntityView;
 use super::{clock, federation, fleets};
 use crate::entity::Status;
-use crate::limits::{HITS_MAX, OFFSET_MAX, QUERY_BYTES_MAX};
+use crate::limits::{HITS_MAX, MISSING_CARDS_MAX, OFFSET_MAX, QUERY_BYTES_MAX};
 use crate::listing::{EntityKind, service_tag};
 use crate::storage::{Filter, Query, Score};
 
@@ -98,10 +101,24 @@ pub(super) struct HitsView {
     pub(super) hits: Vec<HitView>,
     /// The number of local matches, capped at 10,000.
     pub(super) total: u64,
-    /// Whether any queried registry failed to respond.
+    /// Whether a queried registry failed to respond, or a member's card was not searched.
     pub(super) partial: bool,
     /// The registries that were queried.
     pub(super) peers: Vec<federation::PeerView>,
+    /// The node IDs of up to 100 present members whose cards were not searched.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(test, schema(required = false))]
+    pub(super) missing_cards: Vec<String>,
+}
+
+impl HitsView {
+    /// Marks the answer as partial if the cards of any members were not searched.
+    pub(super) fn without_cards(mut self, members: &BTreeSet<NodeId>) -> Self {
+        self.partial |= !members.is_empty();
+        self.missing_cards =
+            members.iter().take(MISSING_CARDS_MAX).map(ToString::to_string).collect();
+        self
+    }
 }
 
 /// A search result.
@@ -176,7 +193,9 @@ pub(super) async fn search(
     let view = if body.federated {
         federation::search(&app, &body).await?
     } else {
-        search_local(&app, &body, &body.query()?).await?
+        // Read first, so that a card that arrives in between is not taken as searched.
+        let missing = app.missing_cards().await?;
+        search_local(&app, &body, &body.query()?).await?.without_cards(&missing)
     };
     Ok(uncached(&view))
 }
@@ -202,7 +221,14 @@ pub(super) async fn search_local(
     }
     hits.retain(|hit| fleets::matches(&hit.entity, body.fleet.as_deref()));
     let total = found.total.saturating_sub((found.hits.len() - hits.len()) as u64);
-    Ok(HitsView { schema: "homing.hits/v1", hits, total, partial: false, peers: Vec::new() })
+    Ok(HitsView {
+        schema: "homing.hits/v1",
+        hits,
+        total,
+        partial: false,
+        peers: Vec::new(),
+        missing_cards: Vec::new(),
+    })
 }
 
 /// Reports the words that match a service as such, although the index keeps services as tags.

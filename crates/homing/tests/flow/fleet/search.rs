@@ -1,12 +1,14 @@
 //! Tests `find` and the registry among members that have never had a link to each other.
 
 use std::io::{Read, Write};
-use std::net::TcpStream;
+use std::net::{TcpListener, TcpStream};
 
 use homing_testing::{WAIT_LIMIT, until};
 use serde_json::{Value, json};
 
-use super::{Fleet, connect, expose_echo, invite, member, set_policy, text, until_state};
+use super::{
+    Fleet, LOOPBACK, connect, expose_echo, invite, member, said, set_policy, text, until_state,
+};
 use crate::support::{Home, agent, establish_trust};
 
 /// What a proxy on the registry's host adds to an outsider's request.
@@ -84,7 +86,8 @@ fn until_found(home: &Home, search: &[&str], wanted: &[&Home]) -> Value {
 fn a_member_finds_the_present_members_without_a_registry() {
     let fleet = Fleet::new();
     let token = invite(&fleet.admin, &["--tag", "gpu"]);
-    let (first, second) = (member("gpu-1", &token), member("gpu-2", &token));
+    let first = member("gpu-1", &token);
+    let second = member("gpu-2", &token);
     expose_echo(&first, &["notes-mcp", "db"]);
     publish_card(&second);
     let asker = member("asker", &invite(&fleet.admin, &["--tag", "worker"]));
@@ -110,6 +113,103 @@ fn a_member_finds_the_present_members_without_a_registry() {
     }
     next.json(&["down"]);
     until_found(&asker, &["gpu"], &[&first]);
+}
+
+#[test]
+fn a_stated_protocol_outlasts_a_restart_and_a_move() {
+    let fleet = Fleet::new();
+    let token = invite(&fleet.admin, &["--tag", "gpu"]);
+    let mut host = member("gpu-1", &token);
+    let asker = member("asker", &invite(&fleet.admin, &[]));
+    // An older release stored the server without its protocol.
+    said(&host, &["expose", "--name", "notes", "--", "/bin/cat"]);
+    until_found(&asker, &["--service", "notes"], &[&host]);
+    let expose = ["mcp", "expose", "-o", "table", "--name", "notes", "--", "/bin/cat"];
+    assert!(said(&host, &expose).contains("homing mcp connect gpu-1/notes"));
+    until_found(&asker, &["--protocol", "mcp"], &[&host]);
+
+    host.kill();
+    let flags = [&["--hostname", "gpu-1", "--join", &token], &LOOPBACK[..]].concat();
+    host.start(&[&flags[..], &["--expose", "db=-- cat"]].concat());
+    until_found(&asker, &["--protocol", "mcp", "--service", "db"], &[&host]);
+
+    let mut moved = host.with_same_key();
+    host.kill();
+    moved.start(&[&flags[..], &["--expose", "mcp-planner=--protocol a2a -- cat"]].concat());
+    until_found(&asker, &["--protocol", "a2a"], &[&moved]);
+    until_found(&asker, &["--protocol", "mcp"], &[]);
+}
+
+#[test]
+fn a_denied_service_makes_no_hit_in_a_registry() {
+    let fleet = Fleet::new();
+    let host = member("gpu-1", &invite(&fleet.admin, &["--tag", "gpu"]));
+    said(&host, &["mcp", "expose", "--name", "notes", "--", "cat"]);
+    let planner = TcpListener::bind("127.0.0.1:0").unwrap();
+    let origin = format!("http://{}", planner.local_addr().unwrap());
+    host.json(&["a2a", "expose", &origin, "--name", "planner", "--no-card"]);
+    let token = invite(&fleet.admin, &["--tag", "worker"]);
+    let registry = Registry::start(Home::new(), &token, &[]);
+    let asker = member("asker", &token);
+    let reg = registry.home.node_id();
+    let ask = |target: &str| {
+        exchange(until("the tunnel opens", || connect(&asker, &reg, "registry")), "", target, None)
+    };
+    let url = "http://notes.gpu-1.research.agent.internal/";
+    registry.until_says("/v0.1/servers", url);
+    until("the member sees the server", || ask("/v0.1/servers").contains(url));
+
+    let rule = "from = [\"tag:worker\"]\nto = [\"*\"]\nservices = [\"planner\", \"registry\"]";
+    set_policy(&fleet.admin, &format!("default = \"deny\"\n[[rule]]\n{rule}\n"));
+    for home in [&asker, &registry.home] {
+        for search in [&["--protocol", "mcp"][..], &["--service", "notes"], &["notes"]] {
+            until_found(home, search, &[]);
+        }
+        let found = until_found(home, &["--protocol", "a2a"], &[&host]);
+        assert_eq!(found["hits"][0]["protocols"], json!(["a2a"]));
+    }
+    for list in ["/v0.1/servers", "/v1/entities?protocols=mcp", "/v1/entities?services=notes"] {
+        until(list, || !ask(list).contains(&host.node_id()));
+    }
+    assert!(registry.ask("", "/v0.1/servers", None).contains(url));
+}
+
+#[test]
+fn a_search_is_partial_while_the_registry_lacks_a_card() {
+    let fleet = Fleet::new();
+    let token = invite(&fleet.admin, &[]);
+    let registry = Registry::start(Home::new(), &token, &[]);
+    let host = member("gpu-1", &token);
+    let asker = member("asker", &token);
+    let file = host.path("new-card.json").display().to_string();
+    host.json(&["card", "init", &file, "--description", "Translates contracts"]);
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("https://{}/card.json", silent.local_addr().unwrap());
+    host.json(&["card", "publish", &file, "--url", &url]);
+    let names_host = |found: &Value| {
+        let asked = found["asked"].as_array().unwrap();
+        let has =
+            |id: String, state| asked.iter().any(|it| it["peer"] == id && it["state"] == state);
+        has(registry.home.node_id(), "answered") && has(host.node_id(), "unreachable")
+    };
+    assert_eq!(asker.until_json(&["find", "contracts"], names_host)["partial"], true);
+
+    host.json(&["card", "publish", &file]);
+    for home in [&asker, &registry.home] {
+        let found = home.until_json(&["find", "contracts"], |found| found["partial"] == false);
+        assert_eq!(found["hits"][0]["node_id"], host.node_id());
+    }
+}
+
+#[test]
+fn a_member_is_sent_to_its_fleet_for_an_unknown_name() {
+    let fleet = Fleet::new();
+    let asker = member("asker", &invite(&fleet.admin, &[]));
+    until_state(&asker, "member");
+    for command in ["ping", "resolve"] {
+        let error = asker.until_error(&[command, "translator"], "not_found");
+        assert!(error.to_string().contains("fleet members research"), "{error}");
+    }
 }
 
 #[test]
@@ -158,7 +258,8 @@ fn a_registry_shows_outsiders_only_the_published_members() {
     let friend = agent("friend", &fleet.url);
     establish_trust(&friend, &registry.home, "reg");
 
-    let (id, reg) = (secret.node_id(), registry.home.node_id());
+    let id = secret.node_id();
+    let reg = registry.home.node_id();
     let tunnel = |from: &Home| until("the tunnel opens", || connect(from, &reg, "registry"));
     assert!(exchange(tunnel(&shop), "", "/v1/entities/gpu-1", None).contains("Translates"));
     let reads = [
@@ -192,7 +293,9 @@ fn a_registry_shows_outsiders_only_the_published_members() {
     let mut events = TcpStream::connect(&registry.listen).unwrap();
     events.set_read_timeout(Some(WAIT_LIMIT)).unwrap();
     write!(events, "GET /v1/events?after=0 HTTP/1.0\r\n{OUTSIDER}\r\n").unwrap();
-    let (mut heard, mut chunk, last) = (String::new(), [0; 4_096], shop.node_id());
+    let mut heard = String::new();
+    let mut chunk = [0; 4_096];
+    let last = shop.node_id();
     while !heard.contains(&last) {
         let length = events.read(&mut chunk).unwrap();
         assert!(length > 0, "{heard}");
