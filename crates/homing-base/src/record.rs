@@ -31,7 +31,7 @@ use crate::limits::{
 use crate::name::{Name, Service};
 use crate::node_id::NodeId;
 use crate::relay::RelayRef;
-use crate::service_protocol::{ServiceProtocol, ServiceProtocols};
+use crate::service_protocol::{ServiceProtocol, ServiceProtocols, with_bits};
 use crate::sign1::{self, Domain, Envelope};
 use crate::time::{Now, Wall};
 
@@ -257,13 +257,6 @@ pub(crate) struct ServiceFields {
     mcp: Option<u64>,
     #[n(18)]
     a2a: Option<u64>,
-}
-
-const _: () = assert!(SERVICES_MAX <= u64::BITS as usize);
-
-/// Pairs each service with its bit in fields 17 and 18. Names would crowd out the memberships.
-fn with_bits(services: &[Service]) -> impl Iterator<Item = (&Service, u64)> {
-    services.iter().zip((0..u64::BITS).map(|position| 1 << position))
 }
 
 /// Adds the entries of the map `fields`, whose keys are higher, to an encoded record.

@@ -6,6 +6,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::limits::SERVICES_MAX;
 use crate::name::Service;
 
 /// What a service speaks, according to its host.
@@ -53,6 +54,13 @@ impl FromStr for ServiceProtocol {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         Self::ALL.into_iter().find(|it| it.as_str() == text).ok_or(ServiceProtocolError)
     }
+}
+
+const _: () = assert!(SERVICES_MAX <= u64::BITS as usize);
+
+/// Pairs each service with its bit in a record. Names would crowd out the memberships.
+pub(crate) fn with_bits(services: &[Service]) -> impl Iterator<Item = (&Service, u64)> {
+    services.iter().zip((0..u64::BITS).map(|position| 1 << position))
 }
 
 #[cfg(test)]

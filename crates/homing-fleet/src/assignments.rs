@@ -54,7 +54,10 @@ impl Admin<'_> {
         {
             return Err(name_in_use(&ledger, other));
         }
-        let basis = basis(entry);
+        // A member whose later token has ended meanwhile returns with its earlier confirmation.
+        let has_ended = !entry.membership.invitation().is_lasting()
+            && ledger.expiry(&entry.membership) <= clock::wall();
+        let basis = entry.pending.as_ref().filter(|_| has_ended).unwrap_or(basis(entry));
         let present = basis.invitation().map(|invitation| &invitation.tags);
         let is_same =
             (name.is_none() || name == name_of(entry)) && tags.iter().all(|it| Some(it) == present);

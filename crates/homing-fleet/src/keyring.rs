@@ -18,7 +18,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use homing_api::{ApiError, Code};
-use homing_base::fleet::{Body, FleetError, Ledger};
+use homing_base::fleet::{Body, FleetError, Ledger, Notice};
 use homing_base::{IdentityKey, Name, PublicKey};
 use homing_control::problem::fleet as problem;
 use homing_home::home::Home;
@@ -210,6 +210,7 @@ impl Keyring {
         }
         // The merge drops a policy that has been replaced.
         self.remember_policies(&stored)?;
+        withdraw_overruled(ledger, &stored);
         ledger.merge(clock::wall(), stored.notices().cloned().collect());
         self.finish_rotation(ledger)?;
         // What did not fit needs a compaction, and so the key that the rotation has left.
@@ -237,6 +238,26 @@ impl Keyring {
         };
         finished.map_err(|e| problem::of_file(&next, &e))
     }
+}
+
+/// Takes out the removals and readmissions from a fast clock that the fleet has decided on since they
+/// were stored. A restored backup has those, and signing them again would undo the later decision.
+fn withdraw_overruled(ledger: &mut Ledger, stored: &Ledger) {
+    let is_early = |notice: &Notice| notice.is_from_the_future(clock::wall());
+    if !stored.notices().any(is_early) {
+        return;
+    }
+    let [before, after] = [stored, ledger].map(|it| {
+        let mut timely = it.clone();
+        timely.withdraw(is_early);
+        timely
+    });
+    ledger.withdraw(|notice| match notice.body() {
+        Body::Exclusion { members } | Body::Readmission { members } if is_early(notice) => {
+            members.iter().all(|id| after.last_decision_on(*id) > before.last_decision_on(*id))
+        }
+        _ => false,
+    });
 }
 
 /// Returns whether a key may do more than confirm members.

@@ -6,9 +6,9 @@
 use futures_util::future::join_all;
 use homing_api::fleet_admin::CheckUpdate;
 use homing_api::fleets::{ApplyUpdate, FleetChange};
-use homing_api::{ApiError, Code, words};
+use homing_api::{ApiError, Code, HOMING, words};
 use homing_base::RelayRef;
-use homing_base::fleet::{Ledger, Notice};
+use homing_base::fleet::{Body, Ledger, Notice};
 use homing_core::io::RosterEntry;
 use homing_system::boxed;
 
@@ -104,11 +104,16 @@ impl Admin<'_> {
             notice.is_from_the_future(clock::wall())
                 && desks.iter().all(|desk| !desk.ledger.contains(notice.id()))
         };
-        let early: Vec<_> = ledger.notices().filter(|it| is_refused(it)).cloned().collect();
-        if early.is_empty() {
+        if !ledger.notices().any(is_refused) {
             return Ok(());
         }
+        // The keyring takes out what the fleet has overruled.
+        self.keyring.merge(ledger)?;
+        let early: Vec<_> = ledger.notices().filter(|it| is_refused(it)).cloned().collect();
         ledger.withdraw(is_refused);
+        // A restored backup can hold a policy that has been signed again, and replaced since.
+        let (overtaken, early): (Vec<_>, Vec<_>) =
+            early.into_iter().partition(|it| is_overtaken(it, theirs));
         let dropped = self.keyring.edit(ledger, |signer| {
             signer.merge(theirs)?;
             signer.sign_again(&early)
@@ -118,6 +123,12 @@ impl Admin<'_> {
             let changes = words::count(early.len() - dropped, "change");
             notes.push(format!(
                 "signed {changes} again, which the fleet had refused for a fast clock"
+            ));
+        }
+        if !overtaken.is_empty() {
+            notes.push(format!(
+                "dropped a policy that was dated by a fast clock, because the fleet has got another \
+                 since; see {HOMING} fleet log"
             ));
         }
         if dropped > 0 {
@@ -234,6 +245,12 @@ impl Admin<'_> {
         };
         self.delivery.lock().silences = silences.map(describe).collect();
     }
+}
+
+/// Returns whether a refused notice is a policy, and the fleet has got that version or a later one.
+fn is_overtaken(refused: &Notice, theirs: &Ledger) -> bool {
+    let Body::Policy { version, .. } = refused.body() else { return false };
+    theirs.policy().is_some_and(|(latest, _)| latest >= *version)
 }
 
 /// Returns everything that the relays and the daemon have, if any of them knows the fleet.

@@ -34,7 +34,10 @@ impl Signer<'_> {
             match notice.body() {
                 Body::Invitation(_) => dropped += 1,
                 Body::Issuer(issuer) if self.ledger.invitation(&issuer.invitation).is_none() => {}
-                Body::Policy { policy, .. } => self.sign(|it| it.next_policy(policy.clone()))?,
+                // A rotation may have voided the policy before it. It then keeps its own ancestors.
+                Body::Policy { policy, .. } if self.ledger.policy().is_some() => {
+                    self.sign(|ledger| ledger.next_policy(policy.clone()))?;
+                }
                 Body::Dismissal { key, .. } => self.sign(|ledger| ledger.dismissal(*key))?,
                 // Its entries are dated too. The notices that it replaced come back from the fleet.
                 Body::Snapshot(_) => {}

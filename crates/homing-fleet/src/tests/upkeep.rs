@@ -412,7 +412,7 @@ impl History {
         if let Some(port) = self.promises.policy {
             let rule = ledger.policy().and_then(|(_, policy)| policy.rules.first());
             let is_kept = rule.is_some_and(|rule| rule.services[0].as_str() == port.to_string());
-            self.check(is_kept, "the policy is lost");
+            self.check(is_kept, &format!("the policy for port {port} is lost: {rule:?}"));
         }
     }
 
@@ -528,4 +528,58 @@ async fn a_second_token_for_the_same_tags_warns_that_it_undoes_a_retag() {
     assignment.tags = Some(vec!["other".to_owned()]);
     laptop.assign(&assignment).await.unwrap();
     assert!(warns().await);
+}
+
+#[tokio::test]
+async fn a_host_whose_later_token_has_ended_in_its_absence_can_be_retagged() {
+    let mut history = History::begin(1).await;
+    let laptop = history.laptop();
+    laptop.trust_relays(None, None).await.unwrap();
+    history.audit().await;
+    let request = InviteRequest { lifetime_s: Some(10 * 86_400), ..Default::default() };
+    let short: Token = laptop.invite(&request).await.unwrap().token.parse().unwrap();
+    world::with(|world| {
+        world.join(1, &short);
+        world.stop(1);
+        world.pass(DAY * 20);
+    });
+    let mut assignment = AssignMember::default();
+    assignment.member = id_of(1);
+    assignment.tags = Some(vec!["other".to_owned()]);
+    laptop.assign(&assignment).await.unwrap();
+    history.promises.tags.insert(1, "other".parse().unwrap());
+    history.audit().await;
+    assert!(history.promises.members.contains_key(&1));
+}
+
+#[tokio::test]
+async fn a_restored_backup_does_not_sign_an_overruled_change_from_a_fast_clock_again() {
+    let mut history = History::begin(1).await;
+    history.audit().await;
+    let policy = |port| {
+        let rule = format!("[[rule]]\nfrom = '*'\nto = '*'\nservices = [{port}]");
+        SetPolicy { fleet: None, policy: format!("default = 'deny'\n{rule}") }
+    };
+    for port in 10..14 {
+        history.laptop().set_policy(&policy(port)).await.unwrap();
+    }
+    world::with(|world| world.stop(RELAY));
+    world::with(|world| world.signer_lead = DAY * 30);
+    history.laptop().set_policy(&policy(1)).await.unwrap();
+    history.laptop().remove_all(None, &[id_of(1)]).await.unwrap();
+    world::with(|world| world.signer_lead = Duration::ZERO);
+    world::with(|world| world.pass(Duration::from_secs(60)));
+    history.laptop().rotate(None).await.unwrap();
+    history.back_up();
+    history.promises.policy = Some(1);
+    history.promises.removed.insert(1);
+    history.promises.members.clear();
+    history.audit().await;
+
+    history.laptop().set_policy(&policy(2)).await.unwrap();
+    history.laptop().readmit(&ReadmitMember { fleet: None, member: id_of(1) }).await.unwrap();
+    history.promises.policy = Some(2);
+    history.promises.removed.clear();
+    history.restore();
+    history.audit().await;
 }

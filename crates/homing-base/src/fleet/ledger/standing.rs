@@ -80,6 +80,13 @@ impl Ledger {
         self.removal_since(member, Wall::default())
     }
 
+    /// Returns when an identity was last removed or readmitted.
+    #[must_use]
+    pub fn last_decision_on(&self, member: NodeId) -> Option<Wall> {
+        let marks = [Mark::Removed, Mark::Excluded, Mark::Readmitted];
+        marks.into_iter().filter_map(|mark| self.marked(Subject::new(&member.0, mark))).max()
+    }
+
     /// Returns the removal that bars an identity from an invitation of this date.
     fn removal_since(&self, member: NodeId, issued: Wall) -> Option<Wall> {
         let marked = |mark| self.marked(Subject::new(&member.0, mark));
