@@ -57,7 +57,7 @@ pub use messages::{
 };
 pub use ports::{PortCounts, PortEvent, PortRequest};
 pub use references::{
-    Keep, KnownReference, OwnReference, ReferenceCommand, ReferenceEvent, ReferenceKey,
+    Holding, Keep, KnownReference, OwnReference, ReferenceCommand, ReferenceEvent, ReferenceKey,
     ReferenceResolution, ReferenceSettings, ReferenceView, ReferenceWrite, StoredReferences,
     Version,
 };

@@ -11,7 +11,7 @@ use crate::policy_tests::Subject;
 
 /// Ends the software string of this daemon, and says which policies, notices and keys it reads. The
 /// version number cannot tell, because builds on both sides of each change share one.
-pub const SOFTWARE_MARK: &str = "+fleets2+limits+assign+keys";
+pub const SOFTWARE_MARK: &str = "+fleets2+limits+assign+keys+holders";
 /// The part of the mark that stands for the full form.
 const FULL_FORM_MARK: &str = "+fleets2";
 /// The part of the mark that stands for tools, methods, paths and rates.

@@ -161,6 +161,9 @@ impl Agent {
             Command::ResolveReference { key, timeout } => {
                 return self.part::<ReferenceState>().resolve(request, key, timeout);
             }
+            Command::FindHolders(key) => {
+                return self.part::<ReferenceState>().find_holders(request, key);
+            }
 
             Command::Approve { peer, services, lifetime } => {
                 self.part::<Statements>().approve(&peer, services, lifetime, None, &options)
@@ -207,6 +210,7 @@ impl Agent {
             Command::OfferBatch(records) => self.part::<GossipState>().offer_batch(records),
             Command::RestoreGossip(entries) => self.part::<GossipState>().restore(entries),
             Command::Messages(command) => self.part::<MailState>().on_command(command),
+            Command::Hold(keys) => self.part::<ReferenceState>().hold(keys),
             Command::Reference(command) => self.part::<ReferenceState>().on_command(command),
             Command::Cosign(submission) => self.part::<WitnessState>().cosign(&submission),
             Command::Witness { slot, peer } => self.part::<WitnessState>().appoint(slot, peer),

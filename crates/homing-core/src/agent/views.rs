@@ -384,6 +384,12 @@ impl Agent {
         self.state.witness.machine.up().collect()
     }
 
+    /// Returns whether this agent has just started or joined, and has yet to hear from its fleet.
+    #[must_use]
+    pub fn is_reaching_fleet(&self) -> bool {
+        super::protocols::fleets::lookups::is_reaching_fleet(&self.state)
+    }
+
     /// Returns how many entries of this agent's log a linked witness has cosigned.
     #[must_use]
     pub fn cosigned_by(&self, witness: NodeId) -> Option<u64> {

@@ -110,6 +110,8 @@ pub const APPLICATION_RETRY: Duration = Duration::from_secs(1);
 pub const EPHEMERAL_GRACE: Duration = Duration::from_secs(10);
 /// How long commands wait for a relay or seed after a start or a join.
 pub const STARTUP: Duration = Duration::from_secs(3);
+/// How long a seed may take, once it is linked, to return a membership.
+pub const MEMBERSHIP_RETURN: Duration = Duration::from_millis(500);
 /// How much longer they wait while their first exchange with one is under way.
 pub const STARTUP_SLOW: Duration = Duration::from_secs(60);
 /// Members that are admitted to the main door; one without a link makes room for a new one.

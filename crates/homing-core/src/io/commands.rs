@@ -13,8 +13,9 @@ use homing_base::{
 use super::audit::CosignError;
 use super::dht::Mode;
 use super::{
-    DhtKey, DhtLookup, DialTarget, Draft, FleetCommand, FleetFailure, LinkId, MessageCommand,
-    PeerHint, ReferenceCommand, ReferenceKey, ReferenceResolution, ReferenceView, Replica, Roster,
+    DhtKey, DhtLookup, DialTarget, Draft, FleetCommand, FleetFailure, Holding, LinkId,
+    MessageCommand, PeerHint, ReferenceCommand, ReferenceKey, ReferenceResolution, ReferenceView,
+    Replica, Roster,
 };
 use crate::audit::history::wire::KeeperMessage;
 use crate::audit::message::{Cosigned, Submission};
@@ -170,6 +171,10 @@ pub enum Command {
         /// The maximum time to wait.
         timeout: Duration,
     },
+    /// Replaces the keys for which trackers list this agent as a holder.
+    Hold(std::collections::BTreeSet<Holding>),
+    /// Asks the trackers which running members hold a key, and let this agent use `content`.
+    FindHolders(Holding),
     /// Adds a peer to join through.
     AddPeer(PeerHint),
     /// Replaces the advertised services.
@@ -308,6 +313,8 @@ pub enum Answer {
     Reference(Box<ReferenceView>),
     /// The latest version of a reference.
     ReferenceResolved(Box<ReferenceResolution>),
+    /// The holders of a key, the earliest last; `None` if no tracker has answered.
+    Holders(Option<Vec<NodeId>>),
     /// A stored cosignature, or the reason for refusing one.
     Cosigned(Result<Box<Cosigned>, CosignError>),
     /// The command succeeded.

@@ -42,6 +42,13 @@ impl std::fmt::Display for ReferenceKey {
     }
 }
 
+/// The key under which a tracker lists the holders of something: 64 bits of a hash.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, minicbor::Encode, minicbor::Decode,
+)]
+#[cbor(transparent)]
+pub struct Holding(#[n(0)] pub u64);
+
 /// A local command for references.
 #[derive(Clone, Debug)]
 pub enum ReferenceCommand {

@@ -109,7 +109,7 @@ impl References {
         if held.is_some_and(|held| held.generation() > reference.generation()) {
             return self.send_updates(now, from, &[prefix(&slot)]);
         }
-        if self.is_own(&slot) {
+        if self.recover(now, &reference) || self.is_own(&slot) {
             return self.follow_delegate(now, &reference.record);
         }
         if !self.remember(now, slot, &reference, Some(from)) {

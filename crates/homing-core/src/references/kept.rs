@@ -165,6 +165,9 @@ impl References {
     /// Accepts a verified record from a registry client or a delegate.
     pub(super) fn offer(&mut self, now: Now, reference: Reference) -> Answer {
         let slot = Slot::reference(&reference);
+        if self.recover(now, &reference) {
+            return Answer::Done { changed: true };
+        }
         if self.is_own(&slot) {
             let before = self.newest(&slot);
             self.follow_delegate(now, &reference.record);
@@ -189,20 +192,22 @@ impl References {
         from: NodeId,
         role: PeerRole,
         announcement: &Announce,
-    ) {
+    ) -> Option<Slot> {
         let reference = match Reference::verify(&announcement.reference, now) {
-            Ok(reference) if self.is_stolen(&reference) => return,
+            Ok(reference) if self.is_stolen(&reference) => return None,
+            Ok(reference) if self.recover(now, &reference) => return None,
             Ok(reference) if role.trusted || self.public => reference,
             // A registry forwards the records that a delegate published to it.
             Ok(reference) if self.is_own(&Slot::reference(&reference)) => reference,
             _ => {
                 self.refused += 1;
-                return;
+                return None;
             }
         };
         let slot = Slot::reference(&reference);
         if self.is_own(&slot) {
-            return self.follow_delegate(now, &reference.record);
+            self.follow_delegate(now, &reference.record);
+            return None;
         }
         let owner = reference.owner().map(|(owner, name)| (owner, name.clone()));
         if let Some((owner, name)) = owner
@@ -218,7 +223,7 @@ impl References {
         }
         let is_new = self.remember(now, slot, &reference, Some(from));
         let passes = is_new && self.gossips(role);
-        let Some(known) = self.known.get_mut(&slot) else { return };
+        let known = self.known.get_mut(&slot)?;
         if passes {
             known.schedule_forward(now, Some(from));
         }
@@ -230,6 +235,7 @@ impl References {
         if (is_new || stale) && self.public && !keeps {
             self.outputs.push_back(ReferencesOutput::Put(Box::new(reference)));
         }
+        is_new.then_some(slot)
     }
 
     fn asked_by(&self, peer: NodeId) -> usize {
@@ -277,7 +283,7 @@ impl References {
     }
 
     /// Marks a reference as resolved, evicting the least recently resolved one if necessary.
-    fn note_use(&mut self, now: Now, slot: Slot) -> bool {
+    pub(super) fn note_use(&mut self, now: Now, slot: Slot) -> bool {
         let Some(entry) = self.known.get_mut(&slot) else { return false };
         let first = entry.resolved.replace(now.wall).is_none();
         entry.shown_by = None;

@@ -62,6 +62,21 @@ pub const PROXY_LOOKUPS_MAX: usize = 64;
 /// The maximum number of concurrent DHT lookups for one neighbour.
 pub const PROXY_LOOKUPS_PER_PEER_MAX: usize = 8;
 
+/// How many withdrawals of one name a recovery allows for. Each costs one key derivation.
+pub const GENERATIONS_SEARCHED: u32 = 256;
+
+/// The maximum number of keys that one agent announces to a tracker.
+pub const HOLDINGS_MAX: usize = 2_048;
+/// The number of keys in a tracker's table above which each peer gets only [`HOLDINGS_ASSURED`].
+pub const HOLDINGS_TOTAL_MAX: usize = 262_144;
+/// The number of keys that a tracker accepts from a peer even when its table is full.
+pub const HOLDINGS_ASSURED: usize = 16;
+/// The maximum number of holders that a tracker takes from its table for one answer.
+pub const HOLDERS_LISTED_MAX: usize = 16;
+/// How long to wait for a tracker's answer.
+pub const HOLDERS_TIMEOUT: Duration = Duration::from_secs(2);
+
+const _: () = assert!(8 * HOLDINGS_MAX + 16 < homing_base::limits::MESSAGE_BYTES_MAX);
 const _: () = assert!(32 * HAVE_MAX + 16 < homing_base::limits::MESSAGE_BYTES_MAX);
 const _: () = assert!(HEARD_PER_PEER_MAX < KNOWN_MAX && PULL_MAX <= HEARD_PER_PEER_MAX);
 const _: () = assert!(KEPT_PER_PEER_MAX < KEPT_MAX && SHOWN_PER_PEER_MAX < KNOWN_MAX);

@@ -11,10 +11,12 @@
 //! [`crate::agent`] provides links and the DHT; [`homing_base::reference`] defines the format.
 
 mod gossip;
+pub mod holders;
 mod kept;
 pub mod limits;
 mod merge;
 mod own;
+mod recovery;
 mod resolve;
 mod succession;
 #[cfg(test)]
@@ -284,6 +286,15 @@ impl References {
             self.send_have(now, peer);
         }
         self.ask_for_kept_of(peer);
+        if self.public && !self.gossips(role) {
+            self.return_references(now, peer);
+        }
+        // A relay that has restarted knows nothing of owners that are away.
+        if role.public {
+            for at in self.known.values_mut().filter_map(|entry| entry.announce_at.as_mut()) {
+                *at = now.mono.min(*at);
+            }
+        }
     }
 
     fn forget_sent(&mut self, peer: NodeId) {
@@ -309,7 +320,7 @@ impl References {
         };
         match note {
             ReferenceMessage::Announce(announcement) => {
-                self.on_announce(now, from, role, &announcement)
+                self.on_announce(now, from, role, &announcement);
             }
             ReferenceMessage::Receipt(held) => self.on_receipt(now, from, held),
             ReferenceMessage::Query(query) => self.on_query(now, from, role, query),
@@ -317,6 +328,8 @@ impl References {
             ReferenceMessage::Update(update) => self.on_update(now, from, role, &update),
             ReferenceMessage::Have(have) => self.on_have(now, from, role, &have),
             ReferenceMessage::Pull(pull) => self.on_pull(now, from, role, &pull),
+            // These belong to `holders`.
+            ReferenceMessage::Holders(_) => {}
         }
     }
 
@@ -342,6 +355,7 @@ impl References {
     ) {
         let newest = values.into_iter().max_by(|a, b| a.precedence(b));
         if let Some(reference) = &newest {
+            self.recover(now, reference);
             if self.is_own(&slot) {
                 self.follow_delegate(now, &reference.record);
             } else if self.proxy_lookups.iter().any(|lookup| lookup.slot == slot) {

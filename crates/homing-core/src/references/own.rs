@@ -47,6 +47,8 @@ pub(super) struct OwnEntry {
     away: Option<Duration>,
     /// When it was created or loaded.
     since: Mono,
+    /// Whether it came back from another node in this run, and has not been published since.
+    pub(super) is_recovered: bool,
 }
 
 impl OwnEntry {
@@ -60,6 +62,7 @@ impl OwnEntry {
             announced: BTreeMap::new(),
             held: BTreeMap::new(),
             away: None,
+            is_recovered: false,
         }
     }
 
@@ -150,6 +153,9 @@ impl References {
             self.date_binding(&mut stored.reference, published.min(now.wall));
         }
         self.commit_own(now, &name, stored, version);
+        if let Some(own) = self.own.get_mut(&name) {
+            own.is_recovered = false;
+        }
         self.own_answer(now, &name)
     }
 

@@ -224,7 +224,7 @@ impl References {
             return Err(Failure::NotFound { what, asked: resolution.asked_peers });
         };
         let slot = resolution.key.slot();
-        if !self.is_own(&slot) {
+        if !self.recover(now, &reference) && !self.is_own(&slot) {
             self.note_resolved(now, slot, &reference);
         }
         let newer = self.merged(now, &slot).filter(|merged| merged.precedence(&reference).is_gt());

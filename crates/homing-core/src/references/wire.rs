@@ -8,6 +8,7 @@
 //! 5 Update   {1 reference}                    gossip update
 //! 6 Have     {1 items}                        gossip inventory, 32 bytes per item
 //! 7 Pull     {1 prefixes}                     gossip request, 8 bytes per item
+//! 8 Holders  [number, [fields]]               who holds what; see `holders`
 //! ```
 
 use homing_base::cbor::{self, CborError};
@@ -17,7 +18,7 @@ use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 
 use super::limits::{HAVE_MAX, PULL_MAX};
-use crate::io::{Kind, Slot};
+use crate::io::{Holding, Kind, Slot};
 
 /// A message of the reference protocol.
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
@@ -43,6 +44,41 @@ pub enum ReferenceMessage {
     /// Requests references from that list.
     #[n(7)]
     Pull(#[n(0)] Pull),
+    /// Concerns a tracker's table. Only peers that are known to read it get one.
+    #[n(8)]
+    Holders(#[n(0)] HolderMessage),
+}
+
+/// A message to or from a tracker.
+#[derive(Clone, Debug, PartialEq, Encode, Decode)]
+pub enum HolderMessage {
+    /// Replaces everything that the sender has announced on its links.
+    #[n(1)]
+    Holdings(#[n(0)] Holdings),
+    /// Asks who holds a key, with an ID for the answer.
+    #[n(2)]
+    Query(#[n(0)] u64, #[n(1)] Holding),
+    /// Lists holders, the earliest last.
+    #[n(3)]
+    Answer(#[n(0)] u64, #[n(1)] Vec<NodeId>),
+}
+
+/// Keys of 64 bits each, big-endian.
+#[derive(Clone, Debug, PartialEq, Encode, Decode)]
+#[cbor(transparent)]
+pub struct Holdings(#[n(0)] ByteVec);
+
+impl Holdings {
+    /// Returns the complete keys.
+    pub fn keys(&self) -> impl Iterator<Item = Holding> {
+        self.0.as_chunks::<8>().0.iter().map(|bytes| Holding(u64::from_be_bytes(*bytes)))
+    }
+}
+
+impl FromIterator<Holding> for Holdings {
+    fn from_iter<T: IntoIterator<Item = Holding>>(keys: T) -> Self {
+        Self(keys.into_iter().flat_map(|key| key.0.to_be_bytes()).collect::<Vec<_>>().into())
+    }
 }
 
 /// An announcement of a reference's latest version.
@@ -214,6 +250,7 @@ pub fn decode(bytes: &[u8]) -> Result<ReferenceMessage, CborError> {
         ReferenceMessage::Receipt(_)
         | ReferenceMessage::Query(_)
         | ReferenceMessage::Have(_)
+        | ReferenceMessage::Holders(_)
         | ReferenceMessage::Pull(_) => 0,
     };
     if len <= REFERENCE_BYTES_MAX { Ok(note) } else { Err(CborError::OutOfBounds) }

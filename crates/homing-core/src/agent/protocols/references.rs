@@ -3,29 +3,34 @@
 //! A node that hides its address relies on its public neighbours to store its references in the
 //! DHT.
 
+use std::collections::BTreeSet;
 use std::mem::take;
 use std::sync::Arc;
 use std::time::Duration;
 
-use homing_base::{Mono, NodeId, Record, Reference};
+use homing_base::{Mono, NodeId, Record, Reference, Service};
 
 use super::dht::{self, Purpose};
 use super::{Budget, Protocol};
+use crate::agent::access::built_in;
 use crate::agent::change::Change;
 use crate::agent::context::{Context, Outcome, Part};
 use crate::agent::state::{Setup, State};
 use crate::agent::touched::Partners;
 use crate::dht::{DhtCommand, Item, Slot};
 use crate::io::{
-    Event, LinkId, ReferenceCommand, ReferenceEvent, ReferenceKey, ReferenceSettings, RequestId,
-    Write,
+    Answer, Event, Holding, LinkId, ReferenceCommand, ReferenceEvent, ReferenceKey,
+    ReferenceSettings, RequestId, Write,
 };
 use crate::message::Message;
+use crate::references::holders::{HOLDERS_MARK, Holders, HoldersOutput};
+use crate::references::wire::{HolderMessage, ReferenceMessage};
 use crate::references::{PeerRole, References, ReferencesInput, ReferencesOutput, wire};
 
 /// The agent's reference state.
 pub(crate) struct ReferenceState {
     pub machine: References,
+    holders: Holders,
     /// The peers that the protocol considers connected, each with the link that is up to date.
     up: Partners<(PeerRole, LinkId)>,
 }
@@ -35,7 +40,7 @@ impl ReferenceState {
         let chosen = ReferenceSettings { gossip: settings.gossip.is_some(), ..settings.references };
         let (public, stored) = (settings.public, take(&mut stored.references));
         let machine = References::new(chosen, key.clone(), public, stored, rng.bytes(), *now);
-        Self { machine, up: Partners::new(partner) }
+        Self { machine, holders: Holders::default(), up: Partners::new(partner) }
     }
 }
 
@@ -77,6 +82,9 @@ impl Part for Context<'_, ReferenceState> {
     }
 
     fn tick(&mut self) {
+        let now = self.now;
+        self.own().holders.handle_wakeup(now);
+        self.pump_holders();
         if !self.is_active() {
             return;
         }
@@ -91,7 +99,8 @@ impl Part for Context<'_, ReferenceState> {
     fn next_wakeup(&self) -> Option<Mono> {
         // Before the first record is published there are no peers to announce to.
         let is_ready = self.is_active() && self.instance.own.record().is_some();
-        self.references.machine.next_wakeup().filter(|_| is_ready)
+        let due = self.references.machine.next_wakeup().filter(|_| is_ready);
+        due.into_iter().chain(self.references.holders.next_wakeup()).min()
     }
 }
 
@@ -111,7 +120,17 @@ impl Protocol for Context<'_, ReferenceState> {
             self.own().up.touch(peer);
             self.update_peers();
         }
-        self.feed(ReferencesInput::Note { from: peer, note });
+        match note {
+            ReferenceMessage::Holders(message) => self.on_holder_message(peer, message),
+            ReferenceMessage::Announce(announcement)
+                if self.settings.public
+                    && !self.fleets.machine.memberships(self.now, peer).is_empty() =>
+            {
+                let now = self.now;
+                self.own().machine.handle_members_announcement(now, peer, &announcement);
+            }
+            note => self.feed(ReferencesInput::Note { from: peer, note }),
+        }
         self.pump();
     }
 }
@@ -124,6 +143,12 @@ impl Context<'_, ReferenceState> {
 
     fn update_peers(&mut self) {
         for (peer, up) in self.review_partners(|references| &mut references.up).changes {
+            let now = self.now;
+            if up.is_none() {
+                self.own().holders.handle_peer_down(now, peer);
+            } else if is_tracker(self, peer) {
+                self.own().holders.handle_tracker_up(peer);
+            }
             self.feed(match up {
                 Some((role, _)) => ReferencesInput::PeerUp { peer, role },
                 None => ReferencesInput::PeerDown { peer },
@@ -148,7 +173,46 @@ impl Context<'_, ReferenceState> {
         self.pump();
     }
 
+    pub(crate) fn hold(&mut self, keys: BTreeSet<Holding>) -> Outcome {
+        let changed = self.own().holders.hold(keys);
+        self.pump_holders();
+        Ok(Answer::Done { changed })
+    }
+
+    pub(crate) fn find_holders(&mut self, request: RequestId, key: Holding) {
+        let mut holders = take(&mut self.own().holders);
+        holders.find(self.now, request, key, |holder| may_fetch(self, self.me, holder));
+        self.own().holders = holders;
+        self.pump_holders();
+    }
+
+    fn on_holder_message(&mut self, peer: NodeId, message: HolderMessage) {
+        if !self.references.up.contains(peer) {
+            return;
+        }
+        let mut holders = take(&mut self.own().holders);
+        let may_ask = |holder| may_fetch(self, peer, holder);
+        holders.handle_message(self.now, self.me, peer, message, may_ask);
+        self.own().holders = holders;
+    }
+
+    fn pump_holders(&mut self) {
+        while let Some(output) = self.own().holders.poll_output() {
+            match output {
+                HoldersOutput::Send(to, message) => {
+                    let Some(link) = self.connections.usable_link(to) else { continue };
+                    let bytes = wire::encode(&ReferenceMessage::Holders(message));
+                    self.send(link.id, Message::Reference(bytes));
+                }
+                HoldersOutput::Reply(request, found) => {
+                    self.finish(request, found.map(Answer::Holders));
+                }
+            }
+        }
+    }
+
     fn pump(&mut self) {
+        self.pump_holders();
         while let Some(output) = self.own().machine.poll_output() {
             match output {
                 ReferencesOutput::Persist(write) => self.persist(vec![Write::Reference(write)]),
@@ -207,6 +271,19 @@ impl Context<'_, ReferenceState> {
             self.emit(Change::run_in_dht(purpose, DhtCommand::Put { slot, value, keep: false }));
         }
     }
+}
+
+fn is_tracker(state: &State, peer: NodeId) -> bool {
+    let software = state.connections.usable_link(peer).and_then(|link| link.software.as_deref());
+    (state.connections.is_public(peer) || state.dialer.is_seed(peer))
+        && software.is_some_and(|software| software.contains(HOLDERS_MARK))
+}
+
+/// Returns whether a policy lets one member fetch from another. Nobody else learns who holds what.
+fn may_fetch(state: &State, reader: NodeId, holder: NodeId) -> bool {
+    let content: Service = built_in(Service::CONTENT);
+    let mut verdicts = state.fleets.machine.verdicts(state.now, reader, holder, &content);
+    verdicts.any(|(_, verdict)| verdict.allowed)
 }
 
 fn partner(state: &State, peer: NodeId) -> Option<(PeerRole, LinkId)> {

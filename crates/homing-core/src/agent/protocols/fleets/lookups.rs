@@ -15,7 +15,7 @@ use crate::agent::state::State;
 use crate::agent::{dialer, overload};
 use crate::deadlines::Deadlines;
 use crate::fleets::Need;
-use crate::fleets::limits::{REPEATS_MAX, STARTUP_SLOW, WATCHES_MAX};
+use crate::fleets::limits::{MEMBERSHIP_RETURN, REPEATS_MAX, STARTUP_SLOW, WATCHES_MAX};
 use crate::io::{Command, Failure, PeerRef, RequestId};
 use crate::limits::BUSY_MAX;
 use crate::links::Link;
@@ -83,6 +83,22 @@ pub(super) fn is_joining(state: &State) -> bool {
             || state.dialer.seed_peers().any(|seed| is_syncing(state, seed))
     };
     state.fleets.has_joined() && (awaits_seed(state) || (is_early && is_under_way()))
+}
+
+/// Returns whether no seed agrees on a fleet yet, although one soon may. An agent with only its key
+/// is in no fleet until a seed that has just been linked returns its membership.
+pub(in crate::agent) fn is_reaching_fleet(state: &State) -> bool {
+    let machine = &state.fleets.machine;
+    let is_in_sync = |seed| machine.ids(None).any(|id| machine.is_in_sync(seed, id));
+    let has_spoken = |seed| {
+        let is_old = |link: &Link| state.now.mono.since(link.up_at) >= MEMBERSHIP_RETURN;
+        state.connections.links.of(seed).any(is_old)
+    };
+    if state.fleets.has_joined() {
+        is_joining(state) && !state.dialer.seed_peers().any(is_in_sync)
+    } else {
+        awaits_seed(state) && !state.dialer.seed_peers().any(has_spoken)
+    }
 }
 
 /// Returns whether a public seed is linked, but agrees on no ledger yet.

@@ -7,7 +7,7 @@
 
 mod claims;
 mod contacts;
-mod lookups;
+pub(in crate::agent) mod lookups;
 mod publishers;
 mod replicas;
 mod silence;

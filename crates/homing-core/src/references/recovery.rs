@@ -1,0 +1,91 @@
+//! Gives an agent that has moved with only its key its references back.
+//!
+//! Relays return what members have announced when the owner connects, and the shell offers what its
+//! keepers have. The keys are derived from the identity, so the signed record is all that is needed.
+
+use homing_base::{NodeId, Now, Reference};
+use minicbor::bytes::ByteVec;
+
+use super::References;
+use super::limits::{GENERATIONS_SEARCHED, LIFETIME_MAX, OWN_MAX, SHOWN_PER_PEER_MAX};
+use super::wire::{Announce, ReferenceMessage};
+use crate::io::{KnownReference, OwnReference, ReferenceWrite};
+
+impl References {
+    /// Takes a reference back if this identity has bound it, and returns whether it has.
+    pub(super) fn recover(&mut self, now: Now, reference: &Reference) -> bool {
+        let Some((owner, name)) = reference.owner() else { return false };
+        let Some(binding) = reference.binding.as_ref().filter(|_| owner == self.me) else {
+            return false;
+        };
+        // A stored binding is never replaced from outside, because a thief could have signed that.
+        // A recovered one is only as good as its source, so a later one may follow.
+        let is_wanted = match self.own.get(name) {
+            Some(own) => {
+                own.is_recovered
+                    && own.stored.reference.binding != reference.binding
+                    && reference.precedence(&own.stored.reference).is_gt()
+            }
+            None => self.own.len() < OWN_MAX,
+        };
+        if !is_wanted || self.is_stolen(reference) || reference.generation() > self.key.generation()
+        {
+            return false;
+        }
+        let has_key = |it: &u32| name.derive_key(&self.key, *it).public() == binding.key;
+        let Some(generation) = (0..GENERATIONS_SEARCHED).find(has_key) else { return false };
+        // The record does not say how long it was meant to last, only how long it still does.
+        let left = reference.record.ends().since(now.wall);
+        let lifetime = self.settings.lifetime.max(left).min(LIFETIME_MAX);
+        let stored = OwnReference {
+            generation,
+            lifetime,
+            ttl: reference.record.ttl.min(lifetime),
+            keepers: Vec::new(),
+            reference: reference.clone(),
+            history: Vec::new(),
+        };
+        let mut stored = self.take_over(now, name, stored);
+        stored.history.push(self.version(now, &stored, &reference.record.value_text(), true));
+        self.commit_own(now, name, stored, None);
+        if let Some(own) = self.own.get_mut(name) {
+            own.is_recovered = true;
+        }
+        true
+    }
+
+    /// Handles an announcement that a fleet's member has made to this public node, and stores it.
+    ///
+    /// If a restart lost it, a new host would find no checkpoint, or take an earlier one for the latest.
+    pub fn handle_members_announcement(&mut self, now: Now, from: NodeId, announcement: &Announce) {
+        let role = self.peers.get(&from).copied();
+        let slot = role.and_then(|role| self.on_announce(now, from, role, announcement));
+        self.due = self.soonest();
+        let Some(known) = slot.and_then(|slot| self.known.get(&slot)).map(|it| it.known.clone())
+        else {
+            return;
+        };
+        let owner_of = |it: &KnownReference| Some(it.reference.as_ref()?.owner()?.0);
+        let of_owner =
+            self.known.values().filter(|other| owner_of(&other.known) == owner_of(&known));
+        // A kept reference has been stored already.
+        if known.kept.is_none()
+            && owner_of(&known).is_some()
+            && of_owner.count() <= SHOWN_PER_PEER_MAX
+        {
+            self.note_use(now, known.slot);
+            self.persist(ReferenceWrite::Known(Box::new(known)));
+        }
+    }
+
+    /// Sends a peer its own references, which it may have lost.
+    pub(super) fn return_references(&mut self, now: Now, peer: NodeId) {
+        let known = self.known.values().filter_map(|entry| entry.known.reference.as_ref());
+        let owned = known.filter(|it| it.owner().is_some_and(|(owner, _)| owner == peer));
+        let current = owned.filter(|it| it.record.ends() > now.wall);
+        for bytes in current.map(Reference::to_bytes).collect::<Vec<_>>() {
+            let announcement = Announce { reference: ByteVec::from(bytes), keep: None };
+            self.send(peer, ReferenceMessage::Announce(announcement));
+        }
+    }
+}
