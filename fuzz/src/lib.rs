@@ -10,6 +10,8 @@
 pub mod base;
 #[cfg(feature = "node")]
 pub mod calls;
+#[cfg(feature = "node")]
+pub mod content;
 pub mod core;
 #[cfg(feature = "node")]
 pub mod desk;

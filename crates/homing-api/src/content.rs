@@ -1,8 +1,11 @@
-//! Content: files that this agent keeps and serves to its peers, by CID.
+//! Content: files and folders that this agent keeps and serves to its peers, by CID.
+
+use std::ops::Not;
 
 use homing_base::ContentId;
 use serde::{Deserialize, Serialize};
 
+pub use crate::compat::content::{FullFetchRequest, FullFetched};
 use crate::peers::PeerSummary;
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
@@ -12,7 +15,7 @@ use crate::stamp::Stamp;
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct AddContentRequest {
-    /// The absolute path.
+    /// The absolute path of a file or folder.
     pub path: String,
 }
 
@@ -130,7 +133,57 @@ pub struct Fetched {
     pub changed: bool,
 }
 
+/// The request body of `POST /v1/content/publish`, which needs either a path or a value.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct PublishContent {
+    /// The name of the reference, such as `planner/checkpoint`.
+    pub name: String,
+    /// The absolute path of a file or folder, which is stored as the next version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub path: Option<String>,
+    /// A CID, an IPNS name or a content path.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub value: Option<String>,
+    /// How long the record is valid without renewal; `None` keeps the previous value or the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lifetime_s: Option<u64>,
+    /// How long readers may cache the record; `None` keeps the previous value or five minutes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ttl_s: Option<u64>,
+    /// The agents and tags that keep copies; `None` keeps the previous list.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keepers: Option<Vec<String>>,
+    /// How many members of each tag must have a copy; without it, two do if they can.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copies: Option<u32>,
+    /// Whether to sign the version, and to respond, only once the keepers have it on disk.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub wait: bool,
+}
+
+/// The `progress` event of a publication.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct PublishProgress {
+    /// The schema tag, `homing.publish_progress/v1`.
+    pub schema: Schema<PublishProgress>,
+    /// The bytes that have been stored so far.
+    pub stored_bytes: u64,
+    /// The size of the file or folder.
+    pub size_bytes: u64,
+    /// The bytes that have been sent to keepers so far.
+    pub copied_bytes: u64,
+    /// Why a keeper has to be tried again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waiting_for: Option<String>,
+}
+
 described! {
+    PublishProgress => "homing.publish_progress/v1",
     AddedContent => "homing.content_added/v1",
     ContentList => "homing.content/v1",
     FetchProgress => "homing.fetch_progress/v1",

@@ -25,7 +25,7 @@ pub struct PublishReference {
     /// How long readers may cache the record; `None` keeps the previous value or five minutes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ttl_s: Option<u64>,
-    /// The trusted peers asked to keep announcing the reference; `None` keeps the previous list.
+    /// The agents and tags that keep the reference and its content; `None` keeps the previous list.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keepers: Option<Vec<String>>,
 }
@@ -89,7 +89,7 @@ pub enum ReferenceState {
     Expired,
     /// The owner has withdrawn the reference.
     Withdrawn,
-    /// The reference is kept for another agent but has not been found yet.
+    /// The reference is kept for another agent, but it or its content has not been found yet.
     Unknown,
 }
 
@@ -155,7 +155,7 @@ pub struct Reference {
 pub struct Keeper {
     /// The identity of the peer.
     pub peer: PeerSummary,
-    /// When the keeper's copy expires; `None` until the keeper confirms.
+    /// When the keeper's record expires; `None` unless it has the latest version with its content.
     pub holds_until: Option<Stamp>,
     /// Whether trust is mutual, as required for a keeper.
     pub trusted: bool,

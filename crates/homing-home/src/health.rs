@@ -221,6 +221,9 @@ items! {
     "reference_alone" Warning after 60, None,
         "no other node has a copy of one of this agent's references",
         "add a keeper (" HOMING " publish NAME VALUE --keepers PEER) or join a network (" HOMING " up --peer TICKET)";
+    "reference_uncopied" Warning after 30, None,
+        "a keeper lacks the latest version of one of this agent's references",
+        "the agent keeps trying; see who has it: " HOMING " ref list";
     "reference_unkept" Warning after 60, None,
         "references had no keeper while this agent was offline",
         "add one: " HOMING " publish NAME VALUE --keepers PEER, or use a longer --lifetime";

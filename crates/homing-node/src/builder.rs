@@ -43,7 +43,7 @@ use homing_streams::dialer::Dialer;
 use homing_system::clock::Clock;
 use homing_system::opaque::Opaque;
 use homing_system::task;
-use homing_transfer::content::Content;
+use homing_transfer::content::{self, Content};
 use homing_transfer::message_state::MessageState;
 use homing_transport::{Proxy, Transport, TransportConfig, TransportError, TransportEvent};
 use tokio::sync::{Notify, broadcast, mpsc, watch};
@@ -360,6 +360,11 @@ impl Resources {
         if link.is_none() {
             history.find_previous();
         }
+        let content = content::Settings {
+            max_bytes: config.content.max_bytes,
+            serves: config.content.serve,
+            keeps_for_others: config.references.keep_for_trusted,
+        };
         let (down_sender, down) = watch::channel(false);
         let shared = Shared {
             public_key: self.key.public(),
@@ -372,7 +377,7 @@ impl Resources {
             message_state: Arc::new(MessageState::new(agent.clone())),
             attester: Attester::start(&dialer, &settings, &home),
             anchored: anchoring::spawn(&config, &settings, &home, &audit, &dialer),
-            content: Content::open(home.dir(), config.content.max_bytes, dialer.clone()),
+            content: Content::open(home.dir(), self.key.node_id(), content, dialer.clone()),
             cards: Cards {
                 agent: agent.clone(),
                 key: self.key.clone(),

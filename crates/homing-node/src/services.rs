@@ -31,6 +31,7 @@ pub(crate) fn start_services(node: &Node) {
     if config.content.serve {
         task::spawn(shared.content.clone().serve());
     }
+    agent.spawn(shared.content.clone().upkeep());
     if let Some(interface) = &shared.tun {
         interface.serve(dialer);
     }

@@ -13,8 +13,8 @@ use homing_api::{ApiError, Code};
 use crate::commands::timeout::Scope;
 use crate::commands::{
     a2a, attest, audit, card, completions, config, content, daemon, dht, dns, drain, expose, fetch,
-    find, forward, gossip, info, key, lab, listen, mcp, name, netcheck, ping, record, recv,
-    reference, registry, relay, resolve, restart, run, send, service, start, status, streams,
+    find, forward, gossip, info, key, lab, listen, mcp, name, netcheck, ping, publish, record,
+    recv, reference, registry, relay, resolve, restart, run, send, service, start, status, streams,
     tools, topic, trust, url, wait,
 };
 use crate::output::Format;
@@ -140,7 +140,7 @@ pub(crate) enum Command {
     Find(find::FindArgs),
     #[command(alias = "lookup")]
     Resolve(resolve::ResolveArgs),
-    Publish(reference::PublishArgs),
+    Publish(publish::PublishArgs),
     #[command(subcommand)]
     Ref(reference::RefCommand),
     #[command(subcommand)]

@@ -5,6 +5,7 @@
 //! from the module of its subject.
 
 mod client;
+pub(crate) mod content;
 pub(crate) mod exposures;
 pub(crate) mod find;
 pub(crate) mod fleets;

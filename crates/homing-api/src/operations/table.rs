@@ -24,6 +24,8 @@ use homing_base::{ContentId, MessageId, Topic};
 
 use self::types::*;
 // In `types`, the plain name is promised for the plain struct.
+#[cfg(test)]
+use crate::content::FullFetchRequest as FetchRequest;
 use crate::exposures::FullExposeRequest as ExposeRequest;
 #[cfg(test)]
 use crate::find::FullFindRequest as FindRequest;
@@ -196,16 +198,20 @@ operations! {
     /// List stored content
     CONTENT = GET "/v1/content" -> ContentList
         fn content() { node.content().await }
-    /// Keep a copy of a file and serve it to trusted peers
+    /// Keep a copy of a file or folder and serve it to trusted peers
     CONTENT_ADD = POST "/v1/content" AddContentRequest -> AddedContent
         fn add_content(path: String) { node.add_content(request).await }
     /// Remove stored content
     CONTENT_RM = POST "/v1/content/rm" RemoveContentRequest -> Done
         fn remove_content(cid: ContentId) { node.remove_content(request).await }
     /// Fetch content from a peer that has it, reporting progress
-    CONTENT_FETCH = POST "/v1/content/fetch" FetchRequest -> EventStream<Fetched>
-        { "progress": FetchProgress, "done": Fetched, "error": ApiError }
+    CONTENT_FETCH = POST "/v1/content/fetch" FetchRequest -> EventStream<FullFetched>
+        { "progress": FetchProgress, "done": FullFetched, "error": ApiError }
         fn fetch_content(..);
+    /// Publish a file, folder or value and copy it to its keepers, reporting progress
+    CONTENT_PUBLISH = POST "/v1/content/publish" PublishContent -> EventStream<Reference>
+        { "progress": PublishProgress, "done": Reference, "error": ApiError }
+        fn publish_content(..);
 
     // Calls
     /// List the latest calls that this agent made or received

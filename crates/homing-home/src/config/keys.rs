@@ -132,7 +132,7 @@ keys! {
     "messages.unasked_bytes_max" Number "16777216" "larger files are not downloaded until you run `homing recv`";
     "references.lifetime" Text "7d" "how long a published reference is valid without a renewal, 30s to 366d";
     "references.keep" List "" "other agents' references to keep alive, such as agent-b/planner/checkpoint or k51…";
-    "references.keep_for_trusted" Bool "true" "keep references alive when trusted peers request it";
+    "references.keep_for_trusted" Bool "true" "keep references and their content when trusted peers request it";
     "content.serve" Bool "true" "serve stored content to peers that have access to it";
     "content.max_bytes" Number "10737418240" "storage limit for published and fetched content, in bytes";
     "metrics.listen" Text "" "TCP address that serves /metrics for Prometheus, such as 127.0.0.1:7401; unset: off";

@@ -1,17 +1,22 @@
-//! The handler that fetches content.
+//! The handlers that fetch and publish content, and report their progress meanwhile.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::State;
 use axum::response::Response;
+use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, stream};
-use homing_api::HomeFlag;
-use homing_api::content::FetchRequest;
+use homing_api::content::{FullFetchRequest, PublishContent};
+use homing_api::{ApiError, HomeFlag};
 use homing_control::problem::stopping;
+use serde::Serialize;
 
 use super::answer::{ErrorResponse, body};
 use super::sse::{event, respond};
 use super::state::{AppState, Body};
+use crate::node::Node;
+use crate::operations::publishing::Meters;
 
 /// The interval between progress events.
 const PROGRESS_EVERY: Duration = Duration::from_millis(200);
@@ -21,34 +26,61 @@ pub(super) async fn fetch_content(
     State(s): AppState,
     bytes: Body,
 ) -> Result<Response, ErrorResponse> {
-    let request: FetchRequest = body(bytes)?;
-    let (cid, likely) = s.node.resolve_content(&request.what).await?;
-    let request =
-        FetchRequest { what: cid.to_string(), from: [request.from, likely].concat(), ..request };
+    let request: FullFetchRequest = body(bytes)?;
+    let wanted = s.node.plan_fetch(request).await?;
+    let cid = wanted.spec.cid;
     let node = s.node.clone();
-    let fetching = HomeFlag::current().scope(async move { node.fetch(request).await }).boxed();
-    let state = Some((fetching, tokio::time::interval(PROGRESS_EVERY), None, s.node));
-    Ok(respond(stream::unfold(state, move |state| async move {
-        let (mut fetching, mut every, mut reported, node) = state?;
+    let fetching = HomeFlag::current().scope(async move { node.run_fetch(wanted).await }).boxed();
+    Ok(report(s.node, fetching, move |node| {
+        async move { node.progress_of(cid).await.ok().filter(|it| it.size_bytes > 0) }.boxed()
+    }))
+}
+
+/// Streams the progress of a publication. If the caller disconnects before it is signed, it never is.
+pub(super) async fn publish_content(
+    State(s): AppState,
+    bytes: Body,
+) -> Result<Response, ErrorResponse> {
+    let request: PublishContent = body(bytes)?;
+    let meters = Arc::new(Meters::default());
+    let watched = Arc::downgrade(&meters);
+    let node = s.node.clone();
+    let publishing =
+        HomeFlag::current().scope(async move { node.publish_with(request, &meters).await });
+    Ok(report(s.node, publishing.boxed(), move |_| {
+        std::future::ready(watched.upgrade().and_then(|meters| meters.progress())).boxed()
+    }))
+}
+
+/// Sends `progress` whenever it has changed, and then `done` or `error`.
+fn report<Done: Serialize + Send + 'static, Progress: Serialize + PartialEq + Send + 'static>(
+    node: Node,
+    work: BoxFuture<'static, Result<Done, ApiError>>,
+    look: impl Fn(Node) -> BoxFuture<'static, Option<Progress>> + Send + 'static,
+) -> Response {
+    let state = Some((work, tokio::time::interval(PROGRESS_EVERY), None, node, look));
+    respond(stream::unfold(state, move |state| async move {
+        let (mut work, mut every, mut reported, node, look) = state?;
         loop {
             let ended = tokio::select! {
-                ended = &mut fetching => ended,
+                ended = &mut work => ended,
                 () = node.shared.agent.ended() => Err(node.shared.agent.failure().unwrap_or_else(stopping)),
                 _ = every.tick() => {
-                    let progress = node.progress_of(cid).await.ok();
-                    if progress == reported || progress.as_ref().is_none_or(|p| p.size_bytes == 0) {
+                    let looking = look(node.clone());
+                    let progress = looking.await;
+                    if progress.is_none() || progress == reported {
                         continue;
                     }
                     reported = progress;
                     let event = event("progress", &reported);
-                    return Some((event, Some((fetching, every, reported, node))));
+                    return Some((event, Some((work, every, reported, node, look))));
                 }
             };
             let last = match ended {
-                Ok(fetched) => event("done", &fetched),
+                Ok(done) => event("done", &done),
                 Err(error) => event("error", &error),
             };
             return Some((last, None));
         }
-    })))
+    }))
 }

@@ -13,7 +13,7 @@ use serde::Deserialize;
 
 use super::answer::{Answer, body, json, number, parameters};
 use super::calls::follow_calls;
-use super::content::fetch_content;
+use super::content::{fetch_content, publish_content};
 use super::exposures::{expose, expose_held, unexpose};
 use super::general::{find, metrics, openapi, ping, stop};
 use super::messages::{follow_inbox, follow_topic, inbox, send_message};

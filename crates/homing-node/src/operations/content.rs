@@ -1,28 +1,49 @@
 //! The operations behind `content` and `fetch`.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use homing_api::agent::Done;
 use homing_api::content::{
     AddContentRequest, AddedContent, ContentList, FetchProgress, FetchRequest, Fetched,
-    RemoveContentRequest,
+    FullFetchRequest, FullFetched, RemoveContentRequest,
 };
-use homing_api::references::ResolveReference;
-use homing_api::{ApiError, Code, Schema};
-use homing_base::{ContentId, Service};
-use homing_transfer::content::FetchSpec;
+use homing_api::references::{ReferenceResolution, ResolveReference};
+use homing_api::{ApiError, Code, HOMING, Schema};
+use homing_base::{Cid, ContentId, Mono, NodeId, Service};
+use homing_transfer::content::keepers::cid_in;
+use homing_transfer::content::{FetchSpec, FetchSummary, Label};
 
 use crate::node::Node;
 
 /// The timeout for resolving a reference.
 const RESOLVE_MS: u64 = 10_000;
+/// How long keepers may take to find their relay again after its restart.
+const KEEPER_RETURN_MAX: Duration = Duration::from_secs(15);
+const KEEPER_RETURN_PAUSE: Duration = Duration::from_millis(500);
+
+/// A fetch whose reference has been resolved.
+pub(crate) struct PlannedFetch {
+    pub spec: FetchSpec,
+    /// The owner and name of the reference.
+    reference: Option<(NodeId, String)>,
+    is_unconfirmed: bool,
+    began: Mono,
+}
 
 impl Node {
-    /// Stores a copy of a file and serves it to trusted peers.
+    /// Stores a copy of a file or folder and serves it to trusted peers.
     ///
     /// # Errors
-    /// `usage` if it is not a regular file; `limit_reached` or `disk_full` if it does not fit.
+    /// `usage` if it cannot be read; `limit_reached` or `disk_full` if it does not fit.
     pub async fn add_content(&self, request: AddContentRequest) -> Result<AddedContent, ApiError> {
-        let (cid, size_bytes, changed) = self.shared.content.keep_content(request.path).await?;
-        Ok(AddedContent { schema: Schema::new(), cid, size_bytes, changed })
+        let added = self.shared.content.keep_content(request.path, None, &Arc::default()).await?;
+        Ok(AddedContent {
+            schema: Schema::new(),
+            cid: added.cid,
+            size_bytes: added.size,
+            changed: added.is_new,
+        })
     }
 
     /// Lists complete and partial content.
@@ -42,62 +63,170 @@ impl Node {
         Ok(Done { schema: Schema::new(), changed })
     }
 
-    /// Resolves a CID or reference to a content ID and its likely holders.
-    ///
-    /// # Errors
-    /// `usage` if it does not identify content; `not_found` or `withdrawn` for a reference.
-    pub(crate) async fn resolve_content(
-        &self,
-        what: &str,
-    ) -> Result<(ContentId, Vec<String>), ApiError> {
-        if what.starts_with('b')
-            && let Ok(cid) = what.parse::<homing_base::Cid>()
-        {
-            return Ok((content_id(what, &cid)?, Vec::new()));
-        }
-        let request = ResolveReference { reference: what.to_owned(), timeout_ms: RESOLVE_MS };
-        let found = self.resolve_reference(request).await?;
-        let not_content = |why: &str| {
-            ApiError::new(Code::Usage, format!("{what} points to {}", found.value)).why(why)
-        };
-        let text = found.value.strip_prefix("/ipfs/").unwrap_or(&found.value);
-        let cid: homing_base::Cid =
-            text.parse().map_err(|_| not_content("that value is not a CID"))?;
-        let peers = found.owner.iter().chain(&found.peers);
-        Ok((content_id(what, &cid)?, peers.map(|peer| peer.node_id.to_string()).collect()))
-    }
-
     /// Downloads and verifies content. Dropping the future keeps the partial download.
     ///
     /// # Errors
     /// `not_found` if no peer has it, `content_invalid` if only invalid data arrived,
     /// `limit_reached`, `disk_full`, `peer_offline`, or a peer's refusal.
     pub async fn fetch(&self, request: FetchRequest) -> Result<Fetched, ApiError> {
-        let begun = self.shared.clock.mono();
-        let (cid, likely) = self.resolve_content(&request.what).await?;
-        let mut from = Vec::new();
-        for holder in request.from {
+        Ok(self.full_fetch(request.into()).await?.fetched)
+    }
+
+    /// Works like [`Self::fetch`], and can write a folder to a directory.
+    ///
+    /// # Errors
+    /// Those of [`Self::fetch`]; `already_exists` if a file in the directory is in the way.
+    pub async fn full_fetch(&self, request: FullFetchRequest) -> Result<FullFetched, ApiError> {
+        self.run_fetch(self.plan_fetch(request).await?).await
+    }
+
+    /// Resolves a CID or reference to content and its likely holders.
+    #[homing_system::boxed]
+    pub(crate) async fn plan_fetch(
+        &self,
+        request: FullFetchRequest,
+    ) -> Result<PlannedFetch, ApiError> {
+        let began = self.shared.clock.mono();
+        let what = request.content.what.trim();
+        let mut plan =
+            match cid_in(what).filter(|_| what.starts_with('b') || what.starts_with("/ipfs/")) {
+                Some(cid) => {
+                    let spec = FetchSpec::of(content_id(what, &cid)?);
+                    PlannedFetch { spec, reference: None, is_unconfirmed: false, began }
+                }
+                None => {
+                    let lookup =
+                        ResolveReference { reference: what.to_owned(), timeout_ms: RESOLVE_MS };
+                    self.plan_version(what, self.resolve_reference(lookup).await?, began)?
+                }
+            };
+        for holder in request.content.from {
             // Any one member of a tag may be the only one that has the content.
             match self.tagged(&holder, Service::CONTENT).await? {
-                Some(members) => from.extend(members.iter().map(|member| member.peer.to_string())),
-                None => from.push(holder),
+                Some(members) => {
+                    plan.spec.from.extend(members.iter().map(|it| it.peer.to_string()))
+                }
+                None => plan.spec.from.push(holder),
             }
         }
-        from.extend(likely);
-        let wanted = FetchSpec { cid, from, size_max: request.max_size_bytes };
-        let done = self.shared.content.clone().fetch_content(wanted).await?;
-        let elapsed = self.shared.clock.mono().since(begun);
-        Ok(Fetched {
+        plan.spec.likely = self.untracked_members().await?;
+        plan.spec.size_max = request.content.max_size_bytes;
+        plan.spec.folder_to = request.folder_to.map(|path| (path.into(), request.force));
+        Ok(plan)
+    }
+
+    /// Lists the running members if no relay says who holds what, so that a keeper is still found.
+    async fn untracked_members(&self) -> Result<Vec<NodeId>, ApiError> {
+        let content = &self.shared.content;
+        if !content.has_fleet().await || content.has_tracker().await {
+            return Ok(Vec::new());
+        }
+        let mut running = Vec::new();
+        for fleet in self.fleet_monitor().refresh().await?.iter().filter(|it| it.synced > 0) {
+            let Ok(page) = self.roster_page(fleet.ledger.id(), None).await else { continue };
+            let entries = page.entries.iter().filter(|entry| entry.presence.online);
+            running.extend(entries.map(|entry| entry.membership.node_id()));
+        }
+        running.retain(|member| *member != self.node_id());
+        Ok(running)
+    }
+
+    /// Fetches content. A member waits for the keepers of its own reference, which may be reconnecting.
+    async fn download(&self, plan: &PlannedFetch) -> Result<FetchSummary, ApiError> {
+        let content = &self.shared.content;
+        let is_own = plan.reference.as_ref().is_some_and(|(owner, _)| *owner == self.node_id());
+        loop {
+            let error = match content.fetch_content(&plan.spec).await {
+                Err(error)
+                    if error.code == Code::NotFound && is_own && content.has_fleet().await =>
+                {
+                    error
+                }
+                ended => return ended,
+            };
+            if self.shared.clock.mono().since(plan.began) >= KEEPER_RETURN_MAX {
+                // `not_found` would tell a job that it has never saved, and it would start from nothing.
+                return Err(ApiError::new(
+                    Code::PeerOffline,
+                    "no running agent has the latest version",
+                )
+                .why(error.why.unwrap_or(error.message))
+                .hint(format!("start its keepers, and try again: {HOMING} fleet members")));
+            }
+            tokio::time::sleep(KEEPER_RETURN_PAUSE).await;
+        }
+    }
+
+    fn plan_version(
+        &self,
+        what: &str,
+        found: ReferenceResolution,
+        began: Mono,
+    ) -> Result<PlannedFetch, ApiError> {
+        let cid = cid_in(&found.value).ok_or_else(|| {
+            ApiError::new(Code::Usage, format!("{what} points to {}", found.value))
+                .why("that value is not a CID")
+        })?;
+        let mut spec = FetchSpec::of(content_id(what, &cid)?);
+        let owner = found.owner.map(|owner| owner.node_id);
+        let is_own = owner == Some(self.node_id());
+        let peers: Vec<_> = found.peers.iter().map(|peer| peer.node_id).collect();
+        let is_confirmed = match owner {
+            Some(owner) => is_own || peers.contains(&owner),
+            None => !peers.is_empty() || found.agreed > 0,
+        };
+        spec.publisher = owner.filter(|_| !is_own).map(|owner| (owner, is_confirmed));
+        spec.label = Some(match found.name.clone().filter(|_| is_own) {
+            Some(name) => Label::Own(name),
+            None => Label::Read(what.to_owned()),
+        });
+        Ok(PlannedFetch {
+            spec,
+            reference: owner.zip(found.name),
+            is_unconfirmed: !is_confirmed,
+            began,
+        })
+    }
+
+    #[homing_system::boxed]
+    pub(crate) async fn run_fetch(&self, plan: PlannedFetch) -> Result<FullFetched, ApiError> {
+        let cid = plan.spec.cid;
+        let done = match self.download(&plan).await {
+            Ok(done) => done,
+            Err(error) => return Err(self.with_earlier_version(&plan, error).await),
+        };
+        let folder = plan.spec.folder_to.filter(|_| done.files.is_some());
+        let path = folder.map_or_else(|| self.shared.content.content_path(cid), |(path, _)| path);
+        let elapsed = self.shared.clock.mono().since(plan.began);
+        let mut full = FullFetched::from(Fetched {
             schema: Schema::new(),
             cid,
             size_bytes: done.size,
-            path: self.shared.content.content_path(cid).to_string_lossy().into_owned(),
+            path: path.to_string_lossy().into_owned(),
             fetched_bytes: done.fetched,
             from: self.summaries(&done.from).await?,
             blamed: self.summaries(&done.blamed).await?,
             elapsed_ms: u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX),
             changed: done.fetched > 0,
-        })
+        });
+        full.files = done.files;
+        full.unconfirmed = plan.is_unconfirmed;
+        Ok(full)
+    }
+
+    /// A publisher that has not waited for its keepers can die with the only copy of a version.
+    async fn with_earlier_version(&self, plan: &PlannedFetch, error: ApiError) -> ApiError {
+        let is_missing = matches!(error.code, Code::NotFound | Code::PeerOffline);
+        let Some((owner, name)) = plan.reference.as_ref().filter(|_| is_missing) else {
+            return error;
+        };
+        let stored = self.shared.content.recall(*owner).await.and_then(|mut all| all.remove(name));
+        match stored.filter(|cid| *cid != plan.spec.cid) {
+            Some(cid) => {
+                error.hint(format!("a keeper has an earlier version: {HOMING} fetch {cid}"))
+            }
+            None => error,
+        }
     }
 
     /// Returns the download progress of `cid`.
@@ -110,7 +239,7 @@ impl Node {
 }
 
 /// Checks that a CID is of the raw BLAKE3 kind used for content.
-fn content_id(what: &str, cid: &homing_base::Cid) -> Result<ContentId, ApiError> {
+fn content_id(what: &str, cid: &Cid) -> Result<ContentId, ApiError> {
     ContentId::try_from(cid).map_err(|e| {
         ApiError::new(Code::Usage, format!("{what} cannot be fetched")).why(e.to_string())
     })

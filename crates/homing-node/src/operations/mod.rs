@@ -28,6 +28,7 @@ mod messages;
 mod metrics;
 mod network;
 mod peers;
+pub(crate) mod publishing;
 mod references;
 mod services;
 mod standing;

@@ -1,24 +1,22 @@
-//! The operations behind `publish`, `ref` and `resolve REF`.
+//! The operations behind `ref` and `resolve REF`.
 
 use std::time::Duration;
 
 use data_encoding::BASE64;
 use homing_api::agent::Done;
 use homing_api::references::{
-    KeepReference, Keeper, PublishReference, Reference as ApiReference, ReferenceHistory,
-    ReferenceList, ReferenceRecord, ReferenceResolution, ReferenceVersion, ResolveReference,
+    KeepReference, Keeper, Reference as ApiReference, ReferenceHistory, ReferenceList,
+    ReferenceRecord, ReferenceResolution, ReferenceState, ReferenceVersion, ResolveReference,
     TakeReference,
 };
 use homing_api::{ApiError, Code, HOMING, Schema, Stamp};
-use homing_base::reference::content_path;
-use homing_base::{IpnsName, NodeId, Reference, ReferenceName};
-use homing_control::agent::{expect_answer, peer_ref};
+use homing_base::{IpnsName, Reference, ReferenceName};
+use homing_control::agent::expect_answer;
 use homing_control::reference_watch::state_of;
-use homing_core::dht::Mode;
-use homing_core::dht::mode::SETTING_NAME;
 use homing_core::io::{ReferenceCommand, ReferenceKey, ReferenceView};
 use homing_core::writes::Subject;
 use homing_core::{Answer, Command};
+use homing_transfer::content::keepers::content_in;
 
 use super::millis;
 use super::peers::{layer_name, within};
@@ -26,54 +24,24 @@ use crate::node::Node;
 
 /// The timeout for looking up a reference's owner by name.
 const OWNER_LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
-/// Bounds the lookups for one request. The core limits the distinct keepers further.
-const KEEPER_NAMES_MAX: usize = 64;
+/// The longest wait for a link to a reference's owner, before its keepers are asked instead.
+const OWNER_LINK_MAX: Duration = Duration::from_secs(3);
 /// The retry interval for `references.keep` entries whose owner is not found yet.
 const KEEP_RETRY: Duration = Duration::from_secs(30);
 /// Time allowed for checking the IPNS name after resolving `OWNER/NAME`.
 const IPNS_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Node {
-    /// Sets the value of a reference, saves it and announces it.
-    ///
-    /// # Errors
-    /// `usage` for an invalid name, value or duration; `limit_reached`; `disk_full`.
-    pub async fn publish_reference(
-        &self,
-        request: PublishReference,
-    ) -> Result<ApiReference, ApiError> {
-        let name = reference_name(&request.name)?;
-        let value = content_path(request.value.trim()).map_err(|e| {
-            ApiError::new(Code::Usage, e.to_string()).hint(format!(
-                "publish a CID or a path; for a file, use: {HOMING} publish NAME --file PATH"
-            ))
-        })?;
-        if name.as_str() == SETTING_NAME && Mode::from_setting(&value).is_none() {
-            return Err(ApiError::new(Code::Usage, format!("{value} is not a valid DHT mode"))
-                .why(format!("{SETTING_NAME} sets the mode when dht.network_key is this agent"))
-                .hint("use /homing/dht/kademlia or /homing/dht/cluster/64"));
-        }
-        let keepers = match request.keepers {
-            Some(peers) => Some(self.owners(&peers).await?),
-            None => None,
-        };
-        let command = ReferenceCommand::Publish {
-            name,
-            value,
-            lifetime: request.lifetime_s.map(Duration::from_secs),
-            ttl: request.ttl_s.map(Duration::from_secs),
-            keepers,
-        };
-        self.reference_command(&request.name, command).await
-    }
-
     /// Renews and announces a reference.
     ///
     /// # Errors
     /// `not_found`, `withdrawn`.
     pub async fn renew_reference(&self, name: &str) -> Result<ApiReference, ApiError> {
         let command = ReferenceCommand::Renew(reference_name(name)?);
-        self.reference_command(name, command).await
+        self.shared.content.recover().await;
+        let view = self.reference_command(name, command).await?;
+        self.shared.content.wake();
+        self.reference_of(&view).await
     }
 
     /// Withdraws a reference and retires its key.
@@ -82,7 +50,10 @@ impl Node {
     /// `not_found`.
     pub async fn withdraw_reference(&self, name: &str) -> Result<ApiReference, ApiError> {
         let command = ReferenceCommand::Withdraw(reference_name(name)?);
-        self.reference_command(name, command).await
+        self.shared.content.recover().await;
+        let view = self.reference_command(name, command).await?;
+        self.shared.content.on_published(&view, None, None).await?;
+        self.reference_of(&view).await
     }
 
     /// Starts or stops keeping another agent's reference available.
@@ -94,8 +65,13 @@ impl Node {
         if request.keep {
             self.expect_reference(&request.reference, &key).await?;
         }
-        let command = ReferenceCommand::Keep { key, keep: request.keep };
+        let command = ReferenceCommand::Keep { key: key.clone(), keep: request.keep };
         let answer = self.command(&request.reference, Command::Reference(command)).await?;
+        if request.keep {
+            self.shared.content.wake();
+        } else {
+            self.shared.content.stop_keeping(&key).await?;
+        }
         let changed = !matches!(answer, Answer::Done { changed: false });
         Ok(Done { schema: Schema::new(), changed })
     }
@@ -155,11 +131,11 @@ impl Node {
         Ok(Done { schema: Schema::new(), changed })
     }
 
-    async fn reference_command(
+    pub(super) async fn reference_command(
         &self,
         what: &str,
         command: ReferenceCommand,
-    ) -> Result<ApiReference, ApiError> {
+    ) -> Result<ReferenceView, ApiError> {
         let answer = self.command(what, Command::Reference(command)).await;
         let hinted = |error: ApiError| match error.code {
             Code::NotFound => {
@@ -168,7 +144,7 @@ impl Node {
             _ => error,
         };
         expect_answer!(Answer::Reference(view) = answer.map_err(hinted)?);
-        self.reference_of(&view).await
+        Ok(*view)
     }
 
     /// Lists this agent's references and those it keeps for others.
@@ -176,9 +152,12 @@ impl Node {
     /// # Errors
     /// If the agent has stopped.
     pub async fn references(&self) -> Result<ReferenceList, ApiError> {
+        self.shared.content.recover().await;
         let now = self.now();
+        let views = self.query(move |agent| agent.references(now)).await?;
+        self.shared.content.count_copies(&views).await;
         let mut references = Vec::new();
-        for view in self.query(move |agent| agent.references(now)).await? {
+        for view in views {
             references.push(self.reference_of(&view).await?);
         }
         self.shared.agent.saved(Subject::OwnReferences).await?;
@@ -243,7 +222,15 @@ impl Node {
     ) -> Result<ReferenceResolution, ApiError> {
         let (timeout, text) = (within(request.timeout_ms)?, request.reference.trim().to_owned());
         let key = self.reference_key(&text).await?;
-        let found = self.newest_reference(&text, key, timeout).await?;
+        let is_bound = matches!(key, ReferenceKey::Bound { .. });
+        let found = self.newest_reference(&text, key, timeout).await.map_err(|error| {
+            if error.code != Code::NotFound || !is_bound {
+                return error;
+            }
+            ApiError::new(Code::NotFound, format!("{text} was not found"))
+                .why("nobody who was asked has it; a host with a new key has none of its predecessor's")
+                .hint("run homing ref list on its owner; an earlier host's are under NODEID/NAME")
+        })?;
         let (record, bound) = (&found.reference.record, found.reference.owner());
         let name = bound.map(|(_, name)| name.to_string());
         let owner = self.maybe_summary(bound.map(|(owner, _)| owner)).await?;
@@ -279,7 +266,9 @@ impl Node {
         timeout: Duration,
     ) -> Result<homing_core::io::ReferenceResolution, ApiError> {
         let started = self.now().mono;
-        let by_name = self.look_up_reference(what, key.clone(), timeout).await;
+        self.gather_versions(&key, timeout).await;
+        let left = timeout.saturating_sub(self.now().mono.since(started));
+        let by_name = self.look_up_reference(what, key.clone(), left).await;
         let known = |key: ReferenceKey| self.query(move |agent| agent.known_reference(&key));
         let bound = known(key.clone()).await?.filter(|r| r.binding.is_some() && !r.is_withdrawn());
         let Some(bound) = bound else { return by_name };
@@ -297,6 +286,28 @@ impl Node {
             }
             _ => by_name,
         }
+    }
+
+    /// Connects to a reference's owner, who knows the latest version, or else asks its keepers.
+    async fn gather_versions(&self, key: &ReferenceKey, timeout: Duration) {
+        let content = &self.shared.content;
+        let has_fleet = content.has_fleet().await;
+        let gather = async {
+            match key {
+                ReferenceKey::Bound { owner, .. } if *owner == self.node_id() => {
+                    content.recover().await;
+                }
+                // Peers that trust each other are linked whenever they can be.
+                _ if !has_fleet => {}
+                ReferenceKey::Bound { owner, .. } => {
+                    if !content.link(*owner, OWNER_LINK_MAX.min(timeout / 3)).await {
+                        content.recall(*owner).await;
+                    }
+                }
+                ReferenceKey::Ipns(_) => {}
+            }
+        };
+        let _ = tokio::time::timeout(timeout * 2 / 3, gather).await;
     }
 
     async fn look_up_reference(
@@ -320,10 +331,8 @@ impl Node {
             return Ok(ReferenceKey::Ipns(name));
         }
         if let Ok(name) = text.parse::<ReferenceName>() {
-            let me = self.node_id();
-            let key = ReferenceKey::Bound { owner: me, name };
-            let wanted = key.clone();
-            if self.query(move |agent| agent.known_reference(&wanted).is_some()).await? {
+            let key = ReferenceKey::Bound { owner: self.node_id(), name };
+            if self.has_reference(text, &key).await? {
                 return Ok(key);
             }
         }
@@ -333,35 +342,42 @@ impl Node {
                 .hint("for another agent's reference, use AGENT/NAME or its IPNS name (k51…)"));
         };
         let name = reference_name(name)?;
-        Ok(ReferenceKey::Bound { owner: self.owner_id(owner).await?, name })
+        Ok(ReferenceKey::Bound { owner: self.shared.content.find_agent(owner).await?, name })
     }
 
-    async fn owner_id(&self, text: &str) -> Result<NodeId, ApiError> {
-        let peer = peer_ref(text)?;
-        if let homing_core::io::PeerRef::NodeId(id) = peer {
-            return Ok(id);
+    /// Returns whether this agent has a reference, which after a move the fleet may have to return.
+    async fn has_reference(&self, text: &str, key: &ReferenceKey) -> Result<bool, ApiError> {
+        let is_known = || {
+            let key = key.clone();
+            self.query(move |agent| agent.known_reference(&key).is_some())
+        };
+        if is_known().await? {
+            return Ok(true);
         }
-        if let Some(id) = self.shared.agent.holder(text).await {
-            return Ok(id);
+        self.shared.content.recover().await;
+        let fleets = self.fleet_monitor().refresh().await?;
+        if is_known().await? || text.contains('/') || fleets.is_empty() {
+            return is_known().await;
         }
-        let command = Command::Resolve { peer, timeout: OWNER_LOOKUP_TIMEOUT };
-        expect_answer!(Answer::Resolved(found) = self.command(text, command).await?);
-        Ok(found.record.node_id())
+        // An older relay returns nothing by itself, but answers when it is asked.
+        let _ = self.look_up_reference(text, key.clone(), OWNER_LOOKUP_TIMEOUT).await;
+        let is_cut_off = fleets.iter().all(|fleet| fleet.synced == 0 && !fleet.administered);
+        if !is_known().await? && is_cut_off {
+            // A job must not take an outage for its first run, and start again from nothing.
+            return Err(ApiError::new(
+                Code::RelayUnavailable,
+                format!("cannot tell whether this agent has a reference {text}"),
+            )
+            .why("it has none stored, and the fleet's relay is unreachable")
+            .hint(format!("try again once the relay is back: {HOMING} status")));
+        }
+        is_known().await
     }
 
-    async fn owners(&self, peers: &[String]) -> Result<Vec<NodeId>, ApiError> {
-        if peers.len() > KEEPER_NAMES_MAX {
-            let message = format!("at most {KEEPER_NAMES_MAX} keepers can be named");
-            return Err(ApiError::new(Code::LimitReached, message).hint("name fewer keepers"));
-        }
-        let mut owners = Vec::new();
-        for peer in peers {
-            owners.push(self.owner_id(peer).await?);
-        }
-        Ok(owners)
-    }
-
-    async fn reference_of(&self, view: &ReferenceView) -> Result<ApiReference, ApiError> {
+    pub(super) async fn reference_of(
+        &self,
+        view: &ReferenceView,
+    ) -> Result<ApiReference, ApiError> {
         let now = self.now();
         let (owner, name) = match &view.key {
             ReferenceKey::Bound { owner, name } => {
@@ -370,8 +386,9 @@ impl Node {
             ReferenceKey::Ipns(_) => (None, None),
         };
         let mut keepers = Vec::new();
-        for (peer, until) in &view.keepers {
-            let (holds_until, id) = (until.map(Stamp), *peer);
+        for copy in self.shared.content.copies_of(view) {
+            let holds_until = copy.holds_until.map(Stamp);
+            let id = copy.peer;
             let trusted =
                 self.query(move |agent| agent.access(now, id).relation().is_trusted()).await?;
             keepers.push(Keeper { peer: self.summary(id).await?, holds_until, trusted });
@@ -382,11 +399,24 @@ impl Node {
             _ => view.key.to_string(),
         };
         let record = view.reference.as_ref().map(|r| &r.record);
+        let content = record.and_then(|record| content_in(&record.value_text()));
+        let is_uncopied = self.shared.content.has_keepers(view)
+            && keepers.iter().all(|it| it.holds_until.is_none());
+        // Copies of the record alone do not make content outlive its owner.
+        let state = match (state_of(view, now.wall), content) {
+            (ReferenceState::Ok, Some(_)) if is_uncopied => ReferenceState::Alone,
+            (ReferenceState::Ok, Some(cid))
+                if !view.own && !self.shared.content.has_all(cid).await =>
+            {
+                ReferenceState::Unknown
+            }
+            (state, _) => state,
+        };
         Ok(ApiReference {
             schema: Schema::new(),
             reference: shown,
             own: view.own,
-            state: state_of(view, now.wall),
+            state,
             owner,
             name,
             ipns: record.map(|r| r.name().to_string()),
@@ -430,7 +460,7 @@ impl Node {
     }
 }
 
-fn reference_name(text: &str) -> Result<ReferenceName, ApiError> {
+pub(super) fn reference_name(text: &str) -> Result<ReferenceName, ApiError> {
     text.trim().parse().map_err(|e: homing_base::reference::ReferenceNameError| {
         let shown: String = text.chars().take(80).collect();
         ApiError::new(Code::Usage, format!("{shown:?} is not a valid reference name"))

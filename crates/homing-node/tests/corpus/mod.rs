@@ -3,6 +3,9 @@
 #[path = "../../../../fuzz/src/calls.rs"]
 #[allow(unreachable_pub, reason = "the same file is a public module of the fuzz crate")]
 mod calls;
+#[path = "../../../../fuzz/src/content.rs"]
+#[allow(unreachable_pub, reason = "the same file is a public module of the fuzz crate")]
+mod content;
 #[path = "../../../../fuzz/src/desk.rs"]
 #[allow(unreachable_pub, reason = "the same file is a public module of the fuzz crate")]
 mod desk;
@@ -31,6 +34,7 @@ mod rules;
 #[test]
 fn committed_inputs_keep_their_promises() {
     replay::replay(calls::TARGETS);
+    replay::replay(content::TARGETS);
     replay::replay(evidence::TARGETS);
     replay::replay(http1::TARGETS);
     replay::replay(json::TARGETS);

@@ -31,8 +31,9 @@ pub(super) const FETCHED_MAX: usize = 4;
 pub(super) const HOLDERS_MAX: usize = 32;
 /// How long holders are retried after the last byte arrived.
 pub(super) const RETRY_WINDOW: Duration = Duration::from_secs(60);
-/// The maximum backoff between rounds of retries, which starts at 250 ms.
-pub(super) const RETRY_MAX: Duration = Duration::from_secs(4);
+/// The first pause before a holder is asked again, which doubles.
+pub(super) const RETRY_FIRST: Duration = Duration::from_millis(250);
+pub(super) const RETRY_MAX: Duration = Duration::from_secs(2);
 /// The maximum number of entries in a listing.
 pub(super) const LISTED_MAX: usize = 10_000;
 /// The holders that one download uses at once.
@@ -44,5 +45,81 @@ pub(super) const PARALLEL_BYTES_MIN: u64 = 16 << 20;
 pub(super) const SHARE_GROUPS_MIN: u64 = 512;
 /// How long an idle holder waits before it takes a smaller one, which helps a slow holder out.
 pub(super) const SHARE_PATIENCE: Duration = Duration::from_millis(500);
-/// The pause between syncs of a running download, which keep the disk busy meanwhile.
-pub(super) const SYNC_PAUSE: Duration = Duration::from_millis(200);
+/// A running download syncs whenever this much has arrived, so that the disk works meanwhile.
+pub(super) const SYNC_BYTES: u64 = 8 << 20;
+/// How often it looks whether that is so. The disk is idle for as long.
+pub(super) const SYNC_PAUSE: Duration = Duration::from_millis(20);
+/// The large files that wait for such a sync, each with open descriptors. Others wait for the end.
+pub(super) const UNSYNCED_MAX: usize = 32;
+/// A smaller file is copied to its destination afterwards, instead of while it arrives.
+pub(super) const MIRROR_BYTES_MIN: u64 = 1 << 20;
+/// A download of this size leaves only one of its two copies in the page cache.
+pub(super) const UNCACHED_BYTES_MIN: u64 = 128 << 20;
+/// The maximum number of requests that are sent at once, which fit into any stream's window.
+pub(super) const REQUESTS_MAX: usize = 1_024;
+/// The number of pieces of content that are remembered as verified.
+pub(super) const VERIFIED_MAX: usize = 100_000;
+/// How long a small download waits for bytes before it also asks the next holders.
+pub(super) const HEDGE_AFTER: Duration = Duration::from_secs(1);
+
+// Many readers
+
+/// How long a large download relies on other holders alone, before it also asks the publisher.
+pub(super) const SPARING_TIME: Duration = Duration::from_secs(20);
+/// The pause between a download's questions to the trackers. It grows in a long download.
+pub(super) const SEARCH_PAUSE: Duration = Duration::from_millis(500);
+pub(super) const SEARCH_PAUSE_MAX: Duration = Duration::from_secs(5);
+/// How long a reader keeps its turn after a request: until the others have heard that it is done.
+pub(super) const SEAT_LINGER: Duration = Duration::from_millis(1_500);
+/// The time over which a holder measures whether its last reader has added to its rate.
+pub(super) const CROWD_WINDOW: Duration = Duration::from_secs(3);
+/// The files and folders that an agent announces, newest first, beside those that it keeps.
+pub(super) const ANNOUNCED_MAX: usize = 256;
+
+// Folders
+
+/// The maximum number of files and directories in a folder.
+pub(super) const ENTRIES_MAX: u64 = 250_000;
+/// The maximum length of a path inside a folder, which is `PATH_MAX` on macOS.
+pub(super) const PATH_BYTES_MAX: usize = 1_024;
+/// The maximum length of one name, as on most file systems.
+pub(super) const NAME_BYTES_MAX: usize = 255;
+/// The maximum length of all paths together, which bounds the memory for a folder.
+pub(super) const PATHS_BYTES_MAX: u64 = 32 << 20;
+/// The maximum size of a manifest, which is enough for one part for each entry.
+pub(super) const MANIFEST_BYTES_MAX: u64 = 16 << 20;
+/// The maximum size of one part of a manifest.
+pub(super) const PART_BYTES_MAX: u64 = 512 << 10;
+/// The least size of a part, and half of the mean. A change costs one part and the list of all
+/// parts, and this balances the two for a folder of about 100 MB.
+pub(super) const PART_BYTES_MIN: u64 = 32 << 10;
+/// The size at which a part ends in any case.
+pub(super) const PART_BYTES_FULL: u64 = 96 << 10;
+/// The largest file that goes inside a part.
+pub(super) const INLINE_BYTES_MAX: u64 = 64 << 10;
+/// In a folder with fewer files, each is content of its own, so no unchanged byte travels again.
+pub(super) const INLINE_FROM_FILES: u64 = 256;
+
+// Versions and keepers
+
+/// The versions of one reference that stay stored: the latest, and two to go back to.
+pub(super) const VERSIONS_KEPT: usize = 3;
+/// The number of references whose versions are managed. What comes with a further one stays.
+pub(super) const LABELS_MAX: usize = 4_096;
+/// The members of a tag that keep a copy, unless the publisher names another number.
+pub(super) const COPIES_DEFAULT: u32 = 2;
+/// How often copies are counted, and the store is looked at.
+pub(super) const UPKEEP_PAUSE: Duration = Duration::from_secs(10);
+/// How often a keeper that no tracker lists is asked, and a volunteer looks for a new version.
+pub(super) const RECHECK_PAUSE: Duration = Duration::from_secs(60);
+/// How long a keeper may be silent while it verifies, waits for a free download or syncs.
+pub(super) const KEEPER_SILENCE_MAX: Duration = Duration::from_secs(600);
+/// The versions that a keeper takes at once, in all and from one peer. Others are told to retry.
+pub(super) const TAKEN_MAX: usize = 128;
+pub(super) const TAKEN_PER_PEER: usize = 16;
+/// How long to wait for a keeper's list of references.
+pub(super) const RECALL_TIMEOUT: Duration = Duration::from_secs(5);
+
+const _: () = assert!(PART_BYTES_FULL + 2 * INLINE_BYTES_MAX < PART_BYTES_MAX);
+const _: () = assert!(ENTRIES_MAX * 48 < MANIFEST_BYTES_MAX);
+const _: () = assert!(SEARCH_PAUSE.as_millis() < SEAT_LINGER.as_millis());

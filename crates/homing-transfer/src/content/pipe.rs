@@ -65,6 +65,9 @@ impl Write for PipeWriter {
     }
 
     fn flush(&mut self) -> io::Result<()> {
+        if self.current.is_empty() {
+            return Ok(());
+        }
         let full = std::mem::replace(&mut self.current, BytesMut::with_capacity(PIECE_BYTES));
         let sent = self.pieces.blocking_send(full);
         sent.map_err(|_| ErrorKind::BrokenPipe.into())

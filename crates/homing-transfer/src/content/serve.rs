@@ -7,63 +7,102 @@ use std::io::{self, ErrorKind, Write};
 use std::sync::Arc;
 
 use bao_tree::io::EncodeError;
-use homing_base::{ContentId, Service};
+use homing_base::Service;
 use homing_streams::streams::Stream;
 use homing_system::shares::Shares;
 use homing_system::{boxed, task};
+use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tracing::debug;
 
-use super::Content;
-use super::limits::{IDLE_TIMEOUT, SERVED_PER_PEER};
+use super::limits::{IDLE_TIMEOUT, REQUESTS_MAX, SERVED_PER_PEER, TAKEN_MAX, TAKEN_PER_PEER};
 use super::pipe::{PipeWriter, pipe};
-use super::tree::{Tree, groups};
-use super::wire::{BUSY, NOT_HERE, Reply, Request, read_frame, write_frame};
+use super::role::Content;
+use super::store::shelves::Shelves;
+use super::tree::groups;
+use super::wire::{BUSY, NOT_HERE, QUEUED, Reply, Request, frame, read_frame, write_frame};
+
+/// The limits on what peers ask for at once.
+struct Slots {
+    uploads: Arc<Shares>,
+    versions: Arc<Shares>,
+    all_versions: Semaphore,
+}
 
 impl Content {
     /// Serves content until the node stops.
     #[boxed]
     pub async fn serve(self: Arc<Self>) {
         let mut listener = self.dialer.streams.listen_built_in(Service::CONTENT);
-        let slots = self.serving.clone();
-        let shares = Shares::of(SERVED_PER_PEER);
-        while let Some(mut stream) = listener.accept().await {
-            let permit = shares.take(stream.peer()).zip(slots.clone().try_acquire_owned().ok());
+        let slots = Arc::new(Slots {
+            uploads: Shares::of(SERVED_PER_PEER),
+            versions: Shares::of(TAKEN_PER_PEER),
+            all_versions: Semaphore::new(TAKEN_MAX),
+        });
+        while let Some(stream) = listener.accept().await {
             let role = self.clone();
+            let slots = slots.clone();
             task::spawn_in(stream.span(), async move {
-                let (peer, severed) = (stream.peer().fmt_short(), stream.severed());
+                let peer = stream.peer().fmt_short();
+                let severed = stream.severed();
+                let mut stream = tokio::sync::Mutex::new(stream);
                 let served = tokio::select! {
-                    served = serve(&role, &mut stream, permit.is_some()) => served,
+                    served = serve(&role, &mut stream, &slots) => served,
                     () = severed => Err(io::Error::other("trust has ended")),
                 };
                 if let Err(error) = served {
-                    debug!(%peer, %error, "content upload interrupted");
-                    stream.abort();
+                    debug!(%peer, %error, "content transfer interrupted");
+                    stream.into_inner().abort();
                 }
-                drop(permit);
             });
         }
     }
 }
 
-async fn serve(role: &Arc<Content>, stream: &mut Stream, has_permit: bool) -> io::Result<()> {
+async fn serve(
+    role: &Arc<Content>,
+    lent: &mut tokio::sync::Mutex<Stream>,
+    slots: &Slots,
+) -> io::Result<()> {
+    let stream = lent.get_mut();
+    let peer = stream.peer();
+    let permit =
+        slots.uploads.take(peer).and_then(|it| Some((it, role.serving.try_acquire().ok()?)));
     stream.allow_lanes();
-    let frame = timeout(IDLE_TIMEOUT, read_frame(stream)).await??;
-    let request = Request::decode(&frame.unwrap_or_default()).map_err(io::Error::other)?;
-    if !has_permit {
+    let first = read_request(stream).await?.ok_or(ErrorKind::UnexpectedEof)?;
+    if let Some(keep) = first.keep {
+        drop(permit);
+        let permit = slots.versions.take(peer).zip(slots.all_versions.try_acquire().ok());
+        return role.answer_keep(lent, first.cid, *keep, permit.is_some()).await;
+    }
+    if let Some(owner) = first.recall {
+        return role.answer_recall(stream, owner).await;
+    }
+    if permit.is_none() {
         role.counts.busy.add(1);
         return refuse(stream, BUSY).await;
     }
-    let (content, cid) = (role.clone(), request.cid);
-    let whole = task::blocking(move || content.store.whole(cid)).await?;
-    let Some(tree) = whole else { return refuse(stream, NOT_HERE).await };
-    let size = tree.pairs.tree.size();
-    let wanted = request.wanted(groups(size));
-    let wanted = wanted.ok_or_else(|| io::Error::other("the requested range is invalid"))?;
-    write_frame(stream, &Reply::yes(size)).await?;
-    role.counts.served.add(1);
-    send(role, stream, request.cid, tree, wanted).await?;
+    let seat = match first.crowd.filter(|_| role.store.shelves.locate(first.cid).is_some()) {
+        Some(crowd) => match role.crowds.enter(crowd, peer) {
+            Some(seat) => Some(seat),
+            None => return refuse(stream, QUEUED).await,
+        },
+        None => None,
+    };
+    let mut requests = vec![first];
+    while requests.len() < REQUESTS_MAX
+        && let Some(request) = read_request(stream).await?
+    {
+        requests.push(request);
+    }
+    let on_sent = |bytes| seat.iter().for_each(|seat| seat.note_sent(bytes));
+    send(role, stream, requests, on_sent).await?;
     stream.finish(IDLE_TIMEOUT).await
+}
+
+pub(super) async fn read_request(stream: &mut Stream) -> io::Result<Option<Request>> {
+    let frame = timeout(IDLE_TIMEOUT, read_frame(stream)).await??;
+    frame.map(|frame| Request::decode(&frame).map_err(io::Error::other)).transpose()
 }
 
 async fn refuse(stream: &mut Stream, why: u32) -> io::Result<()> {
@@ -71,34 +110,51 @@ async fn refuse(stream: &mut Stream, why: u32) -> io::Result<()> {
     stream.finish(IDLE_TIMEOUT).await
 }
 
-/// Sends groups with their proofs, verifying them on a blocking thread.
-async fn send(
+/// Answers requests until one is refused, and verifies the groups on a blocking thread.
+pub(super) async fn send(
     role: &Arc<Content>,
     stream: &mut Stream,
-    cid: ContentId,
-    tree: Tree,
-    wanted: Vec<(u64, u64)>,
+    requests: Vec<Request>,
+    on_sent: impl Fn(u64),
 ) -> io::Result<()> {
     let (pieces, mut made) = pipe();
+    let content = role.clone();
     let encoding = tokio::task::spawn_blocking(move || {
         let mut to = PipeWriter::new(pieces);
-        let encoded = tree.encode(&wanted, &mut to);
-        encoded.and_then(|()| to.flush().map_err(EncodeError::Io))
+        for (index, request) in requests.iter().enumerate() {
+            match answer(&content.store.shelves, request, &mut to) {
+                Ok(true) => content.counts.served.add(u64::from(index == 0)),
+                Ok(false) => break,
+                Err(error) => {
+                    if is_damage(&error) {
+                        content.on_damaged(request.cid);
+                    }
+                    return Err(error.into());
+                }
+            }
+        }
+        to.flush()
     });
     while let Some(piece) = made.recv().await {
         let bytes = piece.len() as u64;
         timeout(IDLE_TIMEOUT, stream.write_piece(piece)).await??;
         role.counts.served_bytes.add(bytes);
+        on_sent(bytes);
     }
-    match encoding.await.map_err(io::Error::other)? {
-        Ok(()) => Ok(()),
-        Err(error) => {
-            if is_damage(&error) {
-                super::on_damaged(role, cid).await;
-            }
-            Err(error.into())
-        }
-    }
+    encoding.await.map_err(io::Error::other)?
+}
+
+/// Writes one answer, and returns whether the content was there.
+fn answer(shelves: &Shelves, request: &Request, to: &mut PipeWriter) -> Result<bool, EncodeError> {
+    let Some(tree) = shelves.whole(request.cid)? else {
+        to.write_all(&frame(&Reply::no(NOT_HERE)))?;
+        return Ok(false);
+    };
+    let size = tree.pairs.tree.size();
+    let wanted = request.wanted(groups(size));
+    let wanted = wanted.ok_or_else(|| io::Error::other("the requested range is invalid"))?;
+    to.write_all(&frame(&Reply::yes(size)))?;
+    tree.encode(&wanted, to).map(|()| true)
 }
 
 /// Returns whether the error means that the stored file is corrupt.

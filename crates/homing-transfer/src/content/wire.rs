@@ -2,17 +2,19 @@
 //!
 //! ```text
 //! fetcher                                              holder
-//!   length u32 BE ‖ {1 cid, 2 groups?}          ───►     one per stream; then the fetcher's half ends
+//!   length u32 BE ‖ {1 cid, 2 groups?, 3 crowd?} ───►    one or more; then the fetcher's half ends
 //!                                               ◄───   length u32 BE ‖ {1 refused?, 2 size?}
-//!                                               ◄───   pairs and groups in pre-order, then the end
+//!                                               ◄───   pairs and groups in pre-order
 //! ```
-//! A request without groups asks for the last group, which proves the size.
+//! Each request gets such an answer, until one is refused. A request without groups asks for the
+//! last group, which proves the size. Not here: the conversations with [keepers](super::keepers).
 
-use homing_base::ContentId;
 use homing_base::cbor::{self, CborError};
+use homing_base::{ContentId, NodeId};
 use minicbor::{Decode, Encode};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
+use super::keepers::wire::Keep;
 use super::limits::{CONTENT_BYTES_MAX, FRAME_BYTES_MAX, RANGES_MAX};
 
 /// Asks a holder for parts of one piece of content.
@@ -24,6 +26,15 @@ pub struct Request {
     /// Ascending, disjoint, half-open ranges as flattened pairs; `None` means the last group.
     #[n(2)]
     pub groups: Option<Vec<u64>>,
+    /// The file or folder that this is part of, if the reader can wait and get it from other readers.
+    #[n(3)]
+    pub(super) crowd: Option<ContentId>,
+    /// Asks the receiver to keep a version of a reference instead.
+    #[n(4)]
+    pub(super) keep: Option<Box<Keep>>,
+    /// Asks for the references that the receiver keeps for this owner instead.
+    #[n(5)]
+    pub(super) recall: Option<NodeId>,
 }
 
 /// The header of a holder's response.
@@ -42,11 +53,17 @@ pub struct Reply {
 pub(super) const NOT_HERE: u32 = 1;
 /// The holder has reached its upload limit.
 pub(super) const BUSY: u32 = 2;
+/// The holder is serving as many readers of this content as it does well.
+pub(super) const QUEUED: u32 = 3;
 
 impl Request {
     pub(super) fn new(cid: ContentId, groups: &[(u64, u64)]) -> Self {
         let flat = groups.iter().take(RANGES_MAX).flat_map(|(from, to)| [*from, *to]).collect();
-        Self { cid, groups: Some(flat) }
+        Self { groups: Some(flat), ..Self::last_group(cid) }
+    }
+
+    pub(super) fn last_group(cid: ContentId) -> Self {
+        Self { cid, groups: None, crowd: None, keep: None, recall: None }
     }
 
     /// Returns the requested ranges, or `None` if they are invalid for this group count.
@@ -88,14 +105,19 @@ impl Reply {
     }
 }
 
+/// Returns `length u32 BE ‖ bytes`.
+pub(super) fn frame(message: &impl Encode<()>) -> Vec<u8> {
+    let bytes = cbor::encode(message);
+    let length = u32::try_from(bytes.len()).expect("frames are small").to_be_bytes();
+    [&length[..], &bytes].concat()
+}
+
 /// Writes `length u32 BE ‖ bytes`.
 pub async fn write_frame(
     to: &mut (impl AsyncWrite + Unpin),
     message: &impl Encode<()>,
 ) -> std::io::Result<()> {
-    let bytes = cbor::encode(message);
-    let length = u32::try_from(bytes.len()).expect("frames are small").to_be_bytes();
-    to.write_all(&[&length[..], &bytes].concat()).await
+    to.write_all(&frame(message)).await
 }
 
 /// Reads `length u32 BE ‖ bytes`, or returns `None` at the end of the stream.
@@ -128,7 +150,7 @@ mod tests {
         assert_eq!(cbor::encode(&request), expected);
         assert_eq!(Request::decode(&expected).unwrap(), request);
         assert_eq!(request.wanted(256), Some(vec![(0, 2), (5, 256)]));
-        let size_only = Request { cid, groups: None };
+        let size_only = Request::last_group(cid);
         assert_eq!(cbor::encode(&size_only)[0], 0xa1);
         assert_eq!(size_only.wanted(9), Some(vec![(8, 9)]));
         assert_eq!(cbor::encode(&Reply::yes(300)), [0xa1, 0x02, 0x19, 0x01, 0x2c]);
@@ -141,7 +163,8 @@ mod tests {
     #[test]
     fn invalid_ranges_and_perturbed_bytes_are_refused() {
         let cid = ContentId([1; 32]);
-        let of = |groups: &[u64]| Request { cid, groups: Some(groups.to_vec()) };
+        let of =
+            |groups: &[u64]| Request { groups: Some(groups.to_vec()), ..Request::last_group(cid) };
         for groups in [&[][..], &[0], &[1, 1], &[2, 1], &[0, 2, 1, 3], &[0, 11]] {
             assert_eq!(of(groups).wanted(10), None, "{groups:?}");
         }

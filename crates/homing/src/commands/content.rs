@@ -10,14 +10,14 @@ use super::{OK, Outcome};
 use crate::render::{Table, words};
 use crate::session::Session;
 
-/// Store files by hash and serve them to trusted peers
+/// Store files and folders by hash and serve them to trusted peers
 #[derive(Debug, Subcommand)]
 #[command(after_help = help_text!("content"))]
 pub(crate) enum ContentCommand {
-    /// Store a copy of a file so that trusted peers can fetch it by CID
+    /// Store a copy of a file or folder so that trusted peers can fetch it by CID
     #[command(after_help = help_text!("content-add"))]
     Add {
-        /// The file to store
+        /// The file or folder to store
         file: PathBuf,
     },
     /// List stored content

@@ -140,9 +140,9 @@ fn left_behind(session: &Session) -> Option<String> {
         ("config.toml", "settings"),
         ("services.json", "exposed services"),
         ("card.json", "agent card"),
-        ("homing.db", "aliases, messages, references"),
+        ("homing.db", "aliases, messages"),
         ("inbox/", "received files"),
-        ("content/", "stored content"),
+        ("content/", "content that no keeper has"),
         ("audit/", "audit log"),
     ];
     let missing = STATE.iter().filter(|(file, _)| !session.home.dir().join(file).exists());

@@ -1,12 +1,15 @@
 //! `homing fetch`: downloads and verifies content.
 
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use clap::builder::{TypedValueParser, ValueParser};
-use homing_api::client::{FetchEvent, Fetching};
-use homing_api::content::{FetchRequest, Fetched};
-use homing_api::{ApiError, Code};
+use homing_api::content::{FetchProgress, FetchRequest, FullFetchRequest, FullFetched};
+use homing_api::{ApiError, Code, HOMING, HomeFlag, words};
+use homing_base::ContentId;
+use homing_transfer::content::Shelves;
+use homing_transfer::content::folder::Destination;
 
 use super::Outcome;
 use super::progress::{Progress, cancelled};
@@ -14,7 +17,7 @@ use crate::args::OutputTarget;
 use crate::output;
 use crate::session::Session;
 
-/// Download content from trusted peers, resuming if interrupted
+/// Download a file or folder from trusted peers, resuming if interrupted
 #[derive(Debug, Args)]
 #[command(after_help = help_text!("fetch"))]
 pub(crate) struct FetchArgs {
@@ -23,9 +26,12 @@ pub(crate) struct FetchArgs {
     /// Try this peer first: name, address or node ID
     #[arg(long, value_name = "PEER")]
     from: Vec<String>,
-    /// Copy the content to this file instead of printing its stored path (for JSON, use --json)
-    #[arg(id = "output", long, short = 'o', value_name = "FILE", value_parser = file())]
+    /// Write the file or folder here instead of only storing it (for JSON, use --json)
+    #[arg(id = "output", long, short = 'o', value_name = "PATH", value_parser = file())]
     output: Option<OutputTarget>,
+    /// Let a folder replace files in its destination that no fetch has put there
+    #[arg(long, requires = "output")]
+    force: bool,
     /// Refuse content larger than this: 500MB, 2GiB, or bytes
     #[arg(long, value_name = "SIZE", value_parser = size)]
     max_size: Option<u64>,
@@ -37,7 +43,7 @@ fn file() -> ValueParser {
 }
 
 /// Parses `500MB`, `2GiB` or a number of bytes.
-fn size(text: &str) -> Result<u64, String> {
+pub(super) fn size(text: &str) -> Result<u64, String> {
     let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
     let unit: u64 = match &text[digits.len()..] {
         "" | "B" => 1,
@@ -64,48 +70,97 @@ pub(crate) async fn run(session: &Session, args: &FetchArgs) -> Outcome {
         Some(OutputTarget::File(path)) => Some(Target::of(path)?),
         _ => None,
     };
-    let (what, from) = (args.what.clone(), args.from.clone());
-    let request = FetchRequest { what, from, max_size_bytes: args.max_size };
-    let fetching = session.client()?.fetch_content(&request).await?;
-    let mut fetched = wait_for_download(session, fetching).await?;
-    for peer in &fetched.blamed {
+    let what = args.what.clone();
+    let content = FetchRequest { what, from: args.from.clone(), max_size_bytes: args.max_size };
+    let mut full = download(session, content, target.as_ref(), args.force).await?;
+    for peer in &full.fetched.blamed {
         output::inform(&format!("warning: {} sent invalid data and was skipped", peer.label()));
     }
-    if let Some(target) = target {
-        let from = PathBuf::from(&fetched.path);
-        fetched.path = target.path.to_string_lossy().into_owned();
+    if let Some(target) = &target {
+        let stored = PathBuf::from(&full.fetched.path);
+        full.fetched.path = target.path.to_string_lossy().into_owned();
+        let writing = async {
+            match full.files {
+                Some(_) => target.write_folder(session, full.fetched.cid, args.force).await,
+                None => target.write(&stored).await,
+            }
+        };
         tokio::select! {
-            written = target.write(&from) => written?,
+            written = writing => written?,
             code = cancelled(None) => {
-                return Err(ApiError::new(code, format!("{} was not written", fetched.path))
-                    .why(format!("interrupted; the verified download is at {}", from.display())));
+                return Err(ApiError::new(code, format!("{} was not written", full.fetched.path))
+                    .why("interrupted; the verified download is stored")
+                    .hint("run the same command again"));
             }
         }
     }
-    session.finish(&fetched, || vec![fetched.path.clone()], || text(&fetched))
+    if full.unconfirmed {
+        super::reference::note_unconfirmed(&args.what);
+    }
+    if full.files.is_some() && target.is_none() {
+        output::inform(
+            "note: this is a folder, and the path is its manifest; to use it, add -o DIRECTORY",
+        );
+    }
+    session.finish(&full, || vec![full.fetched.path.clone()], || text(&full))
 }
 
-fn text(fetched: &Fetched) -> String {
+fn text(full: &FullFetched) -> String {
+    let fetched = &full.fetched;
     let from: Vec<_> = fetched.from.iter().map(|peer| peer.label()).collect();
-    let origin = match from.is_empty() {
-        true => "already stored".to_owned(),
-        false => format!("{} bytes from {}", fetched.fetched_bytes, from.join(", ")),
+    let origin = if from.is_empty() {
+        "already stored".to_owned()
+    } else {
+        format!("{} bytes from {}", fetched.fetched_bytes, from.join(", "))
     };
-    format!("{}  {} bytes, ✓ verified, {origin}\n", fetched.path, fetched.size_bytes)
+    let files = full.files.map(|files| words::count(files, "file") + ", ").unwrap_or_default();
+    format!("{}  {files}{} bytes, ✓ verified, {origin}\n", fetched.path, fetched.size_bytes)
+}
+
+/// Has the daemon download the content. It also writes a folder while that arrives, if it can.
+async fn download(
+    session: &Session,
+    content: FetchRequest,
+    target: Option<&Target>,
+    is_forced: bool,
+) -> Result<FullFetched, ApiError> {
+    let plain = FullFetchRequest::from(content);
+    let mut request = plain.clone();
+    // The files must belong to the user who runs this command.
+    let is_same_user =
+        session.home.dir().metadata().is_ok_and(|it| it.uid() == nix::unistd::geteuid().as_raw());
+    if let Some(target) = target.filter(|it| is_same_user && it.check_folder().is_ok()) {
+        request.folder_to = target.path.to_str().map(str::to_owned);
+        request.force = is_forced;
+    }
+    let error = match wait_for_download(session, &request).await {
+        Err(error) if request != plain => error,
+        ended => return ended,
+    };
+    // A daemon in a sandbox cannot write everywhere, and an older one knows no folders.
+    let is_too_old = error.code == Code::Usage && !super::publish::knows_folders(session).await;
+    if is_too_old || error.code == Code::PermissionDenied {
+        return wait_for_download(session, &plain).await.map_err(|error| match error.code {
+            Code::Usage if is_too_old => {
+                error.hint(format!("for a folder, start this version: {HOMING} restart"))
+            }
+            _ => error,
+        });
+    }
+    Err(error)
 }
 
 /// Shows progress until the download completes, times out or is interrupted.
-async fn wait_for_download(session: &Session, mut fetching: Fetching) -> Result<Fetched, ApiError> {
-    let mut cancelled = std::pin::pin!(cancelled(session.timeout));
+async fn wait_for_download(
+    session: &Session,
+    request: &FullFetchRequest,
+) -> Result<FullFetched, ApiError> {
+    let client = session.client()?;
     let mut progress = Progress::new();
-    let code = loop {
-        tokio::select! {
-            code = &mut cancelled => break code,
-            event = fetching.recv() => match event? {
-                FetchEvent::Progress(now) => progress.show(now.received_bytes, now.size_bytes),
-                FetchEvent::Done(fetched) => return Ok(*fetched),
-            },
-        }
+    let show = |now: FetchProgress| progress.show(now.received_bytes, now.size_bytes);
+    let code = tokio::select! {
+        code = cancelled(session.timeout) => code,
+        ended = client.full_fetch(request, show) => return ended,
     };
     Err(ApiError::new(code, "the download is incomplete")
         .why(format!("stopped at {}", progress.text.as_deref().unwrap_or("the start")))
@@ -124,23 +179,81 @@ impl Target {
             ApiError::new(Code::Usage, format!("{} cannot be written", path.display())).why(why)
         };
         let absolute = std::path::absolute(path).map_err(|e| refuse(e.to_string()))?;
-        if absolute.is_dir() || absolute.file_name().is_none() {
-            return Err(refuse("it is a directory".into()).hint("give the path of a file"));
+        let absolute: PathBuf = absolute.components().collect();
+        // Replacing a device or a pipe would destroy it.
+        if path == Path::new("-")
+            || absolute.metadata().is_ok_and(|it| !it.is_file() && !it.is_dir())
+        {
+            return Err(refuse("it is neither a file nor a directory".to_owned())
+                .hint("name a file or a directory"));
         }
         let dir = absolute.parent().unwrap_or(Path::new("/")).to_owned();
-        match dir.is_dir() {
-            true => Ok(Self { path: absolute, dir }),
-            false => Err(refuse(format!("there is no directory {}", dir.display()))),
+        if !dir.is_dir() {
+            return Err(refuse(format!("there is no directory {}", dir.display())));
         }
+        Ok(Self { path: absolute, dir })
+    }
+
+    fn refusal(&self, why: &str) -> ApiError {
+        ApiError::new(Code::Usage, format!("{} cannot be written", self.path.display())).why(why)
+    }
+
+    /// A folder takes the place of its destination, and would leave the shell in the previous one.
+    fn check_folder(&self) -> Result<(), ApiError> {
+        let here = std::env::current_dir().and_then(|dir| dir.canonicalize());
+        if here.is_ok_and(|here| self.path.canonicalize().is_ok_and(|real| here.starts_with(real)))
+        {
+            return Err(self
+                .refusal("a folder replaces its destination, and the working directory is in that")
+                .hint("name a directory inside it, or run this from outside"));
+        }
+        Ok(())
+    }
+
+    /// Writes a stored folder, unless the daemon has done that.
+    async fn write_folder(
+        &self,
+        session: &Session,
+        cid: ContentId,
+        is_forced: bool,
+    ) -> Result<(), ApiError> {
+        self.check_folder()?;
+        let shelves = Shelves::at(session.home.dir().join("content"));
+        let path = self.path.clone();
+        let write = HomeFlag::current().scope_blocking(move || {
+            if !Destination::holds(&shelves, &path, cid) {
+                Destination::open(&path, is_forced)?.write(&shelves, cid)?;
+            }
+            let extra = Destination::extra_files(&shelves, &path);
+            if !extra.is_empty() {
+                let names = words::abridged(extra.into_iter(), 3).join(", ");
+                output::inform(&format!("note: kept what is not part of this version: {names}"));
+            }
+            Ok(())
+        });
+        tokio::task::spawn_blocking(write)
+            .await
+            .map_err(|e| ApiError::new(Code::Internal, e.to_string()))?
     }
 
     /// Copies to a temporary file, then renames it atomically.
     async fn write(&self, from: &Path) -> Result<(), ApiError> {
+        if self.path.is_dir() {
+            return Err(self
+                .refusal("it is a directory, and the content is a file")
+                .hint("give the path of a file"));
+        }
         let written = async {
-            let temporary = tempfile::Builder::new().prefix(".homing-").tempfile_in(&self.dir)?;
+            // A link stays a link, and its file is replaced.
+            let real = self.path.canonicalize().unwrap_or_else(|_| self.path.clone());
+            let dir = real.parent().unwrap_or(&self.dir);
+            let temporary = tempfile::Builder::new().prefix(".homing-").tempfile_in(dir)?;
             // This uses a reflink if the file system supports it.
             tokio::fs::copy(from, temporary.path()).await?;
-            temporary.persist(&self.path).map_err(|e| e.error)
+            if let Ok(replaced) = real.metadata() {
+                temporary.as_file().set_permissions(replaced.permissions())?;
+            }
+            temporary.persist(&real).map_err(|e| e.error)
         };
         written.await.map(drop).map_err(|e: std::io::Error| {
             let code = match e.kind() {

@@ -42,6 +42,7 @@ mod preflight;
 mod process;
 mod progress;
 mod prompt;
+pub(crate) mod publish;
 pub(crate) mod record;
 pub(crate) mod recv;
 pub(crate) mod reference;
@@ -106,7 +107,7 @@ async fn dispatch(session: &Session, command: Command) -> Outcome {
         Command::Name(command) => name::run(session, command).await,
         Command::Find(args) => find::run(session, &args).await,
         Command::Resolve(args) => resolve::run(session, &args).await,
-        Command::Publish(args) => reference::publish(session, args).await,
+        Command::Publish(args) => publish::run(session, args).await,
         Command::Ref(command) => reference::run(session, command).await,
         Command::Card(command) => card::run(session, command).await,
         Command::Record(command) => record::run(session, command).await,

@@ -1,44 +1,16 @@
-//! `homing publish` and `homing ref`: manage mutable references.
+//! `homing ref`: manages mutable references.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Args, Subcommand};
-use homing_api::references::{PublishReference, Reference, ReferenceResolution, ResolveReference};
+use clap::Subcommand;
+use homing_api::references::{Reference, ReferenceResolution, ResolveReference};
 use homing_api::{ApiError, Code, HOMING};
 
 use super::Outcome;
-use super::content::absolute_path;
 use super::delegation::write_new;
-use crate::options::whole_seconds;
 use crate::render::{Table, fields, listed, words};
 use crate::session::Session;
-
-/// Create or update a reference: a signed name that points to content
-#[derive(Debug, Args)]
-#[command(after_help = help_text!("publish"))]
-pub(crate) struct PublishArgs {
-    /// The reference name: segments of a-z, 0-9 and . _ - separated by /
-    name: String,
-    /// A CID, an IPNS name, or a path that begins with /
-    #[arg(required_unless_present = "file", conflicts_with = "file")]
-    value: Option<String>,
-    /// Store a copy of this file and point the reference to it
-    #[arg(long, value_name = "FILE")]
-    file: Option<PathBuf>,
-    /// How long the record stays valid without renewal [default: 7d]
-    #[arg(long, value_name = "DURATION", value_parser = whole_seconds)]
-    lifetime: Option<Duration>,
-    /// How long readers may cache the record [default: 5m]
-    #[arg(long, value_name = "DURATION", value_parser = whole_seconds)]
-    ttl: Option<Duration>,
-    /// Publish on the owner's behalf, using a file from homing ref delegate
-    #[arg(long, value_name = "FILE", conflicts_with = "keepers")]
-    delegation: Option<PathBuf>,
-    /// Ask these trusted peers to republish the reference while this agent is offline
-    #[arg(long, value_name = "PEER", value_delimiter = ',')]
-    keepers: Option<Vec<String>>,
-}
 
 /// Manage references
 #[derive(Debug, Subcommand)]
@@ -83,7 +55,7 @@ pub(crate) enum RefCommand {
         #[arg(long, value_name = "FILE")]
         to: PathBuf,
     },
-    /// Keep another agent's reference available while its owner is offline
+    /// Keep another agent's reference and its content available while its owner is offline
     #[command(after_help = help_text!("ref-keep"))]
     Keep {
         /// AGENT/NAME or k51…
@@ -92,36 +64,6 @@ pub(crate) enum RefCommand {
         #[arg(long)]
         stop: bool,
     },
-}
-
-pub(crate) async fn publish(session: &Session, args: PublishArgs) -> Outcome {
-    let value = match args.file {
-        Some(file) => {
-            let added = session.client()?.add_content(absolute_path(&file)?).await?;
-            added.cid.to_string()
-        }
-        None => args.value.unwrap_or_default(),
-    };
-    if value.starts_with('/')
-        && !["/ipfs/", "/ipns/", "/ipld/"].iter().any(|p| value.starts_with(p))
-    {
-        crate::output::inform(
-            "warning: IPFS tools only resolve paths under /ipfs, /ipns and /ipld",
-        );
-    }
-    if let Some(file) = &args.delegation {
-        let times = (args.lifetime, args.ttl);
-        return super::delegation::publish(session, file, &args.name, &value, times).await;
-    }
-    let request = PublishReference {
-        name: args.name,
-        value,
-        lifetime_s: args.lifetime.map(|d| d.as_secs()),
-        ttl_s: args.ttl.map(|d| d.as_secs()),
-        keepers: args.keepers,
-    };
-    let reference = session.client()?.publish_reference(&request).await?;
-    show(session, &reference)
 }
 
 pub(crate) async fn run(session: &Session, command: RefCommand) -> Outcome {
@@ -155,7 +97,20 @@ pub(crate) async fn resolve(session: &Session, what: &str) -> Outcome {
     let timeout_ms = u64::try_from(session.answer_timeout().as_millis()).unwrap_or(u64::MAX);
     let request = ResolveReference { reference: what.to_owned(), timeout_ms };
     let found = session.client()?.resolve_reference(&request).await?;
+    if let Some(owner) = found.owner.as_ref().filter(|owner| !found.peers.contains(owner))
+        && session.client()?.info().await?.node_id != owner.node_id
+    {
+        note_unconfirmed(what);
+    }
     session.finish(&found, || vec![found.value.clone()], || resolved(&found))
+}
+
+/// Says that a reference has been resolved without its owner.
+pub(super) fn note_unconfirmed(reference: &str) {
+    crate::output::inform(&format!(
+        "note: could not check that this is the latest version of {reference}, because its owner \
+         has not answered"
+    ));
 }
 
 fn resolved(found: &ReferenceResolution) -> String {
@@ -182,14 +137,14 @@ fn resolved(found: &ReferenceResolution) -> String {
     ])
 }
 
-fn show(session: &Session, reference: &Reference) -> Outcome {
+pub(super) fn show(session: &Session, reference: &Reference) -> Outcome {
     let keeper = |k: &homing_api::references::Keeper| match k.holds_until {
         Some(until) => format!("{} ({})", k.peer.label(), words::left(until)),
         None if !k.trusted => {
             let peer = k.peer.label();
             format!("{peer} (skipped because it is not trusted: {HOMING} handshake {peer})")
         }
-        None => format!("{} (not confirmed yet)", k.peer.label()),
+        None => format!("{} (no copy yet)", k.peer.label()),
     };
     let keepers: Vec<_> = reference.keepers.iter().map(keeper).collect();
     let away = "nobody; use --keepers PEER to keep it available while you are offline";

@@ -80,7 +80,7 @@ struct Ready {
 
 pub(crate) async fn run(session: &Session, command: RegistryCommand) -> Outcome {
     let RegistryCommand::Serve(args) = command;
-    role::serve(session, "registry", settings(&args), Some(&args.join), print).await
+    role::serve(session, "registry", settings(&args), &args.join, print).await
 }
 
 pub(super) fn settings(args: &ServeArgs) -> Settings {

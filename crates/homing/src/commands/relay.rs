@@ -14,6 +14,7 @@ use homing_base::{Address, NodeId, RelayRef};
 use serde::Serialize;
 
 use super::Outcome;
+use super::join_flags::JoinFlags;
 use super::role;
 use super::start::Settings;
 use crate::output::{self, Format, Output};
@@ -64,6 +65,11 @@ pub(crate) struct ServeArgs {
     /// Keep copies of the audit logs of fleet members that ask
     #[arg(long)]
     keep_logs: bool,
+    #[command(flatten)]
+    pub(super) join: JoinFlags,
+    /// Store this much for fellow members that name the relay as a keeper: 500GB [default: 10GiB]
+    #[arg(long, value_name = "SIZE", value_parser = super::fetch::size)]
+    storage: Option<u64>,
 }
 
 fn fleet_id(text: &str) -> Result<FleetId, &'static str> {
@@ -92,7 +98,7 @@ struct Ready {
 
 pub(crate) async fn run(session: &Session, command: RelayCommand) -> Outcome {
     let RelayCommand::Serve(args) = command;
-    role::serve(session, "relay", settings(&args), None, print).await
+    role::serve(session, "relay", settings(&args), &args.join, print).await
 }
 
 pub(super) fn settings(args: &ServeArgs) -> Settings {
@@ -115,6 +121,8 @@ pub(super) fn settings(args: &ServeArgs) -> Settings {
         ("relay.allow", limited.then(|| ids.join(","))),
         ("relay.fleets", (!fleets.is_empty()).then(|| fleets.join(","))),
         ("audit.keep", args.keep_logs.then(|| "true".to_owned())),
+        ("content.max_bytes", args.storage.map(|bytes| bytes.to_string())),
+        ("ephemeral", args.join.ephemeral.then(|| "true".to_owned())),
         ("relay.rate_limit_bytes_per_second", args.rate.map(|r| r.to_string())),
     ];
     all.into_iter().filter_map(|(key, value)| Some((key, value?))).collect()

@@ -23,17 +23,15 @@ pub(super) async fn serve(
     session: &Session,
     role: &str,
     settings: Settings,
-    join: Option<&JoinFlags>,
+    join: &JoinFlags,
     announcement: Announcement,
 ) -> Outcome {
     let session = session.with_home(home_of(session, role));
     session.home.ensure().map_err(api_error)?;
     let log = LogTarget::File(session.home.log());
     let serving = NodeOptions { settings, takeover: false, log };
-    if let Some(join) = join {
-        join.load(&session)?;
-        join.stage(&session)?;
-    }
+    join.load(&session)?;
+    join.stage(&session)?;
     let (ready, started) = tokio::sync::oneshot::channel();
     let report = async {
         if let Ok(client) = started.await
@@ -50,12 +48,11 @@ pub(super) async fn serve(
 async fn announce(
     session: &Session,
     client: &Client,
-    join: Option<&JoinFlags>,
+    join: &JoinFlags,
     announcement: Announcement,
 ) -> Result<(), ApiError> {
     announcement(session.out, &client.info().await?, &client.config().await?)?;
-    if let Some(join) = join
-        && let Some(fleet) = join.complete(session, true).await?
+    if let Some(fleet) = join.complete(session, true).await?
         && !session.out.format.is_json()
     {
         output::inform(join_flags::summary(session, &fleet).trim_end());

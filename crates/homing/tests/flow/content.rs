@@ -102,8 +102,7 @@ fn bad_requests_say_what_to_do_and_leave_nothing_behind() {
     let (a, mut b) = publisher_and_fetcher(&url);
     let cid = add(&a, &bytes(100_000));
     let directory = a.dir().to_str().unwrap();
-    let refused = a.failure(&["content", "add", directory]);
-    assert!(refused["hint"].as_str().unwrap().starts_with("tar it"), "{refused}");
+    assert_eq!(code(&a.failure(&["content", "add", directory])), "usage", "its own home");
     assert_eq!(code(&a.failure(&["content", "add", "/nonexistent"])), "usage");
     let other = "bafkreihdwdcefgh4dqkjv67uzcmw7ojee6xedzdetojuzjevtenxquvyku";
     assert_eq!(code(&b.failure(&["fetch", other])), "usage");

@@ -88,8 +88,10 @@ pub(super) async fn run(session: &Session, selection: &Selection, args: &Install
     args.start.owner.refuse("a service runs until it is stopped")?;
     let mut flags = args.start.clone();
     flags.set.extend(role_settings);
-    if let Some(RoleArgs::Registry(registry)) = &args.role {
-        flags.join.adopt(&registry.join);
+    match &args.role {
+        Some(RoleArgs::Registry(registry)) => flags.join.adopt(&registry.join),
+        Some(RoleArgs::Relay(relay)) => flags.join.adopt(&relay.join),
+        None => {}
     }
     let target = Target::select(session, selection, role)?;
     let mut home = Home::locate(Some(target.home.clone())).map_err(api_error)?;

@@ -63,7 +63,7 @@ fn an_import_that_undoes_a_delegates_changes_is_refused_until_they_are_signed_ag
 
 #[test]
 fn a_daemon_keeps_what_a_revocation_in_its_absence_did_not_know() {
-    let (Fleet { mut admin, url, _relay }, ci) = (Fleet::new(), Home::offline());
+    let (Fleet { mut admin, url, relay: _relay }, ci) = (Fleet::new(), Home::offline());
     delegate(&admin, &ci, &[]);
     tighten(&ci);
     // The API bypasses the key directory, as the network does.

@@ -1,6 +1,7 @@
 //! Tests fleets with real daemons. This file has the shared setup.
 
 mod attestation;
+mod checkpoints;
 mod choosing;
 mod clock;
 mod explain;
@@ -51,7 +52,7 @@ const LOOPBACK: [&str; 2] = ["--listen", "127.0.0.1:0"];
 struct Fleet {
     admin: Home,
     url: String,
-    _relay: Home,
+    relay: Home,
 }
 
 impl Fleet {
@@ -59,7 +60,7 @@ impl Fleet {
         let (relay, url) = relay();
         let admin = agent("laptop", &url);
         assert_eq!(admin.json(&["fleet", "create", "research"])["state"], "member");
-        Self { admin, url, _relay: relay }
+        Self { admin, url, relay }
     }
 }
 

@@ -256,7 +256,7 @@ fn a_token_admits_one_identity_through_a_restricted_relay_whenever_a_signer_runs
 
 #[test]
 fn a_relay_with_a_confirm_only_key_admits_workloads_with_its_tags() {
-    let (Fleet { mut admin, _relay: relay, .. }, issuer) = (Fleet::new(), Issuer::start());
+    let (Fleet { mut admin, relay, .. }, issuer) = (Fleet::new(), Issuer::start());
     let (rule, wider) = (issuer.trust(&admin, &[]), issuer.trust(&admin, &["--tag", "db"]));
     let key = admin.path("relay.key").display().to_string();
     admin.json(&["fleet", "delegate", "relay", "--confirm-only", "--tag", "worker", "--to", &key]);

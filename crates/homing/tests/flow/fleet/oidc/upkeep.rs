@@ -157,7 +157,7 @@ fn a_running_workload_applies_again_unless_it_was_removed_or_has_left() {
 
 #[test]
 fn a_running_workload_applies_again_when_its_signer_has_been_dismissed() {
-    let Fleet { mut admin, _relay: relay, .. } = Fleet::new();
+    let Fleet { mut admin, relay, .. } = Fleet::new();
     let issuer = Issuer::start();
     let rule = issuer.trust(&admin, &["--ephemeral"]);
     let key = admin.path("relay.key").display().to_string();

@@ -7,12 +7,28 @@ use std::sync::Arc;
 
 use bao_tree::io::BaoContentItem;
 
-use super::limits::PIECE_BYTES;
-use super::tree::{GROUP_BYTES, PAIR_BYTES, Tree};
+use crate::content::limits::PIECE_BYTES;
+use crate::content::tree::{GROUP_BYTES, PAIR_BYTES, Tree};
+
+/// A partial download, and a file that gets the same data.
+pub(super) struct Target {
+    pub tree: Tree,
+    pub mirror: Option<File>,
+}
+
+impl Target {
+    fn data(&self) -> [Option<&File>; 2] {
+        [Some(&self.tree.data), self.mirror.as_ref()]
+    }
+
+    fn pairs(&self) -> [Option<&File>; 2] {
+        [Some(&self.tree.pairs.data), None]
+    }
+}
 
 /// The writer for one holder's answer, whose groups ascend.
 pub(super) struct Sink {
-    tree: Arc<Tree>,
+    target: Arc<Target>,
     data: Run,
     pairs: Run,
     /// The group after the last one that was added.
@@ -27,22 +43,21 @@ struct Run {
 }
 
 impl Sink {
-    pub(super) fn new(tree: Arc<Tree>) -> Self {
-        Self { tree, data: Run::default(), pairs: Run::default(), end: 0 }
+    pub(super) fn new(target: Arc<Target>) -> Self {
+        Self { target, data: Run::default(), pairs: Run::default(), end: 0 }
     }
 
     /// Adds an item, and returns whether it is time to [flush](Self::flush).
     pub(super) fn add(&mut self, item: &BaoContentItem) -> io::Result<bool> {
-        let Tree { data, pairs } = &*self.tree;
         match item {
             BaoContentItem::Parent(parent) => {
                 let pair = [*parent.pair.0.as_bytes(), *parent.pair.1.as_bytes()];
-                if let Some(index) = pairs.tree.pre_order_offset(parent.node) {
-                    self.pairs.add(&pairs.data, index * PAIR_BYTES, pair.as_flattened())?;
+                if let Some(index) = self.target.tree.pairs.tree.pre_order_offset(parent.node) {
+                    self.pairs.add(self.target.pairs(), index * PAIR_BYTES, pair.as_flattened())?;
                 }
             }
             BaoContentItem::Leaf(leaf) => {
-                self.data.add(data, leaf.offset, &leaf.data)?;
+                self.data.add(self.target.data(), leaf.offset, &leaf.data)?;
                 self.end = leaf.offset / GROUP_BYTES + 1;
             }
         }
@@ -51,24 +66,26 @@ impl Sink {
 
     /// Writes everything, and returns the group after the last one.
     pub(super) fn flush(&mut self) -> io::Result<u64> {
-        self.pairs.flush(&self.tree.pairs.data)?;
-        self.data.flush(&self.tree.data)?;
+        self.pairs.flush(self.target.pairs())?;
+        self.data.flush(self.target.data())?;
         Ok(self.end)
     }
 }
 
 impl Run {
-    fn add(&mut self, file: &File, offset: u64, bytes: &[u8]) -> io::Result<()> {
+    fn add(&mut self, files: [Option<&File>; 2], offset: u64, bytes: &[u8]) -> io::Result<()> {
         if offset != self.offset + self.bytes.len() as u64 {
-            self.flush(file)?;
+            self.flush(files)?;
             self.offset = offset;
         }
         self.bytes.extend_from_slice(bytes);
         Ok(())
     }
 
-    fn flush(&mut self, file: &File) -> io::Result<()> {
-        file.write_all_at(&self.bytes, self.offset)?;
+    fn flush(&mut self, files: [Option<&File>; 2]) -> io::Result<()> {
+        for file in files.into_iter().flatten() {
+            file.write_all_at(&self.bytes, self.offset)?;
+        }
         self.offset += self.bytes.len() as u64;
         self.bytes.clear();
         Ok(())

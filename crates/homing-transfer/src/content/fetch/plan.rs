@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::limits::RANGES_MAX;
+use crate::content::limits::RANGES_MAX;
 
 /// Ascending, disjoint, half-open ranges of groups.
 pub(super) type Ranges = Vec<(u64, u64)>;
@@ -57,14 +57,29 @@ impl Plan {
     /// Gives what is left of a share back.
     pub(super) fn release(&mut self, share: u64) {
         self.unassigned.extend(self.shares.remove(&share).unwrap_or_default());
-        self.unassigned.sort_unstable();
-        // A request's ranges must not touch.
-        self.unassigned.dedup_by(|next, last| {
-            let touches = last.1 == next.0;
-            last.1 = if touches { next.1 } else { last.1 };
-            touches
-        });
+        merge(&mut self.unassigned);
     }
+
+    /// Returns whether any holder has a share.
+    pub(super) fn is_shared(&self) -> bool {
+        !self.shares.is_empty()
+    }
+
+    /// Removes and returns the unassigned groups from `start` on.
+    pub(super) fn strike_from(&mut self, start: u64) -> Ranges {
+        let below = take_below(&mut self.unassigned, start);
+        std::mem::replace(&mut self.unassigned, below)
+    }
+}
+
+/// Sorts ranges and joins those that touch, which a request's must not.
+pub(super) fn merge(ranges: &mut Ranges) {
+    ranges.sort_unstable();
+    ranges.dedup_by(|next, last| {
+        let touches = last.1 == next.0;
+        last.1 = if touches { next.1 } else { last.1 };
+        touches
+    });
 }
 
 fn count(ranges: &Ranges) -> u64 {
@@ -83,7 +98,7 @@ fn nth(ranges: &Ranges, mut index: u64) -> u64 {
 }
 
 /// Removes and returns the groups below `end`.
-pub(super) fn take_below(ranges: &mut Ranges, end: u64) -> Ranges {
+fn take_below(ranges: &mut Ranges, end: u64) -> Ranges {
     let below = ranges.iter().filter(|(from, _)| *from < end);
     let taken = below.map(|(from, to)| (*from, end.min(*to))).collect();
     ranges.retain_mut(|(from, to)| {

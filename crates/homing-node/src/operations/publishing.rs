@@ -1,0 +1,192 @@
+//! The operation behind `publish`: store, copy to the keepers, sign.
+//!
+//! A publisher that waits signs only once the copies exist. So if it dies at any point, the name
+//! leads to a version that its keepers have.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use homing_api::content::{PublishContent, PublishProgress};
+use homing_api::references::{PublishReference, Reference};
+use homing_api::{ApiError, Code, HOMING};
+use homing_base::reference::content_path;
+use homing_base::{NodeId, ReferenceName};
+use homing_core::dht::Mode;
+use homing_core::dht::mode::SETTING_NAME;
+use homing_core::io::ReferenceCommand;
+use homing_transfer::content::keepers::{Keepers, content_in};
+use homing_transfer::content::{Label, Meter};
+
+use super::references::reference_name;
+use crate::node::Node;
+
+/// The progress of a publication's two long stages.
+#[derive(Default)]
+pub(crate) struct Meters {
+    storing: Arc<Meter>,
+    copying: Meter,
+}
+
+impl Meters {
+    pub(crate) fn progress(&self) -> Option<PublishProgress> {
+        let mut progress = PublishProgress::default();
+        (progress.stored_bytes, progress.size_bytes) = self.storing.read();
+        progress.copied_bytes = self.copying.read().0;
+        progress.waiting_for = self.copying.note();
+        (progress != PublishProgress::default()).then_some(progress)
+    }
+}
+
+impl Node {
+    /// Sets the value of a reference, saves it and announces it.
+    ///
+    /// # Errors
+    /// `usage` for an invalid name, value or duration; `limit_reached`; `disk_full`.
+    pub async fn publish_reference(
+        &self,
+        request: PublishReference,
+    ) -> Result<Reference, ApiError> {
+        let mut full = PublishContent::default();
+        full.name = request.name;
+        full.value = Some(request.value);
+        full.lifetime_s = request.lifetime_s;
+        full.ttl_s = request.ttl_s;
+        full.keepers = request.keepers;
+        self.publish_content(full).await
+    }
+
+    /// Publishes a file, a folder or a value, and waits for its keepers if the request says so.
+    ///
+    /// # Errors
+    /// Those of [`Self::publish_reference`] and [`Self::add_content`], or why a copy is missing.
+    pub async fn publish_content(&self, request: PublishContent) -> Result<Reference, ApiError> {
+        self.publish_with(request, &Meters::default()).await
+    }
+
+    #[homing_system::boxed]
+    pub(crate) async fn publish_with(
+        &self,
+        request: PublishContent,
+        meters: &Meters,
+    ) -> Result<Reference, ApiError> {
+        let content = &self.shared.content;
+        let name = reference_name(&request.name)?;
+        let new_keepers = self.new_keepers(&name, &request).await?;
+        let keepers = new_keepers.clone().or_else(|| content.keepers_of(name.as_str()));
+        let keepers = keepers.filter(|keepers| !keepers.names.is_empty());
+        if request.wait && keepers.is_none() {
+            return Err(ApiError::new(Code::Usage, format!("{name} has no keepers to wait for"))
+                .hint("name them, such as --keepers tag:store"));
+        }
+        let mut chosen = None;
+        let mut agents = None;
+        if let Some(keepers) = &new_keepers {
+            chosen = Some(content.choose_keepers(name.as_str(), keepers).await?);
+            agents = Some(self.agents_among(keepers).await?);
+        }
+        let value = self.value_of(&name, &request, meters).await?;
+        if let (Some(keepers), Some(cid), true) = (&keepers, content_in(&value), request.wait) {
+            let copied = content.copy_ahead(name.as_str(), cid, keepers, &meters.copying).await;
+            chosen = Some(copied.map_err(|error| not_published(&name, error))?);
+        }
+        let command = ReferenceCommand::Publish {
+            name,
+            value,
+            lifetime: request.lifetime_s.map(Duration::from_secs),
+            ttl: request.ttl_s.map(Duration::from_secs),
+            keepers: agents,
+        };
+        // Once it is signed, the store has to hear of it even if the caller has left.
+        let node = self.clone();
+        let view = homing_control::agent::uninterrupted(async move {
+            let view = node.reference_command(&request.name, command).await?;
+            node.shared.content.on_published(&view, new_keepers, chosen).await.map(|()| view)
+        });
+        let view = view.await??;
+        if request.wait {
+            content.await_copies(&view, &meters.copying).await?;
+        }
+        self.reference_of(&view).await
+    }
+
+    /// Returns the keepers that a request names, and `None` if the earlier ones stay.
+    async fn new_keepers(
+        &self,
+        name: &ReferenceName,
+        request: &PublishContent,
+    ) -> Result<Option<Keepers>, ApiError> {
+        let content = &self.shared.content;
+        if request.keepers.is_none() && content.keepers_of(name.as_str()).is_none() {
+            // After a move with only the key, the keepers know who they are.
+            content.recover().await;
+        }
+        let earlier = || content.keepers_of(name.as_str()).unwrap_or_default().names;
+        if request.keepers.is_none() && request.copies.is_none() {
+            return Ok(None);
+        }
+        let mut keepers = Keepers {
+            names: request.keepers.clone().unwrap_or_else(earlier),
+            copies: request.copies,
+        };
+        keepers.names.retain(|name| !name.trim().is_empty());
+        keepers.names.sort();
+        keepers.names.dedup();
+        keepers.check().map(|()| Some(keepers))
+    }
+
+    /// Finds the keepers that are no tags. The core asks them for the record, as older ones expect.
+    async fn agents_among(&self, keepers: &Keepers) -> Result<Vec<NodeId>, ApiError> {
+        let mut agents = Vec::new();
+        for name in keepers.agents() {
+            agents.push(self.shared.content.find_agent(name).await?);
+        }
+        Ok(agents)
+    }
+
+    /// Stores the request's file or folder if it has one, and returns the value to publish.
+    async fn value_of(
+        &self,
+        name: &ReferenceName,
+        request: &PublishContent,
+        meters: &Meters,
+    ) -> Result<String, ApiError> {
+        let content = &self.shared.content;
+        let text = match (&request.path, &request.value) {
+            (Some(path), None) => {
+                let label = Some(Label::Own(name.to_string()));
+                content.keep_content(path.clone(), label, &meters.storing).await?.cid.to_string()
+            }
+            (None, Some(value)) => value.trim().to_owned(),
+            _ => {
+                return Err(ApiError::new(
+                    Code::Usage,
+                    "a publication needs either a path or a value",
+                ));
+            }
+        };
+        let mut value = content_path(&text).map_err(|e| {
+            ApiError::new(Code::Usage, e.to_string()).hint(format!(
+                "publish a CID or a path; for a file or folder, use: {HOMING} publish NAME --file PATH"
+            ))
+        })?;
+        if name.as_str() == SETTING_NAME && Mode::from_setting(&value).is_none() {
+            return Err(ApiError::new(Code::Usage, format!("{value} is not a valid DHT mode"))
+                .why(format!("{SETTING_NAME} sets the mode when dht.network_key is this agent"))
+                .hint("use /homing/dht/kademlia or /homing/dht/cluster/64"));
+        }
+        // An older reader refuses such a value, instead of taking the manifest for the file.
+        if let Some(cid) = content_in(&value)
+            && content.is_folder(cid).await
+        {
+            value = format!("/ipfs/{cid}/");
+        }
+        Ok(value)
+    }
+}
+
+fn not_published(name: &ReferenceName, mut cause: ApiError) -> ApiError {
+    let why = cause.why.take().map(|why| format!(": {why}")).unwrap_or_default();
+    let message = format!("{name} was not published, because a copy is missing");
+    let reason = std::mem::replace(&mut cause.message, message);
+    cause.why(format!("{reason}{why}"))
+}

@@ -1,0 +1,86 @@
+//! Remembers what a fetch has written into a destination, so that the next removes only that.
+//!
+//! The record is in the store, because a marker would make the destination differ from its source.
+//! Without a record, everything in a destination counts as the user's.
+
+use std::collections::BTreeMap;
+use std::fs::{DirBuilder, Metadata};
+use std::io;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
+
+use homing_base::ContentId;
+use minicbor::bytes::ByteVec;
+use minicbor::{Decode, Encode};
+
+use crate::content::store::shelves::{FileStamp, Shelf, Shelves, id_of};
+
+/// One version of a folder, as it was written.
+#[derive(Clone, Debug, Encode, Decode)]
+pub(super) struct Placed {
+    #[n(0)]
+    pub cid: ContentId,
+    /// The directory's inode and creation time. Another directory at the same path is the user's.
+    #[n(1)]
+    directory: (u64, u64),
+    /// Each path with its file, or with `None` for a directory.
+    #[n(2)]
+    pub entries: BTreeMap<ByteVec, Option<PlacedFile>>,
+}
+
+#[derive(Clone, Copy, Debug, Encode, Decode)]
+pub(super) struct PlacedFile {
+    #[n(0)]
+    pub cid: ContentId,
+    #[n(1)]
+    pub stamp: FileStamp,
+}
+
+impl Placed {
+    pub(super) fn new(cid: ContentId, directory: &Metadata) -> Self {
+        Self { cid, directory: identity(directory), entries: BTreeMap::new() }
+    }
+
+    /// Reads the record of the directory that is now at `destination`.
+    pub(super) fn load(shelves: &Shelves, destination: &Path) -> Option<Self> {
+        let directory = identity(&std::fs::metadata(destination).ok()?);
+        paths(shelves, destination).into_iter().find_map(|path| {
+            let placed: Self = minicbor::decode(&std::fs::read(path).ok()?).ok()?;
+            (placed.directory == directory).then_some(placed)
+        })
+    }
+
+    /// Saves the record beside the present one, runs `swap`, and then drops that one. So whichever
+    /// directory a crash leaves has its record.
+    pub(super) fn save_around(
+        &self,
+        shelves: &Shelves,
+        destination: &Path,
+        swap: impl FnOnce() -> io::Result<()>,
+    ) -> io::Result<()> {
+        let [next, present] = paths(shelves, destination);
+        let owner = std::fs::metadata(shelves.dir(Shelf::Top))?;
+        let dir = next.parent().expect("it is in the store");
+        DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+        homing_system::disk::replace_file(&next, &homing_base::cbor::encode(self))?;
+        // Root can fetch for another user's daemon, which must still be able to use its home.
+        for path in [dir, &next] {
+            let _ = std::os::unix::fs::chown(path, Some(owner.uid()), Some(owner.gid()));
+        }
+        swap()?;
+        std::fs::rename(next, present)
+    }
+}
+
+fn paths(shelves: &Shelves, destination: &Path) -> [PathBuf; 2] {
+    let name = id_of(destination.as_os_str().as_bytes()).to_string();
+    let present = shelves.dir(Shelf::Top).join(".placed").join(name);
+    [present.with_extension("next"), present]
+}
+
+fn identity(directory: &Metadata) -> (u64, u64) {
+    let created = directory.created().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
+    (directory.ino(), created.map_or(0, |since| since.as_nanos() as u64))
+}

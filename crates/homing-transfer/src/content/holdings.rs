@@ -1,0 +1,108 @@
+//! Tells the fleet's trackers what this agent holds, and asks them who else does.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bao_tree::blake3;
+use homing_base::{ContentId, NodeId};
+use homing_core::io::Holding;
+use homing_core::{Answer, Command};
+
+use super::limits::ANNOUNCED_MAX;
+use super::role::Content;
+use super::store::Store;
+use super::store::shelves::{Shelf, listing};
+use super::store::versions::Label;
+
+/// How long after a start the first word from the fleet is waited for.
+const SETTLING_MAX: Duration = Duration::from_secs(10);
+const SETTLING_PAUSE: Duration = Duration::from_millis(25);
+
+/// Something that an agent can hold.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Subject<'a> {
+    /// A complete file or folder.
+    Content(ContentId),
+    /// Any reference of this owner, as a keeper.
+    KeeperOf(NodeId),
+    /// An owner's reference as a keeper, with the content that it names, if any.
+    Copy(NodeId, &'a str, Option<ContentId>),
+}
+
+impl Subject<'_> {
+    /// Returns a hash, so that a tracker learns neither CIDs nor names.
+    fn key(self) -> Holding {
+        let mut hasher = blake3::Hasher::new_derive_key("homing holding v1");
+        match self {
+            Self::Content(cid) => hasher.update(&[1]).update(&cid.0),
+            Self::KeeperOf(owner) => hasher.update(&[2]).update(&owner.0),
+            Self::Copy(owner, name, cid) => {
+                let cid = cid.map_or([0; 32], |cid| cid.0);
+                hasher.update(&[3]).update(&owner.0).update(&cid).update(name.as_bytes())
+            }
+        };
+        Holding(u64::from_be_bytes(*hasher.finalize().as_bytes().first_chunk().expect("it has 32")))
+    }
+}
+
+impl Content {
+    /// Lists the running members that hold something, or returns `None` if no tracker has answered.
+    pub(super) async fn holders_of(&self, subject: Subject<'_>) -> Option<Vec<NodeId>> {
+        self.until_settled().await;
+        match self.dialer.agent.raw_command(Command::FindHolders(subject.key())).await {
+            Ok(Ok(Answer::Holders(holders))) => holders,
+            _ => None,
+        }
+    }
+
+    /// Returns whether a tracker answers, which a relay of an older version does not.
+    pub async fn has_tracker(&self) -> bool {
+        self.holders_of(Subject::KeeperOf(self.me)).await.is_some()
+    }
+
+    /// Waits while an agent that has just started is still reaching its fleet. A job's first command
+    /// comes that early, and must not be told that nobody has its checkpoint.
+    async fn until_settled(&self) {
+        let agent = &self.dialer.agent;
+        while self.mono().since(self.opened) < SETTLING_MAX
+            && agent.query(|agent| agent.is_reaching_fleet()).await.unwrap_or(false)
+        {
+            tokio::time::sleep(SETTLING_PAUSE).await;
+        }
+    }
+
+    /// Looks at the store, and announces what is complete.
+    pub(super) async fn announce(self: &Arc<Self>) {
+        // An earlier look must not overtake a later one.
+        let _turn = self.announcing.lock().await;
+        let is_private = !self.settings.serves || !self.has_fleet().await;
+        let look =
+            move |store: &Arc<Store>| Ok(if is_private { BTreeSet::new() } else { keys(store) });
+        if let Ok(keys) = self.with_store(look).await {
+            let _ = self.dialer.agent.raw_command(Command::Hold(keys)).await;
+        }
+    }
+}
+
+fn keys(store: &Store) -> BTreeSet<Holding> {
+    let dated = listing(&store.shelves.dir(Shelf::Top))
+        .filter_map(|(cid, entry)| Some((entry.metadata().ok()?.modified().ok()?, cid)));
+    let mut dated: Vec<_> = dated.collect();
+    dated.sort_unstable();
+    let entries = store.read_book(|book| book.entries.clone());
+    let newest = dated.into_iter().rev().take(ANNOUNCED_MAX).map(|(_, cid)| cid);
+    let mut complete: BTreeSet<_> =
+        newest.chain(entries.iter().filter_map(|it| it.current)).collect();
+    complete.retain(|cid| store.has_all(*cid));
+    let mut keys: BTreeSet<_> = complete.iter().map(|cid| Subject::Content(*cid).key()).collect();
+    for entry in &entries {
+        if let Label::Kept(Some(owner), name) = &entry.label {
+            keys.insert(Subject::KeeperOf(*owner).key());
+            if entry.current.is_none_or(|cid| complete.contains(&cid)) {
+                keys.insert(Subject::Copy(*owner, name, entry.current).key());
+            }
+        }
+    }
+    keys
+}

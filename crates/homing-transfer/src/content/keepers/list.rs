@@ -1,0 +1,59 @@
+//! The list of a reference's keepers, as its owner gives it.
+
+use homing_api::{ApiError, Code};
+use homing_base::fleet::TagRef;
+use homing_control::agent::{peer_ref, tag_ref};
+use homing_core::references::limits::KEEPERS_MAX;
+use minicbor::{Decode, Encode};
+use serde::{Deserialize, Serialize};
+
+/// Who should keep a reference, as its owner has put it. Names and tags pass on to new hosts.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode, Serialize, Deserialize)]
+#[cbor(map)]
+pub struct Keepers {
+    /// Agents and tags.
+    #[n(1)]
+    pub names: Vec<String>,
+    /// How many members of each tag must have a copy. Without a number, two do if they can.
+    #[n(2)]
+    pub copies: Option<u32>,
+}
+
+impl Keepers {
+    /// Checks the limits and the spelling, but not whether anyone has these names.
+    ///
+    /// # Errors
+    /// `usage`, `limit_reached`.
+    pub fn check(&self) -> Result<(), ApiError> {
+        if self.names.len() > KEEPERS_MAX {
+            let message = format!("at most {KEEPERS_MAX} keepers can be named");
+            return Err(ApiError::new(Code::LimitReached, message).hint("name fewer keepers"));
+        }
+        for name in &self.names {
+            if tag_ref(name)?.is_none() {
+                peer_ref(name)?;
+            }
+        }
+        match self.copies {
+            Some(copies) if !(1..=KEEPERS_MAX).contains(&(copies as usize)) => Err(ApiError::new(
+                Code::Usage,
+                format!("the number of copies must be from 1 to {KEEPERS_MAX}"),
+            )),
+            Some(_) if self.tags().next().is_none() => {
+                Err(ApiError::new(Code::Usage, "a number of copies needs a tag among the keepers")
+                    .why("each keeper that is named has one copy")
+                    .hint("add one, such as --keepers tag:store"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Lists the keepers that are single agents.
+    pub fn agents(&self) -> impl Iterator<Item = &String> {
+        self.names.iter().filter(|name| matches!(tag_ref(name), Ok(None)))
+    }
+
+    pub(super) fn tags(&self) -> impl Iterator<Item = TagRef> {
+        self.names.iter().filter_map(|name| tag_ref(name).ok()?)
+    }
+}

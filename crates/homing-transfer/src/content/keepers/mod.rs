@@ -1,0 +1,23 @@
+//! Keeps copies of a reference's content on other agents, so that it outlives its publisher.
+//!
+//! | file | job |
+//! |---|---|
+//! | `spread` | chooses keepers, and hands one version to them |
+//! | `copies` | an owner's count of real copies, and its upkeep |
+//! | `keeping` | a keeper takes versions, and replaces lost copies while the owner is away |
+//! | `recall` | gets references back from their keepers |
+//!
+//! The signed record is the core's business; see `homing_core::references`.
+
+mod copies;
+mod keeping;
+pub(super) mod list;
+mod recall;
+mod spread;
+pub(super) mod state;
+mod value;
+pub mod wire;
+
+pub use self::copies::KeeperState;
+pub use self::list::Keepers;
+pub use self::value::{cid_in, content_in};

@@ -1,0 +1,196 @@
+//! The state that a node's transfers share, and the operations on its store.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use homing_api::content::ContentList;
+use homing_api::{ApiError, Code, Schema};
+use homing_base::{ContentId, Mono, NodeId, Service};
+use homing_control::agent::blocking;
+use homing_streams::dialer::Dialer;
+use parking_lot::Mutex;
+use tokio::sync::{Notify, Semaphore};
+use tracing::warn;
+
+use super::counts::Counts;
+use super::crowd::Crowds;
+use super::download::Download;
+use super::folder::manifest::Manifest;
+use super::keepers::state::{Copies, Duties};
+use super::limits;
+use super::meter::Meter;
+use super::store::Store;
+use super::store::import::Added;
+use super::store::shelves::Shelf;
+use super::store::versions::Label;
+
+/// The settings that concern content.
+#[derive(Clone, Copy, Debug)]
+pub struct Settings {
+    /// The quota of the store.
+    pub max_bytes: u64,
+    /// Whether peers can fetch what is stored.
+    pub serves: bool,
+    /// Whether peers can make this agent a keeper.
+    pub keeps_for_others: bool,
+}
+
+/// A node's content store and active transfers.
+pub struct Content {
+    pub(super) me: NodeId,
+    pub(super) opened: Mono,
+    pub(super) dialer: Dialer,
+    pub(super) settings: Settings,
+    pub(super) store: Arc<Store>,
+    pub(super) downloads: Mutex<BTreeMap<ContentId, Arc<Download>>>,
+    pub(super) fetching: Semaphore,
+    damaged: Mutex<BTreeSet<ContentId>>,
+    pub(super) serving: Semaphore,
+    pub(super) crowds: Crowds,
+    pub(super) copies: Copies,
+    pub(super) duties: Duties,
+    /// Whether a keeper has returned this agent's references in this run.
+    pub(super) has_recalled: AtomicBool,
+    /// Wakes the upkeep after the store or a reference has changed.
+    pub(super) changed: Notify,
+    pub(super) announcing: tokio::sync::Mutex<()>,
+    /// The transfer totals that the metrics report.
+    pub counts: Counts,
+}
+
+impl Content {
+    /// Opens the content store of the agent `me` in its home.
+    pub fn open(home: &Path, me: NodeId, settings: Settings, dialer: Dialer) -> Arc<Self> {
+        Arc::new(Self {
+            me,
+            opened: dialer.agent.clock.mono(),
+            dialer,
+            settings,
+            store: Arc::new(Store::open(home, settings.max_bytes)),
+            downloads: Mutex::default(),
+            fetching: Semaphore::new(limits::FETCHED_MAX),
+            damaged: Mutex::default(),
+            serving: Semaphore::new(limits::SERVED_MAX),
+            crowds: Crowds::default(),
+            copies: Copies::default(),
+            duties: Duties::default(),
+            has_recalled: AtomicBool::new(false),
+            changed: Notify::new(),
+            announcing: tokio::sync::Mutex::default(),
+            counts: Counts::default(),
+        })
+    }
+
+    /// Returns the numbers of active uploads and downloads.
+    pub fn active(&self) -> (usize, usize) {
+        let serving = limits::SERVED_MAX - self.serving.available_permits();
+        (serving, limits::FETCHED_MAX - self.fetching.available_permits())
+    }
+
+    /// Stores a copy of a file or folder, as a version of a reference or else for good. It stops
+    /// when the meter is dropped.
+    pub async fn keep_content(
+        self: &Arc<Self>,
+        path: String,
+        label: Option<Label>,
+        meter: &Arc<Meter>,
+    ) -> Result<Added, ApiError> {
+        let meter = Arc::downgrade(meter);
+        let added = self.with_store(move |store| {
+            store.add(&path, label.as_ref(), &meter).inspect_err(|_| drop(store.tidy()))
+        });
+        let added = added.await?;
+        self.note_damage(added.cid, false);
+        self.announce().await;
+        self.changed.notify_one();
+        Ok(added)
+    }
+
+    /// Returns whether stored content is a folder.
+    pub async fn is_folder(self: &Arc<Self>, cid: ContentId) -> bool {
+        let load = move |store: &Arc<Store>| {
+            Ok(matches!(Manifest::load(&store.shelves, cid), Ok(Some(_))))
+        };
+        self.with_store(load).await.unwrap_or(false)
+    }
+
+    /// Returns whether a file, or a folder with all its contents, is stored.
+    pub async fn has_all(&self, cid: ContentId) -> bool {
+        self.with_store(move |store| Ok(store.has_all(cid))).await.unwrap_or(false)
+    }
+
+    /// Returns where the store keeps `cid`, whether or not the file exists.
+    pub fn content_path(&self, cid: ContentId) -> PathBuf {
+        self.store.shelves.path(Shelf::Top, cid)
+    }
+
+    /// Lists the stored content, with the space that it uses and may use.
+    pub async fn kept_content(self: &Arc<Self>) -> Result<ContentList, ApiError> {
+        self.with_store(|store| {
+            store.collect()?;
+            let items = store.list();
+            let used_bytes = store.recount();
+            Ok(ContentList { schema: Schema::new(), items, used_bytes, max_bytes: store.max_bytes })
+        })
+        .await
+    }
+
+    /// Removes content and returns whether it was stored.
+    pub async fn drop_content(self: &Arc<Self>, cid: ContentId) -> Result<bool, ApiError> {
+        let download = self.download(cid);
+        let _gate = download.gate.try_lock().map_err(|_| {
+            ApiError::new(Code::AlreadyExists, "this content is being downloaded")
+                .hint("stop the download first")
+        })?;
+        let removed = self.with_store(move |store| store.remove(cid)).await?;
+        self.note_damage(cid, false);
+        self.announce().await;
+        Ok(removed)
+    }
+
+    /// Runs the upkeep now, because a reference has been added.
+    pub fn wake(&self) {
+        self.changed.notify_one();
+    }
+
+    pub(super) async fn with_store<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Arc<Store>) -> Result<T, ApiError> + Send + 'static,
+    ) -> Result<T, ApiError> {
+        let store = self.store.clone();
+        blocking(move || work(&store)).await?
+    }
+
+    pub(super) fn mono(&self) -> Mono {
+        self.dialer.agent.clock.mono()
+    }
+
+    /// Stops serving corrupt content, and reports each file or folder that it belongs to.
+    pub(super) fn on_damaged(&self, cid: ContentId) {
+        warn!(%cid, "stored content is corrupt and no longer served");
+        for root in self.store.roots_of(cid) {
+            self.note_damage(root, true);
+        }
+        if let Err(error) = self.store.demote(cid) {
+            warn!(%cid, %error, "damaged content could not be set aside");
+        }
+        self.changed.notify_one();
+    }
+
+    pub(super) fn note_damage(&self, cid: ContentId, is_damaged: bool) {
+        let mut damaged = self.damaged.lock();
+        if is_damaged {
+            damaged.insert(cid);
+        } else {
+            damaged.remove(&cid);
+        }
+        let text = || damaged.iter().map(ContentId::to_string).collect::<Vec<_>>().join(", ");
+        self.dialer.health.set("content_damaged", !damaged.is_empty(), text);
+    }
+}
+
+pub(super) fn service() -> Service {
+    Service::CONTENT.parse().expect("a built-in service has a valid name")
+}

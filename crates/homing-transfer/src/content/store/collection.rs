@@ -1,0 +1,177 @@
+//! Removes the versions that the [book](super::versions) has given up, and what only they contained.
+
+use std::collections::BTreeSet;
+use std::io::{self, ErrorKind};
+use std::sync::Arc;
+
+use homing_api::ApiError;
+use homing_base::ContentId;
+use homing_system::clock;
+use parking_lot::Mutex;
+
+use super::shelves::{Shelf, listing, move_with_tree, remove_with_tree};
+use super::versions::{Book, Label};
+use super::{Store, unstored};
+use crate::content::folder::manifest::Manifest;
+
+/// The content that a running operation depends on, and that no collection removes meanwhile.
+#[derive(Debug, Default)]
+pub(crate) struct Lease(Mutex<BTreeSet<ContentId>>);
+
+impl Store {
+    pub(crate) fn lease(&self) -> Arc<Lease> {
+        let lease = Arc::new(Lease::default());
+        // A collection that is running may not have seen what an ended lease has stored.
+        if let Some(_idle) = self.collecting.try_lock() {
+            self.end_leases();
+        }
+        self.leases.lock().push(lease.clone());
+        lease
+    }
+
+    fn end_leases(&self) {
+        self.leases.lock().retain(|lease| Arc::strong_count(lease) > 1);
+    }
+
+    /// Protects content. Only then can its user rely on having seen it in the store.
+    pub(crate) fn protect(&self, lease: &Lease, content: impl IntoIterator<Item = ContentId>) {
+        let _leases = self.leases.lock();
+        lease.0.lock().extend(content);
+    }
+
+    /// Runs `remove` unless the content is protected, and returns whether it has.
+    fn unless_leased(
+        &self,
+        cid: ContentId,
+        remove: impl FnOnce() -> io::Result<()>,
+    ) -> io::Result<bool> {
+        let leases = self.leases.lock();
+        if leases.iter().any(|lease| lease.0.lock().contains(&cid)) {
+            return Ok(false);
+        }
+        remove().map(|()| true)
+    }
+
+    pub(crate) fn read_book<T>(&self, read: impl FnOnce(&Book) -> T) -> T {
+        read(&self.book.lock())
+    }
+
+    /// Changes the book, and saves it before the change counts.
+    pub(crate) fn edit_book<T>(&self, edit: impl FnOnce(&mut Book) -> T) -> Result<T, ApiError> {
+        let mut book = self.book.lock();
+        let mut edited = book.clone();
+        let result = edit(&mut edited);
+        if edited != *book {
+            edited.save(&self.shelves).map_err(|e| unstored(&e))?;
+            *book = edited;
+        }
+        Ok(result)
+    }
+
+    /// Notes content that is about to go on the top shelf, for a reference or else for good.
+    pub(crate) fn expect(&self, label: Option<&Label>, cid: ContentId) -> Result<(), ApiError> {
+        let is_stored = self.shelves.path(Shelf::Top, cid).exists()
+            || self.shelves.partial_path(Shelf::Top, cid).exists();
+        self.edit_book(|book| book.expect(label, cid, is_stored))
+    }
+
+    /// Removes content and returns whether it existed. Open readers are not affected.
+    pub(crate) fn remove(&self, cid: ContentId) -> Result<bool, ApiError> {
+        let _collecting = self.collecting.lock();
+        let existed = self.retire(cid).map_err(|e| unstored(&e))?;
+        self.end_leases();
+        self.sweep().map_err(|e| unstored(&e))?;
+        self.edit_book(|book| book.forget(cid))?;
+        Ok(existed)
+    }
+
+    /// Removes one more version than the rule asks for, and returns whether there was one.
+    pub(super) fn evict(&self) -> Result<bool, ApiError> {
+        if self.collect()? {
+            return Ok(true);
+        }
+        let has_evicted = self.edit_book(|book| book.evict(clock::wall()))?;
+        self.collect()?;
+        Ok(has_evicted)
+    }
+
+    /// Removes the versions that no reference needs, and returns whether there were any.
+    pub(crate) fn collect(&self) -> Result<bool, ApiError> {
+        let _collecting = self.collecting.lock();
+        self.end_leases();
+        let mut retired = Vec::new();
+        for cid in self.read_book(Book::garbage) {
+            let is_retired = self.unless_leased(cid, || self.retire(cid).map(drop));
+            retired.extend(is_retired.map_err(|e| unstored(&e))?.then_some(cid));
+        }
+        if retired.is_empty() {
+            return Ok(false);
+        }
+        self.sweep().map_err(|e| unstored(&e))?;
+        self.edit_book(|book| {
+            // Another operation may have begun to store one of them again.
+            let garbage = book.garbage();
+            for cid in retired.into_iter().filter(|cid| garbage.contains(cid)) {
+                book.forget(cid);
+            }
+        })?;
+        Ok(true)
+    }
+
+    /// Removes what an interrupted import has left on the inner shelf.
+    pub(crate) fn tidy(&self) -> io::Result<()> {
+        let _collecting = self.collecting.lock();
+        self.end_leases();
+        self.sweep()
+    }
+
+    /// Takes content off the top shelf. It goes to the inner one, since a folder may contain it.
+    fn retire(&self, cid: ContentId) -> io::Result<bool> {
+        let _used = self.used.lock();
+        self.contents.lock().remove(&cid);
+        let was_partial = remove_with_tree(&self.shelves.partial_path(Shelf::Top, cid))?;
+        let from = self.shelves.path(Shelf::Top, cid);
+        if !from.exists() {
+            return Ok(was_partial);
+        }
+        let to = self.shelves.path(Shelf::Inner, cid);
+        // On a full disk there may be no room for the other shelf.
+        if self.shelves.prepare(Shelf::Inner).and_then(|()| move_with_tree(&from, &to)).is_err() {
+            remove_with_tree(&from)?;
+        }
+        Ok(true)
+    }
+
+    /// Removes from the inner shelf what no folder contains.
+    fn sweep(&self) -> io::Result<()> {
+        let dirs = [self.shelves.dir(Shelf::Inner), self.shelves.partial_dir(Shelf::Inner)];
+        if !dirs[0].exists() {
+            return Ok(());
+        }
+        let mut needed = BTreeSet::new();
+        for (root, _) in listing(&self.shelves.dir(Shelf::Top)) {
+            needed.extend(self.known_contents(root)?);
+        }
+        for (cid, entry) in dirs.iter().flat_map(|dir| listing(dir)) {
+            if !needed.contains(&cid) {
+                self.unless_leased(cid, || remove_with_tree(&entry.path()).map(drop))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Lists what a folder contains, as far as its manifest has arrived.
+    fn known_contents(&self, root: ContentId) -> io::Result<Vec<ContentId>> {
+        let is_incomplete =
+            |e: &io::Error| matches!(e.kind(), ErrorKind::NotFound | ErrorKind::InvalidData);
+        match self.contents(root) {
+            Ok(blobs) => Ok(blobs.iter().map(|blob| blob.cid).collect()),
+            Err(e) if is_incomplete(&e) => {
+                let manifest = Manifest::load(&self.shelves, root).ok().flatten();
+                Ok(manifest.map_or_else(Vec::new, |it| it.readable_blobs(&self.shelves)))
+            }
+            // A passing fault, such as a lack of descriptors, must not make files look unused.
+            Err(e) => Err(e),
+        }
+    }
+}

@@ -1,0 +1,256 @@
+//! Copies local files into the store.
+
+use std::fs::{File, OpenOptions};
+use std::io::{self, BufReader, BufWriter, ErrorKind, Read, Seek, Write};
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::path::Path;
+use std::sync::Weak;
+use std::sync::atomic::Ordering;
+
+use bao_tree::blake3;
+use bao_tree::io::outboard::PreOrderOutboard;
+use bao_tree::io::sync::CreateOutboard;
+use homing_api::{ApiError, Code};
+use homing_base::ContentId;
+use nix::fcntl::OFlag;
+use tempfile::NamedTempFile;
+
+use super::shelves::{FileStamp, INCOMING, Shelf, Shelves, id_of, pairs_of, remove_with_tree};
+use super::versions::Label;
+use super::{Condition, Lease, Store, unreadable, unstored};
+use crate::content::folder::{
+    self,
+    manifest::{Blob, MAGIC},
+};
+use crate::content::limits::{CONTENT_BYTES_MAX, PIECE_BYTES};
+use crate::content::meter::Meter;
+use crate::content::tree::geometry;
+
+/// A file or folder that has been stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Added {
+    /// The ID of the file, or of the folder's manifest.
+    pub cid: ContentId,
+    /// The size of the file, or of all the folder's files.
+    pub size: u64,
+    /// Whether it was not in the store before.
+    pub is_new: bool,
+}
+
+/// An import in progress. It stops when its meter is dropped.
+pub(crate) struct Import<'a> {
+    pub store: &'a Store,
+    pub lease: &'a Lease,
+    /// The path as the user gave it.
+    pub what: &'a str,
+    pub meter: &'a Weak<Meter>,
+}
+
+impl Store {
+    /// Imports a file or folder durably, as the latest version of a reference or else for good.
+    pub(crate) fn add(
+        &self,
+        what: &str,
+        label: Option<&Label>,
+        meter: &Weak<Meter>,
+    ) -> Result<Added, ApiError> {
+        let path = Path::new(what);
+        if !path.is_absolute() {
+            return Err(refusal(what, "the path is not absolute"));
+        }
+        let lease = self.lease();
+        let import = Import { store: self, lease: &lease, what, meter };
+        self.recount();
+        let (cid, size) = if path.is_dir() {
+            folder::import::import(&import, path)?
+        } else {
+            import.single_file(path)?
+        };
+        let is_new = !self.shelves.path(Shelf::Top, cid).exists();
+        self.expect(label, cid)?;
+        self.promote(cid).map_err(|e| unstored(&e))?;
+        remove_with_tree(&self.shelves.partial_path(Shelf::Top, cid)).map_err(|e| unstored(&e))?;
+        self.flush_all(cid).map_err(|e| unstored(&e))?;
+        if let Some(label) = label {
+            self.edit_book(|book| book.complete(label, cid))?;
+        }
+        Ok(Added { cid, size, is_new })
+    }
+
+    /// Makes a file, or a folder with all its contents, survive a power loss.
+    pub(crate) fn flush_all(&self, root: ContentId) -> io::Result<()> {
+        self.flush(self.contents(root)?.iter().map(|blob| blob.cid).chain([root]))
+    }
+}
+
+impl Import<'_> {
+    fn single_file(&self, path: &Path) -> Result<(ContentId, u64), ApiError> {
+        let (file, stamp) = open(path).map_err(|e| refusal(self.what, e))?;
+        let mut start = [0; MAGIC.len()];
+        if file.read_exact_at(&mut start, 0).is_ok() && start == *MAGIC {
+            return Err(refusal(self.what, "readers would take it for the manifest of a folder")
+                .hint("put it in a folder, and publish that"));
+        }
+        self.expect_bytes(stamp.size);
+        if stamp.size > self.store.max_bytes {
+            self.store.make_room(self.what, stamp.size)?;
+        }
+        let blob = self.file(&file, stamp.size, self.what)?;
+        if !file.metadata().is_ok_and(|after| FileStamp::of(&after) == stamp) {
+            return Err(being_written(self.what, "it"));
+        }
+        Ok((blob.cid, blob.size))
+    }
+
+    pub(crate) fn expect_bytes(&self, total: u64) {
+        if let Some(meter) = self.meter.upgrade() {
+            meter.total.store(total, Ordering::Relaxed);
+        }
+    }
+
+    /// Counts bytes as done, and fails if nobody waits for the import.
+    pub(crate) fn advance(&self, bytes: u64) -> io::Result<()> {
+        let meter = self.meter.upgrade().ok_or(io::Error::other("the request was cancelled"))?;
+        meter.done.fetch_add(bytes, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Stores a file on the inner shelf. It is hashed first, so one that is stored is not written.
+    pub(crate) fn file(&self, mut file: &File, size: u64, name: &str) -> Result<Blob, ApiError> {
+        let mut hasher = blake3::Hasher::new();
+        let mut reader =
+            BufReader::with_capacity(PIECE_BYTES.min(size as usize + 1), file.take(size));
+        // Each of the two passes counts for half.
+        let mut halves = Watched { inner: &mut hasher, import: self };
+        io::copy(&mut reader, &mut halves)
+            .map_err(|e| refusal(self.what, format!("{name}: {e}")))?;
+        let blob = Blob { cid: ContentId(*hasher.finalize().as_bytes()), size };
+        if self.is_stored(blob.cid)? {
+            self.advance(size / 2).map_err(|e| unstored(&e))?;
+            return Ok(blob);
+        }
+        file.rewind().map_err(|e| unreadable(&e))?;
+        if self.write(blob, file, true)? { Ok(blob) } else { Err(being_written(self.what, name)) }
+    }
+
+    /// Stores bytes on the inner shelf, unless they are stored.
+    pub(crate) fn bytes(&self, bytes: &[u8]) -> Result<Blob, ApiError> {
+        let blob = Blob { cid: id_of(bytes), size: bytes.len() as u64 };
+        if !self.is_stored(blob.cid)? {
+            self.write(blob, bytes, false)?;
+        }
+        Ok(blob)
+    }
+
+    fn is_stored(&self, cid: ContentId) -> Result<bool, ApiError> {
+        self.store.protect(self.lease, [cid]);
+        let condition = self.store.condition(cid).map_err(|e| unreadable(&e))?;
+        Ok(matches!(condition, Condition::Intact { .. }))
+    }
+
+    /// Copies and hashes in one pass, and returns whether the bytes were the expected ones.
+    fn write(&self, blob: Blob, from: impl Read, is_counted: bool) -> Result<bool, ApiError> {
+        let shelves = &self.store.shelves;
+        let (data, pairs) = self.store.allocate(self.what, blob.size, || {
+            shelves.prepare(Shelf::Inner)?;
+            let data = incoming(shelves, "")?;
+            data.as_file().set_len(blob.size)?;
+            Ok((data, incoming(shelves, ".tree")?))
+        })?;
+        let copied = (|| {
+            let tree = geometry(blob.size);
+            let root = [0; 32].into();
+            let mut outboard = PreOrderOutboard { root, tree, data: pairs.as_file().try_clone()? };
+            let capacity = (4 * PIECE_BYTES).min(blob.size as usize + 1);
+            let mut copying = TeeReader {
+                from: BufReader::with_capacity(capacity, from),
+                to: BufWriter::with_capacity(capacity, data.as_file()),
+                import: is_counted.then_some(self),
+            };
+            outboard.init_from(&mut copying)?;
+            copying.to.flush()?;
+            drop(copying);
+            if ContentId(*outboard.root.as_bytes()) != blob.cid {
+                return Err(ErrorKind::UnexpectedEof.into());
+            }
+            let _used = self.store.used.lock();
+            // It replaces a copy that has lost its tree, or that another import has just made.
+            let shelf = shelves.locate(blob.cid).map_or(Shelf::Inner, |(shelf, _)| shelf);
+            let path = shelves.path(shelf, blob.cid);
+            pairs.persist(pairs_of(&path))?;
+            let stamp = FileStamp::of(&data.persist(&path)?.metadata()?);
+            self.store.note_verified(blob.cid, stamp);
+            remove_with_tree(&shelves.partial_path(Shelf::Inner, blob.cid))
+        })();
+        match copied {
+            Ok(_) => Ok(true),
+            Err(e) if e.kind() == ErrorKind::UnexpectedEof => Ok(false),
+            Err(e) => Err(unstored(&e)),
+        }
+    }
+}
+
+fn incoming(shelves: &Shelves, suffix: &str) -> io::Result<NamedTempFile> {
+    let dir = shelves.partial_dir(Shelf::Inner);
+    tempfile::Builder::new().prefix(INCOMING).suffix(suffix).tempfile_in(dir)
+}
+
+/// Opens a regular file for import.
+pub(crate) fn open(path: &Path) -> io::Result<(File, FileStamp)> {
+    // Do not block on a FIFO that has no writer.
+    let file = OpenOptions::new().read(true).custom_flags(OFlag::O_NONBLOCK.bits()).open(path)?;
+    let metadata = file.metadata()?;
+    if !metadata.is_file() {
+        return Err(io::Error::other("it is not a file"));
+    }
+    if metadata.len() > CONTENT_BYTES_MAX {
+        return Err(io::Error::other("it exceeds 1 PiB"));
+    }
+    Ok((file, FileStamp::of(&metadata)))
+}
+
+/// A writer that counts half of its bytes, and fails once the request is cancelled.
+struct Watched<'a> {
+    inner: &'a mut blake3::Hasher,
+    import: &'a Import<'a>,
+}
+
+impl Write for Watched<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.import.advance(bytes.len() as u64 / 2)?;
+        self.inner.update(bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// A reader that copies its input to a file, and counts the other half.
+struct TeeReader<'a, R> {
+    from: BufReader<R>,
+    to: BufWriter<&'a File>,
+    import: Option<&'a Import<'a>>,
+}
+
+impl<R: Read> Read for TeeReader<'_, R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let read = self.from.read(buffer)?;
+        if let Some(import) = self.import {
+            import.advance(read as u64 / 2)?;
+        }
+        self.to.write_all(&buffer[..read])?;
+        Ok(read)
+    }
+}
+
+pub(crate) fn refusal(what: &str, why: impl ToString) -> ApiError {
+    ApiError::new(Code::Usage, format!("{what} cannot be published")).why(why.to_string())
+}
+
+pub(crate) fn being_written(what: &str, name: &str) -> ApiError {
+    let name = if name == what { "it" } else { name };
+    refusal(what, format!("{name} changed while it was being read"))
+        .hint("publish it once it is complete")
+}

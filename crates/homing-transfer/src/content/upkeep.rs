@@ -1,0 +1,56 @@
+//! The loop that looks after the store and the copies.
+
+use std::sync::Arc;
+
+use homing_system::boxed;
+use tracing::debug;
+
+use super::limits;
+use super::role::Content;
+use super::store::{self, Store};
+
+impl Content {
+    /// Removes old versions, announces what is stored, and looks after copies, until the node stops.
+    #[boxed]
+    pub async fn upkeep(self: Arc<Self>) {
+        let agent = &self.dialer.agent;
+        agent.spawn(self.clone().keep_recovering());
+        self.tidy().await;
+        let mut activity = self.dialer.fleet_activity.subscribe();
+        loop {
+            activity.mark_unchanged();
+            let had_fleet = self.has_fleet().await;
+            let began = self.mono();
+            self.announce().await;
+            let now = agent.now();
+            // Looking at a large store must not take more than a hundredth of the time.
+            let pause = limits::UPKEEP_PAUSE
+                .max(now.mono.since(began) * 100)
+                .min(limits::RECHECK_PAUSE * 10);
+            let Ok(views) = agent.query(move |agent| agent.references(now)).await else { return };
+            self.tend_own(&views);
+            self.tend_kept(views);
+            if let Err(error) = self.with_store(|store| store.collect()).await {
+                debug!(%error, "cannot remove old versions");
+            }
+            let first_fleet = async {
+                while activity.changed().await.is_ok() && !self.has_fleet().await {
+                    tokio::time::sleep(limits::SEARCH_PAUSE).await;
+                }
+            };
+            tokio::select! {
+                () = self.changed.notified() => {}
+                // The first fleet makes the store worth announcing.
+                () = first_fleet, if !had_fleet => {}
+                () = tokio::time::sleep(pause) => {}
+            }
+        }
+    }
+
+    async fn tidy(self: &Arc<Self>) {
+        let tidy = |store: &Arc<Store>| store.tidy().map_err(|e| store::unstored(&e));
+        if let Err(error) = self.with_store(tidy).await {
+            debug!(%error, "cannot tidy the content store");
+        }
+    }
+}

@@ -1,0 +1,154 @@
+//! `homing publish`: gives a reference its next version.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::Args;
+use homing_api::content::{PublishContent, PublishProgress};
+use homing_api::references::{PublishReference, Reference};
+use homing_api::{ApiError, Code, HOMING, words};
+use homing_base::reference::content_path;
+
+use super::Outcome;
+use super::content::absolute_path;
+use super::progress::Progress;
+use crate::options::whole_seconds;
+use crate::output;
+use crate::session::Session;
+
+/// Publish a file, folder or value under a signed name
+#[derive(Debug, Args)]
+#[command(after_help = help_text!("publish"))]
+pub(crate) struct PublishArgs {
+    /// The reference name: segments of a-z, 0-9 and . _ - separated by /
+    name: String,
+    /// A CID, an IPNS name, or a path that begins with /
+    #[arg(required_unless_present = "file", conflicts_with = "file")]
+    value: Option<String>,
+    /// Store a copy of this file or folder and point the reference to it
+    #[arg(long, value_name = "PATH")]
+    file: Option<PathBuf>,
+    /// Have these agents or tags keep copies, for this and later versions
+    #[arg(long, value_name = "PEER", value_delimiter = ',')]
+    keepers: Option<Vec<String>>,
+    /// How many members of each tag must have a copy [default: 2, or 1 if no other can]
+    #[arg(long, value_name = "N")]
+    copies: Option<u32>,
+    /// Publish only once the keepers have their copies on disk
+    #[arg(long)]
+    wait: bool,
+    /// How long the record stays valid without renewal [default: 7d]
+    #[arg(long, value_name = "DURATION", value_parser = whole_seconds)]
+    lifetime: Option<Duration>,
+    /// How long readers may cache the record [default: 5m]
+    #[arg(long, value_name = "DURATION", value_parser = whole_seconds)]
+    ttl: Option<Duration>,
+    /// Publish on the owner's behalf, using a file from homing ref delegate
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["keepers", "copies", "wait"])]
+    delegation: Option<PathBuf>,
+}
+
+pub(crate) async fn run(session: &Session, args: PublishArgs) -> Outcome {
+    if let Some(value) = &args.value {
+        check_value(&args.name, value)?;
+    }
+    let mut request = PublishContent::default();
+    request.name = args.name;
+    request.path = args.file.as_deref().map(absolute_path).transpose()?;
+    request.value = args.value;
+    request.lifetime_s = args.lifetime.map(|it| it.as_secs());
+    request.ttl_s = args.ttl.map(|it| it.as_secs());
+    request.keepers = args.keepers;
+    request.copies = args.copies;
+    request.wait = args.wait;
+    if let Some(file) = &args.delegation {
+        let value = stored_value(session, &request).await?;
+        let times = (args.lifetime, args.ttl);
+        return super::delegation::publish(session, file, &request.name, &value, times).await;
+    }
+    let mut progress = Progress::new();
+    let show = |now: PublishProgress| show_progress(&mut progress, now);
+    let published = session.client()?.publish_content(&request, show).await;
+    drop(progress);
+    let reference = match published {
+        Err(error) if error.code == Code::Usage && !knows_folders(session).await => {
+            publish_with_older_daemon(session, request).await?
+        }
+        published => published?,
+    };
+    super::reference::show(session, &reference)
+}
+
+/// Refuses a local path, which readers would get as text.
+fn check_value(name: &str, value: &str) -> Result<(), ApiError> {
+    let is_content = content_path(value).is_ok_and(|path| {
+        ["/ipfs/", "/ipns/", "/ipld/"].iter().any(|start| path.starts_with(start))
+    });
+    if is_content {
+        return Ok(());
+    }
+    if Path::new(value).exists() {
+        let path = homing_api::hint::shell_quote(value);
+        return Err(ApiError::new(Code::Usage, format!("{value} is a local path, and not a CID"))
+            .why("readers would get the text of the path, and nothing that is there")
+            .hint(format!("publish what is there: {HOMING} publish {name} --file {path}")));
+    }
+    if value.starts_with('/') {
+        output::inform(
+            "warning: this publishes the path as text, and IPFS tools only resolve paths under \
+             /ipfs, /ipns and /ipld; for a file or folder, use --file",
+        );
+    }
+    Ok(())
+}
+
+fn show_progress(progress: &mut Progress, now: PublishProgress) {
+    match now.waiting_for {
+        Some(cause) => {
+            // Nothing else changes during a wait, so a log would otherwise stay empty.
+            *progress = Progress::prompt();
+            progress.show_text(format!("waiting for a keeper: {cause}"));
+        }
+        None if now.copied_bytes > 0 => {
+            progress.show_text(format!("{} sent to keepers", words::bytes(now.copied_bytes)));
+        }
+        None => progress.show(now.stored_bytes, now.size_bytes),
+    }
+}
+
+/// Returns whether the daemon is of a version that has folders and keepers of content.
+pub(super) async fn knows_folders(session: &Session) -> bool {
+    let Ok(client) = session.client() else { return true };
+    let path = homing_api::operations::CONTENT_PUBLISH;
+    client
+        .openapi()
+        .await
+        .map_or(true, |document| document.get("paths").is_some_and(|all| all.get(path).is_some()))
+}
+
+async fn publish_with_older_daemon(
+    session: &Session,
+    request: PublishContent,
+) -> Result<Reference, ApiError> {
+    let is_folder = request.path.as_ref().is_some_and(|path| Path::new(path).is_dir());
+    if is_folder || request.wait || request.copies.is_some() {
+        return Err(ApiError::new(
+            Code::Usage,
+            "the running daemon is too old for folders, --wait and --copies",
+        )
+        .hint(format!("start this version: {HOMING} restart")));
+    }
+    let value = stored_value(session, &request).await?;
+    let PublishContent { name, lifetime_s, ttl_s, keepers, .. } = request;
+    session
+        .client()?
+        .publish_reference(&PublishReference { name, value, lifetime_s, ttl_s, keepers })
+        .await
+}
+
+/// Stores the request's file for good, if it has one, and returns the value to publish.
+async fn stored_value(session: &Session, request: &PublishContent) -> Result<String, ApiError> {
+    let Some(path) = &request.path else { return Ok(request.value.clone().unwrap_or_default()) };
+    let cid = session.client()?.add_content(path.clone()).await?.cid;
+    Ok(if Path::new(path).is_dir() { format!("/ipfs/{cid}/") } else { cid.to_string() })
+}
