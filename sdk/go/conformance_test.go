@@ -44,7 +44,9 @@ func TestConformance(t *testing.T) {
 	var s suite
 	check(t, convert(json.RawMessage(must(os.ReadFile("../conformance/cases.json"))(t)), &s))
 	mesh, traffic, files := homingtest.New(t), new(recording), object{}
-	variables := object{"files": files}
+	source := t.TempDir()
+	folders := object{"source": source, "absent": filepath.Join(t.TempDir(), "absent")}
+	variables := object{"files": files, "folders": folders}
 	for _, name := range s.Agents {
 		client := mesh.Add(name).Client
 		showLogsOnFailure(t, mesh.Agent(name))
@@ -57,7 +59,7 @@ func TestConformance(t *testing.T) {
 		mesh.Trust(names[0], names[1])
 	}
 	for name, text := range s.Files {
-		path := filepath.Join(t.TempDir(), name)
+		path := filepath.Join(source, name)
 		check(t, os.WriteFile(path, []byte(text), 0o600))
 		files[name] = path
 	}

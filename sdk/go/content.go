@@ -9,7 +9,7 @@ import (
 	"agent.internal/homing/internal/sse"
 )
 
-// AddContent stores a copy of a file and serves it to trusted peers.
+// AddContent stores a copy of a file or folder and serves it to trusted peers.
 func (c *Client) AddContent(ctx context.Context, path string) (AddedContent, error) {
 	return post[AddedContent](ctx, c, "/v1/content", AddContentRequest{Path: absolute(path)})
 }
@@ -24,30 +24,48 @@ func (c *Client) RemoveContent(ctx context.Context, cid string) (Done, error) {
 	return post[Done](ctx, c, "/v1/content/rm", RemoveContentRequest{CID: cid})
 }
 
+// PublishContent stores a file or folder as the next version of a reference, calling progress along
+// the way unless it is nil. With Wait, the version is published only once its keepers have it.
+func (c *Client) PublishContent(
+	ctx context.Context, request PublishContent, progress func(PublishProgress),
+) (Reference, error) {
+	request.Path = absolute(request.Path)
+	return follow[Reference](ctx, c, "/v1/content/publish", request, progress)
+}
+
 // FetchContent downloads and verifies content, calling progress along the way unless it is nil.
-// After an interruption, another call continues from the bytes that have arrived.
+// A folder replaces the directory FolderTo. After an interruption, another call continues from the
+// bytes that have arrived.
 func (c *Client) FetchContent(
 	ctx context.Context, request FetchRequest, progress func(FetchProgress),
 ) (fetched Fetched, err error) {
-	body, err := c.open(ctx, http.MethodPost, "/v1/content/fetch", request)
+	request.FolderTo = absolute(request.FolderTo)
+	return follow[Fetched](ctx, c, "/v1/content/fetch", request, progress)
+}
+
+// follow reports the progress of a long operation, and returns its result.
+func follow[Result, Progress any](
+	ctx context.Context, c *Client, path string, request any, progress func(Progress),
+) (result Result, err error) {
+	body, err := c.open(ctx, http.MethodPost, path, request)
 	if err != nil {
-		return fetched, err
+		return result, err
 	}
 	defer body.Close()
 	for events := sse.NewReader(body); ; {
 		switch event, err := events.Next(); {
 		case err != nil:
-			return fetched, c.socketError(ctx, err)
+			return result, c.socketError(ctx, err)
 		case event.Name == "done":
-			err = decode(event.Data, &fetched)
-			return fetched, err
+			err = decode(event.Data, &result)
+			return result, err
 		case event.Name == "error":
 			failure := new(Error)
-			return fetched, cmp.Or[error](decode(event.Data, failure), failure)
+			return result, cmp.Or[error](decode(event.Data, failure), failure)
 		case event.Name == "progress" && progress != nil:
-			var update FetchProgress
+			var update Progress
 			if err := decode(event.Data, &update); err != nil {
-				return fetched, err
+				return result, err
 			}
 			progress(update)
 		}

@@ -331,7 +331,7 @@ const (
 	ReferenceStateExpired ReferenceState = "expired"
 	// The owner has withdrawn the reference.
 	ReferenceStateWithdrawn ReferenceState = "withdrawn"
-	// The reference is kept for another agent but has not been found yet.
+	// The reference is kept for another agent, but it or its content has not been found yet.
 	ReferenceStateUnknown ReferenceState = "unknown"
 )
 

@@ -15,7 +15,7 @@ type AckRequest struct {
 
 // AddContentRequest is the request body of POST /v1/content.
 type AddContentRequest struct {
-	// The absolute path.
+	// The absolute path of a file or folder.
 	Path string `json:"path"`
 }
 
@@ -896,6 +896,8 @@ type ExposeRequest struct {
 	AllowRoots bool `json:"allow_roots,omitzero"`
 	// Whether each caller stays with one member of a tag, and is told when its session is lost.
 	Sticky bool `json:"sticky,omitzero"`
+	// What the service speaks, mcp or a2a, so that a search by protocol finds it.
+	Protocol string `json:"protocol,omitzero"`
 }
 
 // Exposed is the result of exposing a service.
@@ -966,6 +968,10 @@ type FetchRequest struct {
 	From []string `json:"from,omitzero"`
 	// The largest size to accept.
 	MaxSizeBytes uint64 `json:"max_size_bytes,omitzero"`
+	// The absolute path of the directory that the content replaces if it is a folder.
+	FolderTo string `json:"folder_to,omitzero"`
+	// Whether the folder may replace files in that directory that no fetch has put there.
+	Force bool `json:"force,omitzero"`
 }
 
 // Fetched is the done event of a fetch: the content is complete and verified.
@@ -986,6 +992,10 @@ type Fetched struct {
 	ElapsedMs uint64 `json:"elapsed_ms"`
 	// Whether the content was new to this agent.
 	Changed bool `json:"changed"`
+	// The number of files, if it is a folder. path is then folder_to, or else its manifest.
+	Files *uint64 `json:"files,omitzero"`
+	// Whether the reference's owner has not answered, so that a later version may exist.
+	Unconfirmed bool `json:"unconfirmed,omitzero"`
 }
 
 // FindRequest is the request body of POST /v1/find. All fields are optional; without a query,
@@ -1672,7 +1682,7 @@ type KeepRequest struct {
 type Keeper struct {
 	// The identity of the peer.
 	Peer PeerSummary `json:"peer"`
-	// When the keeper's copy expires; unset until the keeper confirms.
+	// When the keeper's record expires; unset unless it has the latest version with its content.
 	HoldsUntil time.Time `json:"holds_until,omitzero"`
 	// Whether trust is mutual, as required for a keeper.
 	Trusted bool `json:"trusted"`
@@ -2252,12 +2262,45 @@ type PublishCardRequest struct {
 	URL string `json:"url,omitzero"`
 }
 
+// PublishContent is the request body of POST /v1/content/publish, which needs either a path or
+// a value.
+type PublishContent struct {
+	// The name of the reference, such as planner/checkpoint.
+	Name string `json:"name"`
+	// The absolute path of a file or folder, which is stored as the next version.
+	Path string `json:"path,omitzero"`
+	// A CID, an IPNS name or a content path.
+	Value string `json:"value,omitzero"`
+	// How long the record is valid without renewal; unset keeps the previous value or the default.
+	LifetimeS uint64 `json:"lifetime_s,omitzero"`
+	// How long readers may cache the record; unset keeps the previous value or five minutes.
+	TTLS uint64 `json:"ttl_s,omitzero"`
+	// The agents and tags that keep copies; unset keeps the previous list.
+	Keepers []string `json:"keepers,omitzero"`
+	// How many members of each tag must have a copy; without it, two do if they can.
+	Copies int `json:"copies,omitzero"`
+	// Whether to sign the version, and to respond, only once the keepers have it on disk.
+	Wait bool `json:"wait,omitzero"`
+}
+
 // PublishEvidenceRequest is the request body of POST /v1/attestation.
 type PublishEvidenceRequest struct {
 	// Withdraws the published evidence and the software statement.
 	Off bool `json:"off,omitzero"`
 	// A signed software statement to present from now on, in base64.
 	Software string `json:"software,omitzero"`
+}
+
+// PublishProgress is the progress event of a publication.
+type PublishProgress struct {
+	// The bytes that have been stored so far.
+	StoredBytes uint64 `json:"stored_bytes"`
+	// The size of the file or folder.
+	SizeBytes uint64 `json:"size_bytes"`
+	// The bytes that have been sent to keepers so far.
+	CopiedBytes uint64 `json:"copied_bytes"`
+	// Why a keeper has to be tried again.
+	WaitingFor string `json:"waiting_for,omitzero"`
 }
 
 // PublishReference is the request body of POST /v1/references.
@@ -2270,7 +2313,7 @@ type PublishReference struct {
 	LifetimeS uint64 `json:"lifetime_s,omitzero"`
 	// How long readers may cache the record; unset keeps the previous value or five minutes.
 	TTLS uint64 `json:"ttl_s,omitzero"`
-	// The trusted peers asked to keep announcing the reference; unset keeps the previous list.
+	// The agents and tags that keep the reference and its content; unset keeps the previous list.
 	Keepers []string `json:"keepers,omitzero"`
 }
 

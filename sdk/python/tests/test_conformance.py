@@ -34,7 +34,9 @@ def variables(mesh: Mesh, tmp_path_factory: pytest.TempPathFactory) -> dict[str,
     for name, text in SUITE["files"].items():
         (folder / name).write_text(text, "utf-8")
     files = {name: str(folder / name) for name in SUITE["files"]}
-    return {"files": files} | {agent.name: agent.run("api", "/v1/info") for agent in mesh}
+    folders = {"source": str(folder), "absent": str(tmp_path_factory.mktemp("out") / "absent")}
+    agents = {agent.name: agent.run("api", "/v1/info") for agent in mesh}
+    return {"files": files, "folders": folders} | agents
 
 
 @pytest.mark.parametrize("case", SUITE["cases"], ids=lambda case: case["name"])

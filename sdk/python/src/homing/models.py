@@ -146,6 +146,7 @@ __all__ = [
     "Pong",
     "Presence",
     "Protocol",
+    "PublishProgress",
     "Published",
     "PublishedCard",
     "PublishedEvidence",
@@ -1325,6 +1326,11 @@ class Fetched(Model):
     """How long it took, in milliseconds."""
     changed: bool
     """Whether the content was new to this agent."""
+    files: int | None = None
+    """The number of files, if it is a folder. `path` is then `folder_to`, or else its
+    manifest."""
+    unconfirmed: bool = False
+    """Whether the reference's owner has not answered, so that a later version may exist."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -2015,7 +2021,8 @@ class Keeper(Model):
     peer: PeerSummary
     """The identity of the peer."""
     holds_until: datetime | None = None
-    """When the keeper's copy expires; `None` until the keeper confirms."""
+    """When the keeper's record expires; `None` unless it has the latest version with its
+    content."""
     trusted: bool
     """Whether trust is mutual, as required for a keeper."""
 
@@ -2598,6 +2605,21 @@ class Pong(Model):
     """The measured round-trip time."""
     path: Path
     """The path that the answer took."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class PublishProgress(Model):
+    """The `progress` event of a publication."""
+
+    schema = "homing.publish_progress/v1"
+    stored_bytes: int
+    """The bytes that have been stored so far."""
+    size_bytes: int
+    """The size of the file or folder."""
+    copied_bytes: int
+    """The bytes that have been sent to keepers so far."""
+    waiting_for: str | None = None
+    """Why a keeper has to be tried again."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)

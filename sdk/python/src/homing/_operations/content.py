@@ -1,13 +1,14 @@
-"""Files stored by hash, and the references that point to them."""
+"""Files and folders stored by hash, and the references that point to them."""
 
 from __future__ import annotations
 
 import contextlib
 import inspect
 from collections.abc import Callable, Iterable
+from typing import Any
 
 from .. import models
-from .._api import get, post
+from .._api import Request, get, post
 from .base import (
     FilePath,
     Operations,
@@ -25,7 +26,7 @@ class ContentOperations(Operations):
         return await self._call(models.ContentList, get("/v1/content"))
 
     async def add_content(self, path: FilePath) -> models.AddedContent:
-        """Stores a copy of a file and serves it to trusted peers."""
+        """Stores a copy of a file or folder and serves it to trusted peers."""
         return await self._call(models.AddedContent, post("/v1/content", path=absolute(path)))
 
     async def remove_content(self, cid: str) -> models.Done:
@@ -91,27 +92,76 @@ class ContentOperations(Operations):
         request = get("/v1/references/export", reference=reference)
         return await self._call(models.ReferenceRecord, request)
 
+    async def publish_content(
+        self,
+        name: str,
+        path: FilePath,
+        *,
+        keepers: Iterable[Peer] | None = None,
+        copies: int | None = None,
+        wait: bool = False,
+        lifetime: float | None = None,
+        ttl: float | None = None,
+        progress: Callable[[models.PublishProgress], object] | None = None,
+    ) -> models.Reference:
+        """Stores a file or folder as the next version of a reference.
+
+        `keepers` are agents or tags that keep copies; omitted, they stay the same. With `wait`, the
+        version is published only once they have it on disk.
+        """
+        request = post(
+            "/v1/content/publish",
+            name=name,
+            path=absolute(path),
+            keepers=peers(keepers),
+            copies=copies,
+            wait=wait or None,
+            lifetime_s=seconds(lifetime),
+            ttl_s=seconds(ttl),
+        )
+        done = await self._report_progress(request, models.PublishProgress.from_json, progress)
+        return models.Reference.from_json(done)
+
     async def fetch_content(
         self,
         what: str,
         *,
+        folder_to: FilePath | None = None,
+        force: bool = False,
         from_: Iterable[Peer] = (),
         max_size_bytes: int | None = None,
         progress: Callable[[models.FetchProgress], object] | None = None,
     ) -> models.Fetched:
         """Downloads and verifies a CID or reference, trying the peers in `from_` first.
 
-        Calling it again resumes an interrupted download. Do not modify the file at `path`.
+        A folder replaces the directory `folder_to`; `force` lets it replace files there that no
+        fetch has written. A file stays at `path` in the store, and must not be modified. Calling
+        this again resumes an interrupted download.
         """
         request = post(
-            "/v1/content/fetch", what=what, from_=peers(from_), max_size_bytes=max_size_bytes
+            "/v1/content/fetch",
+            what=what,
+            from_=peers(from_),
+            max_size_bytes=max_size_bytes,
+            folder_to=None if folder_to is None else absolute(folder_to),
+            force=force or None,
         )
+        done = await self._report_progress(request, models.FetchProgress.from_json, progress)
+        return models.Fetched.from_json(done)
+
+    async def _report_progress(
+        self,
+        request: Request,
+        parse: Callable[[Any], Any],
+        progress: Callable[[Any], object] | None,
+    ) -> Any:
+        """Reports the progress of a long operation, and returns its result."""
         with contextlib.closing(await self._api.open(request)) as connection:
             while True:
                 name, data = await connection.event()
                 if name == "done":
-                    return models.Fetched.from_json(data)
+                    return data
                 if name == "progress" and progress:
-                    result = progress(models.FetchProgress.from_json(data))
+                    result = progress(parse(data))
                     if inspect.isawaitable(result):
                         await result

@@ -35,17 +35,19 @@ class DiscoveryOperations(Operations):
         tags: Iterable[str] = (),
         skills: Iterable[str] = (),
         protocols: Iterable[str] = (),
+        services: Iterable[str] = (),
         fleet: str | None = None,
         limit: int | None = None,
         timeout: float | None = None,
     ) -> models.Found:
-        """Searches for agents that have all the tags and skills, and one of the protocols."""
+        """Searches for agents with all the tags, skills and services, and one of the protocols."""
         request = post(
             target("/v1/find", fleet=fleet),
             query=query,
             tags=strings(tags),
             skills=strings(skills),
             protocols=strings(protocols),
+            services=strings(services) or None,
             limit=limit,
             timeout_ms=milliseconds(timeout),
         )

@@ -187,6 +187,7 @@ class Client(_client.Identity):
     take_reference = blocking(Async.take_reference)
     reference_history = blocking(Async.reference_history)
     export_reference = blocking(Async.export_reference)
+    publish_content = blocking(Async.publish_content)
     fetch_content = blocking(Async.fetch_content)
 
     fleets = blocking(Async.fleets)
