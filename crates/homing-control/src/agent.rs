@@ -103,12 +103,16 @@ impl AgentHandle {
         if !matches!(failure, Failure::NotFound { what, .. } if what.parse::<Name>().is_ok()) {
             return error;
         }
-        let listings = self.query(|agent| {
+        let names = self.query(|agent| {
             let state = agent.fleet_state();
             let ledgers = state.ids(None).filter_map(|id| state.ledger(id));
-            ledgers.map(|it| format!("{HOMING} fleet members {}", it.name())).collect::<Vec<_>>()
+            ledgers.map(|ledger| ledger.name().to_string()).collect::<Vec<_>>()
         });
-        match listings.await.unwrap_or_default().as_slice() {
+        // Only the task that serves the request knows how its caller spells the program.
+        let names = names.await.unwrap_or_default();
+        let listings: Vec<_> =
+            names.iter().map(|name| format!("{HOMING} fleet members {name}")).collect();
+        match listings.as_slice() {
             [] => error,
             listings => error.hint(format!("check the name: {}", listings.join("; or: "))),
         }

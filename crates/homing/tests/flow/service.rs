@@ -92,10 +92,11 @@ fn hints_for_a_second_agent_name_its_home() {
     let home = second.dir().to_str().unwrap();
     for (command, hint) in [
         ("fleet list", "fleet create"),
+        ("ping nobody", "up --peer TICKET; on that peer, `homing info --ticket`"),
         ("fleet create research", "fleet policy edit research"),
         ("fleet create staging", "fleet invite staging"),
         ("attest status", "attest"),
-        ("ping nobody", "up --peer TICKET; on that peer, `homing info --ticket`"),
+        ("ping nobody", "fleet members research"),
         ("audit prove 1000000", "audit log"),
     ] {
         let args: Vec<_> = command.split(' ').chain(["--home", home, "-o", "table"]).collect();
@@ -114,7 +115,7 @@ fn hints_name_the_home_only_for_this_agent_and_for_a_caller_that_needs_it() {
     let hint = |error: serde_json::Value| error["hint"].as_str().unwrap().to_owned();
 
     let unnamed = hint(home.failure(&["ping", "nobody"]));
-    assert!(unnamed.contains("homing up --peer") && !unnamed.contains("--home"), "{unnamed}");
+    assert_eq!(unnamed, "check the name: homing fleet members research");
     std::fs::remove_file(home.path("fleets/research/key.json")).unwrap();
     let elsewhere = hint(other.failure(&["fleet", "invite", "research", "--home", dir]));
     assert!(elsewhere.ends_with("there: homing fleet delegate NAME"), "{elsewhere}");
