@@ -93,6 +93,7 @@ async fn no_operation_ignores_a_query_parameter_or_a_property() {
         let body = match operation.request {
             Some("TestPolicy") => r#"{"surplus":1,"from":"a","to":"b","service":"c"}"#,
             Some("ExposeRequest") => r#"{"surplus":1,"target":{"kind":"url","url":"http://a"}}"#,
+            Some("FetchRequest") => r#"{"surplus":1,"what":"a"}"#,
             _ => r#"{"surplus":1,"peer":"nobody"}"#,
         };
         let error = refusal(method, &path, Some(body)).await;
