@@ -237,7 +237,9 @@ impl History {
                 // These are the refusals of a request that makes no sense, such as extending a
                 // revoked invitation.
                 let is_pointless = [Code::NotFound, Code::InvitationInvalid].contains(&error.code);
-                let is_excused = !lead.is_zero() || !is_reachable || is_pointless;
+                // The relay still lists a member whose removal has not been published yet.
+                let is_removed = self.promises.removed.contains(&host) && self.has_unpublished;
+                let is_excused = !lead.is_zero() || !is_reachable || is_pointless || is_removed;
                 self.note(format!("  refused: {error}: {:?}", error.why));
                 self.check(is_excused, "the key cannot sign");
             }
