@@ -115,7 +115,7 @@ impl Node {
         let own = self.info().await?;
         let agents = peers.map(|peer| (peer.name, peer.node_id)).chain([(own.name, own.node_id)]);
         let agents = agents.filter_map(|(name, id)| Some((name?.to_string(), id.to_string())));
-        let references = self.references().await?.references.into_iter();
+        let references = self.known_references().await?.references.into_iter();
         let mut names = agents.chain(references.filter_map(|r| Some((r.reference, r.ipns?))));
         Ok(match names.find(|(name, _)| name == subject) {
             Some((_, id)) => id,

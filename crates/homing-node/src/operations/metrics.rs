@@ -253,7 +253,7 @@ impl Node {
 
     /// Writes metrics for owned and kept references. Their names need no escaping.
     async fn reference_metrics(&self, text: &mut Text) -> Result<(), ApiError> {
-        let list = self.references().await?.references;
+        let list = self.known_references().await?.references;
         let (own, kept): (Vec<_>, Vec<_>) = list.iter().partition(|r| r.own);
         text.gauge("references", "References of this agent.", own.len());
         text.gauge("references_kept", "References kept alive for others.", kept.len());

@@ -26,6 +26,8 @@ use crate::node::Node;
 const OWNER_LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest wait for a link to a reference's owner, before its keepers are asked instead.
 const OWNER_LINK_MAX: Duration = Duration::from_secs(3);
+/// How long a listing waits for references that keepers may return after a move.
+const RECOVERY_WAIT_MAX: Duration = Duration::from_secs(2);
 /// The retry interval for `references.keep` entries whose owner is not found yet.
 const KEEP_RETRY: Duration = Duration::from_secs(30);
 /// Time allowed for checking the IPNS name after resolving `OWNER/NAME`.
@@ -152,12 +154,20 @@ impl Node {
     /// # Errors
     /// If the agent has stopped.
     pub async fn references(&self) -> Result<ReferenceList, ApiError> {
-        self.shared.content.recover().await;
+        let content = &self.shared.content;
+        if content.has_fleet().await {
+            let _ = tokio::time::timeout(RECOVERY_WAIT_MAX, content.recover()).await;
+        }
         let now = self.now();
-        let views = self.query(move |agent| agent.references(now)).await?;
-        self.shared.content.count_copies(&views).await;
+        content.count_copies(&self.query(move |agent| agent.references(now)).await?).await;
+        self.known_references().await
+    }
+
+    /// Works like [`Self::references`] without asking the network.
+    pub(super) async fn known_references(&self) -> Result<ReferenceList, ApiError> {
+        let now = self.now();
         let mut references = Vec::new();
-        for view in views {
+        for view in self.query(move |agent| agent.references(now)).await? {
             references.push(self.reference_of(&view).await?);
         }
         self.shared.agent.saved(Subject::OwnReferences).await?;
