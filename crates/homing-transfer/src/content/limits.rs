@@ -99,6 +99,8 @@ pub(super) const PART_BYTES_FULL: u64 = 96 << 10;
 pub(super) const INLINE_BYTES_MAX: u64 = 64 << 10;
 /// In a folder with fewer files, each is content of its own, so no unchanged byte travels again.
 pub(super) const INLINE_FROM_FILES: u64 = 256;
+/// The destinations whose files are remembered as fetched, the latest first.
+pub(super) const DESTINATIONS_MAX: usize = 256;
 
 // Versions and keepers
 

@@ -129,7 +129,8 @@ impl Content {
     /// Lists the stored content, with the space that it uses and may use.
     pub async fn kept_content(self: &Arc<Self>) -> Result<ContentList, ApiError> {
         self.with_store(|store| {
-            store.collect()?;
+            // A full disk must not keep its user from seeing what fills it.
+            let _ = store.collect();
             let items = store.list();
             let used_bytes = store.recount();
             Ok(ContentList { schema: Schema::new(), items, used_bytes, max_bytes: store.max_bytes })

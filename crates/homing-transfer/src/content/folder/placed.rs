@@ -15,6 +15,7 @@ use homing_base::ContentId;
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 
+use crate::content::limits::DESTINATIONS_MAX;
 use crate::content::store::shelves::{FileStamp, Shelf, Shelves, id_of};
 
 /// One version of a folder, as it was written.
@@ -70,7 +71,21 @@ impl Placed {
             let _ = std::os::unix::fs::chown(path, Some(owner.uid()), Some(owner.gid()));
         }
         swap()?;
-        std::fs::rename(next, present)
+        std::fs::rename(&next, present)?;
+        forget_oldest(dir);
+        Ok(())
+    }
+}
+
+/// Bounds the records, for a job that fetches into a new directory each time.
+fn forget_oldest(dir: &Path) {
+    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
+    let dated =
+        entries.filter_map(|entry| Some((entry.metadata().ok()?.modified().ok()?, entry.path())));
+    let mut dated: Vec<_> = dated.collect();
+    dated.sort_unstable();
+    for (_, path) in dated.into_iter().rev().skip(DESTINATIONS_MAX) {
+        let _ = std::fs::remove_file(path);
     }
 }
 

@@ -253,11 +253,16 @@ impl Content {
     fn record(&self, version: &Version, outcome: Outcome, unasked: &BTreeSet<NodeId>) {
         let Some(reference) = &version.reference else { return };
         let now = self.mono();
-        let held = Held { value: value_of(version), ends: reference.record.ends(), confirmed: now };
+        let held = Held {
+            value: value_of(version),
+            sequence: reference.record.sequence,
+            ends: reference.record.ends(),
+            confirmed: now,
+        };
         let is_withdrawn = reference.is_withdrawn();
         self.copies.with(&version.name, |it| {
             // The upkeep of an earlier version must not hide the copies of a later one.
-            let is_later = |other: &Held| other.value != held.value && other.ends > held.ends;
+            let is_later = |other: &Held| other.sequence > held.sequence;
             if it.keepers.values().flatten().any(is_later) {
                 return;
             }

@@ -27,6 +27,7 @@ pub(super) struct Placement {
 #[derive(Clone, Debug)]
 pub(super) struct Held {
     pub value: String,
+    pub sequence: u64,
     pub ends: Wall,
     pub confirmed: Mono,
 }

@@ -174,8 +174,11 @@ fn a_lost_copy_is_not_counted_and_is_replaced_even_without_the_publisher() {
 fn a_copy_that_its_keeper_has_removed_is_made_again() {
     let lab = Lab::new();
     let store = lab.member("store", "store");
-    let published = lab.publish(1, &["--keepers", "store"]);
+    lab.publish(1, &["--keepers", "store"]);
     until("the copy is made without waiting", || listed_holders(&lab.trainer) == ["store"]);
+    // This version ends earlier than the one before it.
+    let published = lab.publish(2, &["--lifetime", "1h", "--wait"]);
+    assert_eq!(holders(&published), ["store"]);
     let cid = text(&published["value"]).replace("/ipfs/", "").replace('/', "");
     assert_eq!(store.json(&["content", "rm", &cid])["changed"], true);
     until("the copy is back", || has_whole(&store, &published));
