@@ -585,3 +585,19 @@ async fn a_restored_backup_does_not_sign_an_overruled_change_from_a_fast_clock_a
     history.restore();
     history.audit().await;
 }
+
+#[tokio::test]
+async fn a_removal_that_waits_for_the_relay_is_not_folded_under_a_fast_clock() {
+    let mut history = History::begin(1).await;
+    history.audit().await;
+    world::with(|world| world.stop(RELAY));
+    history.laptop().remove_all(None, &[id_of(1)]).await.unwrap();
+    history.promises.removed.insert(1);
+    history.promises.members.clear();
+
+    world::with(|world| world.signer_lead = DAY * 30);
+    let refused = history.laptop().compact(&CompactFleet::default()).await.unwrap_err();
+    assert_eq!(refused.code, Code::PeerOffline);
+    world::with(|world| world.signer_lead = Duration::ZERO);
+    history.audit().await;
+}
