@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use homing_base::NodeId;
+use homing_base::{NodeId, StatementKind};
 use homing_core::io::{Answer, Command, TrustState};
 use homing_core::view::PeerView;
 
@@ -88,6 +88,25 @@ impl Mesh {
             let Some(other) = pair.peer_of(a) else { continue };
             let held = disk.statements.contains_key(&(me, self.identities[other.0].node_id));
             pair.ended |= !held;
+        }
+    }
+
+    /// Models the trust floor for an agent that is about to lose its store: a peer that has missed
+    /// the grant that was reissued after a revocation can only return a void one.
+    pub(super) fn void_what_was_not_reissued(&mut self, a: AgentIx) {
+        let me = self.id(a);
+        let statements = |agent: AgentIx| {
+            let disk = self.homes.get(&(agent, self.identities[agent.0].host));
+            disk.map(|disk| &disk.statements)
+        };
+        let own = statements(a).into_iter().flatten().filter(|((from, _), _)| *from == me);
+        let revocations = own.filter(|(_, statement)| statement.kind == StatementKind::Revoke);
+        let Some(floor) = revocations.map(|(_, statement)| statement.issued).max() else { return };
+        for pair in &mut self.pairs {
+            let Some(other) = pair.peer_of(a) else { continue };
+            let key = (me, self.identities[other.0].node_id);
+            let copy = statements(other).and_then(|held| held.get(&key));
+            pair.ended |= copy.is_some_and(|copy| copy.issued < floor);
         }
     }
 

@@ -84,6 +84,7 @@ impl Mesh {
         self.wiped.insert(agent);
         // Undelivered revocations are lost with the store.
         self.pairs.retain(|pair| !(pair.ended && pair.peer_of(agent).is_some()));
+        self.void_what_was_not_reissued(agent);
         self.move_to_new_ip(agent, kind, MovedState::IdentityOnly);
     }
 
