@@ -1,0 +1,124 @@
+//! Short histories in which a host could be locked out, or a change lost.
+
+use super::*;
+
+#[tokio::test]
+async fn a_host_that_moves_and_restarts_while_the_relay_is_down_gets_its_membership_back() {
+    for upkeep in ["handover", "close", "retag"] {
+        let mut history = History::begin(1).await;
+        let laptop = history.laptop();
+        laptop.trust_relays(None, None).await.unwrap();
+        history.audit().await;
+        let host = if upkeep == "handover" { history.next_host } else { 1 };
+        let invitation = history.hosts[&1].to_string();
+        let mut assignment = AssignMember::default();
+        assignment.member = id_of(host);
+        assignment.tags = Some(vec!["other".to_owned()]);
+        match upkeep {
+            "handover" => history.replace_administrator(&laptop, 0).await.unwrap(),
+            "close" => laptop.close(&CloseInvitation { fleet: None, invitation }).await.unwrap(),
+            _ => laptop.assign(&assignment).await.unwrap(),
+        };
+        history.audit().await;
+        let terms = || world::with(|world| world.view(host)?.membership.map(|it| it.tags.clone()));
+        let before = terms().unwrap();
+
+        world::with(|world| world.stop(RELAY));
+        world::with(|world| world.wipe(host));
+        for _ in 0..2 {
+            world::with(|world| world.pass(Duration::from_secs(5)));
+            history.boot(host);
+        }
+        history.audit().await;
+        history.check(world::with(|world| world.is_member(host)), upkeep);
+        assert_eq!(terms(), Some(before), "{upkeep}");
+    }
+}
+
+#[tokio::test]
+async fn a_second_token_for_the_same_tags_warns_that_it_undoes_a_retag() {
+    let history = History::begin(1).await;
+    let laptop = history.laptop();
+    let tags = history.hosts[&1].invitation().tags.iter().map(ToString::to_string).collect();
+    let request = InviteRequest { tags, ..Default::default() };
+    let warns = async || {
+        laptop.invite(&request).await.unwrap();
+        laptop.take_delivery().notes.iter().any(|note| note.contains("retagged member"))
+    };
+    assert!(!warns().await);
+    let mut assignment = AssignMember::default();
+    assignment.member = id_of(1);
+    assignment.tags = Some(vec!["other".to_owned()]);
+    laptop.assign(&assignment).await.unwrap();
+    assert!(warns().await);
+}
+
+#[tokio::test]
+async fn a_host_whose_later_token_has_ended_in_its_absence_can_be_retagged() {
+    let mut history = History::begin(1).await;
+    let laptop = history.laptop();
+    laptop.trust_relays(None, None).await.unwrap();
+    history.audit().await;
+    let request = InviteRequest { lifetime_s: Some(10 * 86_400), ..Default::default() };
+    let short: Token = laptop.invite(&request).await.unwrap().token.parse().unwrap();
+    world::with(|world| {
+        world.join(1, &short);
+        world.stop(1);
+        world.pass(DAY * 20);
+    });
+    let mut assignment = AssignMember::default();
+    assignment.member = id_of(1);
+    assignment.tags = Some(vec!["other".to_owned()]);
+    laptop.assign(&assignment).await.unwrap();
+    history.promises.tags.insert(1, "other".parse().unwrap());
+    history.audit().await;
+    assert!(history.promises.members.contains_key(&1));
+}
+
+#[tokio::test]
+async fn a_restored_backup_does_not_sign_an_overruled_change_from_a_fast_clock_again() {
+    let mut history = History::begin(1).await;
+    history.audit().await;
+    let policy = |port| {
+        let rule = format!("[[rule]]\nfrom = '*'\nto = '*'\nservices = [{port}]");
+        SetPolicy { fleet: None, policy: format!("default = 'deny'\n{rule}") }
+    };
+    for port in 10..14 {
+        history.laptop().set_policy(&policy(port)).await.unwrap();
+    }
+    world::with(|world| world.stop(RELAY));
+    world::with(|world| world.signer_lead = DAY * 30);
+    history.laptop().set_policy(&policy(1)).await.unwrap();
+    history.laptop().remove_all(None, &[id_of(1)]).await.unwrap();
+    world::with(|world| world.signer_lead = Duration::ZERO);
+    world::with(|world| world.pass(Duration::from_secs(60)));
+    history.laptop().rotate(None).await.unwrap();
+    history.back_up();
+    history.promises.policy = Some(1);
+    history.promises.removed.insert(1);
+    history.promises.members.clear();
+    history.audit().await;
+
+    history.laptop().set_policy(&policy(2)).await.unwrap();
+    history.laptop().readmit(&ReadmitMember { fleet: None, member: id_of(1) }).await.unwrap();
+    history.promises.policy = Some(2);
+    history.promises.removed.clear();
+    history.restore();
+    history.audit().await;
+}
+
+#[tokio::test]
+async fn a_removal_that_waits_for_the_relay_is_not_folded_under_a_fast_clock() {
+    let mut history = History::begin(1).await;
+    history.audit().await;
+    world::with(|world| world.stop(RELAY));
+    history.laptop().remove_all(None, &[id_of(1)]).await.unwrap();
+    history.promises.removed.insert(1);
+    history.promises.members.clear();
+
+    world::with(|world| world.signer_lead = DAY * 30);
+    let refused = history.laptop().compact(&CompactFleet::default()).await.unwrap_err();
+    assert_eq!(refused.code, Code::PeerOffline);
+    world::with(|world| world.signer_lead = Duration::ZERO);
+    history.audit().await;
+}
