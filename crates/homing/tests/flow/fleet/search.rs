@@ -275,10 +275,13 @@ fn a_registry_shows_outsiders_only_the_published_members() {
         ("/v1/search", Some(json!({"federated": true, "enrich": true}))),
         ("/search", Some(json!({"query": {"text": "contracts"}}))),
     ];
+    // The foreigner's first record is public, because it precedes its fleet. A signed record is
+    // base64, in which a short word can occur by chance.
+    let secrets = [id.as_str(), "gpu-1", r#""gpu""#, "tag:gpu", "Translates", r#""other""#];
     for (target, body) in reads.map(|target| (target, None)).into_iter().chain(searches) {
         let by_proxy = registry.ask(OUTSIDER, target, body.clone());
         for answer in [by_proxy, exchange(tunnel(&friend), "", target, body)] {
-            let tells = [id.as_str(), "gpu", "Translates"].iter().any(|it| answer.contains(it));
+            let tells = secrets.iter().any(|it| answer.contains(it));
             assert!(answer.starts_with("HTTP/1.0 200") && !tells, "{target}: {answer}");
         }
     }
