@@ -8,7 +8,7 @@ use futures_util::future::{Fuse, FusedFuture};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use homing_api::ApiError;
-use homing_base::{ContentId, Mono, Name, NodeId};
+use homing_base::{ContentId, Name, NodeId};
 use homing_streams::dialer::Callee;
 use homing_streams::streams::Stream;
 use parking_lot::Mutex;
@@ -91,12 +91,12 @@ impl<'a> Holders<'a> {
         let sources = self.sources.get_or_try_init(|| self.first_sources()).await?;
         let mut running = FuturesUnordered::new();
         let mut search = std::pin::pin!(Fuse::terminated());
-        let began = self.now();
+        let began = self.role.mono();
         let mut next_search = began.after(SEARCH_PAUSE);
         let mut fetched = self.fetched();
         let mut last_news = began;
         loop {
-            let now = self.now();
+            let now = self.role.mono();
             if self.fetched() > fetched {
                 fetched = self.fetched();
                 last_news = now;
@@ -122,11 +122,11 @@ impl<'a> Holders<'a> {
             tokio::select! {
                 Some((holder, outcome)) = running.next() => match outcome {
                     Ok(done) => {
-                        sources.lock().on_success(self.now(), &holder);
+                        sources.lock().on_success(self.role.mono(), &holder);
                         return Ok(done);
                     }
                     Err(FetchError::Fatal(error)) => return Err(error),
-                    Err(miss) => sources.lock().on_miss(self.now(), &holder, miss),
+                    Err(miss) => sources.lock().on_miss(self.role.mono(), &holder, miss),
                 },
                 listed = &mut search, if !search.is_terminated() => {
                     for (holder, reason) in listed {
@@ -284,10 +284,6 @@ impl<'a> Holders<'a> {
     fn has_served(&self, holder: &str) -> bool {
         let served = &self.tally.lock().done.from;
         holder.parse().map_or(!served.is_empty(), |id| served.contains(&id))
-    }
-
-    fn now(&self) -> Mono {
-        self.role.dialer.agent.clock.mono()
     }
 
     fn fetched(&self) -> u64 {

@@ -8,7 +8,6 @@
 //! | anything else | kept | refused, unless it is equal or the fetch is forced |
 
 use std::collections::BTreeMap;
-use std::ffi::OsStr;
 use std::fs::{File, Metadata, OpenOptions};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::ffi::OsStrExt;
@@ -20,7 +19,7 @@ use homing_api::{ApiError, Code};
 use homing_base::ContentId;
 use minicbor::bytes::ByteVec;
 
-use super::manifest::{Body, Entry, Manifest, parent, shown};
+use super::manifest::{Body, Entry, Manifest, inside, parent, shown};
 use super::placed::{Placed, PlacedFile};
 use super::staging::Staging;
 use crate::content::durable;
@@ -83,7 +82,7 @@ impl Destination {
     pub fn holds(shelves: &Shelves, path: &Path, cid: ContentId) -> bool {
         let Ok(real) = path.canonicalize() else { return false };
         let is_in_place = |(path, file): (&ByteVec, &Option<PlacedFile>)| {
-            let found = real.join(OsStr::from_bytes(path)).symlink_metadata();
+            let found = inside(&real, path).symlink_metadata();
             found.is_ok_and(|found| is_untouched(file.as_ref(), &found))
         };
         Placed::load(shelves, &real)
@@ -344,10 +343,6 @@ fn list(root: &Path) -> io::Result<Listing> {
         }
     }
     Ok(listing)
-}
-
-fn inside(root: &Path, path: &[u8]) -> PathBuf {
-    root.join(OsStr::from_bytes(path))
 }
 
 fn hash(path: &Path) -> io::Result<ContentId> {

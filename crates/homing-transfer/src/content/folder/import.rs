@@ -2,7 +2,6 @@
 //!
 //! Links are followed, because what they lead to would be missing on another host.
 
-use std::ffi::OsStr;
 use std::fs::Metadata;
 use std::io::{self, Read};
 use std::os::unix::ffi::OsStrExt;
@@ -13,7 +12,7 @@ use bao_tree::blake3;
 use homing_api::ApiError;
 use homing_base::ContentId;
 
-use super::manifest::{Blob, Body, Entry, Manifest, Totals, shown};
+use super::manifest::{Blob, Body, Entry, Manifest, Totals, inside, shown};
 use crate::content::limits::{
     INLINE_BYTES_MAX, INLINE_FROM_FILES, PART_BYTES_FULL, PART_BYTES_MIN,
 };
@@ -43,7 +42,7 @@ pub(crate) fn import(import: &Import<'_>, root: &Path) -> Result<(ContentId, u64
             Some(stamp) => {
                 let name = shown(&item.path);
                 let failed = |e: io::Error| refusal(import.what, format!("{name}: {e}"));
-                let (file, _) = open(&root.join(OsStr::from_bytes(&item.path))).map_err(failed)?;
+                let (file, _) = open(&inside(root, &item.path)).map_err(failed)?;
                 if totals.files >= INLINE_FROM_FILES && stamp.size <= INLINE_BYTES_MAX {
                     bytes.clear();
                     file.take(stamp.size).read_to_end(&mut bytes).map_err(failed)?;
@@ -113,7 +112,7 @@ struct Lister<'a> {
 impl Lister<'_> {
     /// Lists an entry and everything below it, in the manifest's order.
     fn visit(&mut self, path: Vec<u8>) -> Result<(), String> {
-        let local = self.root.join(OsStr::from_bytes(&path));
+        let local = inside(self.root, &path);
         let name = || if path.is_empty() { "it".to_owned() } else { shown(&path) };
         let metadata = std::fs::metadata(&local).map_err(|error| match local.is_symlink() {
             true => format!("{} is a link that leads nowhere", name()),

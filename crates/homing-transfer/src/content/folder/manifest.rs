@@ -8,8 +8,11 @@
 //! A folder of many files has many parts, and its small files are inside them. A change therefore
 //! costs one part, and 20,000 files are not 20,000 transfers. There are no links, owners or times.
 
+use std::ffi::OsStr;
 use std::io::{self, ErrorKind};
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
 
 use homing_base::ContentId;
 use minicbor::bytes::ByteSlice;
@@ -260,6 +263,11 @@ fn names(path: &[u8]) -> impl Iterator<Item = &[u8]> {
 /// Returns the path of an entry's directory, unless that is the folder itself.
 pub(crate) fn parent(path: &[u8]) -> Option<&[u8]> {
     Some(&path[..path.iter().rposition(|byte| *byte == b'/')?])
+}
+
+/// Returns where an entry is in a folder at `root`.
+pub(crate) fn inside(root: &Path, path: &[u8]) -> PathBuf {
+    root.join(OsStr::from_bytes(path))
 }
 
 /// Quotes a path for a message, since a publisher chooses it.

@@ -278,7 +278,7 @@ fn refusal(code: &str, message: String, text: &str, keeper: &str) -> ApiError {
         Code::PeerOffline,
         Code::StaleSequence,
     ];
-    let code = known.into_iter().find(|it| it.to_string() == code).unwrap_or(Code::ScopeDenied);
+    let code = Code::from_text(code).filter(|it| known.contains(it)).unwrap_or(Code::ScopeDenied);
     let text: String = text.chars().filter(|c| !c.is_control()).take(300).collect();
     let error = ApiError::new(code, message).why(text);
     match code {
