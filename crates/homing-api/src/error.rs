@@ -218,6 +218,15 @@ impl ApiError {
         self.retry_after_ms = Some(after);
         self
     }
+
+    /// Returns the message followed by its cause, for a place that has room for one text.
+    #[must_use]
+    pub fn message_with_cause(&self) -> String {
+        match &self.why {
+            Some(why) => format!("{}: {why}", self.message),
+            None => self.message.clone(),
+        }
+    }
 }
 
 #[cfg(test)]

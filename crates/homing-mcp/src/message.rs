@@ -69,8 +69,7 @@ impl Message {
 
     /// Builds the response to a request that failed in transit; `data` holds Homing's own error.
     pub fn failure(id: &str, error: &ApiError) -> Self {
-        let why = error.why.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
-        let message = format!("{}{why}", error.message);
+        let message = error.message_with_cause();
         let code =
             if error.code == Code::AgentFailed { INVALID_REQUEST } else { CONNECTION_CLOSED };
         Self::error_response(id, &json!({ "code": code, "message": message, "data": error }))

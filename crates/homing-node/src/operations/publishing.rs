@@ -134,7 +134,7 @@ impl Node {
         keepers.check().map(|()| Some(keepers))
     }
 
-    /// Finds the keepers that are no tags. The core asks them for the record, as older ones expect.
+    /// Finds the keepers that are single agents. The core asks them for the record, as older ones expect.
     async fn agents_among(&self, keepers: &Keepers) -> Result<Vec<NodeId>, ApiError> {
         let mut agents = Vec::new();
         for name in keepers.agents() {
@@ -185,8 +185,7 @@ impl Node {
 }
 
 fn not_published(name: &ReferenceName, mut cause: ApiError) -> ApiError {
-    let why = cause.why.take().map(|why| format!(": {why}")).unwrap_or_default();
-    let message = format!("{name} was not published, because a copy is missing");
-    let reason = std::mem::replace(&mut cause.message, message);
-    cause.why(format!("{reason}{why}"))
+    let why = cause.message_with_cause();
+    cause.message = format!("{name} was not published, because a copy is missing");
+    cause.why(why)
 }

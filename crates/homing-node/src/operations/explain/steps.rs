@@ -56,8 +56,7 @@ impl Finding {
     }
 
     pub(super) fn of_error(error: &ApiError) -> Self {
-        let why = error.why.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
-        Self { hint: error.hint.clone(), ..Self::failed(format!("{}{why}", error.message)) }
+        Self { hint: error.hint.clone(), ..Self::failed(error.message_with_cause()) }
     }
 
     pub(super) fn hint(self, hint: impl Into<String>) -> Self {

@@ -195,8 +195,7 @@ impl Content {
         let mut problems = Vec::new();
         for version in views.iter().filter_map(|view| self.signed(view)) {
             if let Some((.., error)) = self.copies.with(&version.name, |it| it.problem.clone()) {
-                let why = error.why.map(|why| format!(": {why}")).unwrap_or_default();
-                problems.push(format!("{}: {}{why}", version.name, error.message));
+                problems.push(format!("{}: {}", version.name, error.message_with_cause()));
             }
             drop(self.start_tending(version));
         }

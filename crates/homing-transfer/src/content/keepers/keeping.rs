@@ -47,8 +47,7 @@ impl Content {
         let step = match taken {
             Ok(()) => Step { is_done: Some(true), ..Step::default() },
             Err(error) => {
-                let why = error.why.map(|why| format!(": {why}")).unwrap_or_default();
-                let text = format!("{}{why}", error.message).chars().take(500).collect();
+                let text = error.message_with_cause().chars().take(500).collect();
                 Step { refusal: Some((error.code.to_string(), text)), ..Step::default() }
             }
         };
