@@ -5,13 +5,12 @@ use std::time::Duration;
 use homing_api::fleet_admin::{CheckUpdate, CompactFleet};
 use homing_api::fleets::FleetChange;
 use homing_api::{ApiError, Code, words};
+use homing_base::Wall;
 use homing_base::fleet::Ledger;
-use homing_base::{RelayRef, Wall};
 use homing_control::problem::fleet as problem;
 use homing_system::boxed;
 
 use crate::admin::Admin;
-use crate::desk::client::{Hearing, Silence};
 use crate::signer::Signer;
 use crate::{clock, update};
 
@@ -23,7 +22,6 @@ impl Admin<'_> {
     pub async fn compact(&self, request: &CompactFleet) -> Result<FleetChange, ApiError> {
         let mut ledger = self.ledger(request.fleet.as_deref()).await?;
         self.hear(&mut ledger).await?;
-        self.check_heard(&ledger).await?;
         let Some(age) = request.forget_before_s.map(Duration::from_secs) else {
             self.keyring.edit(&mut ledger, |signer| signer.compact(None))?;
             return self.publish(&ledger).await;
@@ -36,23 +34,6 @@ impl Admin<'_> {
         self.send(&ledger, &[], true).await
     }
 
-    /// Refuses to compact during an outage. A snapshot replaces the removals that wait to be
-    /// published, and they would be lost with it if the fleet refused its date.
-    async fn check_heard(&self, ledger: &Ledger) -> Result<(), ApiError> {
-        let Hearing { desks, silences, .. } = self.ask_relays(ledger).await;
-        let is_down =
-            |(_, silence): &(RelayRef, Silence)| matches!(silence, Silence::Unavailable(_));
-        if !desks.is_empty() || !silences.iter().any(is_down) {
-            return Ok(());
-        }
-        Err(ApiError::new(
-            Code::PeerOffline,
-            format!("no relay of fleet {} answers", ledger.name()),
-        )
-        .why("nothing was compacted, because only a relay can tell whether this clock is right")
-        .hint("try again once a relay is back, or check the clock and add --offline"))
-    }
-
     /// Returns the refusal that says what a horizon would end.
     async fn cost_of_forgetting(
         &self,
@@ -60,8 +41,7 @@ impl Admin<'_> {
         horizon: Wall,
     ) -> Result<ApiError, ApiError> {
         let (fleet, mut after) = (ledger.name(), ledger.clone());
-        let compacted =
-            Signer { ledger: &mut after, key: &self.keyring.key(fleet)? }.compact(Some(horizon));
+        let compacted = Signer::new(&mut after, &self.keyring.key(fleet)?).compact(Some(horizon));
         compacted.map_err(|error| problem::of_signing(fleet, &error))?;
         let ended = ledger.invitations().filter(|(notice, invitation)| {
             notice.signed() < horizon

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
-use std::io::{self, Write};
+use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::time::Duration;
 
@@ -65,12 +65,16 @@ pub(crate) async fn run(dialer: Dialer, home: Home, relay_fleets: Vec<FleetId>) 
     }
 }
 
-/// Describes the fleets with these names, whose keys are in the keyring.
+/// Describes the fleets with these names, whose keys are in the keyring and may admit workloads.
 async fn authorities(dialer: &Dialer, keyring: &Keyring, names: &[Name]) -> Vec<Authority> {
     let mut all = Vec::new();
     for name in names {
         let wanted = name.clone();
-        let id = dialer.agent.query(move |agent| Some(agent.named_ledger(&wanted)?.0.id()));
+        let key = keyring.key(name).ok().map(|key| key.public());
+        let id = dialer.agent.query(move |agent| {
+            let ledger = agent.named_ledger(&wanted)?.0;
+            key.is_none_or(|key| ledger.invite_limits(&key).is_none()).then(|| ledger.id())
+        });
         all.extend(id.await.ok().flatten().map(|id| Authority::of_keyring(id, keyring, name)));
     }
     all
@@ -131,14 +135,8 @@ impl Keyring {
     /// Lists the confirmations that were signed with this keyring since its last rotation, and may
     /// still be in use.
     pub fn confirmations(&self, ledger: &Ledger) -> Result<Vec<NoticeId>, ApiError> {
-        let path = self.file(ledger.name(), FILE);
-        let text = match fs::read_to_string(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-            text => text.map_err(|error| problem::of_file(&path, &error))?,
-        };
-        let parse = |line: &str| Notice::parse(&BASE64URL_NOPAD.decode(line.as_bytes()).ok()?).ok();
         let mut by_member = BTreeMap::<_, Vec<NoticeId>>::new();
-        for notice in text.lines().filter_map(parse) {
+        for notice in self.listed_notices(ledger.name(), FILE)? {
             let member =
                 notice.invitation().and_then(Invitation::confirmed).map(|key| key.node_id());
             if let Some(member) = member.filter(|id| ledger.check_standing(*id, &notice).is_ok()) {

@@ -74,10 +74,11 @@ impl Admin<'_> {
 }
 
 fn delegate(ledger: &Ledger, key: PublicKey, name: &Name) -> FullFleetDelegate {
-    let tags = ledger.confirmer_tags(&key);
+    let confirmed = ledger.confirmer_tags(&key);
+    let tags = confirmed.or(ledger.invite_limits(&key).map(|limits| &limits.tags[..]));
     FullFleetDelegate {
         delegate: FleetDelegate { key, name: name.clone() },
-        confirm_only: tags.is_some(),
+        confirm_only: confirmed.is_some(),
         tags: if ledger.is_trusted_relay(&key) {
             vec!["*".to_owned()]
         } else {

@@ -138,7 +138,11 @@ pub(crate) fn signer(ledger: &Ledger, key: PublicKey) -> String {
 
 fn delegate_name(ledger: &Ledger, wanted: PublicKey) -> Option<Name> {
     ledger.authority().find_map(|notice| match notice.body() {
-        Body::Delegation { key, name } | Body::Confirmer { key, name, .. } if *key == wanted => {
+        Body::Delegation { key, name }
+        | Body::Confirmer { key, name, .. }
+        | Body::Inviter { key, name, .. }
+            if *key == wanted =>
+        {
             Some(name.clone())
         }
         _ => None,
@@ -154,6 +158,9 @@ fn summary(ledger: &Ledger, names: &Names, notice: &Notice) -> Option<String> {
             format!("revoked delegate {name}")
         }
         Body::Delegation { name, .. } => format!("added delegate {name}"),
+        Body::Inviter { name, limits, .. } => {
+            format!("let {name} {}", crate::inviters::describe(limits))
+        }
         Body::Confirmer { key, name, .. } => {
             let mut grants = ledger.notices().filter(
                 |other| matches!(other.body(), Body::Confirmer { key: same, .. } if same == key),

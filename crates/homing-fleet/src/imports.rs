@@ -10,7 +10,6 @@ use homing_system::boxed;
 use serde::{Deserialize, Serialize};
 
 use crate::admin::{Admin, expect_fleet};
-use crate::keyring::may_administer;
 use crate::{clock, losses, roster, update};
 
 /// The file that carries a delegate key to another machine.
@@ -87,7 +86,7 @@ impl Admin<'_> {
             undone,
             left_out: losses::left_out(&update, &after),
             signs_left_out: false,
-            can_repair: signer.is_some_and(|key| may_administer(&after, key)),
+            can_repair: signer.is_some_and(|key| after.may_administer(key)),
             has_fleet_key: signer == Some(after.root()),
             new_key: key.filter(|key| Some(key.public()) != stored_key),
             update,

@@ -23,11 +23,11 @@ use homing_system::{boxed, spelling};
 use crate::admin::{Admin, expect_fleet, is_prefix, only};
 use crate::relays::for_token;
 use crate::startup::parse_token;
-use crate::{clock, view};
+use crate::{clock, inviters, view};
 
 /// The join window of an invitation unless another period is requested.
 const WINDOW_DEFAULT_S: u64 = 30 * 86_400;
-const LIFETIME_MAX_S: u64 = 3_650 * 86_400;
+pub(crate) const LIFETIME_MAX_S: u64 = 3_650 * 86_400;
 
 /// The invitation or delegate that a user has named, with the state of its fleet.
 pub(crate) struct Named {
@@ -58,18 +58,29 @@ impl Admin<'_> {
     /// Works like [`Admin::invite`], with a choice of the join window.
     #[boxed]
     pub async fn full_invite(&self, full: &FullInviteRequest) -> Result<FullInvited, ApiError> {
+        let mut ledger = self.ledger(full.limits.fleet.as_deref()).await?;
+        let key_limits = self.keyring.invite_limits(&ledger);
+        let mut full = full.clone();
+        if let Some(limits) = &key_limits {
+            inviters::fill_in(&mut full, limits);
+        }
         let request = &full.limits;
-        let mut ledger = self.ledger(request.fleet.as_deref()).await?;
         let period = Period::new(request.lifetime_s, full.window_s, full.never_expires)?;
         self.hear(&mut ledger).await?;
-        self.follow_rebuilt_relays(&mut ledger).await?;
         let agent = match self.daemon {
             Some(daemon) => Some(daemon.describe().await?),
             None => None,
         };
         let secret = identity_file::generate();
         let invitation = invitation(request, &period, secret.public(), agent.as_ref())?;
-        let (mut relays, mut tickets) = (request.relays.clone(), request.peers.clone());
+        if let Some(limits) = &key_limits {
+            inviters::check(&invitation, limits)?;
+        } else {
+            self.follow_rebuilt_relays(&mut ledger).await?;
+            self.warn_of_undone_assignments(&ledger, &invitation);
+        }
+        let mut relays = request.relays.clone();
+        let mut tickets = request.peers.clone();
         if relays.is_empty() {
             relays = for_token(&ledger, &secret.public());
         }
@@ -87,21 +98,20 @@ impl Admin<'_> {
         }
         let peers = tickets.iter().map(|text| ticket(text)).collect::<Result<Vec<_>, _>>()?;
         let described = view::invitation(&ledger, &invitation);
-        self.warn_of_undone_assignments(&ledger, &invitation);
         // Members on a relay that is not listed would be cut off from the others. A request does not
         // change a pin, because a script may pass an old one.
         let (mut new, listed) = (request.relays.clone(), ledger.relays());
         new.retain(|relay| !listed.iter().any(|other| other.is_same_relay(relay)));
         let added_relays = if new.is_empty() { new } else { self.additions(&ledger, &new).await? };
-        self.keyring.edit(&mut ledger, |signer| {
+        let notice = self.keyring.edit(&mut ledger, |signer| {
             if !added_relays.is_empty() {
                 signer.sign(|ledger| ledger.relay_change(&added_relays, &[]))?;
             }
             signer.announce_tags(&invitation.tags)?;
-            signer.sign(|_| Body::Invitation(invitation))
+            signer.invite(invitation)
         })?;
         let invalid = |error| problem::of_signing(ledger.name(), &error);
-        let mut token = Token::new(&ledger, secret).map_err(invalid)?;
+        let mut token = Token::for_invitation(&ledger, secret, &notice).map_err(invalid)?;
         (token.relays, token.peers) = (relays, peers);
         let token = token.to_string();
         self.publish(&ledger).await?;

@@ -7,7 +7,7 @@ use homing_base::fleet::Ledger;
 use homing_base::{IdentityKey, NodeId, PublicKey, Wall, cbor, sign1};
 use minicbor::{Decode, Encode};
 
-use crate::keyring::{Keyring, may_administer};
+use crate::keyring::Keyring;
 
 const AAD: &[u8] = b"homing call summary reader v1";
 const PROOF_BYTES_MAX: usize = 256;
@@ -32,7 +32,7 @@ impl Keyring {
     #[doc(hidden)]
     pub fn prove_key(&self, now: Wall, ledger: &Ledger, holder: NodeId) -> Option<String> {
         let key = self.key(ledger.name()).ok()?;
-        may_administer(ledger, key.public()).then(|| sign(now, ledger, &key, holder))
+        ledger.may_administer(key.public()).then(|| sign(now, ledger, &key, holder))
     }
 }
 
@@ -49,7 +49,7 @@ pub fn verify(now: Wall, ledger: &Ledger, peer: NodeId, proof: &str) -> bool {
     claim.fleet == ledger.id().0
         && claim.holder == peer
         && now.since(claim.signed).max(claim.signed.since(now)) <= AGE_MAX
-        && may_administer(ledger, claim.key)
+        && ledger.may_administer(claim.key)
         && sign1::verify_with_aad(&claim.key, AAD, payload, &signature)
 }
 

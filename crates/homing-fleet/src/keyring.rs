@@ -5,6 +5,7 @@
 //! NAME/key.next.json   the new key during a rotation
 //! NAME/ledger          every known notice, so that signing works offline
 //! NAME/confirmations   the confirmations that this home has signed since the last rotation
+//! NAME/folded          the notices behind the snapshots that the fleet has not accepted yet
 //! NAME/oidc-tokens     the hashes of the OIDC tokens that this home has accepted
 //! NAME/policies        the policies that this home has seen
 //! NAME/held-back       exists while a rotation or a dismissal waits for the fleet to be heard
@@ -17,6 +18,7 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
+use data_encoding::BASE64URL_NOPAD;
 use homing_api::{ApiError, Code};
 use homing_base::fleet::{Body, FleetError, Ledger, Notice};
 use homing_base::{IdentityKey, Name, PublicKey};
@@ -25,6 +27,7 @@ use homing_home::home::Home;
 use homing_home::identity_file;
 use homing_system::{disk, text_file};
 
+use crate::fast_clock::withdraw_overruled;
 use crate::signer::Signer;
 use crate::{clock, update};
 
@@ -62,6 +65,21 @@ impl Keyring {
 
     pub(crate) fn file(&self, fleet: &Name, file: &str) -> PathBuf {
         self.dir.join(fleet.as_str()).join(file)
+    }
+
+    /// Reads a file with one entry a line, which need not exist.
+    pub(crate) fn read_list(&self, fleet: &Name, file: &str) -> Result<String, ApiError> {
+        let path = self.file(fleet, file);
+        match fs::read_to_string(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(String::new()),
+            text => text.map_err(|error| problem::of_file(&path, &error)),
+        }
+    }
+
+    /// Reads a list of notices, and skips any line that a crash has torn.
+    pub(crate) fn listed_notices(&self, fleet: &Name, file: &str) -> Result<Vec<Notice>, ApiError> {
+        let parse = |line: &str| Notice::parse(&BASE64URL_NOPAD.decode(line.as_bytes()).ok()?).ok();
+        Ok(self.read_list(fleet, file)?.lines().filter_map(parse).collect())
     }
 
     /// Reads the ledger of every fleet.
@@ -180,10 +198,21 @@ impl Keyring {
         ledger: &mut Ledger,
         change: impl FnOnce(&mut Signer<'_>) -> Result<T, FleetError>,
     ) -> Result<T, ApiError> {
-        let name = ledger.name().clone();
-        let result = change(&mut Signer { ledger, key: &self.key(&name)? });
-        let result = result.map_err(|e| problem::of_signing(&name, &e))?;
+        let result = self.with_signer(ledger, change)?;
         self.save(ledger).map(|()| result)
+    }
+
+    fn with_signer<T>(
+        &self,
+        ledger: &mut Ledger,
+        change: impl FnOnce(&mut Signer<'_>) -> Result<T, FleetError>,
+    ) -> Result<T, ApiError> {
+        let name = ledger.name().clone();
+        let key = self.key(&name)?;
+        let mut signer = Signer::new(ledger, &key);
+        let result = change(&mut signer).map_err(|e| problem::of_signing(&name, &e))?;
+        self.record_folded(&name, &signer.folded)?;
+        Ok(result)
     }
 
     fn save(&self, ledger: &Ledger) -> Result<(), ApiError> {
@@ -214,8 +243,7 @@ impl Keyring {
         ledger.merge(clock::wall(), stored.notices().cloned().collect());
         self.finish_rotation(ledger)?;
         // What did not fit needs a compaction, and so the key that the rotation has left.
-        let merged = Signer { ledger, key: &self.key(&name)? }.merge(&stored);
-        merged.map_err(|e| problem::of_signing(&name, &e))?;
+        self.with_signer(ledger, |signer| signer.merge(&stored))?;
         Ok(lock)
     }
 
@@ -238,31 +266,6 @@ impl Keyring {
         };
         finished.map_err(|e| problem::of_file(&next, &e))
     }
-}
-
-/// Takes out the removals and readmissions from a fast clock that the fleet has decided on since they
-/// were stored. A restored backup has those, and signing them again would undo the later decision.
-fn withdraw_overruled(ledger: &mut Ledger, stored: &Ledger) {
-    let is_early = |notice: &Notice| notice.is_from_the_future(clock::wall());
-    if !stored.notices().any(is_early) {
-        return;
-    }
-    let [before, after] = [stored, ledger].map(|it| {
-        let mut timely = it.clone();
-        timely.withdraw(is_early);
-        timely
-    });
-    ledger.withdraw(|notice| match notice.body() {
-        Body::Exclusion { members } | Body::Readmission { members } if is_early(notice) => {
-            members.iter().all(|id| after.last_decision_on(*id) > before.last_decision_on(*id))
-        }
-        _ => false,
-    });
-}
-
-/// Returns whether a key may do more than confirm members.
-pub(crate) fn may_administer(ledger: &Ledger, key: PublicKey) -> bool {
-    key == ledger.root() || (ledger.accepts_signer(key) && ledger.confirmer_tags(&key).is_none())
 }
 
 /// Replaces a private file atomically.

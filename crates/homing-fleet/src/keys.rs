@@ -44,7 +44,7 @@ impl Admin<'_> {
         self.add_delegate(self.ledger(fleet).await?, name, path, delegation).await
     }
 
-    async fn add_delegate(
+    pub(crate) async fn add_delegate(
         &self,
         mut ledger: Ledger,
         name: &Name,

@@ -12,7 +12,6 @@ use homing_control::problem::fleet as problem;
 use homing_core::io::RosterEntry;
 use homing_system::boxed;
 
-use crate::keyring::may_administer;
 use crate::signer::Signer;
 use crate::{clock, roster};
 
@@ -66,7 +65,9 @@ pub(crate) fn between(before: &Ledger, after: &Ledger, roster: &[RosterEntry]) -
     descriptions.extend(policy.map(|(version, _)| format!("version {version} of the policy")));
     let unseen = unseen_grants(before, after);
     let invitations = unseen.iter().filter(|notice| notice.invitation().is_some()).count();
-    let is_delegation = |it: &Body| matches!(it, Body::Delegation { .. } | Body::Confirmer { .. });
+    let is_delegation = |it: &Body| {
+        matches!(it, Body::Delegation { .. } | Body::Confirmer { .. } | Body::Inviter { .. })
+    };
     let delegations = unseen.iter().filter(|notice| is_delegation(notice.body())).count();
     for (count, noun) in [(invitations, "invitation"), (delegations, "delegation")] {
         descriptions.extend((count > 0).then(|| words::count(count, noun)));
@@ -207,7 +208,7 @@ impl Signer<'_> {
 
     /// Signs again the removals, relays and policy that `before` had and the ledger has lost.
     pub(crate) fn repair(&mut self, before: &Ledger) -> Result<(), FleetError> {
-        if !may_administer(self.ledger, self.key.public()) {
+        if !self.ledger.may_administer(self.key.public()) {
             return Ok(());
         }
         self.sign_all(lost_bodies(before, self.ledger))?;

@@ -16,7 +16,7 @@ use homing_system::boxed;
 use serde_json::json;
 use tracing::{info, warn};
 
-use crate::keyring::{Keyring, may_administer};
+use crate::keyring::Keyring;
 use crate::policy_conflict::describe_conflict;
 use crate::warnings::{self, Reminders, Warning};
 use crate::{fleet_pass, view};
@@ -93,7 +93,7 @@ impl Monitor {
                 && self.dialer.health.holds("clock_skew");
             let can_extend = || {
                 let key = Keyring::of(&self.home).public_key(&fleet.ledger);
-                key.is_some_and(|key| may_administer(&fleet.ledger, key))
+                key.is_some_and(|key| fleet.ledger.may_administer(key))
             };
             let mut all = warnings::of(now, fleet, can_extend);
             all.retain(|warning| !(blames_clock && warning.code == warnings::MEMBERSHIP_ENDED));

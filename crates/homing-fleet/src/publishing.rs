@@ -6,15 +6,16 @@
 use futures_util::future::join_all;
 use homing_api::fleet_admin::CheckUpdate;
 use homing_api::fleets::{ApplyUpdate, FleetChange};
-use homing_api::{ApiError, Code, HOMING, words};
+use homing_api::{ApiError, Code};
 use homing_base::RelayRef;
-use homing_base::fleet::{Body, Ledger, Notice};
+use homing_base::fleet::{Ledger, Notice};
 use homing_core::io::RosterEntry;
 use homing_system::boxed;
 
 use crate::admin::Admin;
 use crate::delivery::{Delivery, Receipt};
 use crate::desk::client::{Desk, Hearing, Silence};
+use crate::fast_clock::is_early;
 use crate::hearing::key_refused;
 use crate::{clock, losses, roster, update, view};
 
@@ -79,8 +80,7 @@ impl Admin<'_> {
         };
         let is_new = |notice: &Notice| !theirs.contains(notice.id());
         let retires = ledger.notices().any(|notice| notice.retires_key() && is_new(notice));
-        let is_early = ledger.notices().any(|it| it.is_from_the_future(clock::wall()));
-        if !retires && !is_early {
+        if !retires && !ledger.notices().any(is_early) {
             return self.keyring.edit(ledger, |signer| signer.merge(&theirs)).map(|()| true);
         }
         let Some(members) = self.signed_roster(ledger).await? else { return Ok(!retires) };
@@ -91,53 +91,6 @@ impl Admin<'_> {
             self.sign_early_again(ledger, &theirs, &desks)?;
         }
         self.keep_unseen(ledger, &theirs, &members).map(|()| true)
-    }
-
-    /// Signs again what was signed while the clock was ahead, and that no node has accepted.
-    fn sign_early_again(
-        &self,
-        ledger: &mut Ledger,
-        theirs: &Ledger,
-        desks: &[Desk],
-    ) -> Result<(), ApiError> {
-        let is_refused = |notice: &Notice| {
-            notice.is_from_the_future(clock::wall())
-                && desks.iter().all(|desk| !desk.ledger.contains(notice.id()))
-        };
-        if !ledger.notices().any(is_refused) {
-            return Ok(());
-        }
-        // The keyring takes out what the fleet has overruled.
-        self.keyring.merge(ledger)?;
-        let early: Vec<_> = ledger.notices().filter(|it| is_refused(it)).cloned().collect();
-        ledger.withdraw(is_refused);
-        // A restored backup can hold a policy that has been signed again, and replaced since.
-        let (overtaken, early): (Vec<_>, Vec<_>) =
-            early.into_iter().partition(|it| is_overtaken(it, theirs));
-        let dropped = self.keyring.edit(ledger, |signer| {
-            signer.merge(theirs)?;
-            signer.sign_again(&early)
-        })?;
-        let notes = &mut self.delivery.lock().notes;
-        if early.len() > dropped {
-            let changes = words::count(early.len() - dropped, "change");
-            notes.push(format!(
-                "signed {changes} again, which the fleet had refused for a fast clock"
-            ));
-        }
-        if !overtaken.is_empty() {
-            notes.push(format!(
-                "dropped a policy that was dated by a fast clock, because the fleet has got another \
-                 since; see {HOMING} fleet log"
-            ));
-        }
-        if dropped > 0 {
-            let invitations = words::count(dropped, "invitation or extension");
-            notes.push(format!(
-                "dropped {invitations} that was dated by a fast clock; create it again"
-            ));
-        }
-        Ok(())
     }
 
     /// Keeps what the fleet has, and what a rotation or dismissal in `ledger` would void.
@@ -177,7 +130,7 @@ impl Admin<'_> {
         let mut change = view::change(ledger);
         if let Some(daemon) = self.daemon {
             // The daemon would refuse the whole update for a notice with a wrong date.
-            let timely = ledger.notices().filter(|it| !it.is_from_the_future(clock::wall()));
+            let timely = ledger.notices().filter(|it| !is_early(it));
             let request = ApplyUpdate { update: update::encode(timely.chain(confirmations)) };
             // A daemon that never refuses does not know the field either.
             change = match daemon.apply(&request).await {
@@ -190,6 +143,9 @@ impl Admin<'_> {
         let receipts = self.send_to_relays(ledger, confirmations).await;
         if change.confirmed_by == 0 {
             change.confirmed_by = receipts.iter().map(|it| 1 + u64::from(it.synced)).sum();
+        }
+        if change.confirmed_by > 0 && !ledger.notices().any(is_early) {
+            self.keyring.forget_folded(ledger.name());
         }
         change.published |= !receipts.is_empty();
         self.note_silences(ledger);
@@ -247,12 +203,6 @@ impl Admin<'_> {
     }
 }
 
-/// Returns whether a refused notice is a policy, and the fleet has got that version or a later one.
-fn is_overtaken(refused: &Notice, theirs: &Ledger) -> bool {
-    let Body::Policy { version, .. } = refused.body() else { return false };
-    theirs.policy().is_some_and(|(latest, _)| latest >= *version)
-}
-
 /// Returns everything that the relays and the daemon have, if any of them knows the fleet.
 fn merged(desks: &[Desk], daemon: Option<Ledger>) -> Option<Ledger> {
     let mut all = desks.iter().map(|desk| desk.ledger.clone()).chain(daemon);
@@ -268,6 +218,6 @@ fn merged(desks: &[Desk], daemon: Option<Ledger>) -> Option<Ledger> {
 pub(crate) fn harmless_part(ledger: &Ledger, theirs: Option<&Ledger>) -> Ledger {
     let is_known = |notice: &Notice| theirs.is_some_and(|it| it.contains(notice.id()));
     let mut part = ledger.clone();
-    part.withdraw(|it| (it.retires_key() && !is_known(it)) || it.is_from_the_future(clock::wall()));
+    part.withdraw(|it| (it.retires_key() && !is_known(it)) || is_early(it));
     part
 }

@@ -1,6 +1,6 @@
 //! Signs and merges notices, and compacts the ledger whenever it needs the room.
 
-use homing_base::fleet::{Body, FleetError, Ledger, Notice};
+use homing_base::fleet::{Body, FleetError, Invitation, Ledger, Notice};
 use homing_base::{IdentityKey, Wall};
 
 use crate::clock;
@@ -9,9 +9,15 @@ use crate::clock;
 pub(crate) struct Signer<'a> {
     pub(crate) ledger: &'a mut Ledger,
     pub(crate) key: &'a IdentityKey,
+    /// What the ledger had before each compaction.
+    pub(crate) folded: Vec<Notice>,
 }
 
-impl Signer<'_> {
+impl<'a> Signer<'a> {
+    pub(crate) fn new(ledger: &'a mut Ledger, key: &'a IdentityKey) -> Self {
+        Self { ledger, key, folded: Vec::new() }
+    }
+
     /// Signs the notice that `body` builds. A rotation or dismissal must list any new snapshots, so
     /// it is built after the compaction.
     pub(crate) fn sign(&mut self, body: impl FnOnce(&Ledger) -> Body) -> Result<(), FleetError> {
@@ -39,12 +45,15 @@ impl Signer<'_> {
                     self.sign(|ledger| ledger.next_policy(policy.clone()))?;
                 }
                 Body::Dismissal { key, .. } => self.sign(|ledger| ledger.dismissal(*key))?,
-                // Its entries are dated too. The notices that it replaced come back from the fleet.
-                Body::Snapshot(_) => {}
                 body => self.sign(|_| body.clone())?,
             }
         }
         Ok(dropped)
+    }
+
+    pub(crate) fn invite(&mut self, invitation: Invitation) -> Result<Notice, FleetError> {
+        self.make_room();
+        self.ledger.sign(clock::wall(), self.key, Body::Invitation(invitation))
     }
 
     pub(crate) fn extend(
@@ -58,7 +67,10 @@ impl Signer<'_> {
     }
 
     pub(crate) fn compact(&mut self, horizon: Option<Wall>) -> Result<(), FleetError> {
-        self.ledger.compact(clock::wall(), self.key, horizon).map(drop)
+        let before: Vec<_> = self.ledger.notices().cloned().collect();
+        self.ledger.compact(clock::wall(), self.key, horizon)?;
+        self.folded.extend(before);
+        Ok(())
     }
 
     /// Adds the valid notices of `other`, and fails if there is no room for one of them.
@@ -113,10 +125,10 @@ mod tests {
         let key = IdentityKey::from_seed([1; 32]);
         let (mut ledger, other) = (removing(&key, 0..10_000), removing(&key, 10_000..15_000));
         let stranger = IdentityKey::from_seed([2; 32]);
-        let refused = Signer { ledger: &mut ledger.clone(), key: &stranger }.merge(&other);
+        let refused = Signer::new(&mut ledger.clone(), &stranger).merge(&other);
         assert_eq!(refused, Err(FleetError::Full));
 
-        Signer { ledger: &mut ledger, key: &key }.merge(&other).unwrap();
+        Signer::new(&mut ledger, &key).merge(&other).unwrap();
         assert!((0..15_000).all(|number| ledger.removal(member(number)).is_some()));
     }
 }

@@ -139,7 +139,7 @@ impl JoinDesk {
         }
         let authority = agent.query(move |agent| {
             let ledger = agent.fleet_ledger(fleet)?;
-            ledger.accepts_signer(key).then(|| {
+            ledger.accepts_confirmer(key).then(|| {
                 ledger.authority().map(|it| it.bytes().to_vec().into()).collect::<Vec<ByteVec>>()
             })
         });

@@ -188,7 +188,7 @@ impl From<FullFleetDetails> for FleetDetails {
     }
 }
 
-/// A key that can invite and remove members and set the policy, or only confirm members.
+/// A key that can invite and remove members and set the policy, or only confirm or invite members.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "FleetDelegate"))]
 pub struct FullFleetDelegate {
@@ -198,7 +198,8 @@ pub struct FullFleetDelegate {
     /// Whether it can only confirm members.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub confirm_only: bool,
-    /// The tags that the members it confirms may have, if it can only confirm; `*` stands for all.
+    /// The tags that its members may have, if it is limited; `*` stands for all. A key with tags
+    /// but without `confirm_only` can only invite.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tags: Vec<String>,
 }

@@ -16,7 +16,9 @@ use super::invitation::Reissue;
 use super::limits::{LEDGER_BYTES_MAX, NOTICES_MAX};
 use super::policy::Policies;
 use super::snapshot::Subject;
-use super::{Body, FleetError, FleetId, Invitation, Notice, NoticeId, Party, Policy, Verdict};
+use super::{
+    Body, FleetError, FleetId, Invitation, InviteLimits, Notice, NoticeId, Party, Policy, Verdict,
+};
 use crate::limits::CLOCK_SKEW_MAX;
 use crate::{IdentityKey, Name, NodeId, PublicKey, Service, Wall};
 pub use assignments::Assignment;
@@ -38,6 +40,7 @@ pub struct Ledger {
     retired: BTreeSet<PublicKey>,
     kept: BTreeSet<NoticeId>,
     confirmers: BTreeMap<PublicKey, Vec<Name>>,
+    inviters: BTreeMap<PublicKey, InviteLimits>,
     /// The removals, readmissions and revocations that are not in a snapshot.
     marks: BTreeMap<Subject, Wall>,
     invitations: BTreeMap<PublicKey, Notice>,
@@ -68,6 +71,7 @@ impl Ledger {
             retired: BTreeSet::new(),
             kept: BTreeSet::new(),
             confirmers: BTreeMap::new(),
+            inviters: BTreeMap::new(),
             marks: BTreeMap::new(),
             invitations: BTreeMap::new(),
             reservations: Vec::new(),
@@ -172,7 +176,9 @@ impl Ledger {
         if notice.invitation().is_some_and(|invitation| invitation.confirmed().is_some()) {
             return Err(FleetError::Invalid("a confirmation does not belong in the ledger".into()));
         }
-        if self.is_replaced(&notice) {
+        // The invitations of an invite-only key travel in tokens and memberships alone. So it can
+        // neither fill the ledger nor displace another key's invitation.
+        if self.inviters.contains_key(&notice.signer()) || self.is_replaced(&notice) {
             return Ok(false);
         }
         if notice.snapshot().is_some() {
@@ -248,11 +254,10 @@ impl Ledger {
             Body::Invitation(copy) if copy.confirmed().is_some() => {
                 self.delegate_may_confirm(&signer, copy)
             }
-            _ => {
-                !notice.changes_authority()
-                    && self.delegates.contains_key(&signer)
-                    && !self.confirmers.contains_key(&signer)
+            Body::Invitation(invitation) if self.inviters.contains_key(&signer) => {
+                self.inviters[&signer].check(notice.issued(), invitation).is_ok()
             }
+            _ => !notice.changes_authority() && self.may_administer(signer),
         };
         if allowed { Ok(()) } else { Err(FleetError::Unauthorized { signer }) }
     }
@@ -279,6 +284,10 @@ impl Ledger {
                 if self.confirmers.get(key).is_none_or(|held| held.len() <= tags.len()) {
                     self.confirmers.insert(*key, tags.clone());
                 }
+            }
+            Body::Inviter { key, name, limits } if !self.retired.contains(key) => {
+                self.delegates.insert(*key, name.clone());
+                self.inviters.insert(*key, limits.clone());
             }
             Body::Retention { keep } => self.kept.extend(keep),
             Body::Relays { .. } => self.index_relays(&notice),
@@ -428,6 +437,25 @@ impl Ledger {
     #[must_use]
     pub fn accepts_signer(&self, key: PublicKey) -> bool {
         key == self.root || self.delegates.contains_key(&key)
+    }
+
+    /// Returns whether a key is the fleet's present key or a delegate without limits.
+    #[must_use]
+    pub fn may_administer(&self, key: PublicKey) -> bool {
+        let is_limited = self.confirmers.contains_key(&key) || self.inviters.contains_key(&key);
+        key == self.root || (self.delegates.contains_key(&key) && !is_limited)
+    }
+
+    /// Returns whether a key may confirm any members.
+    #[must_use]
+    pub fn accepts_confirmer(&self, key: PublicKey) -> bool {
+        self.accepts_signer(key) && !self.inviters.contains_key(&key)
+    }
+
+    /// Returns a delegate's limits, if inviting is all that it can do.
+    #[must_use]
+    pub fn invite_limits(&self, key: &PublicKey) -> Option<&InviteLimits> {
+        self.inviters.get(key)
     }
 
     /// Returns the tags that a delegate may confirm, if confirming is all that it can do.

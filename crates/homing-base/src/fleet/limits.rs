@@ -30,7 +30,7 @@ pub const RETENTION_IDS_MAX: usize = 1_000;
 pub const REMOVAL_MEMBERS_MAX: usize = 256;
 /// Maximum number of tags in an invitation.
 pub const MEMBER_TAGS_MAX: usize = 8;
-/// Maximum number of tags that a confirm-only delegate lists.
+/// Maximum number of tags that a confirm-only or invite-only delegate lists.
 pub const CONFIRMER_TAGS_MAX: usize = 4 * MEMBER_TAGS_MAX;
 /// The number of times that one fleet can trust one relay.
 pub const CONFIRMER_KEYS: usize = 4;

@@ -10,6 +10,7 @@
 mod closure;
 mod error;
 mod invitation;
+mod invite_limits;
 mod issuer;
 mod ledger;
 pub mod limits;
@@ -33,6 +34,7 @@ use crate::name::{LabelError, Name};
 pub use closure::Closure;
 pub use error::FleetError;
 pub use invitation::{Invitation, NamePattern, UseLimit};
+pub use invite_limits::{InviteFault, InviteLimits};
 pub use issuer::Issuer;
 pub use ledger::{
     Assignment, Ledger, Losses, RelayEntry, Usage, confirmer_keys, confirmer_name, rank_relays,

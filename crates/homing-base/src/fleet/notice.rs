@@ -20,7 +20,7 @@ use super::limits::{
 };
 use super::signed::Payload;
 use super::snapshot::{Mark, Snapshot, Subject};
-use super::{Closure, FleetId, Invitation, Issuer, Policy, RelayEntry};
+use super::{Closure, FleetId, Invitation, InviteLimits, Issuer, Policy, RelayEntry};
 use crate::limits::CLOCK_SKEW_MAX;
 use crate::{IdentityKey, Name, NodeId, PublicKey, Wall, cbor};
 
@@ -158,6 +158,19 @@ pub enum Body {
         #[n(0)]
         members: Vec<NodeId>,
     },
+    /// Lets another key invite members within limits, and nothing else.
+    #[n(17)]
+    Inviter {
+        /// The delegate's key.
+        #[n(0)]
+        key: PublicKey,
+        /// A name for display.
+        #[n(1)]
+        name: Name,
+        /// What its invitations may grant.
+        #[n(2)]
+        limits: InviteLimits,
+    },
 }
 
 impl Body {
@@ -174,6 +187,8 @@ impl Body {
             // The fleet's first key is never a delegate, so dismissing it has no other effect.
             Self::Retention { keep } => Self::Dismissal { key: fleet.0, keep: keep.clone() },
             Self::Confirmer { key, name, .. } => Self::Delegation { key: *key, name: name.clone() },
+            // A reader that cannot apply the limits must refuse whatever the key signs.
+            Self::Inviter { key, .. } => Self::Dismissal { key: *key, keep: Vec::new() },
             _ => return None,
         })
     }
@@ -264,6 +279,7 @@ impl Notice {
             Body::Issuer(issuer) => issuer.check()?,
             Body::Snapshot(snapshot) => snapshot.check(content.issued)?,
             Body::Confirmer { tags, .. } => within("tags", tags.len(), CONFIRMER_TAGS_MAX)?,
+            Body::Inviter { limits, .. } => within("tags", limits.tags.len(), CONFIRMER_TAGS_MAX)?,
             Body::Policy { policy, .. } => policy.check_limits()?,
             Body::Invitation(invitation) => {
                 invitation.check()?;
@@ -380,6 +396,7 @@ impl Notice {
                 | Body::Dismissal { .. }
                 | Body::Delegation { .. }
                 | Body::Confirmer { .. }
+                | Body::Inviter { .. }
                 | Body::Retention { .. }
         )
     }
@@ -389,7 +406,7 @@ impl Notice {
         let rank = match self.body() {
             Body::Rotation { generation, .. } => return (0, (*generation).into(), self.id),
             Body::Dismissal { .. } | Body::Retention { .. } => 1,
-            Body::Delegation { .. } | Body::Confirmer { .. } => 2,
+            Body::Delegation { .. } | Body::Confirmer { .. } | Body::Inviter { .. } => 2,
             Body::Snapshot(_) => 3,
             Body::Revocation { .. } => 4,
             Body::Invitation(_) => 5,

@@ -31,6 +31,12 @@ impl Subject {
         Self(std::array::from_fn(|at| if at < PREFIX_BYTES { id[at] } else { mark as u8 }))
     }
 
+    /// Returns the same identity or invitation with another mark.
+    pub(super) fn with(mut self, mark: Mark) -> Self {
+        self.0[PREFIX_BYTES] = mark as u8;
+        self
+    }
+
     pub(super) fn is(self, mark: Mark) -> bool {
         self.0[PREFIX_BYTES] == mark as u8
     }

@@ -55,6 +55,21 @@ impl Token {
         Self::with_notice(ledger, secret, notice)
     }
 
+    /// Creates the token for an invitation that the ledger need not list.
+    ///
+    /// # Errors
+    /// Fails if `secret` is not the invitation's key, or its signer has no authority.
+    pub fn for_invitation(
+        ledger: &Ledger,
+        secret: IdentityKey,
+        notice: &Notice,
+    ) -> Result<Self, FleetError> {
+        if !is_opened_by(notice, &secret) || !ledger.is_authorized(notice) {
+            return Err(damaged());
+        }
+        Self::with_notice(ledger, secret, notice)
+    }
+
     /// Creates a token without a secret, which only the member of `confirmation` can use.
     ///
     /// # Errors
@@ -111,11 +126,16 @@ impl Token {
             && peers.len() <= TOKEN_PEERS_MAX
             && relays.iter().all(RelayRef::is_well_formed)
             && peers.iter().all(|peer| peer.to_string().parse::<Ticket>().is_ok());
-        let notices: Result<_, _> = notices.iter().map(|bytes| Notice::parse(bytes)).collect();
-        let ledger = Ledger::restore(notices.ok()?).ok()?;
+        let notices: Result<Vec<_>, _> = notices.iter().map(|bytes| Notice::parse(bytes)).collect();
+        let notices = notices.ok()?;
+        let ledger = Ledger::restore(notices.clone()).ok()?;
         let token = match confirmation {
             Some(bytes) => Self::personal(&ledger, &Notice::parse(&bytes).ok()?).ok()?,
-            None => Self::new(&ledger, IdentityKey::from_seed(secret)).ok()?,
+            None => {
+                let secret = IdentityKey::from_seed(secret);
+                let notice = notices.iter().find(|notice| is_opened_by(notice, &secret))?;
+                Self::for_invitation(&ledger, secret, notice).ok()?
+            }
         };
         well_formed.then_some(Self { relays, peers, ..token })
     }
@@ -123,9 +143,11 @@ impl Token {
 
 impl fmt::Display for Token {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let is_unlisted = self.ledger.invitation(&self.invitation().key).is_none();
+        let notices = self.ledger.notices().chain(is_unlisted.then_some(&self.notice));
         let encoded = cbor::encode(&Encoded {
             secret: self.secret.to_secret_seed(),
-            notices: self.ledger.notices().map(|notice| notice.bytes().to_vec().into()).collect(),
+            notices: notices.map(|notice| notice.bytes().to_vec().into()).collect(),
             relays: self.relays.iter().take(RELAYS_MAX).cloned().collect(),
             peers: self.peers.iter().take(TOKEN_PEERS_MAX).cloned().collect(),
             confirmation: self
@@ -148,6 +170,10 @@ impl FromStr for Token {
         };
         Self::decode(body).ok_or_else(damaged)
     }
+}
+
+fn is_opened_by(notice: &Notice, secret: &IdentityKey) -> bool {
+    notice.invitation().is_some_and(|it| it.key == secret.public() && it.confirmed().is_none())
 }
 
 fn damaged() -> FleetError {

@@ -222,3 +222,57 @@ proptest! {
         }
     }
 }
+
+const INVITER: u8 = 6;
+
+/// Lets a key invite the tags `a` and `b` for up to two days, and returns that notice.
+fn add_inviter(ledger: &mut Ledger) -> Notice {
+    let name = |text: &str| text.parse().expect("a valid name");
+    let limits = InviteLimits::new(vec![name("a"), name("b")], day(2).since(NOW));
+    let body = Body::Inviter { key: key(INVITER).public(), name: name("planner"), limits };
+    ledger.sign(NOW, &key(ROOT), body).expect("a valid signature")
+}
+
+#[test]
+fn an_inviter_cannot_confirm_or_administer_and_older_readers_see_it_dismissed() {
+    let mut ledger = ledger();
+    let notice = add_inviter(&mut ledger);
+    let member = join(&mut ledger, ROOT, SECRET, None);
+    assert!(ledger.confirm(NOW, &key(INVITER), &member).is_err());
+    for body in [exclusion(7), ledger.next_policy(Policy::new(Action::Allow))] {
+        let signer = key(INVITER).public();
+        assert_eq!(ledger.sign(NOW, &key(INVITER), body), Err(FleetError::Unauthorized { signer }));
+    }
+    let dismissal = Body::Dismissal { key: key(INVITER).public(), keep: Vec::new() };
+    let field = [vec![5], homing_base::cbor::encode(&dismissal)].concat();
+    assert!(notice.bytes().windows(field.len()).any(|bytes| bytes == field));
+}
+
+proptest! {
+    #[test]
+    fn members_hold_an_inviter_to_its_limits_whatever_it_signs(
+        tags in prop::sample::subsequence(vec!["a", "b", "admin"], 0..=2),
+        days in 1..4u64,
+        lasting in prop::bool::weighted(0.2),
+        reserves in prop::bool::weighted(0.2),
+    ) {
+        let mut ledger = ledger();
+        add_inviter(&mut ledger);
+        let mut invitation = Invitation::new(key(SECRET).public(), day(days));
+        invitation.tags = tags.iter().map(|tag| tag.parse().unwrap()).collect();
+        invitation.lasting = lasting.then_some(true);
+        invitation.names = reserves.then(|| "db".parse().unwrap());
+        let body = Body::Invitation(invitation);
+        let notice = Notice::sign(NOW, &key(INVITER), ledger.id(), ledger.name().clone(), body)?;
+
+        let has_its_tags = !tags.is_empty() && !tags.contains(&"admin");
+        let is_within = has_its_tags && days <= 2 && !lasting && !reserves;
+        prop_assert_eq!(ledger.check_standing(key(MEMBER).node_id(), &notice).is_ok(), is_within);
+        prop_assert!(ledger.merge(NOW, vec![notice.clone()]).is_empty());
+        if is_within {
+            let text = Token::for_invitation(&ledger, key(SECRET), &notice)?.to_string();
+            let token: Token = text.parse()?;
+            prop_assert_eq!(token.notice(), &notice);
+        }
+    }
+}

@@ -483,7 +483,7 @@ fn changes_in(notice: &Notice) -> Vec<FleetChange> {
     match notice.body() {
         Body::Rotation { key, .. } => vec![FleetChange::Rotated { key: *key }],
         Body::Dismissal { key, .. } => vec![FleetChange::Dismissed { key: *key }],
-        Body::Delegation { key, .. } | Body::Confirmer { key, .. } => {
+        Body::Delegation { key, .. } | Body::Confirmer { key, .. } | Body::Inviter { key, .. } => {
             vec![FleetChange::Delegated { key: *key }]
         }
         Body::Revocation { invitation } => vec![FleetChange::Revoked { invitation: *invitation }],

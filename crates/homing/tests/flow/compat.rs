@@ -457,3 +457,33 @@ fn file(from: &Home, to: &Home, name: &str) {
         std::fs::read(to.path("inbox/model.bin")).is_ok_and(|got| got == data)
     });
 }
+
+#[test]
+fn an_old_member_refuses_an_invite_only_key_until_it_is_upgraded() {
+    let Some(builds) = builds_with_fleets() else { return };
+    let (_relay, url) = relay_in(Home::of(&builds.new));
+    let boot = |home: &mut Home, name: &str, route: [&str; 2]| {
+        home.start(&[&["--hostname", name, "--listen", "127.0.0.1:0"], &route[..]].concat());
+    };
+    let [mut admin, mut helper] = [(); 2].map(|()| Home::of(&builds.new));
+    boot(&mut admin, "admin", ["--relay", &url]);
+    admin.json(&["fleet", "create", "research"]);
+    let planner = fleet::inviters::planner(&admin, Home::of(&builds.new));
+    let mut old = Home::of(&builds.old);
+    boot(&mut old, "old", ["--join", &invite(&admin, &[])]);
+    boot(&mut helper, "helper", ["--join", &invite(&planner, &[])]);
+    expose_echo(&old, &["echo"]);
+    fleet::until_open(&admin, "old.research", "echo");
+    ping(&helper, "admin.research");
+    assert!(open(&helper, "old.research", "echo").is_err());
+
+    let stale = Home::of(&builds.old);
+    stale.run(&["fleet", "import", &admin.path("planner.key").display().to_string()]);
+    assert_ne!(stale.run(&["fleet", "invite", "research"]).code, 0);
+    assert_ne!(admin.run(&["fleet", "rename", "old", "other"]).code, 0);
+
+    old.json(&["down"]);
+    old.binary.clone_from(&builds.new);
+    boot(&mut old, "old", ["--relay", &url]);
+    fleet::until_open(&helper, "old.research", "echo");
+}

@@ -240,10 +240,13 @@ impl Ledger {
             notice.marks().map(|subject| (subject, notice.issued())).chain(folded)
         });
         let is_lost = |(subject, at): &(Subject, Wall)| {
+            let kept = after.marked(*subject);
+            // An earlier removal does not stand in for this one if a readmission lies between them.
+            let readmitted = after.marked(subject.with(Mark::Readmitted));
             *at >= after.horizon
                 && !subject.is(Mark::Readmitted)
                 && !subject.is(Mark::Reassigned)
-                && after.marked(*subject).is_none()
+                && (kept.is_none() || (kept < readmitted && readmitted < Some(*at)))
         };
         let lost: BTreeSet<Subject> = marks.filter(is_lost).map(|(subject, _)| subject).collect();
         let revocations = lost.iter().filter(|subject| subject.is(Mark::Revoked)).count();

@@ -84,7 +84,7 @@ impl Ledger {
 
     pub(super) fn delegate_may_confirm(&self, key: &PublicKey, invitation: &Invitation) -> bool {
         let allows = |tags: &[_]| invitation.tags.iter().all(|tag| tags.contains(tag));
-        self.delegates.contains_key(key)
+        self.accepts_confirmer(*key)
             && (self.is_trusted_relay(key) || self.confirmer_tags(key).is_none_or(allows))
     }
 

@@ -108,17 +108,71 @@ async fn a_restored_backup_does_not_sign_an_overruled_change_from_a_fast_clock_a
 }
 
 #[tokio::test]
-async fn a_removal_that_waits_for_the_relay_is_not_folded_under_a_fast_clock() {
+async fn changes_that_wait_for_the_relay_outlast_a_compaction_with_a_fast_clock() {
+    for (lead_days, rotates) in [(0, false), (0, true), (40, false), (40, true)] {
+        let mut history = History::begin(1).await;
+        history.audit().await;
+        let token = history.laptop().invite(&InviteRequest::default()).await.unwrap().token;
+        history.promises.revoked.insert(token.parse::<Token>().unwrap().invitation().key);
+        history.promises.removed.insert(1);
+        history.promises.members.clear();
+        world::with(|world| world.stop(RELAY));
+        world::with(|world| world.signer_lead = DAY * lead_days);
+        history.laptop().remove_all(None, &[id_of(1)]).await.unwrap();
+        let revocation = RevokeInvitation { fleet: None, invitation: token };
+        history.laptop().revoke(&revocation).await.unwrap();
+
+        world::with(|world| world.signer_lead = DAY * 40);
+        for _ in 0..2 {
+            history.laptop().compact(&CompactFleet::default()).await.unwrap();
+        }
+        if rotates {
+            history.laptop().rotate(None).await.unwrap();
+        }
+        world::with(|world| world.signer_lead = Duration::ZERO);
+        history.back_up();
+        history.audit().await;
+        assert!(!history.dir.path().join("laptop/research/folded").exists());
+
+        // The backup still has the removal, which must not undo the later decision.
+        history.laptop().readmit(&ReadmitMember { fleet: None, member: id_of(1) }).await.unwrap();
+        history.promises.removed.clear();
+        history.restore();
+        history.audit().await;
+    }
+}
+
+#[tokio::test]
+async fn an_automatic_compaction_with_a_fast_clock_loses_no_removal() {
     let mut history = History::begin(1).await;
     history.audit().await;
     world::with(|world| world.stop(RELAY));
+    world::with(|world| world.signer_lead = DAY * 30);
+    let ids: Vec<_> = (0..9_000).map(|number| format!("{number:08x}").repeat(8)).collect();
+    for part in ids.chunks(3_000) {
+        history.laptop().remove_all(None, part).await.unwrap();
+    }
+    assert!(history.laptop().ledger(None).await.unwrap().usage().folded > 0);
+    world::with(|world| world.signer_lead = Duration::ZERO);
+    history.audit().await;
+
+    let ledger = world::with(|world| world.relay_ledger(history.fleet));
+    assert!(ids.iter().all(|id| ledger.removal(id.parse().unwrap()).is_some()));
+}
+
+#[tokio::test]
+async fn a_blind_rotation_keeps_the_second_removal_of_a_member() {
+    let mut history = History::begin(1).await;
+    history.audit().await;
+    history.laptop().remove_all(None, &[id_of(1)]).await.unwrap();
+    history.laptop().readmit(&ReadmitMember { fleet: None, member: id_of(1) }).await.unwrap();
+    history.back_up();
     history.laptop().remove_all(None, &[id_of(1)]).await.unwrap();
     history.promises.removed.insert(1);
     history.promises.members.clear();
 
-    world::with(|world| world.signer_lead = DAY * 30);
-    let refused = history.laptop().compact(&CompactFleet::default()).await.unwrap_err();
-    assert_eq!(refused.code, Code::PeerOffline);
-    world::with(|world| world.signer_lead = Duration::ZERO);
+    history.restore();
+    world::with(|world| world.stop(RELAY));
+    history.laptop().rotate(None).await.unwrap();
     history.audit().await;
 }

@@ -142,7 +142,7 @@ pub(super) enum FleetCommand {
         #[command(flatten)]
         ask: YesFlag,
     },
-    /// Create a revocable key that can manage members and set the policy
+    /// Create a revocable key that can manage the fleet, or only invite
     #[command(after_help = help_text!("fleet-delegate"))]
     Delegate(DelegateArgs),
     /// Replace the fleet key; members, invitations and delegates stay valid
@@ -328,11 +328,18 @@ pub(super) struct DelegateArgs {
     #[arg(long, value_name = "FILE")]
     pub(super) to: Option<PathBuf>,
     /// Let the key only confirm members, so that they stay after their join window
-    #[arg(long)]
+    #[arg(long, group = "limited")]
     pub(super) confirm_only: bool,
-    /// Let it confirm members with this tag; may be repeated [default: only those without tags]
-    #[arg(long, value_name = "TAG", value_delimiter = ',', requires = "confirm_only")]
+    /// Let the key only invite members with given tags, for a limited time
+    #[arg(long, group = "limited", requires_all = ["tag", "max_lifetime"])]
+    pub(super) invite_only: bool,
+    /// Let it confirm or invite members with this tag; may be repeated
+    #[arg(long, value_name = "TAG", value_delimiter = ',', requires = "limited")]
     pub(super) tag: Vec<String>,
+    /// The longest time that the members it invites may stay, such as 1h
+    #[arg(long, value_name = "DURATION", value_parser = whole_seconds)]
+    #[arg(requires = "invite_only", conflicts_with = "confirm_only")]
+    pub(super) max_lifetime: Option<Duration>,
 }
 
 #[derive(Debug, Args)]

@@ -55,10 +55,15 @@ pub(super) async fn delegate(context: &Context<'_>, args: DelegateArgs) -> Outco
     let path = args.to.unwrap_or_else(|| format!("{name}.key").into());
     let change = if args.confirm_only {
         context.admin.delegate_confirming(fleet, name, &args.tag, &path).await?
+    } else if let Some(lifetime) = args.max_lifetime {
+        context.admin.delegate_inviting(fleet, name, &args.tag, lifetime, &path).await?
     } else {
         context.admin.delegate(fleet, name, &path).await?
     };
     report(context, &change, &format!("wrote the key of delegate {name} to {}", path.display()));
+    if args.invite_only {
+        context.advise("note: relays and members before version 0.3 refuse those that it invites");
+    }
     if args.confirm_only && args.tag.is_empty() {
         context.advise("warning: without --tag, it can only confirm members that have no tags");
     }

@@ -70,13 +70,11 @@ pub(super) async fn run(context: &Context<'_>, args: InviteArgs) -> Outcome {
 
 /// Says who confirms the token's members, unless a relay does.
 fn who_confirms(token: &Token, is_confirming_here: bool) -> Option<String> {
-    let (ledger, tags) = (token.ledger(), &token.invitation().tags);
+    let ledger = token.ledger();
     if ledger.trusted_relays().next().is_some() {
         return None;
     }
-    let able = ledger.delegates().filter(|(key, _)| {
-        ledger.confirmer_tags(key).is_none_or(|own| tags.iter().all(|tag| own.contains(tag)))
-    });
+    let able = ledger.delegates().filter(|(key, _)| ledger.may_admit(key, token.invitation()));
     let names: Vec<_> = able.map(|(_, name)| name.as_str()).collect();
     let rule = "members stay only if a running daemon with a key confirms them before then";
     if !names.is_empty() {

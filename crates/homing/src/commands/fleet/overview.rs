@@ -112,7 +112,8 @@ fn text(details: &FullFleetDetails, issuers: &[IssuerRule]) -> String {
 fn delegate(full: &FullFleetDelegate) -> String {
     let name = &full.delegate.name;
     match (full.confirm_only, &full.tags[..]) {
-        (false, _) => name.to_string(),
+        (false, []) => name.to_string(),
+        (false, tags) => format!("{name} (only invites tag:{})", tags.join(", tag:")),
         (true, []) => format!("{name} (only confirms members without tags)"),
         (true, [all]) if all == "*" => format!("{name} (looks after the fleet)"),
         (true, tags) => format!("{name} (only confirms tag:{})", tags.join(", tag:")),

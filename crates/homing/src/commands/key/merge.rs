@@ -19,7 +19,7 @@ const NEXT_KEY: &str = "key.next.json";
 const LEDGER: &str = "ledger";
 const POLICY: &str = "policy.toml";
 /// The files of a fleet that are sets of lines.
-const LISTS: [&str; 2] = ["confirmations", "oidc-tokens"];
+const LISTS: [&str; 3] = ["confirmations", "folded", "oidc-tokens"];
 /// The files of a fleet that are removed once they have served.
 const PASSING: [&str; 2] = [NEXT_KEY, "first-token"];
 

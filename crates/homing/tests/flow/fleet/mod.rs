@@ -10,6 +10,7 @@ mod fan;
 mod handshakes;
 mod http_rules;
 mod invitations;
+pub(super) mod inviters;
 mod keys;
 mod limits;
 mod load;

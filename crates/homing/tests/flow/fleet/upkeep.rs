@@ -338,3 +338,19 @@ fn a_renewal_counts_although_the_relay_corrects_its_clock_after_the_member() {
     wake(&relay);
     ping(&join(clock.home(), "caller", &token), "early.research");
 }
+
+#[test]
+fn hosts_are_confirmed_and_removed_while_one_of_two_relays_is_down() {
+    let (first, first_url) = relay();
+    let (_second, second_url) = relay();
+    let admin = Home::new();
+    create(&admin, &first_url);
+    admin.json(&["fleet", "relay", "add", &second_url]);
+    admin.json(&["fleet", "relay", "trust"]);
+    let token = invite(&admin, &[]);
+    first.json(&["down"]);
+
+    let host = join(Home::new(), "host", &token);
+    assert_eq!(admin.json(&["fleet", "remove", "host", "--yes"])["published"], true);
+    until_state(&host, "removed");
+}
