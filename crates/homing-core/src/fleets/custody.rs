@@ -52,9 +52,12 @@ impl Fleets {
         if self.looks_after(id) && self.peers.contains_key(&node) {
             let is_only_relay = self.fleets[&id].directory.ledger.relays().len() <= 1;
             // A relay that has not linked by now is down, and members must not wait for it.
-            let is_alone = !self.has_seed(id) && now.mono >= self.started.after(HANDOVER);
+            let linked_by = self.started.after(HANDOVER);
+            let is_alone = !self.has_seed(id) && now.mono >= linked_by;
             if is_only_relay || is_alone || self.seeds_of(id).any(|it| self.is_in_sync(it, id)) {
                 self.sign_confirmations(now, id, Some(node));
+            } else if now.mono < linked_by {
+                self.next_round = self.next_round.min(linked_by);
             }
         }
     }
