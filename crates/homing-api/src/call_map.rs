@@ -1,5 +1,7 @@
 //! Who calls whom in a fleet, from the summaries of its members.
 
+use std::collections::BTreeMap;
+
 use homing_base::NodeId;
 use serde::{Deserialize, Serialize};
 
@@ -14,6 +16,9 @@ pub struct CallMapQuery {
     pub fleet: Option<String>,
     /// How far to look back, at most a day; defaults to an hour.
     pub window_s: Option<u64>,
+    /// Waits at most a second and asks the members less often, for a screen that stays open.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub quick: Option<bool>,
 }
 
 /// The response to `GET /v1/calls/map`.
@@ -27,6 +32,9 @@ pub struct CallMap {
     pub window_s: u64,
     /// The calls, by caller, host and service.
     pub edges: Vec<CallEdge>,
+    /// The calls among those that named an MCP tool, by tool.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub tools: Vec<ToolEdge>,
     /// The number of agents that gave a summary, including this one.
     pub answered: usize,
     /// The members that gave none.
@@ -56,6 +64,42 @@ pub struct CallEdge {
     pub total_bytes: u64,
     /// The rule behind the latest denial.
     pub rule: Option<String>,
+}
+
+/// The calls from one agent to one MCP tool of another.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct ToolEdge {
+    /// The tool as the caller named it, which need not exist.
+    pub tool: String,
+    /// The two agents, the service and the counts.
+    #[serde(flatten)]
+    pub edge: CallEdge,
+}
+
+impl ToolEdge {
+    /// Describes the calls of one tool.
+    #[must_use]
+    pub fn new(tool: String, edge: CallEdge) -> Self {
+        Self { tool, edge }
+    }
+}
+
+impl CallMap {
+    /// Pairs each edge with the tools that were called on it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn edges_with_tools(&self) -> Vec<(&CallEdge, Vec<&ToolEdge>)> {
+        fn key(edge: &CallEdge) -> (NodeId, NodeId, &str) {
+            (edge.from.node_id, edge.to.node_id, &edge.service)
+        }
+        let mut tools = BTreeMap::<_, Vec<_>>::new();
+        for tool in &self.tools {
+            tools.entry(key(&tool.edge)).or_default().push(tool);
+        }
+        self.edges.iter().map(|edge| (edge, tools.remove(&key(edge)).unwrap_or_default())).collect()
+    }
 }
 
 /// One end of an edge.

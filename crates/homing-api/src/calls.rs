@@ -89,6 +89,10 @@ pub struct Call {
     /// The ID of the span that made the call.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub parent_span_id: Option<String>,
+    /// Whether the HTTP request belongs to an MCP session. Only the log's observers see this.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub is_mcp: bool,
 }
 
 impl Call {
@@ -124,6 +128,7 @@ impl Call {
             trace_id: None,
             span_id: None,
             parent_span_id: None,
+            is_mcp: false,
         }
     }
 }

@@ -11,13 +11,13 @@ use crate::schema::{Schema, described};
 pub struct FleetServices {
     /// The schema tag, `homing.fleet_services/v1`.
     pub schema: Schema<FleetServices>,
-    /// The services that members list in their records, by fleet and name.
+    /// The services that members list in their records, by fleet, name and tags.
     pub services: Vec<FleetService>,
     /// Whether other nodes answered for the whole list of members.
     pub complete: bool,
 }
 
-/// A service, and the members of one fleet that offer it.
+/// A service, and the members of one fleet that offer it and have the same tags.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct FleetService {
@@ -27,7 +27,7 @@ pub struct FleetService {
     /// The service's name.
     #[cfg_attr(test, schemars(with = "String"))]
     pub service: Service,
-    /// Every tag that one of the replicas has.
+    /// The tags of the replicas. A member without tags is listed alone.
     pub tags: Vec<String>,
     /// The number of replicas that can take a call.
     pub ready: usize,

@@ -2,7 +2,9 @@
 
 use async_trait::async_trait;
 use homing_api::agent::Info;
+use homing_api::call_map::{CallMap, CallMapQuery};
 use homing_api::fleet_admin::{CheckUpdate, FleetLosses, FullApplyUpdate, FullFleetMembers};
+use homing_api::fleet_services::FleetServices;
 use homing_api::fleet_upkeep::FleetMemberships;
 use homing_api::fleets::{ApplyUpdate, Fleet, FleetChange, FleetLedgers, FleetMembers, JoinFleet};
 use homing_api::peers::AliasEntry;
@@ -39,6 +41,16 @@ pub trait Daemon: Sync {
     #[doc(hidden)]
     async fn exceptions(&self, _fleet: &Name) -> Result<Vec<Exception>, ApiError> {
         Ok(Vec::new())
+    }
+    /// Lists the services of a fleet's members, if it can.
+    #[doc(hidden)]
+    async fn offers(&self, _fleet: &str) -> Option<FleetServices> {
+        None
+    }
+    /// Gathers who has called whom, if it can.
+    #[doc(hidden)]
+    async fn recent_calls(&self, _query: &CallMapQuery) -> Option<CallMap> {
+        None
     }
     /// Lists what publishing signed changes would undo.
     async fn check(&self, _request: &CheckUpdate) -> Result<FleetLosses, ApiError> {
@@ -98,6 +110,20 @@ macro_rules! implement_daemon {
                 let me = self.info().await?.node_id;
                 let trust = self.full_trust_list().await?;
                 Ok(homing_api::trust::exceptions::list(&trust, me, Some(fleet)))
+            }
+
+            async fn offers(
+                &self,
+                fleet: &str,
+            ) -> Option<homing_api::fleet_services::FleetServices> {
+                self.fleet_services(Some(fleet)).await.ok()
+            }
+
+            async fn recent_calls(
+                &self,
+                query: &homing_api::call_map::CallMapQuery,
+            ) -> Option<homing_api::call_map::CallMap> {
+                self.call_map(query).await.ok()
             }
 
             async fn check(&self, request: &CheckUpdate) -> Result<FleetLosses, ApiError> {

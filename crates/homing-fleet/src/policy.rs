@@ -80,6 +80,11 @@ impl Admin<'_> {
         let (members, known) = self.known(ledger).await?;
         let policy = policy_file::accept(text, ledger.map(Ledger::name), &known)?;
         let mut review = PolicyReview::of(&policy, ledger, &members);
+        if let Some((daemon, ledger)) = self.daemon.zip(ledger)
+            && let Some(offers) = daemon.offers(&ledger.id().to_string()).await
+        {
+            review.check_services(&policy, &known.members, &offers.services);
+        }
         if let Some(ledger) = ledger.filter(|_| is_draft) {
             review.check_administrators(&policy, &members);
             if let Ok(key) = identity_file::load(&self.keyring.key_file(ledger.name())) {

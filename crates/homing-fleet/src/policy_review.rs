@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use homing_api::fleet_services::FleetService;
 use homing_api::fleets::FleetMember;
+use homing_api::words::abridged;
 use homing_base::fleet::{Ledger, Policy, PolicyPart, Reason, Rule, Selector};
 use homing_base::{NodeId, Service};
 use serde::Serialize;
@@ -16,6 +18,8 @@ pub const SOFTWARE_MARK: &str = "+fleets2+limits+assign+keys+holders";
 const FULL_FORM_MARK: &str = "+fleets2";
 /// The part of the mark that stands for tools, methods, paths and rates.
 const LIMITS_MARK: &str = "+limits";
+/// The members, services or tools that one remark names.
+const NAMED_MAX: usize = 6;
 
 /// What the author of a valid policy should know.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -198,6 +202,35 @@ impl PolicyReview {
         }
     }
 
+    /// Warns of each service that a rule names and none of its hosts offers.
+    pub(crate) fn check_services(
+        &mut self,
+        policy: &Policy,
+        members: &[Subject],
+        offers: &[FleetService],
+    ) {
+        for (number, rule) in (1_usize..).zip(&policy.rules) {
+            let hosts = members.iter().filter(|member| policy.selects(&rule.to, member.party()));
+            let hosts: BTreeSet<_> = hosts.map(|host| host.node_id).collect();
+            let offered = offers
+                .iter()
+                .filter(|offer| offer.replicas.iter().any(|it| hosts.contains(&it.node_id)));
+            let offered: BTreeSet<_> = offered.map(|offer| offer.service.as_str()).collect();
+            let unknown = rule.services.iter().filter(|service| needs_offer(rule, service));
+            let unknown = &unknown.map(Service::as_str).collect::<BTreeSet<_>>() - &offered;
+            // A rule without hosts has its own warning.
+            if hosts.is_empty() || unknown.is_empty() {
+                continue;
+            }
+            let others =
+                if offered.is_empty() { "nothing yet".to_owned() } else { named(&offered) };
+            self.warnings.push(format!(
+                "rule {number} lists {}, which none of its hosts is known to offer; they offer {others}",
+                named(&unknown)
+            ));
+        }
+    }
+
     /// Warns of each administrator that could use nothing on any other member.
     pub(crate) fn check_administrators(&mut self, policy: &Policy, members: &[FleetMember]) {
         let listed = policy.rules.iter().flat_map(|rule| &rule.services);
@@ -224,6 +257,23 @@ impl PolicyReview {
             }
         }
     }
+}
+
+/// Returns whether an entry of a rule has no effect unless a member offers exactly that service.
+fn needs_offer(rule: &Rule, entry: &Service) -> bool {
+    let name = entry.as_str();
+    if name.bytes().all(|byte| byte.is_ascii_digit() || byte == b'-') {
+        // Denying a port also covers the names under which it is exposed.
+        return !name.contains('-') && !rule.denies();
+    }
+    !(entry.is_reserved()
+        || entry.is_console()
+        || ["all", "console-calls", Service::PING].contains(&name))
+}
+
+/// Lists the first few names, and counts the others.
+pub(crate) fn named(names: &BTreeSet<&str>) -> String {
+    abridged(names.iter().map(ToString::to_string), NAMED_MAX).join(", ")
 }
 
 /// Explains why an item matches nobody today, as far as that is known.

@@ -17,7 +17,8 @@ impl Admin<'_> {
         let plan = match (&request.policy, &request.remove, &request.revoke, request.away_s) {
             (Some(text), None, None, None) => {
                 let ledger = self.ledger(fleet).await?;
-                let (_, review) = self.review_policy(Some(&ledger), text, true).await?;
+                let (draft, mut review) = self.review_policy(Some(&ledger), text, true).await?;
+                self.review_impact(&ledger, &draft, &mut review).await;
                 preview.tests = review.tests_passed as u64;
                 (preview.warnings, preview.notes) = (review.warnings, review.notes);
                 if let Some(daemon) = self.daemon {

@@ -1,4 +1,7 @@
-//! Groups a fleet's members by the services in their records.
+//! Groups a fleet's members by their tags and the services in their records.
+//!
+//! Unrelated servers share names such as `mcp`, and may share a tag such as `prod`. So only members
+//! with the same tags count as replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,33 +11,35 @@ use homing_core::io::{ReplicaHealth, RosterEntry};
 
 const READY: &str = "ready";
 
-/// Lists the services of `roster` by name. `paused` has the replicas that keep failing our calls.
+/// Lists the services of `roster`. `paused` has the replicas that keep failing our calls.
 pub fn of_roster(
     fleet: &Name,
     roster: &[RosterEntry],
     me: NodeId,
     paused: &BTreeSet<(NodeId, Service)>,
 ) -> Vec<FleetService> {
-    let mut offers = BTreeMap::<&Service, Vec<&RosterEntry>>::new();
+    let mut offers = BTreeMap::<_, Vec<ServiceReplica>>::new();
     for entry in roster {
+        let tags: BTreeSet<_> = entry.membership.tags.iter().collect();
+        // Without a tag, no call can go to another member in its place.
+        let alone = tags.is_empty().then(|| (&entry.membership.name, entry.membership.node_id()));
         for service in entry.record.iter().flat_map(|record| &record.services) {
-            offers.entry(service).or_default().push(entry);
+            let replicas = offers.entry((service, tags.clone(), alone)).or_default();
+            replicas.push(replica(entry, service, me, paused));
         }
     }
-    let describe = |(service, mut members): (&Service, Vec<&RosterEntry>)| {
-        members.sort_by_key(|entry| &entry.membership.name);
-        let tags: BTreeSet<_> = members.iter().flat_map(|entry| &entry.membership.tags).collect();
-        let replicas: Vec<_> =
-            members.iter().map(|entry| replica(entry, service, me, paused)).collect();
-        FleetService {
+    let mut services = Vec::new();
+    for ((service, tags, _), mut replicas) in offers {
+        replicas.sort_by(|a, b| a.name.cmp(&b.name));
+        services.push(FleetService {
             fleet: fleet.clone(),
             service: service.clone(),
             tags: tags.into_iter().map(ToString::to_string).collect(),
             ready: replicas.iter().filter(|replica| replica.health == READY).count(),
             replicas,
-        }
-    };
-    offers.into_iter().map(describe).collect()
+        });
+    }
+    services
 }
 
 fn replica(

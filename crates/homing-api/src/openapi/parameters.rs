@@ -68,6 +68,7 @@ fn meaning(path: &str, name: &str) -> (Value, &'static str) {
         "timeout_ms" => (number, "The timeout, at most 60,000 ms; defaults to 10,000."),
         "tool" => (text, "The name of an MCP tool."),
         "topic" => (text, "The topic's name."),
+        "quick" => (json!({"type": "boolean"}), "Waits at most a second, and asks less often."),
         "window_s" => (number, "How far to look back, at most a day; defaults to an hour."),
         _ => panic!("add the parameter {name} of {path} to openapi/parameters.rs"),
     }

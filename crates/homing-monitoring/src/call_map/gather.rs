@@ -18,7 +18,7 @@ use tokio::sync::{Semaphore, watch};
 
 use super::limits::{
     CACHE_AGE_MAX, CACHED_MAX, FETCHES_MAX, GATHERED_ROWS_MAX, MEMBERS_MAX, PAUSE_PER_MEMBER,
-    ROWS_MAX, RULE_CHARS_MAX, WAIT_MAX,
+    QUICK_PAUSE_PER_MEMBER, QUICK_WAIT_MAX, ROWS_MAX, WAIT_MAX,
 };
 use super::merge::Edges;
 use super::summary::Row;
@@ -78,19 +78,20 @@ impl Gatherer {
         &self,
         fleet: Option<FleetId>,
         window: Duration,
+        is_quick: bool,
         plan: impl Future<Output = Result<Plan, E>>,
     ) -> Result<CallMap, E> {
         let starting = self.starting.lock().await;
         let last = self.rounds.lock().iter().find(|round| round.topic == (fleet, window)).cloned();
         let now = self.own.dialer.agent.clock.mono();
         let round = match last {
-            Some(round) if round.next_at.borrow().is_none_or(|at| now < at) => round,
+            Some(round) if round.is_current(now, is_quick) => round,
             last => self.begin((fleet, window), plan.await?, last),
         };
         drop(starting);
         let mut next_at = round.next_at.subscribe();
         let ended = async { next_at.wait_for(Option::is_some).await.is_ok() };
-        let _ = tokio::time::timeout(WAIT_MAX, ended).await;
+        let _ = tokio::time::timeout(if is_quick { QUICK_WAIT_MAX } else { WAIT_MAX }, ended).await;
         Ok(self.merge(&round))
     }
 
@@ -145,7 +146,7 @@ impl Gatherer {
         }
         let known = round.plan.members.iter().map(|member| (member.agent.node_id, &member.agent));
         let known: BTreeMap<_, _> = known.collect();
-        (map.edges, map.truncated) = edges.finish(|node_id| match known.get(&node_id) {
+        edges.finish(&mut map, |node_id| match known.get(&node_id) {
             Some(agent) => MapAgent::clone(agent),
             None => MapAgent { node_id, name: None, tags: Vec::new() },
         });
@@ -155,6 +156,11 @@ impl Gatherer {
 }
 
 impl Round {
+    fn is_current(&self, now: Mono, is_quick: bool) -> bool {
+        let members = if is_quick { self.answers.lock().len() as u32 } else { 0 };
+        self.next_at.borrow().is_none_or(|at| now < at.after(QUICK_PAUSE_PER_MEMBER * members))
+    }
+
     async fn ask(&self, dialer: &Dialer, fetches: &Semaphore, peer: NodeId) {
         let _turn = fetches.acquire().await;
         let proof = self.plan.proof.as_deref().unwrap_or_default();
@@ -166,9 +172,14 @@ impl Round {
         answers.remove(&peer);
         let answer = match reply {
             Ok(Reply::Report(mut rows)) => {
-                rows.truncate(GATHERED_ROWS_MAX.saturating_sub(row_count(&answers)).min(ROWS_MAX));
+                let room = GATHERED_ROWS_MAX.saturating_sub(row_count(&answers));
+                rows.truncate(room.min(ROWS_MAX));
+                let mut room = (room - rows.len()).min(ROWS_MAX);
                 for row in &mut rows {
-                    row.rule = row.rule.as_deref().map(plain);
+                    row.tools.truncate(room);
+                    row.tools.shrink_to_fit();
+                    room -= row.tools.len();
+                    row.make_plain();
                 }
                 Ok(rows.into())
             }
@@ -182,10 +193,5 @@ impl Round {
 }
 
 fn row_count(answers: &BTreeMap<NodeId, Answer>) -> usize {
-    answers.values().flatten().map(|rows| rows.len()).sum()
-}
-
-/// Keeps the printable ASCII of a rule's name, which a peer has chosen.
-fn plain(rule: &str) -> String {
-    rule.chars().filter(|c| (' '..='~').contains(c)).take(RULE_CHARS_MAX).collect()
+    answers.values().flatten().flat_map(|rows| rows.iter()).map(|row| 1 + row.tools.len()).sum()
 }

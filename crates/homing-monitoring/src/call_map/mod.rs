@@ -71,7 +71,10 @@ impl OwnSummary {
     }
 
     fn rows(&self, window: Duration) -> Vec<Row> {
-        self.counter.summary.lock().rows(self.counter.clock.mono(), window)
+        let now = self.dialer.agent.now();
+        let mut open = self.dialer.streams.open_calls();
+        open.retain(|call| call.at.0.after(limits::OPEN_AGE_MIN) <= now.wall);
+        self.counter.summary.lock().rows(self.counter.clock.mono(), window, &open)
     }
 
     /// Returns the rows that `reader` may see, or `None` if it may not read the summary.

@@ -1,4 +1,4 @@
-//! Counts this agent's recent calls by peer, direction and service. It is kept only in memory.
+//! Counts this agent's recent calls by peer, direction, service and tool, only in memory.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,7 +8,9 @@ use homing_api::calls::{Call, CallKind, CallOutcome, Direction};
 use homing_base::{Mono, NodeId, Service};
 use serde::{Deserialize, Serialize};
 
-use super::limits::{ROWS_MAX, ROWS_PER_PEER_MAX, RULE_CHARS_MAX, WINDOW_MAX};
+use super::limits::{
+    ROWS_MAX, ROWS_PER_PEER_MAX, RULE_CHARS_MAX, TOOL_CHARS_MAX, TOOLS_PER_PEER_MAX, WINDOW_MAX,
+};
 
 const MINUTE: Duration = Duration::from_secs(60);
 const HOUR: Duration = Duration::from_secs(3_600);
@@ -22,6 +24,32 @@ pub struct Row {
     pub(super) counts: Counts,
     /// The rule behind the latest denial.
     pub(super) rule: Option<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) tools: Vec<ToolRow>,
+}
+
+/// The requests of a row that named one MCP tool.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct ToolRow {
+    pub(super) name: String,
+    pub(super) requests: Tally,
+    pub(super) rule: Option<String>,
+}
+
+impl Row {
+    /// Bounds the texts of a row that a peer has sent.
+    pub(super) fn make_plain(&mut self) {
+        self.rule = self.rule.as_deref().map(|rule| plain(rule, RULE_CHARS_MAX));
+        for tool in &mut self.tools {
+            tool.name = plain(&tool.name, TOOL_CHARS_MAX);
+            tool.rule = tool.rule.as_deref().map(|rule| plain(rule, RULE_CHARS_MAX));
+        }
+    }
+}
+
+/// Replaces all but printable ASCII. Dropping it would let one name pass for another.
+fn plain(text: &str, chars_max: usize) -> String {
+    text.chars().take(chars_max).map(|c| if (' '..='~').contains(&c) { c } else { '?' }).collect()
 }
 
 /// Streams are kept apart from the requests on them, because one side may see only the streams.
@@ -32,6 +60,8 @@ pub(super) struct Counts {
     pub(super) requests: Tally,
     /// The streams that the caller's own copy of the policy refused. The host is told of them.
     pub(super) withheld: u64,
+    /// The served requests of MCP sessions that call nothing, such as handshakes and lists.
+    pub(super) upkeep: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,6 +85,9 @@ impl Counts {
         match call.kind {
             CallKind::Stream if is_withheld => Self { withheld: 1, ..Self::default() },
             CallKind::Stream => Self { streams: tally, ..Self::default() },
+            CallKind::Http if call.is_mcp && call.outcome == CallOutcome::Ok => {
+                Self { requests: Tally { served: 0, ..tally }, upkeep: 1, ..Self::default() }
+            }
             _ => Self { requests: tally, ..Self::default() },
         }
     }
@@ -71,12 +104,22 @@ impl Counts {
             streams: tally(self.streams, other.streams),
             requests: tally(self.requests, other.requests),
             withheld: pick(self.withheld, other.withheld),
+            upkeep: pick(self.upkeep, other.upkeep),
         }
     }
 
     fn plus(self, other: Self) -> Self {
         self.combine(other, u64::saturating_add)
     }
+}
+
+/// Returns the peer and the service of a call that counts.
+fn subject(call: &Call) -> Option<(NodeId, Service)> {
+    // Agents use these two among themselves, also to fetch summaries.
+    if [Service::CARD, Service::ATTEST].contains(&call.service.as_str()) {
+        return None;
+    }
+    call.peer.zip(call.service.parse().ok())
 }
 
 fn is_denied(call: &Call) -> bool {
@@ -115,34 +158,32 @@ impl History {
     }
 }
 
-type Key = (NodeId, Direction, Service);
-
-#[derive(Debug, Default)]
-pub(super) struct Summary {
-    histories: BTreeMap<Key, History>,
+/// Histories by peer, and by what was called.
+#[derive(Debug)]
+struct Table<K> {
+    histories: BTreeMap<(NodeId, K), History>,
+    per_peer_max: usize,
 }
 
-impl Summary {
-    pub(super) fn add(&mut self, now: Mono, call: &Call) {
-        // Agents use these two among themselves, also to fetch summaries.
-        if [Service::CARD, Service::ATTEST].contains(&call.service.as_str()) {
-            return;
-        }
-        let (Some(peer), Ok(service)) = (call.peer, call.service.parse()) else { return };
-        let key = (peer, call.direction, service);
+impl<K: Clone + Ord> Table<K> {
+    fn new(per_peer_max: usize) -> Self {
+        Self { histories: BTreeMap::new(), per_peer_max }
+    }
+
+    fn add(&mut self, now: Mono, key: (NodeId, K), call: &Call) {
         if !self.histories.contains_key(&key) {
-            self.make_room(peer);
+            self.make_room(key.0);
         }
         let history = self.histories.entry(key).or_default();
         history.add(now, Counts::of(call));
         if let Some(rule) = call.rule.as_ref().filter(|_| is_denied(call)) {
-            history.denial = Some((now, rule.chars().take(RULE_CHARS_MAX).collect()));
+            history.denial = Some((now, plain(rule, RULE_CHARS_MAX)));
         }
     }
 
     fn make_room(&mut self, peer: NodeId) {
         let has_many =
-            self.histories.keys().filter(|key| key.0 == peer).count() >= ROWS_PER_PEER_MAX;
+            self.histories.keys().filter(|key| key.0 == peer).count() >= self.per_peer_max;
         if !has_many && self.histories.len() < ROWS_MAX {
             return;
         }
@@ -153,15 +194,64 @@ impl Summary {
         }
     }
 
-    pub(super) fn rows(&self, now: Mono, window: Duration) -> Vec<Row> {
-        let row = |((peer, direction, service), history): (&Key, &History)| {
+    /// Lists what was called in the window, with the rule behind its latest denial.
+    fn within(
+        &self,
+        now: Mono,
+        window: Duration,
+    ) -> impl Iterator<Item = (NodeId, K, Counts, Option<String>)> {
+        self.histories.iter().filter_map(move |((peer, what), history)| {
             let periods = history.periods.iter().filter(|period| now.since(period.last) <= window);
             let counts = periods.map(|period| period.counts).reduce(Counts::plus)?;
             let denial = history.denial.as_ref().filter(|(at, _)| now.since(*at) <= window);
-            let rule = denial.map(|(_, rule)| rule.clone());
-            Some(Row { peer: *peer, direction: *direction, service: service.clone(), counts, rule })
-        };
-        self.histories.iter().filter_map(row).collect()
+            Some((*peer, what.clone(), counts, denial.map(|(_, rule)| rule.clone())))
+        })
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Summary {
+    services: Table<(Direction, Service)>,
+    tools: Table<(Direction, Service, String)>,
+}
+
+impl Default for Summary {
+    fn default() -> Self {
+        Self { services: Table::new(ROWS_PER_PEER_MAX), tools: Table::new(TOOLS_PER_PEER_MAX) }
+    }
+}
+
+impl Summary {
+    pub(super) fn add(&mut self, now: Mono, call: &Call) {
+        let Some((peer, service)) = subject(call) else { return };
+        if let Some(tool) = &call.tool {
+            let what = (call.direction, service.clone(), plain(tool, TOOL_CHARS_MAX));
+            self.tools.add(now, (peer, what), call);
+        }
+        self.services.add(now, (peer, (call.direction, service)), call);
+    }
+
+    /// Lists the calls of the window, and counts the streams that are still `open` as served.
+    pub(super) fn rows(&self, now: Mono, window: Duration, open: &[Call]) -> Vec<Row> {
+        let mut rows = BTreeMap::new();
+        for (peer, (direction, service), counts, rule) in self.services.within(now, window) {
+            let key = (peer, direction, service.clone());
+            rows.insert(key, Row { peer, direction, service, counts, rule, tools: Vec::new() });
+        }
+        for (peer, (direction, service, name), counts, rule) in self.tools.within(now, window) {
+            if let Some(row) = rows.get_mut(&(peer, direction, service)) {
+                row.tools.push(ToolRow { name, requests: counts.requests, rule });
+            }
+        }
+        for call in open {
+            let Some((peer, service)) = subject(call) else { continue };
+            let direction = call.direction;
+            let key = (peer, direction, service.clone());
+            let counts = Counts::default();
+            let blank = Row { peer, direction, service, counts, rule: None, tools: Vec::new() };
+            rows.entry(key).or_insert(blank).counts.streams.served += 1;
+        }
+        rows.into_values().take(ROWS_MAX).collect()
     }
 }
 
@@ -185,11 +275,30 @@ mod tests {
             now = now.after(MINUTE);
             summary.add(now, &call(1, "web"));
         }
-        assert!(summary.histories.values().all(|history| history.periods.len() < 100));
-        assert_eq!(summary.rows(now, HOUR)[0].counts.streams.served, 61);
-        let of_day = summary.rows(now, WINDOW_MAX)[0].counts.streams.served;
+        assert!(summary.services.histories.values().all(|history| history.periods.len() < 100));
+        assert_eq!(summary.rows(now, HOUR, &[])[0].counts.streams.served, 61);
+        let of_day = summary.rows(now, WINDOW_MAX, &[])[0].counts.streams.served;
         assert!((24 * 60..=25 * 60 + 1).contains(&of_day), "{of_day}");
-        assert_eq!(summary.rows(now.after(2 * HOUR), HOUR), []);
+        assert_eq!(summary.rows(now.after(2 * HOUR), HOUR, &[]), []);
+    }
+
+    #[test]
+    fn made_up_tools_push_out_no_service_and_fit_a_report() {
+        let mut summary = Summary::default();
+        let now = Mono::default();
+        for number in 0..2 * ROWS_MAX {
+            let mut call = call((number % 128) as u8, &format!("s{:0>30}", number % ROWS_MAX));
+            call.kind = CallKind::Tool;
+            call.outcome = CallOutcome::Denied;
+            call.rule = Some("r".repeat(512));
+            call.tool = Some(format!("{number}\u{1b}{}", "\"".repeat(200)));
+            summary.add(now, &call);
+        }
+        let rows = summary.rows(now, HOUR, &[]);
+        assert_eq!(rows.len(), ROWS_MAX);
+        assert_eq!(rows.iter().flat_map(|row| &row.tools).count(), ROWS_MAX);
+        let report = serde_json::to_string(&rows).unwrap();
+        assert!(report.len() < 2 << 20 && !report.contains("\\u"), "{}", report.len());
     }
 
     #[test]
@@ -198,7 +307,7 @@ mod tests {
         summary.add(now, &call(1, "web"));
         summary.add(now, &call(1, Service::CARD));
         (0..ROWS_MAX).for_each(|port| summary.add(now.after(MINUTE), &call(2, &port.to_string())));
-        let rows = summary.rows(now.after(MINUTE), HOUR);
+        let rows = summary.rows(now.after(MINUTE), HOUR, &[]);
         assert_eq!((rows.len(), rows[0].service.as_str()), (1 + ROWS_PER_PEER_MAX, "web"));
     }
 }

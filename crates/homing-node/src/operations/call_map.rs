@@ -33,7 +33,7 @@ impl Node {
             false => None,
         };
         let id = fleet.as_ref().map(|fleet| fleet.ledger.id());
-        self.shared.call_maps.map(id, window, self.map_plan(fleet)).await
+        self.shared.call_maps.map(id, window, query.quick == Some(true), self.map_plan(fleet)).await
     }
 
     /// Lists the agents of a map. Those that would refuse are not dialled.

@@ -28,7 +28,7 @@ const PAGE_DEFAULT: usize = 100;
 const PAGE_MAX: usize = 10_000;
 /// Records copied per query, so that the driver is never blocked for long.
 const RECORDS_PER_QUERY: usize = 1_024;
-/// The time allowed for fetching a connected peer's card.
+/// The time allowed for fetching a running peer's card.
 const CARD_TIMEOUT: Duration = Duration::from_secs(2);
 
 type Filter = fn(&KnownAgent) -> bool;
@@ -164,7 +164,7 @@ impl Node {
         let view = self.known_agent(peer, &members).await?;
         let idle = self.idle(std::slice::from_ref(&view)).await?.contains(&view.node_id);
         let status = status_of(&self.shared, &view, self.now(), idle);
-        let card = tokio::time::timeout(CARD_TIMEOUT, self.fetch_card(&view)).await;
+        let card = tokio::time::timeout(CARD_TIMEOUT, self.fetch_card(&view, idle)).await;
         let memberships = members.iter().filter(|(member, _)| member.node_id == view.node_id);
         let fleets = memberships.map(|(member, _)| member.membership.fleet.clone()).collect();
         Ok(AgentDetails {
@@ -214,8 +214,10 @@ impl Node {
         Some(reason.text)
     }
 
-    async fn fetch_card(&self, view: &PeerView) -> Option<serde_json::Value> {
-        let card = view.record.as_ref()?.card.as_ref().filter(|_| !view.links.is_empty())?;
+    /// Fetches the card of a peer that is linked, or that is idle and so connects on demand.
+    async fn fetch_card(&self, view: &PeerView, is_idle: bool) -> Option<serde_json::Value> {
+        let card =
+            view.record.as_ref()?.card.as_ref().filter(|_| is_idle || !view.links.is_empty())?;
         let (peer, service) = (view.node_id.to_string(), Service::CARD.parse().ok()?);
         let stream = self.connect(&peer, &service, CARD_TIMEOUT).await.ok()?;
         let (_, text) =

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use homing_api::calls::CallKind;
-use homing_mcp::methods::Method;
+use homing_mcp::methods::{Method, Protocol};
 use homing_mcp::observe::Seen;
 use tracing::debug;
 
@@ -66,6 +66,9 @@ impl Origin {
     /// Notes a message on its way to the server.
     pub fn on_message(&mut self, seen: &Seen) {
         self.pending.work.on_request(&self.source, self.session, seen);
+        if let Some(request) = &mut self.request {
+            request.is_mcp |= seen.entry().is_some_and(|entry| entry.protocol == Protocol::Mcp);
+        }
         if let Some(mut call) = seen.cancels.as_deref().and_then(|id| self.take_call(id)) {
             call.set_error(Some(CANCELLED));
         }

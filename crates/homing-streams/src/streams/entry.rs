@@ -46,7 +46,7 @@ pub(crate) struct Entry {
     peer_cause: OnceLock<ResetCause>,
     pub(super) severed: watch::Sender<bool>,
     /// The stream's own record, until it ends.
-    record: Mutex<Option<RunningCall>>,
+    pub(super) record: Mutex<Option<RunningCall>>,
     tap: Mutex<Tap>,
     /// Whether the local program has aborted the stream only because it was done with it.
     pub(super) is_dismissed: AtomicBool,

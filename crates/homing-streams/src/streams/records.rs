@@ -1,7 +1,7 @@
 //! Records the calls that have no stream: those that were refused or failed, and messages.
 
 use homing_api::Code;
-use homing_api::calls::{CallKind, CallOutcome, Direction};
+use homing_api::calls::{Call, CallKind, CallOutcome, Direction};
 use homing_base::{NodeId, Now, Service};
 use homing_core::Agent;
 use homing_core::io::{MessageEvent, Verdict};
@@ -11,6 +11,13 @@ use super::Streams;
 use crate::calls::{Party, RunningCall, is_recorded};
 
 impl Streams {
+    /// Returns the records so far of the streams that peers have open here, which no log has yet.
+    pub fn open_calls(&self) -> Vec<Call> {
+        let entries: Vec<_> = self.tables().open.values().cloned().collect();
+        let incoming = entries.iter().filter(|entry| entry.incoming);
+        incoming.filter_map(|entry| entry.record.lock().as_deref().cloned()).collect()
+    }
+
     /// Starts the record of a call that has no stream.
     pub(crate) fn begin_record(
         &self,

@@ -47,6 +47,10 @@ fn text(map: &CallMap) -> String {
         .list("LAST DENIED BY", |edge| &edge.rule)
         .optional(&["BYTES", "FAILED"])
         .render_or(&format!("no calls are known from the last {window}\n"));
+    if !map.tools.is_empty() {
+        text.push('\n');
+        text.push_str(&tools(map));
+    }
     let mut reasons = BTreeMap::<&str, Vec<String>>::new();
     for missing in &map.missing {
         reasons.entry(&missing.reason).or_default().push(label(&missing.agent));
@@ -59,6 +63,19 @@ fn text(map: &CallMap) -> String {
         text.push_str("there are too many edges, so some are left out\n");
     }
     text
+}
+
+fn tools(map: &CallMap) -> String {
+    Table::of(&map.tools)
+        .column("FROM", |it| label(&it.edge.from))
+        .column("TO", |it| format!("{}/{}", label(&it.edge.to), it.edge.service))
+        .column("TOOL", |it| &it.tool)
+        .column("SERVED", |it| it.edge.served)
+        .column("DENIED", |it| it.edge.denied)
+        .column("FAILED", |it| it.edge.failed)
+        .list("LAST DENIED BY", |it| &it.edge.rule)
+        .optional(&["FAILED"])
+        .render()
 }
 
 fn label(agent: &MapAgent) -> String {

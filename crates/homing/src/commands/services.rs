@@ -29,8 +29,9 @@ pub(crate) async fn run(session: &Session, args: &ServicesArgs) -> Outcome {
         output::inform("note: no relay or member gave the whole list, so some may be missing");
     }
     let Some(wanted) = &args.service else {
-        let names = || list.services.iter().map(|row| row.service.to_string()).collect();
-        session.out.result(&list, names, || overview(&list));
+        let mut names: Vec<_> = list.services.iter().map(|row| row.service.to_string()).collect();
+        names.dedup();
+        session.out.result(&list, || names, || overview(&list));
         return Ok(OK);
     };
     list.services.retain(|row| row.service == *wanted);
@@ -50,11 +51,21 @@ fn overview(list: &FleetServices) -> String {
     Table::of(&list.services)
         .column("SERVICE", |row| &row.service)
         .column("FLEET", |row| &row.fleet)
-        .column("TAGS", |row| row.tags.join(","))
+        .column("TAGS", tags)
         .column("READY", |row| format!("{}/{}", row.ready, row.replicas.len()))
         .column("NOT READY", not_ready)
-        .optional(&["FLEET", "TAGS"])
+        .optional(&["FLEET"])
         .render_or(&none)
+}
+
+/// Tells rows of the same service apart: by their tags, or else by their only member.
+fn tags(row: &FleetService) -> String {
+    match &row.replicas[..] {
+        [only] if row.tags.is_empty() => {
+            format!("none ({})", only.name.clone().unwrap_or_else(|| only.node_id.fmt_short()))
+        }
+        _ => row.tags.join(","),
+    }
 }
 
 /// Counts the replicas that take no calls, as in `1 draining, 2 offline`.

@@ -186,6 +186,7 @@ async fn check(context: &Context<'_>, mut file: Option<PathBuf>) -> Outcome {
     let (policy, mut review) =
         context.admin.review_policy(ledger.as_ref(), &text, file.is_some()).await?;
     if let Some(ledger) = &ledger {
+        context.admin.review_impact(ledger, &policy, &mut review).await;
         add_exceptions(context, ledger.name(), file.is_some(), &mut review).await;
     }
     let conflict = ledger.as_ref().and_then(describe_conflict);

@@ -193,6 +193,52 @@ fn the_map_counts_each_call_once_and_is_only_for_those_who_may_read_it() {
 }
 
 #[test]
+fn the_map_names_tools_and_a_draft_is_checked_against_it() {
+    const SERVER: &str = r#"while read -r _; do echo '{"jsonrpc":"2.0","id":1,"result":{}}'; done"#;
+    let (fleet, worker, db) = research();
+    let admin = &fleet.admin;
+    db.json(&["expose", "rm", "mcp"]);
+    for home in [&db, &worker] {
+        assert_eq!(home.run(&["expose", "--name", "mcp", "--", "sh", "-c", SERVER]).code, 0);
+    }
+    admin.until_json(&["services"], |list| {
+        let rows = list["services"].as_array().unwrap().iter().filter(|it| it["service"] == "mcp");
+        rows.map(|row| row["tags"].clone()).eq([json!(["db"]), json!(["worker"])])
+    });
+    for tool in ["search", "delete"] {
+        until("the host answers", || {
+            let mut command = worker.command(&["connect", "db-1.research", "mcp"]);
+            let call = json!({"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": {"name": tool}});
+            let request = write(&worker, "request", &format!("{call}\n"));
+            let done = finished(command.stdin(File::open(&request).unwrap()).output().unwrap());
+            if done.stdout.contains("jsonrpc") { Ok(()) } else { Err(done) }
+        });
+    }
+    let _held = until("the stream opens", || open(&worker, "db-1.research", "web"));
+    let map = admin.until_json(&["calls", "map"], |map| {
+        map["tools"][1]["served"] == 1 && map["edges"][1]["service"] == "web"
+    });
+    let denied = &map["tools"][0];
+    assert_eq!(
+        json!([denied["tool"], denied["from"]["name"], denied["denied"], denied["rule"]]),
+        json!(["delete", "worker-3", 1, "research rule 2"])
+    );
+
+    let warnings = |draft: &str| {
+        let file = write(admin, "draft.toml", draft);
+        admin.json(&["fleet", "policy", "check", &file])["warnings"].to_string()
+    };
+    let typo = warnings("default = 'deny'\n[[rule]]\nfrom = '*'\nto = '*'\nservices = ['mpc']");
+    assert!(typo.contains("rule 1 lists mpc, which none"), "{typo}");
+    assert!(typo.contains("would cut off worker-3 from mcp on db-1 (1 call "), "{typo}");
+    assert!(typo.contains("would cut off worker-3 from web on db-1"), "{typo}");
+    let narrower = warnings(&POLICY.replace("'delete'", "'delete', 'sea*'"));
+    assert!(narrower.contains(r#"cut off worker-3 from the tool \"search\""#), "{narrower}");
+    let harmless = warnings(&POLICY.replace("'delete'", "'delete', 'drop'"));
+    assert!(!harmless.contains("cut off"), "{harmless}");
+}
+
+#[test]
 fn the_members_of_a_tag_that_deny_a_request_are_named() {
     let (fleet, _worker, _db) = research();
     let admin = &fleet.admin;

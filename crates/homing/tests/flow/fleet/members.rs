@@ -27,7 +27,7 @@ fn the_policy_is_explained_enforced_and_overridden_by_a_revocation() {
     assert_eq!(finished(edit.unwrap()).code, 0);
     assert_eq!(admin.run(&["fleet", "policy", "show"]).stdout, POLICY);
     assert_eq!(set_policy(admin, POLICY)["changed"], false);
-    assert_eq!(admin.json(&["fleet", "policy", "check"])["warnings"], json!([]));
+    admin.until_json(&["fleet", "policy", "check"], |review| review["warnings"] == json!([]));
     wait_until_closed(&ssh);
     let denied = until_refused(&worker, "db-1", "22", "policy_denied");
     assert!(text(&denied["message"]).contains("fleet research"), "{denied}");
