@@ -109,13 +109,13 @@ fn is_local_only(method: &str, path: &str) -> bool {
         op::FLEET_PREVIEW,
         op::FLEET_REVOKE,
     ];
-    [op::CALLS, op::EXPLAIN].iter().any(|prefix| path.starts_with(prefix))
+    [op::CALLS, op::EXPLAIN, op::TOOLS].iter().any(|prefix| path.starts_with(prefix))
         || (method == "POST" && signing.contains(&path))
 }
 
 pub(crate) fn local_only() -> ApiError {
     ApiError::new(Code::PermissionDenied, "this is not available from another agent")
-        .why("calls, tokens and signing need a console that was opened on the agent's own machine")
+        .why("calls, tools, tokens and signing need a console opened on the agent's own machine")
         .hint("on that machine: homing console")
 }
 

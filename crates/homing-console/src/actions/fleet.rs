@@ -23,14 +23,16 @@ pub(super) async fn invite(backend: &Backend, form: &Fields) -> Result<Notice, A
     request["uses"] = json!(uses.map_err(|error| invalid("number of uses", &error))?);
     let full: FullInvited = parse(&backend.post(op::FLEET_INVITE, request).await?)?;
     let (invitation, token) = (&full.invited.invitation, &full.invited.token);
-    // Without a reserved name, the agent takes its machine's.
+    // Without a reserved name, the agent takes its machine's. A placeholder would be pasted as is.
     let command = match invitation.name.as_deref() {
         None => format!("homing up --join {token}"),
-        Some(name) => format!("homing up --hostname {} --join {token}", name.replace('*', "NAME")),
+        Some(name) => {
+            format!("homing up --hostname {} --join {token}", name.replace('*', "$(hostname -s)"))
+        }
     };
     let details = html! {
         p { "It " (terms(invitation, full.lasting)) ". Run this on each new agent:" }
-        pre #token { (command) }
+        pre #token tabindex="0" { (command) }
         p.buttons {
             button.scripted type="button" data-copy=(command) { "Copy the command" }
             button.scripted type="button" data-copy=(token) { "Copy the token" }

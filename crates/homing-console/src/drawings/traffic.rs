@@ -1,7 +1,7 @@
 //! Who calls whom: callers on the left, services and their hosts on the right.
 //!
-//! A side with many agents has one row for each set of tags, except for the tags that were searched
-//! for. Rows that still do not fit share one.
+//! A side has one row for each set of tags, except for the tags that were searched for. Rows that
+//! still do not fit share one. It is drawn in two widths, of which the style sheet shows one.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,26 +13,46 @@ use maud::{Markup, html};
 
 use super::{Point, legend};
 use crate::ui::Tone;
-use crate::ui::format::truncate;
+use crate::ui::format::{tagged, truncate};
+use crate::ui::peers::label;
 
 /// The rows of one side.
 const ROWS_MAX: usize = 16;
 /// The height of a row when all are in use. Fewer rows get up to half as much again.
 const ROW_HEIGHT: i32 = 44;
 const TOP: i32 = 30;
-const WIDTH: i32 = 900;
-/// Where the lines start and end.
-const LEFT: i32 = 190;
-const RIGHT: i32 = 680;
+/// The distance between the lines of different outcomes that join the same rows.
+const LINE_GAP: i32 = 6;
+/// With more lines, counts of served calls would hide them and are left to the table.
+const COUNTED_MAX: usize = 24;
+const FRAMES: [Frame; 2] = [
+    Frame { class: "roomy", width: 900, left: 190, right: 680, label_chars: 21, is_terse: false },
+    Frame { class: "compact", width: 340, left: 104, right: 236, label_chars: 12, is_terse: true },
+];
 /// The places along a line at which its count is tried.
 const STOPS: [f64; 9] = [0.5, 0.36, 0.64, 0.24, 0.76, 0.14, 0.86, 0.06, 0.94];
+
+/// The horizontal measures of a drawing.
+#[derive(Clone, Copy)]
+struct Frame {
+    class: &'static str,
+    width: i32,
+    /// Where the lines start and end.
+    left: i32,
+    right: i32,
+    label_chars: usize,
+    /// Whether it leaves the numbers of served calls to the table.
+    is_terse: bool,
+}
 
 /// How the drawing relates to the rest of its screen.
 pub(crate) struct Context<'a> {
     /// The tags whose agents get their own rows.
     pub(crate) opened: &'a [&'a str],
     /// Returns the link that explains a denied edge.
-    pub(crate) explain: &'a dyn Fn(&CallEdge) -> String,
+    pub(crate) explain_denial: &'a dyn Fn(&CallEdge) -> String,
+    /// Returns the link that explains a failed edge.
+    pub(crate) explain_failure: &'a dyn Fn(&CallEdge) -> String,
     /// Returns the link that searches the map for a text.
     pub(crate) search: &'a dyn Fn(&str) -> String,
 }
@@ -58,85 +78,109 @@ struct Side {
 /// The heights at which a line starts and ends.
 type Ends = (i32, i32);
 
-/// The edges between two rows.
-struct Bundle<'e> {
-    allowed: u64,
-    denied: u64,
-    /// The edge with the most denials.
-    worst: &'e CallEdge,
+/// What came of calls.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Outcome {
+    Denied,
+    Failed,
+    Served,
 }
 
-pub(crate) fn label(agent: &MapAgent) -> String {
-    agent.name.clone().unwrap_or_else(|| agent.node_id.fmt_short())
+/// The calls with one outcome between two rows.
+struct Line {
+    outcome: Outcome,
+    calls: u64,
+    ends: Ends,
+    about: String,
+    /// The link that explains the edge with the most of these calls, unless they were served.
+    explanation: Option<String>,
 }
 
 pub(crate) fn draw(edges: &[&CallEdge], context: &Context<'_>) -> Markup {
-    let Context { opened, explain, search } = *context;
-    let mut callers = Side::new(edges, opened, |edge| (&edge.from, ""));
-    let mut hosts = Side::new(edges, opened, |edge| (&edge.to, edge.service.as_str()));
+    let mut callers = Side::new(edges, context.opened, |edge| (&edge.from, ""));
+    let mut hosts = Side::new(edges, context.opened, |edge| (&edge.to, edge.service.as_str()));
     hosts.align_with(&callers);
     callers.align_with(&hosts);
     hosts.align_with(&callers);
     let rows = callers.rows.len().max(hosts.rows.len()) as i32;
     let height = ROW_HEIGHT * (rows * 3 / 2).min(ROWS_MAX as i32);
-    let mut bundles = BTreeMap::new();
-    for (index, edge) in edges.iter().copied().enumerate() {
-        let ends = (callers.of_edge[index], hosts.of_edge[index]);
-        let bundle = bundles.entry(ends).or_insert(Bundle { allowed: 0, denied: 0, worst: edge });
-        bundle.allowed = bundle.allowed.saturating_add(edge.served).saturating_add(edge.failed);
-        bundle.denied = bundle.denied.saturating_add(edge.denied);
-        if edge.denied > bundle.worst.denied {
-            bundle.worst = edge;
-        }
-    }
-    let busiest = bundles.values().map(|bundle| bundle.allowed).max().unwrap_or(0);
-    let mut bundles: Vec<_> = bundles.into_iter().collect();
-    bundles.sort_by_key(|(_, bundle)| Reverse((bundle.denied, bundle.allowed)));
-    let ends_of = |(from, to): (usize, usize)| (callers.y(from, height), hosts.y(to, height));
-    let all: Vec<_> = bundles.iter().map(|(rows, _)| ends_of(*rows)).collect();
-    let mut taken = Vec::new();
-    let (mut lines, mut denials, mut counts) = (Vec::new(), Vec::new(), Vec::new());
-    for ((from, to), bundle) in &bundles {
-        let ends = ends_of((*from, *to));
-        let others: Vec<_> = all.iter().copied().filter(|other| *other != ends).collect();
-        let (caller, host) = (&callers.rows[*from].0, &hosts.rows[*to].0);
-        let about = format!("{} to {} {}", caller.title, host.title, host.service);
-        if bundle.denied > 0 {
-            let about = format!("{about}: {} denied. Explain why", count(bundle.denied, "call"));
-            // An allowed line between the same rows stays visible above this one.
-            let shift = if bundle.allowed > 0 { 7 } else { 0 };
-            let ends = (ends.0 + shift, ends.1 + shift);
-            let text = format!("✕ {}", short(bundle.denied));
-            denials.push(html! { a.denied.bad href=(explain(bundle.worst)) aria-label=(about) {
-                title { (about) }
-                path.flow.refused d=(curve(ends)) {}
-                (mark(ends, &others, &text, &mut taken))
-            } });
-        }
-        if bundle.allowed > 0 {
-            let width = 1.5 + 5.5 * (bundle.allowed as f64).ln() / (busiest.max(100) as f64).ln();
-            lines.push(html! { g.info {
-                title { (about) ": " (count(bundle.allowed, "call")) " allowed" }
-                path.flow d=(curve(ends)) stroke-width=(format!("{width:.1}")) {}
-            } });
-            counts.push(
-                html! { g.info { (mark(ends, &others, &short(bundle.allowed), &mut taken)) } },
-            );
-        }
-    }
-    let key =
-        [(Tone::Info, "Allowed (wider for more calls)"), (Tone::Bad, "Denied (dashed, with ✕)")];
+    let lines = lines(edges, [&callers, &hosts], height, context);
+    let key = [
+        (Tone::Info, "Served (wider for more calls)"),
+        (Tone::Bad, "Denied (dashed, with ✕)"),
+        (Tone::Warn, "Failed (dotted, with !)"),
+    ];
     html! { figure {
-        div.scroll tabindex="0" role="group" aria-label="Who calls whom" {
-            svg.drawing.traffic viewBox=(format!("0 0 {WIDTH} {}", TOP + height)) {
-                (Point(LEFT - 14, 10).text("note end", "Callers"))
-                (Point(RIGHT + 14, 10).text("note start", "Hosts and services"))
-                @for shape in lines.iter().chain(denials.iter().rev()).chain(&counts) { (shape) }
-                (callers.draw(LEFT, height, search)) (hosts.draw(RIGHT, height, search))
+        div.frames role="group" aria-label="Who calls whom" { @for frame in FRAMES {
+            svg.drawing.traffic.(frame.class) viewBox=(format!("0 0 {} {}", frame.width, TOP + height)) {
+                (Point(frame.left - 14, 10).text("note end", "Callers"))
+                (Point(frame.right + 14, 10).text("note start", "Hosts"))
+                (frame.draw(&lines))
+                (callers.draw(frame, frame.left, height, context.search))
+                (hosts.draw(frame, frame.right, height, context.search))
             }
-        }
+        } }
         (legend(&key))
     } }
+}
+
+/// Bundles the edges into lines, the most urgent first.
+fn lines(
+    edges: &[&CallEdge],
+    [callers, hosts]: [&Side; 2],
+    height: i32,
+    context: &Context<'_>,
+) -> Vec<Line> {
+    let mut bundles = BTreeMap::<_, Vec<&CallEdge>>::new();
+    for (index, edge) in edges.iter().enumerate() {
+        bundles.entry((callers.of_edge[index], hosts.of_edge[index])).or_default().push(edge);
+    }
+    let mut lines = Vec::new();
+    for ((from, to), bundle) in bundles {
+        let caller = &callers.rows[from].0;
+        let host = &hosts.rows[to].0;
+        let mut shifts = [0, LINE_GAP, -LINE_GAP].into_iter();
+        for outcome in [Outcome::Served, Outcome::Denied, Outcome::Failed] {
+            let calls = bundle.iter().map(|edge| outcome.calls(edge)).fold(0, u64::saturating_add);
+            let worst = bundle.iter().max_by_key(|edge| outcome.calls(edge));
+            let Some(worst) = worst.filter(|_| calls > 0) else { continue };
+            let shift = shifts.next().unwrap_or_default();
+            let explanation = match outcome {
+                Outcome::Denied => Some((context.explain_denial)(worst)),
+                Outcome::Failed => Some((context.explain_failure)(worst)),
+                Outcome::Served => None,
+            };
+            let amount = count(calls, "call");
+            lines.push(Line {
+                outcome,
+                calls,
+                ends: (callers.y(from, height) + shift, hosts.y(to, height) + shift),
+                about: format!("{} to {} {}: {amount}", caller.title, host.title, host.service),
+                explanation,
+            });
+        }
+    }
+    lines.sort_by_key(|line| (line.outcome == Outcome::Served, Reverse(line.calls)));
+    lines
+}
+
+impl Outcome {
+    fn calls(self, edge: &CallEdge) -> u64 {
+        match self {
+            Self::Denied => edge.denied,
+            Self::Failed => edge.failed,
+            Self::Served => edge.served,
+        }
+    }
+
+    /// Returns its word, its colour and the sign before its counts.
+    fn style(self) -> (&'static str, Tone, &'static str) {
+        match self {
+            Self::Denied => ("denied", Tone::Bad, "✕ "),
+            Self::Failed => ("failed", Tone::Warn, "! "),
+            Self::Served => ("served", Tone::Info, ""),
+        }
+    }
 }
 
 impl Side {
@@ -146,17 +190,17 @@ impl Side {
         for (agent, name) in &ends {
             groups.entry((&agent.tags, *name)).or_default().insert(agent.node_id);
         }
-        let is_crowded = groups.values().map(BTreeSet::len).sum::<usize>() > ROWS_MAX;
         let row = |(agent, name): &(&MapAgent, &str)| {
             let is_opened = agent.tags.iter().any(|tag| opened.contains(&tag.as_str()));
             let is_shared = groups[&(&agent.tags, *name)].len() > 1;
-            Row::of(agent, name, is_crowded && is_shared && !is_opened)
+            Row::of(agent, name, is_shared && !is_opened)
         };
         let mut keys: Vec<_> = ends.iter().map(row).collect();
         let mut weights = BTreeMap::<Row, (u64, u64)>::new();
         for (key, edge) in keys.iter().zip(edges) {
             let weight = weights.entry(key.clone()).or_default();
-            *weight = (weight.0.saturating_add(edge.denied), weight.1.saturating_add(edge.served));
+            let troubled = edge.denied.saturating_add(edge.failed);
+            *weight = (weight.0.saturating_add(troubled), weight.1.saturating_add(edge.served));
         }
         if weights.len() > ROWS_MAX {
             let mut ranked: Vec<_> = weights.into_iter().collect();
@@ -197,18 +241,16 @@ impl Side {
         TOP + height * (2 * index as i32 + 1) / (2 * self.rows.len() as i32)
     }
 
-    fn draw(&self, x: i32, height: i32, search: &dyn Fn(&str) -> String) -> Markup {
-        let (label_x, anchor) = if x == LEFT { (x - 14, "end") } else { (x + 14, "start") };
+    fn draw(&self, frame: Frame, x: i32, height: i32, search: &dyn Fn(&str) -> String) -> Markup {
+        let (label_x, anchor) = if x == frame.left { (x - 14, "end") } else { (x + 14, "start") };
         html! { @for (index, (row, agents)) in self.rows.iter().enumerate() {
             @let y = self.y(index, height);
-            @let size = if row.agent.is_none() { count(agents, "agent") } else { String::new() };
-            @let gap = if row.service.is_empty() || size.is_empty() { "" } else { " · " };
-            @let note = format!("{}{gap}{size}", truncate(&row.service, 16));
+            @let note = row.note(*agents, frame);
             @let lift = if note.is_empty() { 0 } else { 8 };
             @let shapes = html! {
                 title { (row.title) " " (row.service) }
                 (Point(x, y).dot("dot", if row.agent.is_none() { 9 } else { 6 }))
-                (Point(label_x, y - lift).text(&format!("label {anchor}"), &truncate(&row.title, 21)))
+                (Point(label_x, y - lift).text(&format!("label {anchor}"), &truncate(&row.title, frame.label_chars)))
                 @if lift > 0 { (Point(label_x, y + lift).text(&format!("note {anchor}"), &note)) }
             };
             g.quiet {
@@ -221,11 +263,22 @@ impl Side {
 impl Row {
     fn of(agent: &MapAgent, service: &str, by_tag: bool) -> Self {
         let (title, agent) = if by_tag && !agent.tags.is_empty() {
-            (format!("tag:{}", agent.tags.join(" tag:")), None)
+            (tagged(&agent.tags), None)
         } else {
             (label(agent), Some(agent.node_id))
         };
         Self { is_rest: false, title: printable(&title), service: printable(service), agent }
+    }
+
+    /// Returns the line below the title: the service, and the size of a group.
+    fn note(&self, agents: usize, frame: Frame) -> String {
+        let service = truncate(&self.service, frame.label_chars - 4);
+        match self.agent {
+            Some(_) => truncate(&self.service, frame.label_chars),
+            None if service.is_empty() => count(agents, "agent"),
+            None if frame.is_terse => format!("{service} ({agents})"),
+            None => format!("{service} · {}", count(agents, "agent")),
+        }
     }
 }
 
@@ -235,36 +288,79 @@ fn printable(text: &str) -> String {
     text.chars().take(100).map(visible).collect()
 }
 
-fn curve((from, to): Ends) -> String {
-    let middle = (LEFT + RIGHT) / 2;
-    format!("M{LEFT} {from}C{middle} {from} {middle} {to} {RIGHT} {to}")
-}
+impl Frame {
+    /// Draws the lines with the most urgent on top, and all counts above them.
+    fn draw(self, lines: &[Line]) -> Markup {
+        let busiest = lines.iter().map(|line| line.calls).fold(100, u64::max);
+        let mut taken = Vec::new();
+        let mut curves = Vec::new();
+        let mut counts = Vec::new();
+        for line in lines {
+            let (word, tone, sign) = line.outcome.style();
+            let width = 1.5 + 5.5 * (line.calls as f64).ln() / (busiest as f64).ln();
+            let about = format!("{} {word}", line.about);
+            curves.push(html! { g.(tone) {
+                title { (about) }
+                path.flow.(word) d=(self.curve(line.ends)) stroke-width=(format!("{width:.1}")) {}
+            } });
+            if (self.is_terse || lines.len() > COUNTED_MAX) && line.outcome == Outcome::Served {
+                continue;
+            }
+            let others = lines.iter().map(|other| other.ends).filter(|ends| *ends != line.ends);
+            let text = format!("{sign}{}", short(line.calls));
+            let Some(mark) = self.mark(line.ends, &others.collect::<Vec<_>>(), &text, &mut taken)
+            else {
+                continue;
+            };
+            counts.push(html! {
+                @if let Some(link) = &line.explanation {
+                    a.(word).(tone) href=(link) aria-label={ (about) ". Explain why" } { title { (about) } (mark) }
+                } @else { g.(tone) { title { (about) } (mark) } }
+            });
+        }
+        html! { @for shape in curves.iter().rev().chain(&counts) { (shape) } }
+    }
 
-/// Writes a count on a line, at the free place that the other lines cover least. Without a free
-/// place, it is left to the table.
-fn mark(ends: Ends, others: &[Ends], text: &str, taken: &mut Vec<Point>) -> Markup {
-    let at = |(from, to): Ends, t: f64| {
-        let across = 1.5 * t * (1.0 - t) + t.powi(3);
-        let down = t * t * (3.0 - 2.0 * t);
-        let (width, rise) = (f64::from(RIGHT - LEFT), f64::from(to - from));
-        Point(LEFT + (across * width) as i32, from + (down * rise) as i32)
-    };
-    let is_free =
-        |p: &Point| taken.iter().all(|q| (p.0 - q.0).abs() > 54 || (p.1 - q.1).abs() > 24);
-    let crossings = |t: &f64| {
-        let is_near = |other: Ends, t: f64| (at(other, t).1 - at(ends, t).1).abs() < 16;
-        others
-            .iter()
-            .filter(|other| [t - 0.04, *t, t + 0.04].iter().any(|t| is_near(**other, *t)))
-            .count()
-    };
-    let free = STOPS.into_iter().filter(|t| is_free(&at(ends, *t)));
-    let Some(point) = free.min_by_key(crossings).map(|t| at(ends, t)) else { return html! {} };
-    taken.push(point);
-    let half = 8 + 7 * text.chars().count() as i32 / 2;
-    html! {
-        rect.pill x=(point.0 - half) y=(point.1 - 11) width=(2 * half) height="22" rx="11" {}
-        (point.text("toned", text))
+    fn curve(self, (from, to): Ends) -> String {
+        let Self { left, right, .. } = self;
+        let middle = left.midpoint(right);
+        format!("M{left} {from}C{middle} {from} {middle} {to} {right} {to}")
+    }
+
+    /// Writes a count on a line, at the free place that the other lines cover least. Without a free
+    /// place, it is left to the table.
+    fn mark(
+        self,
+        ends: Ends,
+        others: &[Ends],
+        text: &str,
+        taken: &mut Vec<Point>,
+    ) -> Option<Markup> {
+        let half = 8 + 7 * text.chars().count() as i32 / 2;
+        let at = |(from, to): Ends, t: f64| {
+            let across = 1.5 * t * (1.0 - t) + t.powi(3);
+            let down = t * t * (3.0 - 2.0 * t);
+            let (width, rise) = (f64::from(self.right - self.left), f64::from(to - from));
+            Point(self.left + (across * width) as i32, from + (down * rise) as i32)
+        };
+        let is_free = |p: &Point| {
+            (self.left + half + 9..self.right - half - 9).contains(&p.0)
+                && taken.iter().all(|q| (p.0 - q.0).abs() > 54 || (p.1 - q.1).abs() > 24)
+        };
+        let crossings = |t: &f64| {
+            let is_near = |other: Ends, t: f64| (at(other, t).1 - at(ends, t).1).abs() < 16;
+            others
+                .iter()
+                .filter(|other| [t - 0.04, *t, t + 0.04].iter().any(|t| is_near(**other, *t)))
+                .count()
+        };
+        let free = STOPS.into_iter().filter(|t| is_free(&at(ends, *t)));
+        let point = at(ends, free.min_by_key(crossings)?);
+        taken.push(point);
+        Some(html! {
+            rect.pill x=(point.0 - half) y=(point.1 - 11) width=(2 * half) height="22" rx="11" {}
+            (point.text("toned", text))
+        })
     }
 }
 
@@ -296,7 +392,12 @@ mod tests {
 
     fn drawn(edges: &[CallEdge], opened: &[&str]) -> String {
         let explain = |edge: &CallEdge| format!("/{}", label(&edge.from));
-        let context = Context { opened, explain: &explain, search: &|text| format!("?{text}") };
+        let context = Context {
+            opened,
+            explain_denial: &explain,
+            explain_failure: &explain,
+            search: &|text| format!("?{text}"),
+        };
         draw(&edges.iter().collect::<Vec<_>>(), &context).0
     }
 
@@ -306,12 +407,19 @@ mod tests {
         let svg = drawn(&edges, &[]);
         assert!(svg.contains(">tag:worker<") && svg.contains(">200 agents<"), "{svg}");
         assert!(svg.contains(r#"href="/agent-7""#) && svg.contains("&lt;db&gt;"), "{svg}");
-        assert!(drawn(&edges[..12], &[]).contains(">agent-11<"));
+        assert!(drawn(&edges[..2], &[]).contains(">tag:worker<"));
+        assert!(drawn(&edges[..12], &["worker"]).contains(">agent-11<"));
+    }
+
+    #[test]
+    fn failed_calls_are_not_drawn_as_served() {
+        let svg = drawn(&[CallEdge { served: 0, failed: 3, ..edge(1, "a", 0) }], &[]);
+        assert!(svg.contains(">! 3<") && !svg.contains("flow served"), "{svg}");
     }
 
     #[test]
     fn lines_that_need_not_cross_do_not() {
-        let mut edges = [edge(1, "a", 0), edge(2, "a", 0)];
+        let mut edges = [edge(1, "a", 0), edge(2, "b", 0)];
         edges[1].service = "22".to_owned();
         let svg = drawn(&edges, &[]);
         let precedes = |a: &str, b: &str| svg.find(a).unwrap() < svg.find(b).unwrap();

@@ -1,5 +1,6 @@
 //! Why a call does or does not work, step by step.
 
+use homing_api::call_map::CallEdge;
 use homing_api::client::with_query;
 use homing_api::explain::{Explanation, StepState};
 use homing_api::{ApiError, operations as op};
@@ -34,6 +35,12 @@ pub(super) fn link(
 ) -> String {
     let call = [("from", Some(from)), ("to", Some(to)), ("service", Some(service))];
     with_query("/explain", &[&call[..], details].concat())
+}
+
+/// Returns the link that explains an edge of the map, or one tool on it.
+pub(super) fn of_edge(edge: &CallEdge, tool: Option<&str>, fleet: Option<&str>) -> String {
+    let [from, to] = [&edge.from, &edge.to].map(|end| end.node_id.to_string());
+    link(&from, &to, &edge.service, &[("tool", tool), ("fleet", fleet)])
 }
 
 pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {

@@ -86,10 +86,11 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
         Ok(roster) => (member_list(visit, &fleet, roster)),
         Err(error) => (ui::problem(error)),
     } };
+    let known = roster.as_ref().map_or(&[][..], |roster| &roster.members[..]);
     let invitations = html! {
         (for_signer(visit, &fleet, "invite", invitations::form(visit, &fleet)))
         @match &details {
-            Ok(details) => (invitations::table(visit, &fleet, &details.invitations)),
+            Ok(details) => (invitations::table(visit, &fleet, &details.invitations, known)),
             Err(error) => (ui::problem(error)),
         }
     };
@@ -102,7 +103,6 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
         (ui::card("Invitations", invitations))
         (ui::card("Upkeep", upkeep(visit, &fleet)))
     };
-    let known = roster.as_ref().map_or(&[][..], |roster| &roster.members[..]);
     let name = &fleet.name;
     let online = number(total(known.iter(), "online"));
     let dropped = total(known.iter(), "dropped");

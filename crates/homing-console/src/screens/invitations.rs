@@ -1,20 +1,25 @@
 //! A fleet's invitations, and the form that creates one.
 
 use std::cmp::Reverse;
+use std::time::Duration;
 
 use homing_api::Stamp;
 use homing_api::client::with_query;
-use homing_api::fleet_admin::FullInvitationStatus;
+use homing_api::fleet_admin::{FullFleetMember, FullInvitationStatus};
 use homing_api::fleets::Fleet;
 use homing_api::words::number;
 use homing_base::fleet::limits::NEVER;
 use maud::{Markup, html};
 
-use super::fleets::{change_link, check_signer};
+use super::fleets::{change_link, check_signer, summary};
 use crate::limits::PAGE_ROWS;
 use crate::ui::format::{NONE, time, untrusted};
 use crate::ui::{self, Tone, forms};
 use crate::visit::Visit;
+
+const DAY: Duration = Duration::from_secs(86_400);
+/// How long the invitation lasts that `fleet create` signs for its own agent.
+const CREATOR_DAYS: u32 = 3_650;
 
 pub(super) fn form(visit: &Visit, fleet: &Fleet) -> Markup {
     let controls = html! { div.stack {
@@ -58,8 +63,31 @@ fn state(full: &FullInvitationStatus) -> (Tone, &'static str) {
     }
 }
 
-pub(super) fn table(visit: &Visit, fleet: &Fleet, invitations: &[FullInvitationStatus]) -> Markup {
+/// Returns the fleet's creator if this is the invitation that it joined with. The ledger does not
+/// mark that one, so it is known by its terms and by having admitted only the first member.
+fn creator<'m>(
+    full: &FullInvitationStatus,
+    members: &'m [FullFleetMember],
+) -> Option<&'m FullFleetMember> {
+    let invitation = &full.status.invitation;
+    let first = members.iter().min_by_key(|member| member.membership.since)?;
+    let after = |days: u32| first.membership.since.0.after(DAY * days);
+    let is_own = first.membership.invitation.as_ref() == Some(&invitation.id)
+        && full.members == Some(1)
+        && invitation.tags == ["admin"]
+        && (after(CREATOR_DAYS - 30)..after(CREATOR_DAYS + 1)).contains(&invitation.expires.0);
+    is_own.then_some(first)
+}
+
+pub(super) fn table(
+    visit: &Visit,
+    fleet: &Fleet,
+    invitations: &[FullInvitationStatus],
+    members: &[FullFleetMember],
+) -> Markup {
+    let own = invitations.iter().find_map(|full| Some((full, creator(full, members)?)));
     let mut sorted: Vec<_> = invitations.iter().collect();
+    sorted.retain(|full| own.is_none_or(|(own, _)| own != *full));
     sorted.sort_by_key(|full| {
         (full.status.revoked, !admits(full), Reverse(full.status.invitation.expires))
     });
@@ -74,8 +102,12 @@ pub(super) fn table(visit: &Visit, fleet: &Fleet, invitations: &[FullInvitationS
         vec!["Invitation", "State", "Tags", "Name", "Uses", "Expires", "Members", "They stay"];
     columns.extend(may_sign.then_some("Actions"));
     html! {
-        div.long { (ui::table("Invitations", &columns, rows, ui::empty("No invitation is known.", ""))) }
+        div.long { (ui::table("Invitations", &columns, rows, ui::empty("Nobody is invited yet.", ""))) }
         (ui::pager(visit, "start", sorted.len()))
+        @if let Some((full, creator)) = own { p.muted {
+            (summary(creator).label()) " created the fleet, and joined it with an invitation of its own, "
+            (ui::code(&format!("{:.10}", full.status.invitation.id))) "."
+        } }
     }
 }
 

@@ -8,6 +8,7 @@ mod attestation;
 mod audit;
 mod calls;
 mod confirmation;
+mod denials;
 mod dht;
 mod explain;
 mod fleets;
@@ -25,6 +26,7 @@ mod requests;
 mod rosters;
 mod services;
 mod settings;
+mod tools;
 mod trust;
 
 use homing_api::{ApiError, Code};
@@ -53,9 +55,12 @@ pub(crate) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
         }
         ["policy"] => policy::render(visit).await,
         ["policy", "edit"] => policy_editor::render(visit).await,
-        ["calls" | "map" | "explain"] if !visit.session.backend.is_local() => Err(local_only()),
+        ["calls" | "map" | "tools" | "explain"] if !visit.session.backend.is_local() => {
+            Err(local_only())
+        }
         ["calls"] => calls::render(visit).await,
         ["map"] => map::render(visit).await,
+        ["tools"] => tools::render(visit).await,
         ["explain"] => explain::render(visit).await,
         ["dht"] => dht::render(visit).await,
         ["network"] => network::render(visit).await,

@@ -153,7 +153,7 @@ fn overtaken(current: &FleetPolicy, revision: &str) -> Markup {
 fn approval(preview: &FleetPreview, fingerprint: &str) -> Markup {
     html! {
         @if preview.tests == 0 {
-            (ui::callout(Tone::Quiet, "The policy is valid, but untested", html! {}))
+            (ui::callout(Tone::Quiet, "The policy is untested", html! {}))
         } @else {
             (ui::callout(Tone::Good, &format!("{} passed", count(preview.tests, "test")), html! {}))
         }

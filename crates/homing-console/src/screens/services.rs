@@ -9,7 +9,7 @@ use homing_base::Service;
 use maud::{Markup, html};
 
 use crate::limits::PAGE_ROWS;
-use crate::ui::format::{NONE, share, untrusted};
+use crate::ui::format::{NONE, share, tagged, untrusted};
 use crate::ui::peers::{Pill, pills};
 use crate::ui::state::State;
 use crate::ui::{self, card, cells, empty};
@@ -70,7 +70,7 @@ impl Offers {
     pub(super) fn faults(&self, visit: &Visit) -> Vec<(State, String, String)> {
         let mut faults = Vec::new();
         for service in &self.shared {
-            let name = format!("{} in {}", service.service, service.fleet);
+            let name = format!("{} on {} in {}", service.service, hosts(service), service.fleet);
             let reason = match (replicas_in(visit, service, State::Down), state(visit, service)) {
                 (0, State::Down) => "no replica can take a call".to_owned(),
                 (0, _) => continue,
@@ -92,7 +92,7 @@ impl Offers {
         let mut rows = Vec::new();
         for service in &self.shared {
             let name = html! {
-                span.service { (service.service) }
+                span.service { (service.service) } " " span { (untrusted(&hosts(service))) }
                 @if has_many_fleets { " " span.muted { (service.fleet) } }
             };
             rows.push((state(visit, service), name, gauge(visit, service)));
@@ -121,6 +121,16 @@ impl Offers {
     }
 }
 
+/// Tells services of the same name apart: by their tags, or else by their only member.
+fn hosts(service: &FleetService) -> String {
+    match &service.replicas[..] {
+        [only] if service.tags.is_empty() => {
+            only.name.clone().unwrap_or_else(|| only.node_id.fmt_short())
+        }
+        _ => tagged(&service.tags),
+    }
+}
+
 fn replicas_in(visit: &Visit, service: &FleetService, state: State) -> usize {
     service.replicas.iter().filter(|replica| State::of_replica(visit, replica) == state).count()
 }
@@ -141,18 +151,22 @@ fn gauge(visit: &Visit, service: &FleetService) -> Markup {
 
 fn shared(visit: &Visit, services: &[FleetService]) -> Markup {
     let rows = html! { @for service in services.iter().skip(visit.offset("offset")).take(PAGE_ROWS) {
-        @let query = [("fleet", Some(service.fleet.as_str())), ("q", Some(service.service.as_str()))];
+        @let fleet = ("fleet", Some(service.fleet.as_str()));
+        @let tag = ("tag", service.tags.first().map(String::as_str));
+        @let agents = with_query("/agents", &[fleet, tag, ("q", Some(service.service.as_str()))]);
+        @let search = format!("{} {}", service.service, hosts(service));
+        @let map = with_query("/map", &[fleet, ("q", Some(search.as_str()))]);
         tr { (cells(&[
             &html! { span.service { (service.service) } },
+            &ui::tags(&service.tags),
             &service.fleet.as_str(),
             &state(visit, service),
             &gauge(visit, service),
-            &pills(visit, replicas(visit, service), NAMED_MAX, &with_query("/agents", &query)),
-            &ui::tags(&service.tags),
-            &html! { a href=(with_query("/map", &query)) { "Callers" span.unseen { " of " (service.service) } } },
+            &pills(visit, replicas(visit, service), NAMED_MAX, &agents),
+            &html! { a href=(map) { "Callers" span.unseen { " of " (untrusted(&search)) } } },
         ])) }
     } };
-    let columns = ["Service", "Fleet", "State", "Online", "Replicas", "Tags", "Map"];
+    let columns = ["Service", "Tags", "Fleet", "State", "Online", "Replicas", "Map"];
     html! {
         (ui::table("Services in fleets", &columns, rows, html! {}))
         (ui::pager(visit, "offset", services.len()))

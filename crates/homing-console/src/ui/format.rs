@@ -38,6 +38,11 @@ pub(crate) fn capitalize(text: &str) -> String {
     text.chars().take(1).flat_map(char::to_uppercase).chain(text.chars().skip(1)).collect()
 }
 
+/// Names the members that have all of these tags, as a search does.
+pub(crate) fn tagged(tags: &[String]) -> String {
+    format!("tag:{}", tags.join(" tag:"))
+}
+
 pub(crate) fn millis(ms: Option<f64>) -> String {
     ms.map_or(NONE.to_owned(), words::millis)
 }

@@ -16,6 +16,7 @@ const GROUPS: [&[Section]; 3] = [
         ("/", "Overview", "M2 2h5v6H2zM10 2h4v3h-4zM2 11h5v3H2zM10 8h4v6h-4z"),
         ("/agents", "Agents", "M2 2.5h12v4H2zM2 9.5h12v4H2zM4.5 4.5h.1M4.5 11.5h.1"),
         ("/services", "Services", "M8 1.5l6 3v7l-6 3-6-3v-7zM2 4.5l6 3 6-3M8 7.5v7"),
+        ("/tools", "Tools", "M1.5 5.5h13v8h-13zM5.5 5.5v-3h5v3M1.5 9h13M8 8v2.5"),
         ("/calls", "Calls", "M2 5h12l-3-3M14 11H2l3 3"),
         ("/map", "Map", "M1.5 6.5h3v3h-3zM11.5 2h3v3h-3zM11.5 11h3v3h-3zM4.5 7l7-3M4.5 9l7 3"),
     ],

@@ -40,6 +40,11 @@ pub(crate) fn badge(tone: Tone, text: &str) -> Markup {
     html! { span.badge.(tone) { (text) } }
 }
 
+/// Shows a number of calls, which stands out unless it is zero.
+pub(crate) fn trouble(tone: Tone, calls: u64, outcome: &str) -> Markup {
+    html! { @if calls > 0 { (badge(tone, &format!("{} {outcome}", number(calls)))) } @else { span.zero { "0" } } }
+}
+
 /// Shows a row of key figures, each as a label, a value and a remark.
 pub(crate) fn tiles(figures: &[(&str, &dyn Render, &dyn Render)]) -> Markup {
     html! { dl.tiles { @for (label, value, remark) in figures {

@@ -1,6 +1,9 @@
 //! Components that describe peers: names, paths, trust and scopes. Their state is in
 //! [`super::state`], and none of these is green.
 
+use std::collections::BTreeSet;
+
+use homing_api::call_map::MapAgent;
 use homing_api::events::Event;
 use homing_api::network::NetworkFacts;
 use homing_api::peers::{PeerSummary, Presence};
@@ -14,6 +17,9 @@ use super::format::{capitalize, time, untrusted};
 use super::state::State;
 use super::{Tone, badge, cells, empty, table};
 use crate::visit::Visit;
+
+/// The agents that a sentence names.
+const FEW: usize = 3;
 
 /// An agent in a compact list.
 pub(crate) struct Pill {
@@ -42,6 +48,24 @@ pub(crate) fn pills(visit: &Visit, mut agents: Vec<Pill>, limit: usize, full: &s
 
 pub(crate) fn link(peer: &PeerSummary) -> Markup {
     html! { a.name href={ "/agents/" (peer.node_id) } { (peer.label()) } }
+}
+
+pub(crate) fn label(agent: &MapAgent) -> String {
+    agent.name.clone().unwrap_or_else(|| agent.node_id.fmt_short())
+}
+
+/// Links to the first few of some agents, and counts the others. An agent may be given twice.
+pub(crate) fn few<'a>(visit: &Visit, agents: impl IntoIterator<Item = &'a MapAgent>) -> Markup {
+    let agents: BTreeSet<_> =
+        agents.into_iter().map(|agent| (label(agent), agent.node_id)).collect();
+    html! {
+        @for (index, (name, id)) in agents.iter().take(FEW).enumerate() {
+            @if index > 0 { ", " }
+            @if *id == visit.node_id() { span.name { (untrusted(name)) } }
+            @else { a.name href={ "/agents/" (id) } { (untrusted(name)) } }
+        }
+        @if agents.len() > FEW { " and " (words::number(agents.len() - FEW)) " more" }
+    }
 }
 
 pub(crate) fn tone(presence: Presence) -> Tone {

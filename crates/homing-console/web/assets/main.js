@@ -37,6 +37,19 @@ async function copy(button, text) {
   setTimeout(() => button.classList.remove("copied"), COPIED_MS);
 }
 
+/**
+ * Finds where an arrow key leads: from a search into the rows below it, along them, and back.
+ * @type {(from: Element, isDown: boolean) => Element | null | undefined}
+ */
+function neighbour(from, isDown) {
+  const search = document.querySelector("[role=search] input");
+  const rows = [...document.querySelectorAll("tbody tr:has(a)")];
+  if (from.matches("[role=search] input")) return isDown ? rows[0]?.querySelector("a") : null;
+  const index = rows.findIndex((row) => row.contains(from));
+  if (index < 0 || !from.matches("a")) return null;
+  return index === 0 && !isDown ? search : rows[index + (isDown ? 1 : -1)]?.querySelector("a");
+}
+
 const live = new LiveScreen(enhance);
 enhance(document);
 
@@ -78,4 +91,14 @@ document.addEventListener("keydown", (event) => {
   const search = document.querySelector("[role=search] input");
   if (search instanceof HTMLInputElement) search.focus();
   else location.assign("/agents#q");
+});
+
+document.addEventListener("keydown", (event) => {
+  const { key, target } = event;
+  if (!(target instanceof Element) || (key !== "ArrowDown" && key !== "ArrowUp")) return;
+  if (event.altKey || event.ctrlKey || event.metaKey || event.shiftKey || event.isComposing) return;
+  const next = neighbour(target, key === "ArrowDown");
+  if (!(next instanceof HTMLElement)) return;
+  event.preventDefault();
+  next.focus();
 });

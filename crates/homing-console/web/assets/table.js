@@ -28,7 +28,6 @@ export class VirtualTable {
     this.#render();
     box.scrollTop = Number(box.dataset.offset) * this.#rowHeight();
     box.addEventListener("scroll", () => this.#render());
-    box.addEventListener("keydown", (event) => this.#moveFocus(event));
     new ResizeObserver(() => requestAnimationFrame(() => this.#render())).observe(box);
   }
 
@@ -115,15 +114,5 @@ export class VirtualTable {
     this.#requests--;
     if (page && query === this.#query) this.#adopt(page.getElementById(this.box.id));
     this.#render();
-  }
-
-  /** @param {KeyboardEvent} event */
-  #moveFocus(event) {
-    const row = document.activeElement?.closest("tbody tr");
-    const next = { ArrowDown: row?.nextElementSibling, ArrowUp: row?.previousElementSibling };
-    if (row && (event.key === "ArrowDown" || event.key === "ArrowUp")) {
-      event.preventDefault();
-      next[event.key]?.querySelector("a")?.focus();
-    }
   }
 }

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { assertAccessible, NARROW, press, sees, visit } from "./support/browser.js";
+import { assertAccessible, NARROW, press, rowOf, sees, visit } from "./support/browser.js";
 import { edge, editAnswers } from "./support/busy.js";
 import { browser, cleanUpAfterTests, mesh } from "./support/fixture.js";
 import { eventually } from "./support/mesh.js";
@@ -19,8 +19,6 @@ cleanUpAfterTests();
 const greet = () => admin.run("connect", "worker.research", "greet");
 const policy = async () => (await admin.json("api", "GET", "/v1/fleets/policy")).text;
 const follow = (scope, name) => scope.getByRole("link", { name }).first().click();
-const rowOf = (page, table, hasText) =>
-  page.getByRole("table", { name: table }).getByRole("row").filter({ hasText });
 
 /** Invites in the browser, and returns the token from the command that the page shows. */
 async function invite(page, tag) {
@@ -68,12 +66,12 @@ test("a crowded map has a row for each tag, which opens to its members", async (
   const edges = Array.from({ length: 40 }, call);
   t.after(await editAnswers(admin, { "/v1/calls/map": (map) => ({ ...map, edges }) }));
   const page = await browser.sharedPage(admin);
-  const labels = () => page.locator("svg.traffic .label").allTextContents();
+  const labels = () => page.locator("svg.roomy .label").allTextContents();
   await visit(page, "/map");
   assert.deepEqual(await labels(), ["tag:gpu", "db-99"]);
   await sees(page.locator("svg a.denied"), /^✕ 4$/);
 
-  await page.locator("svg.traffic .label").first().click();
+  await page.locator("svg.roomy .label").first().click();
   await sees(page, /^25 agents$/);
   assert((await labels()).includes("gpu-37"));
 });
@@ -161,7 +159,7 @@ test("nobody else can invite or sign, and no peer reads the calls", async () => 
     assert.equal(response.status, 200);
     return response.text();
   });
-  for (const path of ["calls", "map", "explain", "policy/edit", "v1/calls", "v1/calls/map"])
+  for (const path of ["calls", "map", "tools", "explain", "policy/edit", "v1/calls", "v1/calls/map"])
     assert.equal((await fetch(url + path)).status, 403, path);
   const invitations = async () => (await admin.json("fleet", "show")).invitations.length;
   const before = await invitations();

@@ -1,13 +1,13 @@
 // Saves every screen in light and dark, wide and narrow. Run it with `cargo xtask screenshots`, or for
-// one scene: HOMING_BIN=… node tools/screenshots.js DIR agent|fleet
+// one scene: HOMING_BIN=… node tools/screenshots.js DIR agent|fleet [PATTERN OF NAMES]
 
 import { mkdirSync } from "node:fs";
 import { networkInterfaces } from "node:os";
 import { join } from "node:path";
-import { Browser, NARROW, visit } from "../tests/support/browser.js";
+import { Browser, NARROW, press, sees, visit } from "../tests/support/browser.js";
 import { animate } from "../tests/support/busy.js";
 import { enlist } from "../tests/support/crowd.js";
-import { buildFleet } from "../tests/support/fleet.js";
+import { buildFleet, MISTAKEN } from "../tests/support/fleet.js";
 import { Mesh } from "../tests/support/mesh.js";
 import { buildScene, challenge, runPlan, SCREENS, SERVER } from "../tests/support/scene.js";
 
@@ -15,8 +15,9 @@ const LAPTOP = { width: 1360, height: 900 };
 const FLEET_SCREENS = {
   overview: "/",
   agents: "/agents",
-  agent: "/agents/db-1.research",
+  agent: "/agents/notes-1.research",
   services: "/services",
+  tools: "/tools",
   calls: "/calls",
   map: "/map",
   "map-tag": "/map?q=tag:gpu",
@@ -29,11 +30,12 @@ const FLEET_SCREENS = {
   network: "/network",
 };
 
-const [folder, only] = process.argv.slice(2);
+const [folder, only, pattern = ""] = process.argv.slice(2);
 mkdirSync(folder, { recursive: true });
 const browser = await Browser.launch();
 
 async function save(page, name) {
+  if (!name.match(pattern)) return;
   for (const [suffix, viewport] of Object.entries({ "-360": NARROW, "": LAPTOP })) {
     await page.setViewportSize(viewport);
     await page.evaluate(() => scrollTo(0, 0));
@@ -93,7 +95,7 @@ async function agent(mesh) {
   await save(empty, "away");
 }
 
-/** Twelve running members, and then 488 more whose presence and calls are made up. */
+/** Nine real members, and then 191 more whose presence and calls are made up. */
 async function fleet(mesh) {
   const { planner } = await buildFleet(mesh);
   const page = await browser.signIn(planner);
@@ -103,13 +105,18 @@ async function fleet(mesh) {
       await save(page, `fleet${size}-${name}`);
     }
   };
-  await saveAll(12);
-  await enlist(planner, 240, "gpu", "infer");
-  await enlist(planner, 160, "crawler", "status");
-  await enlist(planner, 80, "edge", "sensors");
-  await enlist(planner, 8, "cache", "redis");
+  await saveAll(9);
+  await visit(page, "/policy/edit");
+  await page.getByLabel("Policy as TOML").fill(MISTAKEN);
+  await press(page, "Preview");
+  await sees(page, "Sign and publish");
+  await save(page, "fleet9-preview");
+  await enlist(planner, 96, "gpu", "infer");
+  await enlist(planner, 60, "crawler", "status");
+  await enlist(planner, 30, "edge", "sensors");
+  await enlist(planner, 5, "cache", "redis");
   await animate(planner);
-  await saveAll(500);
+  await saveAll(200);
 }
 
 for (const scene of [agent, fleet].filter(({ name }) => !only || name === only)) {

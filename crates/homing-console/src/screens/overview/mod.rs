@@ -1,6 +1,7 @@
 //! The overview: who is online, which services work, and what needs a decision.
 
 mod changes;
+mod denied;
 mod ending;
 mod failing;
 mod members;
@@ -33,7 +34,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
             && !members.any(|member| member.node_id == status.peer.node_id)
     });
     let changes = changes::load(visit, &rosters).await?;
-    let denied = failing::denied(visit).await;
+    let denied = denied::Denied::load(visit, &rosters).await;
     let ending = ending::load(visit, &rosters).await?;
 
     let failures = failing::list(visit, &offers);
@@ -55,7 +56,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
         (ui::tiles(&[
             (label, &ui::format::share(online, all), &link("/agents", "show the agents")),
             ("Services up", &ui::format::share(working, services.len()), &link("/services", "show the services")),
-            ("Denied calls", &failing::count(denied.as_deref()), &link("/calls?denied=true", "here, in the last hour")),
+            ("Denied calls", &denied.count(), &link("/map?only=denied", &denied.scope())),
             ("Ending soon", &number(ending.len()), &"within seven days"),
         ]))
         @if !failures.is_empty() { (card("Failing", failing::table(&failures))) }
@@ -68,9 +69,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
             }
             div.stack {
                 (card("Services", offers.summary(visit, ROWS)))
-                @if let Some(calls) = denied.as_deref().filter(|calls| !calls.is_empty()) {
-                    (card("Denied calls", failing::calls(calls)))
-                }
+                (denied.card(visit))
                 (card("Ending soon", ending::table(&ending)))
             }
         }

@@ -73,6 +73,8 @@ export class Browser {
 
 export const sees = (scope, text) => scope.getByText(text).first().waitFor();
 export const press = (scope, name) => scope.getByRole("button", { name, exact: true }).click();
+export const rowOf = (page, table, hasText) =>
+  page.getByRole("table", { name: table }).getByRole("row").filter({ hasText });
 
 /** Opens a screen, waits for its first proof, and pauses it so that it holds still. */
 export async function visit(page, path) {

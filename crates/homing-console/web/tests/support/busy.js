@@ -39,17 +39,18 @@ export function edge(from, to, service, served, denied = 0) {
 /** The tags of caller and host, the service, the hosts of each caller, and the calls to each. */
 const FLOWS = [
   ["crawler", "gpu", "infer", 12, 90],
-  ["crawler", "search", "search", 2, 400],
+  ["crawler", "search", "mcp", 2, 400],
   ["crawler", "cache", "redis", 2, 2_000],
   ["gpu", "cache", "redis", 1, 150],
   ["gpu", "admin", "plans", 1, 3],
   ["edge", "gpu", "infer", 3, 12],
-  ["search", "db", "5432", 2, 30_000],
-  ["admin", "edge", "sensors", 80, 60],
+  ["search", "db", "5432", 1, 30_000],
+  ["admin", "edge", "sensors", 30, 60],
 ];
 /** The tags of caller and host, the service, and the number of callers that are denied. */
 const DENIALS = [
   ["crawler", "db", "5432", 23],
+  ["crawler", "notes", "mcp", 14],
   ["edge", "cache", "redis", 2],
   ["gpu", "admin", "plans", 1],
 ];
@@ -69,7 +70,9 @@ function traffic(members) {
       .slice(0, callers)
       .map((caller, n) => edge(caller, tagged(to)[0], service, 0, 1 + ((n * 7) % 40))),
   );
-  return [...denied, ...served];
+  // The database is down.
+  const outcome = (one) => (one.service === "5432" ? { ...one, served: 0, failed: one.served } : one);
+  return [...denied, ...served.map(outcome)];
 }
 
 /** Shows nearly all members that `enlist` has added as online, with an hour of calls between them. */
@@ -86,6 +89,10 @@ export async function animate(admin) {
   const wake = (agents, fields) => agents.map((one) => (ids.has(one.node_id) ? { ...one, ...fields } : one));
   const { software } = members.find(({ is_self }) => is_self);
   const online = { online: true, software, last_seen: new Date().toISOString() };
+  const edges = traffic(running);
+  const tools = edges
+    .filter(({ service }) => service === "mcp")
+    .map((one) => ({ ...one, tool: one.denied ? "add_note" : "find_papers" }));
   await editAnswers(admin, {
     "/v1/fleets/members": (list) => ({ ...list, members: wake(list.members, online) }),
     "/v1/agents": (list) => ({
@@ -99,7 +106,8 @@ export async function animate(admin) {
     }),
     "/v1/calls/map": (map) => ({
       ...map,
-      edges: [...map.edges, ...traffic(running)],
+      edges: [...map.edges, ...edges],
+      tools: [...(map.tools ?? []), ...tools],
       answered: running.length,
       missing: map.missing.filter(({ agent }) => !ids.has(agent.node_id)),
     }),

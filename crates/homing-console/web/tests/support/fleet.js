@@ -1,11 +1,13 @@
-// A fleet of twelve real members with replicas, traffic and a few things wrong.
+// A fleet of nine real members with replicas, tools, traffic and a few things wrong.
 
+import assert from "node:assert/strict";
 import { once } from "node:events";
 import http from "node:http";
+import { fileURLToPath } from "node:url";
 import { REGISTRY } from "./crowd.js";
 import { eventually } from "./mesh.js";
 
-const POLICY = `default = "deny"
+export const POLICY = `default = "deny"
 
 # Operators reach everything.
 [[rule]]
@@ -16,7 +18,13 @@ services = ["*", "console"]
 [[rule]]
 from = "tag:worker"
 to = "tag:search"
-services = ["search"]
+services = ["mcp"]
+
+[[rule]]
+from = "tag:worker"
+to = "tag:notes"
+services = ["mcp"]
+tools = ["read_note", "add_note"]
 
 [[rule]]
 from = "tag:search"
@@ -32,8 +40,15 @@ methods = ["GET"]
 rate = "10/s"
 `;
 
-/** The number of members with each tag, and the service that they offer. */
-const ROLES = { worker: [6], search: [3, "search"], db: [2, "5432"] };
+/** A draft that misspells a service and drops a tool. */
+export const MISTAKEN = POLICY.replace('["plans"]', '["plnas"]').replace(', "add_note"', "");
+
+const SIZES = { worker: 4, search: 2, notes: 1, db: 1 };
+const TOOLS = {
+  search: ["find_papers=Searches titles and abstracts", "cite=Formats a citation as a <cite> element"],
+  notes: ["read_note=Returns a note", "add_note=Stores a note", "delete_all=Deletes every note"],
+};
+const TOOL_SERVER = fileURLToPath(new URL("tool-server.js", import.meta.url));
 
 /** Returns the members by name. The admin is `planner`, and its registry can take a crowd. */
 export async function buildFleet(mesh) {
@@ -43,40 +58,62 @@ export async function buildFleet(mesh) {
   await planner.run("fleet", "create", "research", "--policy", mesh.file("policy.toml", POLICY));
   await planner.run("expose", `http://127.0.0.1:${server.address().port}`, "--name", "plans");
   const members = { planner };
-  for (const [tag, [count, service]] of Object.entries(ROLES)) {
+  for (const [tag, size] of Object.entries(SIZES)) {
     const lifetime = tag === "db" ? ["--expires", "5d"] : [];
     const { token } = await planner.json("fleet", "invite", "research", "--tag", tag, ...lifetime);
-    for (let number = 1; number <= count; number++) {
+    for (let number = 1; number <= size; number++) {
       const member = await mesh.agent(`${tag}-${number}`);
       members[member.name] = member;
+      if (TOOLS[tag]) await member.run("mcp", "expose", "--", process.execPath, TOOL_SERVER, ...TOOLS[tag]);
+      if (tag === "notes") await member.publishCard("Notes", "Keeps the team's notes.");
+      // Nothing listens on the database's socket.
+      if (tag === "db") await member.run("expose", `unix:${mesh.dir}/down.sock`, "--name", "5432", "--tcp");
       await member.run("fleet", "join", mesh.file(`${tag}.token`, token));
-      // Nothing listens on the third replica's socket.
-      const target = number === 3 ? `unix:${mesh.dir}/down.sock` : `127.0.0.1:${server.address().port}`;
-      if (service) await member.run("expose", target, "--name", service);
     }
   }
-
-  const call = async (from, to, service, method = "GET") => {
-    const url = `${members[from].info.gateway.url}/@${to}.research/${service}/papers`;
-    const response = await fetch(url, { method });
-    await response.arrayBuffer();
-    if (!response.ok && response.status !== 403) throw new Error(`${from} → ${to}: ${response.status}`);
-  };
-  for (let round = 0; round < 12; round++) {
-    await eventually(() => call(`worker-${(round % 4) + 1}`, `search-${(round % 2) + 1}`, "search"));
-  }
-  await call("worker-1", "search-3", "search").catch(() => {});
-  await eventually(() => call("search-1", "db-1", "5432"));
-  await eventually(() => call("planner", "search-1", "search"));
-  await eventually(() => call("worker-1", "db-1", "5432"));
-  for (const from of ["worker-2", "worker-3", "worker-2"]) {
-    for (const method of ["GET", "DELETE"]) await eventually(() => call(from, "planner", "plans", method));
-  }
-  await Promise.all([members["worker-5"].stop(), members["worker-6"].stop()]);
-  await (await mesh.agent("db-1", { HOMING_HOME: `${mesh.dir}/impostor` })).ask(
-    planner,
-    "--reason",
-    "backup",
-  );
+  await makeCalls(members);
+  await members["worker-4"].stop();
+  const impostor = await mesh.agent("db-1", { HOMING_HOME: `${mesh.dir}/impostor` });
+  await impostor.ask(planner, "--reason", "backup");
   return members;
+}
+
+/** Makes calls of which seven are denied, and only two of those at the admin. */
+async function makeCalls(members) {
+  const request = async (from, to, path, options) => {
+    await eventually(() => members[from].run("wait", "online", `${to}.research`));
+    const response = await fetch(`${members[from].info.gateway.url}/@${to}.research/${path}`, options);
+    return { headers: response.headers, text: await response.text() };
+  };
+  const session = async (from, to, ...tools) => {
+    const headers = { "content-type": "application/json", accept: "application/json, text/event-stream" };
+    const post = (message) =>
+      request(from, to, "mcp/", {
+        method: "POST",
+        headers,
+        body: JSON.stringify({ jsonrpc: "2.0", ...message }),
+      });
+    const params = {
+      protocolVersion: "2025-06-18",
+      capabilities: {},
+      clientInfo: { name: from, version: "1" },
+    };
+    const opened = await post({ id: 0, method: "initialize", params });
+    headers["mcp-session-id"] = opened.headers.get("mcp-session-id") ?? assert.fail(opened.text);
+    await post({ method: "notifications/initialized" });
+    for (const [index, name] of tools.entries()) {
+      await post({ id: index + 1, method: "tools/call", params: { name, arguments: {} } });
+    }
+    await request(from, to, "mcp/", { method: "DELETE", headers });
+  };
+  await session("worker-1", "search-1", "find_papers");
+  await session("worker-2", "search-2", "find_papers", "find_papers", "cite");
+  await session("worker-3", "search-1", "find_papers", "cite");
+  await session("worker-1", "notes-1", "read_note", "delete_all", "delete_all");
+  await session("worker-2", "notes-1", "add_note", "read_note", "delete_all");
+  await request("search-1", "notes-1", "mcp/");
+  for (const from of ["search-1", "search-2", "worker-1"]) await request(from, "db-1", "5432/");
+  for (const from of ["worker-2", "worker-3"]) {
+    for (const method of ["GET", "DELETE"]) await request(from, "planner", "plans/", { method });
+  }
 }
