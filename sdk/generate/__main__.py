@@ -8,9 +8,10 @@ import document
 
 import go
 import python
+import typescript
 
 SDK = Path(__file__).resolve().parent.parent
-LANGUAGES = [go.render, python.render]
+LANGUAGES = [go.render, python.render, typescript.render]
 
 
 def main() -> int:

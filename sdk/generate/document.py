@@ -71,12 +71,27 @@ class ErrorCode:
 
 
 @dataclass(frozen=True)
+class Operation:
+    """A request. One that upgrades its connection, or whose events never end, has no `result`."""
+
+    name: str
+    doc: str
+    method: str
+    path: str
+    parameters: tuple[Field, ...]
+    body: Type | None
+    result: Type | None
+    events: dict[str, Type]
+
+
+@dataclass(frozen=True)
 class Api:
-    """The models and enums, sorted by name, and the error catalogue."""
+    """The models and enums, sorted by name, the error catalogue and the operations."""
 
     models: tuple[Model, ...]
     enums: tuple[Enum, ...]
     errors: tuple[ErrorCode, ...]
+    operations: tuple[Operation, ...]
 
 
 def read(path: Path) -> Api:
@@ -96,7 +111,37 @@ def read(path: Path) -> Api:
         fields = _fields(schema, schemas)
         models.append(Model(name, _doc(schema), fields, tag, name in sent, name in received))
     errors = tuple(ErrorCode(**entry) for entry in document["x-error-codes"])
-    return Api(tuple(models), tuple(enums), errors)
+    requests = tuple(
+        _operation(method, route, each, schemas)
+        for route, methods in document["paths"].items()
+        for method, each in methods.items()
+    )
+    return Api(tuple(models), tuple(enums), errors, requests)
+
+
+def _operation(method: str, path: str, operation: Schema, schemas: dict[str, Schema]) -> Operation:
+    request = _content(operation.get("requestBody", {}))
+    response = _content(operation["responses"].get("200", {}))
+    events = response.get("x-events", {})
+    result = events.get("done") if events else response.get("schema")
+    return Operation(
+        name=operation["operationId"],
+        doc=operation["summary"],
+        method=method.upper(),
+        path=path,
+        parameters=tuple(
+            Field(each["name"], _doc(each), _type(each["schema"], schemas), each["required"])
+            for each in operation.get("parameters", [])
+            if each["in"] != "header"
+        ),
+        body=_type(request["schema"], schemas) if request else None,
+        result=_type(result, schemas) if result else None,
+        events={name: _type(data, schemas) for name, data in events.items()},
+    )
+
+
+def _content(message: Schema) -> Schema:
+    return next(iter(message.get("content", {}).values()), {})
 
 
 def _doc(schema: Schema) -> str:
