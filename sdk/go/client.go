@@ -87,8 +87,21 @@ func (c *Client) Close() error {
 
 // dialDaemon connects to the socket, waiting while its backlog is full.
 func (c *Client) dialDaemon(ctx context.Context) (net.Conn, error) {
-	return retry(ctx, func(err error) bool { return errors.Is(err, syscall.EAGAIN) },
+	return retry(ctx, c.isBusy,
 		func() (net.Conn, error) { return new(net.Dialer).DialContext(ctx, "unix", c.socket) })
+}
+
+// isBusy reports whether a connection failed for a full backlog. macOS then refuses it, as if nobody
+// listened. A socket that still has an owner refuses a datagram socket for its type instead.
+func (c *Client) isBusy(err error) bool {
+	if !errors.Is(err, syscall.ECONNREFUSED) {
+		return errors.Is(err, syscall.EAGAIN)
+	}
+	probe, err := net.Dial("unixgram", c.socket)
+	if err == nil {
+		probe.Close()
+	}
+	return errors.Is(err, syscall.EPROTOTYPE)
 }
 
 // retry repeats attempt while it fails with a transient error. If ctx ends between attempts, the

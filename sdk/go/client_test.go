@@ -16,6 +16,18 @@ import (
 	"agent.internal/homing/homingtest"
 )
 
+func TestARefusalMayMeanBusy(t *testing.T) {
+	// A socket that does not listen refuses as one with a full backlog does on macOS.
+	path := t.TempDir() + "/s"
+	socket := must(syscall.Socket(syscall.AF_UNIX, syscall.SOCK_STREAM, 0))(t)
+	check(t, syscall.Bind(socket, &syscall.SockaddrUnix{Name: path}))
+	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+	defer cancel()
+	wantError(t, errorOf(homing.Connect(ctx, homing.WithSocket(path))), context.DeadlineExceeded)
+	check(t, syscall.Close(socket))
+	wantError(t, errorOf(homing.Connect(within(t), homing.WithSocket(path))), homing.ErrDaemonNotRunning)
+}
+
 func TestErrorsHaveACodeAndAHint(t *testing.T) {
 	err := errorOf(homing.Connect(within(t), homing.WithHome("/nonexistent")))
 	wantError(t, err, homing.ErrDaemonNotRunning)

@@ -58,6 +58,7 @@ var connTests = map[string]func(t *testing.T, client, server *homing.Conn){
 		text := randomText(3 << 20)
 		go sendAll(client, text)
 		equal(t, readAll(t, server), text)
+		check(t, client.CloseWrite())
 		wantError(t, errorOf(client.Write([]byte("late"))), net.ErrClosed)
 		must(io.WriteString(server, "thanks"))(t)
 		check(t, server.Shutdown(within(t)))

@@ -191,7 +191,12 @@ func (s *stream) outcome(ctx context.Context) (StreamOutcome, error) {
 
 func (s *stream) CloseWrite() error {
 	s.writeClosed.Store(true)
-	return s.explain(s.Conn.(*net.UnixConn).CloseWrite(), s.writeEnd)
+	err := s.Conn.(*net.UnixConn).CloseWrite()
+	// macOS fails for a direction that has already ended.
+	if errors.Is(err, syscall.ENOTCONN) {
+		return nil
+	}
+	return s.explain(err, s.writeEnd)
 }
 
 // Close releases the stream to the daemon, which delivers what is still buffered.

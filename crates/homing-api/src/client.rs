@@ -6,6 +6,7 @@
 mod calls;
 mod content;
 mod rows;
+mod tools;
 mod upgrade;
 
 pub use content::{FetchEvent, Fetching};
@@ -24,7 +25,7 @@ use hyper::{Method, Request, Response};
 use hyper_util::rt::TokioIo;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::net::{UnixSocket, UnixStream};
+use tokio::net::UnixSocket;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::error::{ApiError, Code};
@@ -185,7 +186,8 @@ impl Client {
     /// where it would delay every stream of `homing listen`.
     #[async_recursion::async_recursion(Sync)]
     async fn connect_daemon(&self) -> Result<SendRequest<Full<Bytes>>, ApiError> {
-        let stream = UnixStream::connect(&self.socket).await.map_err(|e| self.not_running(&e))?;
+        let stream =
+            crate::unix_socket::connect(&self.socket).await.map_err(|e| self.not_running(&e))?;
         let (sender, connection) = http1::handshake(TokioIo::new(stream))
             .await
             .map_err(|e| internal("the connection to the daemon", &e))?;
@@ -225,10 +227,7 @@ impl Client {
     fn is_stuck(&self) -> ApiError {
         let home = self.socket.parent().unwrap_or(Path::new("."));
         ApiError::new(Code::Timeout, "the daemon is not responding")
-            .why(format!(
-                "it accepted the connection at {} but did not reply",
-                self.socket.display()
-            ))
+            .why(format!("it listens at {} but did not reply", self.socket.display()))
             .hint(format!(
                 "{HOMING} daemon logs; if it stays stuck: kill -9 $(cat {}), then {HOMING} up",
                 home.join("daemon.pid").display()
@@ -271,6 +270,7 @@ impl Client {
             .hint(
                 "run as the user who started the daemon, or select another agent with --home DIR",
             ),
+            ErrorKind::TimedOut => self.is_stuck(),
             ErrorKind::InvalidInput => {
                 ApiError::new(Code::ConfigInvalid, "the socket path is too long")
                     .why(format!(

@@ -55,7 +55,10 @@ pub mod schema;
 pub mod sse;
 pub mod stamp;
 pub mod streams;
+pub mod tools;
 pub mod trust;
+#[doc(hidden)]
+pub mod unix_socket;
 pub mod words;
 
 pub use client::Client;

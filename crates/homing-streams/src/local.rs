@@ -1,18 +1,21 @@
 //! Connects a peer's stream to a local socket.
 //!
 //! A TCP socket normally sends FIN even if its process is killed (RFC 9293 §3.6). It is therefore
-//! set to reset on close until the stream has ended cleanly, so that truncated data never looks
+//! set to reset on close until its output is complete, so that truncated data never looks
 //! complete. Unix sockets have no equivalent.
 
 use std::io::{self, Cursor};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::pin::Pin;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use homing_api::ApiError;
 use homing_system::{boxed, linger};
 use rustix::net::{AddressFamily, RecvFlags, SocketType, getsockname, recv, sockopt};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, Interest, Ready};
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::{TcpStream, UnixStream, tcp};
+use tokio::sync::oneshot;
 
 use crate::streams::{LocalKind, Stream};
 
@@ -114,7 +117,7 @@ impl Local {
         match self {
             Local::Tcp(stream) => {
                 let (from, to) = stream.split();
-                (Box::new(from), Box::new(to))
+                (Box::new(from), Box::new(TcpOutput(to)))
             }
             Local::Unix(stream) | Local::Pair { socket: stream, .. } => {
                 let (from, to) = stream.split();
@@ -140,12 +143,76 @@ impl AsFd for Local {
     }
 }
 
+/// Clears the reset before it ends the output. macOS refuses options once both directions have
+/// ended, and the reset would then discard what a slow reader has yet to receive.
+struct TcpOutput<'a>(tcp::WriteHalf<'a>);
+
+impl AsyncWrite for TcpOutput<'_> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.0).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let socket: &TcpStream = self.0.as_ref();
+        sockopt::set_socket_linger(socket, None).ok();
+        Pin::new(&mut self.0).poll_shutdown(cx)
+    }
+}
+
+/// Fails writes once the program has released its socket pair. Linux does that when the program
+/// shuts down its input, but macOS goes on accepting bytes, and drops them.
+struct UntilReleased<'a> {
+    output: Writer<'a>,
+    release: oneshot::Receiver<()>,
+}
+
+impl AsyncWrite for UntilReleased<'_> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        if self.release.is_terminated() || Pin::new(&mut self.release).poll(cx).is_ready() {
+            return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
+        }
+        Pin::new(&mut self.output).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.output).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.output).poll_shutdown(cx)
+    }
+}
+
 impl Stream {
     /// Works like [`Stream::carry`], but resets the socket on failure. `prefix` holds bytes already
     /// read from it.
     #[doc(hidden)]
     #[boxed]
-    pub async fn carry_over(mut self, mut local: Local, prefix: Vec<u8>) -> Result<(), ApiError> {
+    pub async fn carry_over(self, local: Local, prefix: Vec<u8>) -> Result<(), ApiError> {
+        self.carry_releasable(local, prefix, None).await
+    }
+
+    /// Works like [`Stream::carry_over`]. `release` says when the program has stopped reading.
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn carry_releasable(
+        mut self,
+        mut local: Local,
+        prefix: Vec<u8>,
+        release: Option<oneshot::Receiver<()>>,
+    ) -> Result<(), ApiError> {
         local.reset_on_close(true);
         let kind = match &local {
             Local::Tcp(socket) => {
@@ -162,11 +229,14 @@ impl Stream {
             Local::Unix(_) => LocalKind::Pipe,
             Local::Pair { .. } => LocalKind::Process,
         };
-        let (from, to) = local.halves();
+        let (from, mut to) = local.halves();
+        if let (LocalKind::Process, Some(release)) = (kind, release) {
+            to = Box::new(UntilReleased { output: to, release });
+        }
         let ended = self.transfer(kind, Cursor::new(prefix).chain(from), to).await;
-        if ended.is_ok() {
-            local.reset_on_close(false);
-        } else if self.has_peer_failed()
+        local.reset_on_close(ended.is_err());
+        if ended.is_err()
+            && self.has_peer_failed()
             && let Local::Tcp(socket) = &mut local
         {
             tokio::select! {

@@ -4,6 +4,7 @@ import asyncio
 import importlib
 import json
 import pickle
+import socket
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -13,6 +14,7 @@ from support import WAIT, echo, eventually
 
 import homing
 from homing import Client
+from homing._api import Api
 from homing.testing import Mesh
 
 
@@ -22,6 +24,17 @@ async def test_a_missing_daemon_is_explained(mesh: Mesh) -> None:
     error = pickle.loads(pickle.dumps(raised.value))
     assert error.retryable
     assert "start=True" in error.hint
+
+
+async def test_a_refusal_means_busy_while_the_socket_has_an_owner(mesh: Mesh) -> None:
+    api = Api(mesh["planner"].home / "busy.sock", restart_timeout=0)
+    with socket.socket(socket.AF_UNIX) as server:
+        # Until it listens, it refuses as a socket with a full backlog does on macOS.
+        server.bind(str(api.path))
+        asyncio.get_running_loop().call_soon(server.listen)
+        (await api.connect()).close()
+    with pytest.raises(homing.DaemonNotRunning):
+        await api.connect()
 
 
 def test_a_wrong_binary_is_explained(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:

@@ -44,6 +44,15 @@ async def test_data_returns_unchanged(
         assert reader.at_eof()
 
 
+async def test_closing_after_the_peers_end_sends_an_end(ends: Ends) -> None:
+    reader, writer, far_reader, far_writer = ends
+    writer.write(b"hello")
+    writer.write_eof()
+    far_writer.write((await far_reader.read()).upper())
+    far_writer.close()
+    assert await reader.read() == b"HELLO"
+
+
 async def test_both_ends_know_their_peer(me: Client, worker: Client, ends: Ends) -> None:
     for writer, other in (ends[1], worker), (ends[3], me):
         assert isinstance(writer, asyncio.StreamWriter)

@@ -334,11 +334,14 @@ async fn carry_for(
 ) -> Result<(), ApiError> {
     let PlainConnection { stream, local, unsent } = plain;
     let id = stream.id();
-    let mut carrying = pin!(stream.carry_over(local, unsent));
+    let (release, on_release) = tokio::sync::oneshot::channel();
+    let mut carrying = pin!(stream.carry_releasable(local, unsent, Some(on_release)));
     let ended = tokio::select! {
         ended = &mut carrying => ended,
         released = handover::ended(&mut caller) => {
-            if !released {
+            if released {
+                release.send(()).ok();
+            } else {
                 node.shared.streams.fail(id);
                 if let Ok(ended) = timeout(LAST_OUTPUT_MAX, &mut carrying).await {
                     return ended;

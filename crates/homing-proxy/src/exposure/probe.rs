@@ -9,14 +9,13 @@
 
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::os::unix::net::UnixDatagram;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use homing_streams::local::Local;
 use homing_system::{sockets, task};
-use nix::libc::{EADDRNOTAVAIL, EAGAIN, EMFILE, ENFILE, EPROTOTYPE};
+use nix::libc::{EADDRNOTAVAIL, EAGAIN, EMFILE, ENFILE};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
@@ -90,6 +89,11 @@ impl Upstream {
                 ErrorKind::TimedOut => self.connections.load(Relaxed) > before,
                 // For an address that has worked, this means that the ports have run out.
                 ErrorKind::AddrNotAvailable => before > 0,
+                // macOS refuses when the backlog of a Unix socket is full.
+                ErrorKind::ConnectionRefused if before > 0 && !self.is_down() => {
+                    matches!(self.address, TargetAddress::Unix { .. })
+                        && self.is_listening() == Some(true)
+                }
                 _ => false,
             };
             if is_busy { io::Error::from_raw_os_error(EAGAIN) } else { error }
@@ -151,14 +155,7 @@ impl Upstream {
                 }
                 listens(host.parse().ok().filter(IpAddr::is_loopback)?)
             }
-            // A stream socket that is bound refuses a datagram socket for its type, unnoticed.
-            TargetAddress::Unix { path } => {
-                let error = UnixDatagram::unbound().ok()?.connect(&**path).err()?;
-                match error.kind() {
-                    ErrorKind::NotFound | ErrorKind::ConnectionRefused => Some(false),
-                    _ => (error.raw_os_error() == Some(EPROTOTYPE)).then_some(true),
-                }
-            }
+            TargetAddress::Unix { path } => homing_api::unix_socket::is_bound(path),
             TargetAddress::Program(_) => None,
         }
     }

@@ -114,7 +114,9 @@ impl Control {
             debug!(%reason, "falling back to QUIC");
             // What TCP still holds would compete with the same bytes on QUIC.
             if let (Fallback::Stalled | Fallback::Slow, Some(socket)) = (reason, &lane.socket) {
-                shutdown(socket, Shutdown::Both).ok();
+                // With `Both`, macOS skips the output if the input has ended.
+                shutdown(socket, Shutdown::Write).ok();
+                shutdown(socket, Shutdown::Read).ok();
             }
         }
         let lane = state.lane.as_mut().filter(|_| state.phase != Phase::Reset);

@@ -14,10 +14,10 @@ use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, unix_socket};
 use homing_base::Service;
 use homing_node::spelling::is_tag;
-use tokio::net::{UdpSocket, UnixListener, UnixStream};
+use tokio::net::{UdpSocket, UnixListener};
 
 use super::socket::Socket;
 
@@ -143,7 +143,7 @@ impl LocalAddress {
                 Ok(LocalListener { socket, place, file: None })
             }
             LocalAddress::Unix(path) => {
-                clear_stale(path).await.map_err(cannot)?;
+                clear_stale(path).map_err(cannot)?;
                 let mask = nix::sys::stat::umask(nix::sys::stat::Mode::from_bits_truncate(0o177));
                 let bound = UnixListener::bind(path);
                 nix::sys::stat::umask(mask);
@@ -161,7 +161,7 @@ impl LocalAddress {
             LocalAddress::Tcp(host) => {
                 homing_http::dial::tcp(&host.host, host.port).await.map(Socket::tcp)
             }
-            LocalAddress::Unix(path) => UnixStream::connect(path).await.map(Socket::Unix),
+            LocalAddress::Unix(path) => unix_socket::connect(path).await.map(Socket::Unix),
             LocalAddress::Udp(_) => Err(io::Error::from(io::ErrorKind::Unsupported)),
         };
         connected.map_err(|e| {
@@ -173,11 +173,9 @@ impl LocalAddress {
 }
 
 /// Removes a socket file that has no listener.
-async fn clear_stale(path: &Path) -> io::Result<()> {
+fn clear_stale(path: &Path) -> io::Result<()> {
     let is_socket = path.symlink_metadata().is_ok_and(|m| m.file_type().is_socket());
-    // Other errors, such as a full backlog, can come from a live listener.
-    let is_dead = |e: io::Error| e.kind() == io::ErrorKind::ConnectionRefused;
-    match is_socket && UnixStream::connect(path).await.is_err_and(is_dead) {
+    match is_socket && unix_socket::is_bound(path) == Some(false) {
         true => std::fs::remove_file(path),
         false => Ok(()),
     }

@@ -70,10 +70,10 @@ async fn copy_both(
     let broken = AtomicBool::new(false);
     let sending = async {
         copy(from_local, to_peer, &mut carried.sent_bytes).await?;
-        ours.shutdown(Shutdown::Write)?;
+        end_output(&ours)?;
         if let Some(process) = process {
             process.leader_ended().await;
-            ours.shutdown(Shutdown::Read)?;
+            end_output(&theirs)?;
         }
         pending::<io::Result<bool>>().await
     };
@@ -83,7 +83,7 @@ async fn copy_both(
             Ok(()) => drop(to_local.shutdown().await),
             // The output of a process that stops reading is still delivered.
             Err(_) if process.is_some() => {
-                ours.shutdown(Shutdown::Read)?;
+                end_output(&theirs)?;
                 tokio::io::copy(&mut from_peer, &mut tokio::io::sink()).await?;
             }
             Err(error) => return Err(error),
@@ -105,10 +105,19 @@ async fn copy_both(
     // Deliver what the daemon has already written, unless it is for a process about to be killed.
     if !received && (clean || process.is_none()) {
         broken.store(!clean, Ordering::Relaxed);
-        theirs.shutdown(Shutdown::Write).map_err(local_error)?;
+        end_output(&theirs).map_err(local_error)?;
         receiving.await.map_err(local_error)?;
     }
     Ok(clean)
+}
+
+/// Ends one direction of a pair at its writer. macOS would not tell the writer of a reader that
+/// shuts down, and fails for a direction that has already ended.
+fn end_output(socket: &UnixStream) -> io::Result<()> {
+    match socket.shutdown(Shutdown::Write) {
+        Err(error) if error.kind() == io::ErrorKind::NotConnected => Ok(()),
+        ended => ended,
+    }
 }
 
 async fn copy(

@@ -412,7 +412,8 @@ fn a_killed_process_breaks_its_stream() {
 
 /// Asserts that the next read reports a reset.
 fn breaks(mut stream: TcpStream) {
-    stream.set_read_timeout(Some(WAIT_LIMIT)).unwrap();
+    // macOS refuses options after a reset, and then no read waits.
+    stream.set_read_timeout(Some(WAIT_LIMIT)).ok();
     let ended = stream.read(&mut [0]);
     let is_reset = |e: &std::io::Error| e.kind() == std::io::ErrorKind::ConnectionReset;
     assert!(ended.as_ref().is_err_and(is_reset), "{ended:?}");

@@ -20,6 +20,7 @@ from urllib.parse import quote, urlencode
 import h11
 
 from . import _descriptors, errors
+from ._private_socket import is_bound
 from ._sse import EventParser
 from ._tasks import backoff
 
@@ -194,7 +195,9 @@ class Api:
         return json.loads(body) if "json" in media_type else body.decode()
 
     def _patience(self, error: OSError, wait: bool) -> float:
-        if isinstance(error, BlockingIOError):
+        if isinstance(error, BlockingIOError) or (
+            isinstance(error, ConnectionRefusedError) and is_bound(self.path)
+        ):
             return BACKLOG_WAIT_SECONDS
         is_down = isinstance(error, FileNotFoundError | ConnectionError)
         return self.restart_timeout if wait and is_down else 0

@@ -1,6 +1,7 @@
 """A listening Unix socket that only this user's processes, and so the daemon, can connect to."""
 
 import contextlib
+import errno
 import os
 import secrets
 import socket
@@ -36,13 +37,19 @@ def listening(directory: Path) -> Iterator[tuple[socket.socket, Path]]:
                 path.unlink(missing_ok=True)
 
 
+def is_bound(path: Path) -> bool | None:
+    """Returns whether a process has a stream socket at `path`, or `None` if that is unknown.
+
+    A refused connection does not show it, because macOS also refuses when the backlog is full.
+    """
+    with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as probe:
+        return {errno.EPROTOTYPE: True, errno.ECONNREFUSED: False}.get(probe.connect_ex(str(path)))
+    return None
+
+
 def _remove_abandoned(directory: Path) -> None:
     """Removes the sockets of programs that were killed."""
     for path in directory.glob(PREFIX + "?" * SUFFIX_LENGTH):
-        with contextlib.suppress(OSError), _descriptors.new_socket() as probe:
-            probe.setblocking(False)
-            try:
-                probe.connect(str(path))
-            except ConnectionRefusedError:
-                if path.is_socket():
-                    path.unlink()
+        with contextlib.suppress(OSError):
+            if is_bound(path) is False and path.is_socket():
+                path.unlink()

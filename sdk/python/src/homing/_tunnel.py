@@ -232,20 +232,33 @@ class SocketStream(Stream):
             pass
         except OSError:
             self._has_lost_output = True
-            while not self.input_ended.is_set() and self._receive():
-                pass
-            self._end_input()
+            self._read_rest()
             self._end_output()
             return
         self._watch_writable(bool(self._output))
         self._output_changed.set()
         if self._has_eof and not self._output:
-            with contextlib.suppress(OSError):
-                self._data.shutdown(socket.SHUT_RDWR if self._is_closing else socket.SHUT_WR)
-                if self._is_closing and self._control and self._can_detach:
-                    # The daemon now delivers the rest even if this process exits.
-                    self._control.send(SIGNAL)
+            self._shut_down()
             self._end_output()
+
+    def _shut_down(self) -> None:
+        # macOS fails for a direction that has ended, and `SHUT_RDWR` then skips the other one.
+        for direction in [socket.SHUT_RD, socket.SHUT_WR] if self._is_closing else [socket.SHUT_WR]:
+            with contextlib.suppress(OSError):
+                self._data.shutdown(direction)
+        if self._is_closing and self._control and self._can_detach:
+            # The daemon now delivers the rest even if this process exits.
+            with contextlib.suppress(OSError):
+                self._control.send(SIGNAL)
+        elif self._is_closing and not self._control:
+            # On macOS, only closing tells the daemon that nobody reads.
+            self._read_rest()
+            self._data.close()
+
+    def _read_rest(self) -> None:
+        while not self.input_ended.is_set() and self._receive():
+            pass
+        self._end_input()
 
     def _is_blocked(self, limit: int) -> bool:
         return self._has_lost_output or super()._is_blocked(limit)
