@@ -146,7 +146,7 @@ pub(super) fn own_command(session: &Session) -> Result<Command, ApiError> {
 /// upgrade has replaced the file. If the file is gone, the running version stands in for it.
 pub(super) fn program() -> Result<PathBuf, ApiError> {
     static PATH: OnceLock<Option<PathBuf>> = OnceLock::new();
-    let path = PATH.get_or_init(|| std::env::current_exe().ok()).clone();
+    let path = PATH.get_or_init(|| super::program_path::current().ok()).clone();
     let path = path.filter(|path| path.exists()).or_else(super::process::own_image);
     path.ok_or_else(|| cannot_run(std::io::ErrorKind::NotFound.into()))
 }

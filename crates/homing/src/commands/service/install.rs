@@ -18,6 +18,7 @@ use super::target::{self, Role, Selection, Target};
 use super::unit_file::{self, UnitFile, escape};
 use super::{Report, launchd, usage};
 use crate::commands::last_start::LastStart;
+use crate::commands::program_path::{self, Fallback};
 use crate::commands::start::StartArgs;
 use crate::commands::{OK, Outcome, config, launch, registry, relay, restart};
 use crate::output;
@@ -113,7 +114,7 @@ pub(super) async fn run(session: &Session, selection: &Selection, args: &Install
         homing_node::preflight::check_declared(&layers).map_err(api_error)?;
     }
     let files = match launchd::is_used() {
-        true => render_job(session, &target, role, tun)?,
+        true => render_job(session, &target, role, args, tun)?,
         false => render(session, &target, role, args, tun)?,
     };
     if args.print {
@@ -255,7 +256,7 @@ fn render(
     let file = UnitFile {
         role,
         scope,
-        program: escape(std::env::current_exe().map_err(launch::cannot_run)?)?,
+        program: escape(program(target, args)?)?,
         home,
         account: escape(&target.account.name)?,
         account_dir: target.account.dir.as_ref().and_then(|dir| escape(dir).ok()),
@@ -300,6 +301,7 @@ fn render_job(
     session: &Session,
     target: &Target,
     role: Role,
+    args: &InstallArgs,
     tun: bool,
 ) -> Result<Files, ApiError> {
     let Target { unit, home, account } = target;
@@ -307,7 +309,7 @@ fn render_job(
         return Err(usage("TUN is available only on Linux")
             .hint(format!("{HOMING} service install --set tun.enabled=false")));
     }
-    let program = std::env::current_exe().map_err(launch::cannot_run)?;
+    let program = program(target, args)?;
     let mut arguments = vec![program, "--home".into(), home.clone()];
     if session.identity_given {
         arguments.extend(["--identity".into(), systemctl::resolved(&session.home.identity())]);
@@ -329,6 +331,14 @@ fn render_job(
         error_file: plist::escape(home.join(launchd::ERROR_FILE))?,
     };
     Ok(Files::from([(unit.path(), job.render())]))
+}
+
+fn program(target: &Target, args: &InstallArgs) -> Result<PathBuf, ApiError> {
+    program_path::lasting(match target.unit.scope {
+        _ if args.print => Fallback::Warn,
+        Scope::User => Fallback::CopyForUser,
+        Scope::System => Fallback::CopyForSystem,
+    })
 }
 
 fn absolute(path: &Path) -> Result<String, ApiError> {
@@ -388,6 +398,11 @@ fn advise_on_job(scope: Scope) {
         output::inform(
             "warning: a user service runs only while you are logged in; to start the agent at \
              boot, remove the service and install it with sudo",
+        );
+        output::inform(
+            "warning: macOS 15 and later may keep a user service from relays and peers on the \
+             local network; allow homing under Privacy & Security > Local Network, or install the \
+             service with sudo",
         );
     }
     output::inform(
