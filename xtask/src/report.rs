@@ -10,7 +10,7 @@ use crate::times::{self, Time};
 use crate::{failures, run};
 
 /// The beginnings of the only skips that CI accepts. Nothing installs what these need.
-const EXPECTED_SKIPS: [&str; 5] = [
+const EXPECTED_SKIPS: [&str; 6] = [
     // The comparison with boxo needs a program that is built by hand.
     "boxo:",
     // Debian does not package kubo.
@@ -21,6 +21,8 @@ const EXPECTED_SKIPS: [&str; 5] = [
     "attestation samples:",
     // Only root can install its tools, or allow user namespaces.
     "lab without root:",
+    // Containers often forbid the system calls that the emulation uses.
+    "macOS rules:",
 ];
 
 /// How many of the slowest tests the summary lists.
@@ -214,6 +216,7 @@ fn heading(name: &str) -> String {
 
 fn is_expected(skip: &str) -> bool {
     EXPECTED_SKIPS.iter().any(|expected| skip.starts_with(expected))
+        || (!cfg!(target_os = "linux") && skip.contains("needs Linux"))
 }
 
 #[cfg(test)]

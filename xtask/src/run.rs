@@ -87,6 +87,20 @@ impl Run {
         self
     }
 
+    /// Lets `wrapper` start the command.
+    pub fn under(self, wrapper: &Path) -> Self {
+        let folder = self.0.get_current_dir().expect("every command has a folder");
+        let mut outer = Self::new(folder, wrapper.into(), &[]);
+        outer.0.arg(self.0.get_program()).args(self.0.get_args());
+        for (name, value) in self.0.get_envs() {
+            match value {
+                Some(value) => outer.0.env(name, value),
+                None => outer.0.env_remove(name),
+            };
+        }
+        outer
+    }
+
     /// Adds an environment variable.
     pub fn env(mut self, name: &str, value: impl AsRef<std::ffi::OsStr>) -> Self {
         self.0.env(name, value);

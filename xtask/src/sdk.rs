@@ -1,4 +1,4 @@
-//! Generates, tests, lints and measures the Python and Go SDKs.
+//! Generates, tests, lints and measures the SDKs; `typescript` has that SDK's stages.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,6 +10,7 @@ use crate::foreign::{self, Tools};
 use crate::report::Report;
 use crate::run::{self, Run};
 use crate::tally::Tally;
+use crate::{console, typescript};
 
 const GO_DIR: &str = "sdk/go";
 const PYTHON_DIR: &str = "sdk/python";
@@ -21,7 +22,7 @@ const NO_PYTHON: &str = "the packages in sdk/python/requirements-dev.txt could n
 /// Which of an SDK's tests run.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Cases {
-    /// The cases that both SDKs share.
+    /// The cases that all SDKs share.
     Conformance,
     All,
 }
@@ -41,6 +42,8 @@ pub fn all(root: &Path) -> Result<bool> {
     let tools = foreign::install_api_tools(root);
     test_go(root, &binary, &tools, Cases::All, &mut report);
     test_python(root, &binary, &tools, Cases::All, &mut report);
+    typescript::test(root, &binary, &tools, Cases::All, &mut report);
+    console::biome(root, &mut report);
     check_formatting(root, &mut report);
     lint(root, Lints::All, &mut report);
     Ok(report.finish())
@@ -81,6 +84,25 @@ pub fn test_python(root: &Path, binary: &Path, tools: &Tools, cases: Cases, repo
     report.part("Python SDK", || Ok(Tally::of_pytest(&tests.stream()?)));
 }
 
+/// Runs the tests of streams under the program that applies the socket `rules` of macOS.
+pub fn test_streams(root: &Path, rules: &Path, tools: &Tools, report: &mut Report) {
+    const GO: &str = "Go SDK, macOS rules";
+    const PYTHON: &str = "Python SDK, macOS rules";
+    let run = |tests: Run| tests.envs(tools).under(rules).stream();
+    typescript::test_streams(root, rules, tools, report);
+    if has_go(root) {
+        let tests = go(root, &["test", "-v", "-vet=off", "-count=1", "-run=^TestConn$", "."]);
+        report.part(GO, || Tally::of_go(&run(tests)?).not_empty());
+    } else {
+        report.skip(GO, NO_GO);
+    }
+    let Some(environment) = install_python(root) else {
+        return report.skip(PYTHON, NO_PYTHON);
+    };
+    let pytest = ["-m", "pytest", "-q", "-ra", "--color=no", "tests/test_streams.py"];
+    report.part(PYTHON, || Ok(Tally::of_pytest(&run(python(root, &environment, &pytest))?)));
+}
+
 /// Checks the formatting of all Go and Python code. Ruff is fast, so it also lints here.
 pub fn check_formatting(root: &Path, report: &mut Report) {
     if has_go(root) {
@@ -107,6 +129,7 @@ pub fn check_formatting(root: &Path, report: &mut Report) {
         "../../bench/fleet",
         "../../bench/tunnels",
         "../../crates/homing/tests/matrix",
+        "../../crates/homing/tests/sandbox",
     ];
     report.part("ruff", || {
         each([
@@ -119,6 +142,7 @@ pub fn check_formatting(root: &Path, report: &mut Report) {
 
 /// Runs the slower linters and the type checker, and checks that the generated files are current.
 pub fn lint(root: &Path, lints: Lints, report: &mut Report) {
+    typescript::check_types(root, report);
     if has_go(root) {
         lint_go(root, lints, report);
     } else {
@@ -132,7 +156,7 @@ pub fn lint(root: &Path, lints: Lints, report: &mut Report) {
     report.part("mypy", || each([python(&["-m", "mypy"])]));
 }
 
-/// Checks the types of both SDKs for a Mac.
+/// Checks the types of the Python and Go SDKs for a Mac.
 pub fn check_for_mac(root: &Path, report: &mut Report) {
     if has_go(root) {
         let vet = |arch| go(root, &["vet", "./..."]).env("GOOS", "darwin").env("GOARCH", arch);

@@ -157,15 +157,10 @@ impl Suite {
 
     /// Prepares a run with libtest's arguments.
     pub fn command(&self, tools: &Tools, args: &[&str]) -> Run {
-        let program = self.program.to_string_lossy();
-        let run = match &self.wrapper {
-            Some(wrapper) => run::program(
-                &self.folder,
-                &wrapper.to_string_lossy(),
-                &[&[&*program], args].concat(),
-            ),
-            None => run::program(&self.folder, &program, args),
-        };
+        let mut run = run::program(&self.folder, &self.program.to_string_lossy(), args);
+        if let Some(wrapper) = &self.wrapper {
+            run = run.under(wrapper);
+        }
         run.env("CARGO_MANIFEST_DIR", &self.folder).envs(tools)
     }
 

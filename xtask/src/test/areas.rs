@@ -22,15 +22,17 @@ pub enum Tier {
 pub enum Stage {
     Browser,
     DocTests,
+    MacRules,
     Packages,
     SdkConformance,
     Sdks,
     Sweep,
 }
 
-pub const STAGES: [(&str, Stage); 6] = [
+pub const STAGES: [(&str, Stage); 7] = [
     ("browser", Stage::Browser),
     ("doc-tests", Stage::DocTests),
+    ("mac-rules", Stage::MacRules),
     ("packages", Stage::Packages),
     ("sdk-conformance", Stage::SdkConformance),
     ("sdks", Stage::Sdks),

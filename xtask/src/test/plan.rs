@@ -8,7 +8,7 @@ use anyhow::Result;
 use super::areas::Stage;
 use super::options::Options;
 use super::selection::{Selection, Tests};
-use super::sweep;
+use super::{mac_rules, sweep};
 use crate::ci::{self, Lints};
 use crate::foreign::Tools;
 use crate::jobs::{self, Job};
@@ -17,7 +17,7 @@ use crate::report::Report;
 use crate::sdk::{self, Cases};
 use crate::suites::{self, CLI, LAB, SIMULATIONS, Suite};
 use crate::tally::Tally;
-use crate::{console, system};
+use crate::{console, system, typescript};
 
 /// The packages whose tests only compute. Those of all others may wait for sockets.
 const COMPUTING: [&str; 5] =
@@ -118,8 +118,20 @@ impl Plan<'_> {
             jobs.push(Job::new("Go SDK", move |report| {
                 sdk::test_go(root, binary, tools, cases, report);
             }));
+            jobs.push(Job::new("TypeScript SDK", move |report| {
+                typescript::test(root, binary, tools, cases, report);
+            }));
             jobs.push(Job::new("Python SDK", move |report| {
                 sdk::test_python(root, binary, tools, cases, report);
+            }));
+        }
+        if selection.has(Stage::MacRules)
+            && cfg!(target_os = "linux")
+            && let Some((suite, tests)) = self.built.suites.iter().find(|(it, _)| it.name == CLI)
+        {
+            let flows = suite.exactly(&mac_rules::flows(&tests.on_debug), tools, THREADS);
+            jobs.push(Job::new("macOS rules", |report| {
+                mac_rules::test(root, flows, tools, report)
             }));
         }
         // Chromium resets its threads to normal priority, so a busy neighbour would starve it.
