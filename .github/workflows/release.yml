@@ -1,10 +1,12 @@
 # Pushing a tag such as v0.3.0 tests the commit, builds the packages on each platform and publishes
-# them as a GitHub release. See "Cutting a release" in CONTRIBUTING.md.
+# them as a GitHub release. Started by hand, it does all but publish, and leaves the files in the
+# artifact release-files. See "Cutting a release" in CONTRIBUTING.md.
 name: release
 
 on:
   push:
     tags: ["v[0-9]+.*"]
+  workflow_dispatch:
 
 permissions: {}
 
@@ -22,6 +24,13 @@ defaults:
     shell: bash
 
 jobs:
+  gate:
+    name: Gate
+    permissions:
+      contents: read
+    # actionlint does not know the newer spelling.
+    uses: ./.github/workflows/gate.yml # zizmor: ignore[self-repository]
+
   test:
     name: All tests and checks
     runs-on: ubuntu-24.04
@@ -33,15 +42,19 @@ jobs:
         with:
           persist-credentials: false
       - name: Check that the tag is the program's version
+        if: github.ref_type == 'tag'
         run: grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - name: Install Rust
         run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
+      - name: Make room for three builds and the tools
+        run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
       - name: Test as root, which the NAT lab needs
         run: sudo --preserve-env env "PATH=$PATH" .ci/run --all
 
   package:
     name: Packages for ${{ matrix.target }}
     strategy:
+      fail-fast: false
       matrix:
         include:
           - { runner: ubuntu-24.04, target: x86_64-unknown-linux-musl }
@@ -63,7 +76,7 @@ jobs:
         run: |
           sudo apt-get update
           sudo apt-get install --yes musl-tools python3-venv
-          cargo xtask package tar deb wheel
+          cargo xtask package tar deb wheel npm
       - name: Package for macOS
         if: runner.os == 'macOS'
         env:
@@ -80,6 +93,15 @@ jobs:
           python3 -m venv "$RUNNER_TEMP/venv"
           "$RUNNER_TEMP/venv/bin/pip" install --no-index --no-deps target/packages/*.whl
           "$RUNNER_TEMP/venv/bin/homing" demo
+      - name: Do the same with the npm package
+        run: | # zizmor: ignore[adhoc-packages] it was built in this job
+          npm install --offline --prefix "$RUNNER_TEMP/npm" ./target/packages/*.tgz
+          "$RUNNER_TEMP/npm/node_modules/.bin/homing" demo
+      - name: Do the same with the Debian package
+        if: runner.os == 'Linux'
+        run: |
+          sudo apt-get install --yes ./target/packages/*.deb
+          /usr/bin/homing demo
       - uses: actions/upload-artifact@b7c566a772e6b6bfb58ed0dc250532a479d7789f # v6.0.0
         with:
           name: packages-${{ matrix.target }}
@@ -116,13 +138,13 @@ jobs:
           path: target/packages/homing-*-image.tar*
           if-no-files-found: error
 
-  publish:
-    name: Publish
-    needs: [test, package, image]
+  assemble:
+    name: Checksums, install script and formula
+    needs: [package, image]
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     permissions:
-      contents: write # creates the release
+      contents: read
     steps:
       - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
         with:
@@ -132,13 +154,37 @@ jobs:
           pattern: packages-*
           merge-multiple: true
           path: target/release-files
-      - name: Add the checksums, the install script and the formula, and publish
+      - name: Assemble
+        run: |
+          version=$(grep -m 1 '^version = ' Cargo.toml | cut -d '"' -f 2)
+          repository=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY
+          packaging/release/assemble.sh target/release-files "$version" \
+            "$repository/releases/download/v$version" "$repository"
+      - uses: actions/upload-artifact@b7c566a772e6b6bfb58ed0dc250532a479d7789f # v6.0.0
+        with:
+          name: release-files
+          path: target/release-files
+          if-no-files-found: error
+
+  publish:
+    name: Publish
+    if: github.event_name == 'push'
+    needs: [gate, test, assemble]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    permissions:
+      contents: write # creates the release
+    steps:
+      - uses: actions/download-artifact@37930b1c2abaa49bbe596cd826c3c89aef350131 # v7.0.0
+        with:
+          name: release-files
+          path: release-files
+      - name: Publish
         env:
           GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
         run: |
           repository=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY
-          packaging/release/assemble.sh target/release-files "${GITHUB_REF_NAME#v}" \
-            "$repository/releases/download/$GITHUB_REF_NAME" "$repository"
           [[ $GITHUB_REF_NAME == *-* ]] && is_early=true || is_early=false
-          gh release create "$GITHUB_REF_NAME" target/release-files/* --verify-tag --prerelease="$is_early" \
+          gh release create "$GITHUB_REF_NAME" release-files/* --verify-tag --prerelease="$is_early" \
             --title "Homing ${GITHUB_REF_NAME#v}" --notes "See $repository/blob/$GITHUB_REF_NAME/CHANGELOG.md"

@@ -31,6 +31,9 @@ pub struct Clock {
 impl Clock {
     /// Returns a clock on day 0, or the reason why this machine cannot have one.
     pub fn new() -> Result<Self, &'static str> {
+        if !cfg!(target_os = "linux") {
+            return Err("moving the clock needs Linux");
+        }
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("clock.c"), include_str!("clock.c")).unwrap();
         let mut cc = Command::new("cc");

@@ -22,7 +22,12 @@ pub fn tcp_socket() -> OwnedFd {
 /// A server that sets `SO_REUSEADDR` can still listen on it. A port that is bound and released
 /// instead may be given to a concurrent test in the meantime.
 #[derive(Debug)]
-pub struct ReservedPort(OwnedFd);
+pub struct ReservedPort {
+    address: SocketAddr,
+    /// macOS would neither refuse connections nor share the port. It hands out ports in turn, so
+    /// there the port is released.
+    _socket: Option<OwnedFd>,
+}
 
 impl ReservedPort {
     /// Reserves a free port until the value is dropped.
@@ -32,13 +37,14 @@ impl ReservedPort {
         net::bind(&socket, &SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).unwrap();
         // Set after binding, so that the kernel does not pick a port that is being shared.
         net::sockopt::set_socket_reuseaddr(&socket, true).unwrap();
-        Self(socket)
+        let address = net::getsockname(&socket).unwrap().try_into().unwrap();
+        Self { address, _socket: cfg!(target_os = "linux").then_some(socket) }
     }
 
     /// Returns the address, such as `127.0.0.1:40123`.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
-        net::getsockname(&self.0).unwrap().try_into().unwrap()
+        self.address
     }
 }
 

@@ -42,6 +42,8 @@ impl Swtpm {
             std::fs::write(authority.join("setup.conf"), setup).unwrap();
             let mut command = Command::new("swtpm_setup");
             command.args(["--tpm2", "--create-ek-cert", "--tpmstate"]).arg(state);
+            // It hands swtpm a temporary file too.
+            command.env("TMPDIR", state);
             let done = command.arg("--config").arg(authority.join("setup.conf")).output().unwrap();
             assert!(done.status.success(), "{done:?}");
         })
@@ -53,7 +55,8 @@ impl Swtpm {
             skip("live TPM", &format!("{missing} is not installed"));
             return None;
         }
-        let dir = tempfile::tempdir().unwrap();
+        // Ubuntu's AppArmor profile lets swtpm write here, but not wherever `TMPDIR` points.
+        let dir = tempfile::tempdir_in("/tmp").unwrap();
         manufacture(dir.path());
         let at = dir.path().display();
         let mut command = Command::new("swtpm");

@@ -32,7 +32,7 @@ const SESSIONS_MAX: usize = 3;
 pub struct Server {
     shared: Arc<Shared>,
     /// The listening socket, as the type that can shut it down.
-    port: TcpStream,
+    port: Option<TcpStream>,
     acceptor: Option<JoinHandle<()>>,
 }
 
@@ -67,7 +67,7 @@ impl Server {
                 });
             }
         });
-        Self { shared, port, acceptor: Some(acceptor) }
+        Self { shared, port: Some(port), acceptor: Some(acceptor) }
     }
 
     /// Returns the name with which it answers.
@@ -88,7 +88,13 @@ impl Server {
 
     /// Closes the port and the connections, and keeps what was processed.
     pub fn stop(&mut self) {
-        let _ = self.port.shutdown(Shutdown::Both);
+        if let Some(port) = self.port.take()
+            && port.shutdown(Shutdown::Both).is_err()
+        {
+            // macOS cannot shut a listener down. One more connection wakes it, to fail at the next.
+            port.set_nonblocking(true).unwrap();
+            let _ = port.local_addr().and_then(TcpStream::connect);
+        }
         if let Some(acceptor) = self.acceptor.take() {
             let _ = acceptor.join();
         }

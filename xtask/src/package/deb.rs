@@ -48,7 +48,8 @@ pub fn build(release: &Release, out: &Path) -> Result<String> {
     }
     staging.normalize(&release.epoch)?;
 
-    let name = format!("homing_{version}_{architecture}.deb");
+    // GitHub renames a file with `~`, which would then be missing from the checksums.
+    let name = format!("homing_{}_{architecture}.deb", release.version);
     let compression = if release.fast { "-Znone" } else { "-Zxz" };
     tool("dpkg-deb", &["--root-owner-group", compression, "--build", ".", &format!("../{name}")])?;
     Ok(name)

@@ -10,6 +10,9 @@ use crate::foreign;
 
 const BUILD_SDK: &str =
     "import sys, flit_core.buildapi as api; print(api.build_wheel(sys.argv[1]))";
+/// Python writes `0.3.0-rc.1` as `0.3.0rc1` (PEP 440).
+const SPELL_VERSION: &str =
+    "import sys, flit_core.versionno as v; print(v.normalise_version(sys.argv[1]))";
 
 pub fn build(release: &Release, out: &Path) -> Result<String> {
     let python = foreign::install_wheel_tools(&release.root)
@@ -18,7 +21,8 @@ pub fn build(release: &Release, out: &Path) -> Result<String> {
     let staging = Staging::new(out)?;
     let sdk =
         python(&release.root.join("sdk/python"), &["-c", BUILD_SDK]).arg(&staging.dir).text()?;
-    let name = format!("homing-{}", release.version);
+    let version = python(&staging.dir, &["-c", SPELL_VERSION, &release.version]).text()?;
+    let name = format!("homing-{}", version.trim());
     ensure!(
         sdk.starts_with(&format!("{name}-")),
         "the SDK is {}, but the binary is {name}",

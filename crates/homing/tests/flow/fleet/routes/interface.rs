@@ -18,7 +18,7 @@ pub(super) fn is_available() -> bool {
     let done = Command::new("unshare").args(NAMESPACE).args(probe).output();
     let works = done.is_ok_and(|done| done.status.success());
     if !works {
-        skip("the route through TUN", "a user namespace cannot have a TUN device here");
+        skip("the route through TUN", "it needs Linux, and a TUN device in a user namespace");
     }
     works
 }
