@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
 
-use crate::matrix;
 use crate::report::Report;
 use crate::run::{self, Completion, Run};
 use crate::tally::{Tally, unnamed};
+use crate::{matrix, typescript};
 
 const WEB: &str = "crates/homing-console/web";
 /// The browser's program name, which is also its Debian package.
@@ -22,9 +22,10 @@ pub fn install(root: &Path) -> bool {
     npm(&["ls", "--silent"]) || npm(&[&["install"], &options[..]].concat())
 }
 
-/// Checks the formatting and lints of the scripts and style sheets, and of the client matrix.
+/// Checks the formatting and lints of the scripts and style sheets, the client matrix and the SDK.
 pub fn biome(root: &Path, report: &mut Report) {
-    check(root, &[WEB, matrix::FOLDER], "biome", &["check", "--error-on-warnings"], report);
+    let folders = [WEB, matrix::FOLDER, typescript::FOLDER];
+    check(root, &folders, "biome", &["check", "--error-on-warnings"], report);
 }
 
 /// Checks the types of the scripts.
@@ -82,7 +83,7 @@ fn node(root: &Path, binary: &Path, args: &[&str]) -> Run {
 }
 
 /// Reads the summary of Node's test runner. A run in which no test passed is a failure.
-fn tally(ended: &Completion) -> Tally {
+pub fn tally(ended: &Completion) -> Tally {
     let count = |label: &str| {
         let mut lines = ended.lines.iter();
         lines.find_map(|line| line.strip_prefix(label)?.parse::<usize>().ok()).unwrap_or(0)

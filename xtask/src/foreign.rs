@@ -160,6 +160,59 @@ pub fn install_matrix(root: &Path) -> Tools {
     vec![(MATRIX_NODE.variable, install_packages(root, &MATRIX_NODE).into())]
 }
 
+/// The model clients that run in the sandbox, and the type checker for their test.
+const SANDBOX_PYTHON: Environment = Environment {
+    name: "sandbox-tools",
+    variable: "HOMING_SANDBOX_TOOLS",
+    packages: &["anthropic==2.25.0", "mypy==2.5.0", "openai==3.76.1"],
+    marks: &["bin/mypy"],
+};
+
+/// The sandbox, which its test finds in that Python environment.
+const SANDBOX_NODE: NodePackages = NodePackages {
+    name: SANDBOX_PYTHON.name,
+    variable: SANDBOX_PYTHON.variable,
+    packages: &["@anthropic-ai/sandbox-runtime@0.0.78"],
+    mark: "node_modules/.bin/srt",
+};
+
+/// Installs the model clients and returns their directory.
+pub fn install_sandbox_python(root: &Path) -> PathBuf {
+    install_python(root, &SANDBOX_PYTHON)
+}
+
+/// Installs the sandbox and the model clients.
+pub fn install_sandbox(root: &Path) -> Tools {
+    install_sandbox_python(root);
+    vec![(SANDBOX_NODE.variable, install_packages(root, &SANDBOX_NODE).into())]
+}
+
+/// Bun, and the libraries that the TypeScript SDK is tested with.
+const TYPESCRIPT: NodePackages = NodePackages {
+    name: "typescript-tools",
+    variable: "HOMING_TYPESCRIPT_TOOLS",
+    packages: &[
+        "@a2a-js/sdk@1.3.0",
+        "@ai-sdk/mcp@2.0.108",
+        "@ai-sdk/openai-compatible@3.0.103",
+        "@anthropic-ai/sdk@1.25.0",
+        "@mastra/core@1.85.0",
+        "@mastra/mcp@2.11.0",
+        "@modelcontextprotocol/sdk@1.32.3",
+        "ai@7.1.5",
+        "bun@1.5.0",
+        "openai@7.82.1",
+        "zod@4.6.7",
+    ],
+    mark: "node_modules/.package-lock.json",
+};
+
+/// Installs Bun and those libraries if necessary, and returns their directory.
+pub fn install_typescript_libraries(root: &Path) -> Option<PathBuf> {
+    let folder = root.join(install_packages(root, &TYPESCRIPT));
+    folder.join(TYPESCRIPT.mark).is_file().then_some(folder)
+}
+
 /// The environment variable that locates the Solidity compiler and development chain.
 pub const CHAIN_VARIABLE: &str = "HOMING_CHAIN_TOOLS";
 /// A Node version recent enough to read proxy settings from the environment, and for the Inspector.
@@ -174,8 +227,13 @@ pub fn install_clients(root: &Path) -> Tools {
     for packages in [IPNS, MCP] {
         tools.push((packages.variable, install_packages(root, &packages).into()));
     }
-    tools.extend(install_node(root).and_then(first_in_path).map(|path| ("PATH", path)));
+    tools.extend(node(root));
     tools
+}
+
+/// Installs a recent Node, and returns a `PATH` in which it comes first.
+pub fn node(root: &Path) -> Tools {
+    install_node(root).and_then(first_in_path).map(|path| ("PATH", path)).into_iter().collect()
 }
 
 fn install_python(root: &Path, environment: &Environment) -> PathBuf {
@@ -211,6 +269,21 @@ fn install_packages(root: &Path, wanted: &NodePackages) -> PathBuf {
         npm(root, &folder, wanted.packages);
     }
     folder
+}
+
+/// The pkarr server of the iroh version that Homing is built on.
+const PKARR_SERVER: &str = "iroh-dns-server@1.4.1";
+
+/// Builds that server, unless it is installed.
+pub fn install_pkarr(root: &Path) -> Tools {
+    let folder = run::target_dir(root).join("iroh-tools");
+    if !folder.join("bin/iroh-dns-server").is_file() {
+        let install = run::cargo(root, &["install", "--debug", "--locked", PKARR_SERVER, "--root"]);
+        if !install.arg(&folder).env("CARGO_PROFILE_DEV_DEBUG", "0").succeeds() {
+            could_not(PKARR_SERVER);
+        }
+    }
+    vec![("HOMING_IROH_TOOLS", folder.into())]
 }
 
 /// Installs the compiler and chain pinned in `contracts/package-lock.json`.

@@ -29,6 +29,7 @@ mod test;
 mod texts;
 mod tidy;
 mod times;
+mod typescript;
 mod years;
 
 use std::process::ExitCode;
@@ -59,7 +60,7 @@ usage: cargo xtask <command>
   public-names       Add new public Rust names to the lists of promised ones
   screenshots [DIR]  Save every screen of the web console in light and dark
   texts [--seed N]   Print 60 random texts for a wording review
-  package [KIND]     Build the packages, or one of: tar, deb, wheel, image
+  package [KIND]     Build the packages, or one of: tar, deb, wheel, npm, image
     --target ARCH    Also package for aarch64 or x86_64, with one image for both
     --binary PATH    Package this binary instead of building the static one; repeatable
     --test           Build all packages twice, compare them and install them

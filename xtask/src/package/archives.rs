@@ -25,7 +25,7 @@ pub fn tarball(release: &Release, out: &Path) -> Result<String> {
     staging.normalize(&release.epoch)?;
     fs::write(out.join(format!("{name}.cdx.json")), &release.sbom)?;
     append(release, &staging, 0, &[&name])?;
-    compress(release, &staging, out, &name)
+    compress(release, &staging, out, format!("{name}.tar.gz"))
 }
 
 /// The image needs no CA bundle because the binary contains Mozilla's root certificates.
@@ -49,7 +49,7 @@ pub fn root_filesystem(release: &Release, out: &Path) -> Result<String> {
     append(release, &staging, IMAGE_UID, &["--mode=700", &home])?;
     fs::copy(release.root.join(CONTAINERFILE), out.join("Containerfile"))?;
     let name = format!("homing-rootfs-{}", release.platform.arch.package_name());
-    compress(release, &staging, out, &name)
+    compress(release, &staging, out, format!("{name}.tar.gz"))
 }
 
 /// Adds files to the archive next to the staging directory.
@@ -60,14 +60,14 @@ pub fn append(release: &Release, staging: &Staging, owner: u32, args: &[&str]) -
     tar.arg(staging.dir.with_added_extension("tar")).text().map(drop)
 }
 
-fn compress(release: &Release, staging: &Staging, out: &Path, name: &str) -> Result<String> {
+/// Compresses that archive into `out`, and returns its file name.
+pub fn compress(release: &Release, staging: &Staging, out: &Path, name: String) -> Result<String> {
     let gzip = release.tool(
         out,
         "gzip",
         &["--no-name", "--force", if release.fast { "-1" } else { "-9" }],
     );
     gzip.arg(staging.dir.with_added_extension("tar")).text()?;
-    let name = format!("{name}.tar.gz");
     fs::rename(staging.dir.with_added_extension("tar.gz"), out.join(&name))?;
     Ok(name)
 }

@@ -12,7 +12,7 @@ use super::{KINDS, build, target_dir};
 use crate::output::say;
 use crate::report::Report;
 use crate::tally::Tally;
-use crate::{foreign, run};
+use crate::{foreign, run, typescript};
 
 /// The programs that the tests need, with their Debian packages.
 pub const TOOLS: [(&str, &str); 3] =
@@ -59,6 +59,9 @@ fn test(
     if !run::is_installed("dpkg-deb") || foreign::install_wheel_tools(root).is_none() {
         return report.skip("packages", "dpkg-deb or Python's wheel tools are missing");
     }
+    if !typescript::install(root) {
+        return report.skip("packages", "npm could not install the TypeScript compiler");
+    }
     let mut packages = Vec::new();
     report.part("packages", || {
         let first = releases()?;
@@ -72,13 +75,14 @@ fn test(
         Ok(Tally::one(true))
     });
     let paths: Vec<_> = packages.iter().map(|package| &package.path).collect();
-    let [tar, deb, wheel, rootfs, ref emulated @ .., image] = paths[..] else { return };
+    let [tar, deb, wheel, npm, rootfs, ref emulated @ .., image] = paths[..] else { return };
     let tally = |script: run::Run| Ok(Tally::of_libtest(&script.stream()?));
     report.part("portable packages", || {
         tally(script(root, "portable").arg(tar).arg(wheel).arg(rootfs))
     });
+    report.part("npm package", || tally(script(root, "npm").arg(npm)));
     report.part("release files", || tally(script(root, "release").arg(tar)));
-    if let [_, other_deb, other_wheel, _] = emulated {
+    if let [_, other_deb, other_wheel, _, _] = emulated {
         let test = script(root, "emulated").arg(other_deb).arg(other_wheel).arg(image).arg(deb);
         report.part("emulated packages", || tally(test));
     }

@@ -8,6 +8,7 @@ mod deb;
 mod image;
 pub mod install_tests;
 mod manual;
+mod npm;
 mod release;
 mod sbom;
 mod staging;
@@ -28,13 +29,14 @@ use crate::{run, static_binary};
 type Packager = fn(&Release, &Path) -> Result<String>;
 
 const IMAGE: &str = "image";
-const KINDS: [(&str, Packager); 4] = [
+const KINDS: [(&str, Packager); 5] = [
     ("tar", archives::tarball),
     ("deb", deb::build),
     ("wheel", wheel::build),
+    ("npm", npm::build),
     (IMAGE, archives::root_filesystem),
 ];
-const MAC_KINDS: [&str; 2] = ["tar", "wheel"];
+const MAC_KINDS: [&str; 3] = ["tar", "wheel", "npm"];
 
 /// A file in the packages' directory.
 #[derive(PartialEq)]
@@ -55,7 +57,7 @@ pub fn main(root: &Path, args: &[String]) -> Result<bool> {
             ("--target", _) => targets.push(value()?.parse()?),
             ("--test", _) => is_test = true,
             _ => bail!(
-                "unknown argument `{arg}`; expected tar, deb, wheel, image, --target ARCH, \
+                "unknown argument `{arg}`; expected tar, deb, wheel, npm, image, --target ARCH, \
                  --binary PATH or --test"
             ),
         }

@@ -148,7 +148,7 @@ const RULES: &[Rule] = &[
     },
     Rule {
         name: "conformance",
-        reason: "both SDKs must support every operation of the local API",
+        reason: "all SDKs must support every operation of the local API",
         check: conformance::coverage,
     },
     Rule {

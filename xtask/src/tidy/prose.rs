@@ -36,6 +36,7 @@ pub fn one_version(tree: &Tree) -> Vec<String> {
     let declared = text("Cargo.toml").lines().find_map(|line| line.strip_prefix("version = "));
     let version = declared.unwrap_or_default().trim_matches('"');
     let wanted = [
+        ("sdk/typescript/package.json", format!("  \"version\": \"{version}\",")),
         ("sdk/python/pyproject.toml", format!("version = \"{version}\"")),
         ("sdk/python/src/homing/__init__.py", format!("__version__ = \"{version}\"")),
         ("CHANGELOG.md", format!("## {version}")),

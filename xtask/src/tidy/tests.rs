@@ -307,6 +307,7 @@ fn a_released_port_is_found() {
 fn a_file_with_another_version_is_found() {
     let files = [
         ("Cargo.toml", "version = \"1.2.3\"\n"),
+        ("sdk/typescript/package.json", "  \"version\": \"1.2.3\",\n"),
         ("sdk/python/pyproject.toml", "version = \"1.2.3\"\n"),
         ("sdk/python/src/homing/__init__.py", "__version__ = \"1.2.3\"\n"),
         ("CHANGELOG.md", "## Unreleased\n## 1.2.30\n"),
