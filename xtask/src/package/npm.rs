@@ -1,7 +1,7 @@
 //! The npm package: the TypeScript SDK, with the binary as its command.
 //!
 //! Each platform has one whole package, as with the wheel. A shared package would have to name the
-//! others as dependencies, which npm would fetch from whoever holds those names in its registry.
+//! others as dependencies, which npm would fetch from any owner of those names in its registry.
 
 use std::fs;
 use std::path::Path;
