@@ -410,6 +410,8 @@ type CallMap struct {
 	WindowS uint64 `json:"window_s"`
 	// The calls, by caller, host and service.
 	Edges []CallEdge `json:"edges"`
+	// The calls among those that named an MCP tool, by tool.
+	Tools []ToolEdge `json:"tools"`
 	// The number of agents that gave a summary, including this one.
 	Answered int `json:"answered"`
 	// The members that gave none.
@@ -898,6 +900,8 @@ type ExposeRequest struct {
 	Sticky bool `json:"sticky,omitzero"`
 	// What the service speaks, mcp or a2a, so that a search by protocol finds it.
 	Protocol string `json:"protocol,omitzero"`
+	// The absolute path of a file with Name: value lines, which are added to each request.
+	HeaderFile string `json:"header_file,omitzero"`
 }
 
 // Exposed is the result of exposing a service.
@@ -1056,7 +1060,7 @@ type FleetChange struct {
 }
 
 // FleetDelegate is a key that can invite and remove members and set the policy, or only
-// confirm members.
+// confirm or invite members.
 type FleetDelegate struct {
 	// The name by which it can be revoked.
 	Name string `json:"name"`
@@ -1064,7 +1068,8 @@ type FleetDelegate struct {
 	Key string `json:"key"`
 	// Whether it can only confirm members.
 	ConfirmOnly bool `json:"confirm_only,omitzero"`
-	// The tags that the members it confirms may have, if it can only confirm; * stands for all.
+	// The tags that its members may have, if it is limited; * stands for all. A key with tags but
+	// without confirm_only can only invite.
 	Tags []string `json:"tags,omitzero"`
 }
 
@@ -1266,13 +1271,14 @@ type FleetRemoval struct {
 	At time.Time `json:"at"`
 }
 
-// FleetService is a service, and the members of one fleet that offer it.
+// FleetService is a service, and the members of one fleet that offer it and have the same
+// tags.
 type FleetService struct {
 	// The fleet's name.
 	Fleet string `json:"fleet"`
 	// The service's name.
 	Service string `json:"service"`
-	// Every tag that one of the replicas has.
+	// The tags of the replicas. A member without tags is listed alone.
 	Tags []string `json:"tags"`
 	// The number of replicas that can take a call.
 	Ready int `json:"ready"`
@@ -1282,7 +1288,7 @@ type FleetService struct {
 
 // FleetServices is the response to GET /v1/fleets/services.
 type FleetServices struct {
-	// The services that members list in their records, by fleet and name.
+	// The services that members list in their records, by fleet, name and tags.
 	Services []FleetService `json:"services"`
 	// Whether other nodes answered for the whole list of members.
 	Complete bool `json:"complete"`
@@ -1440,6 +1446,19 @@ type HandshakeRequest struct {
 	// Services to allow within limits. With any, only these and services are allowed. Other
 	// services keep their earlier limits; an empty list removes them all.
 	Limits []ServiceLimits `json:"limits,omitzero"`
+}
+
+// HeaderFileView is the file whose headers a service adds to requests. Its content is never
+// shown.
+type HeaderFileView struct {
+	// The service.
+	Service string `json:"service"`
+	// The file's absolute path.
+	Path string `json:"path"`
+	// Who may use the service; absent if the file has not been inspected.
+	Spenders []Spender `json:"spenders,omitzero"`
+	// Why the file cannot be used now.
+	Error *Error `json:"error,omitzero"`
 }
 
 // HealthItem is an ongoing condition that affects the agent.
@@ -2756,6 +2775,8 @@ type Services struct {
 	AllowRoots []string `json:"allow_roots,omitzero"`
 	// The services whose callers stay with one member; absent if there is none.
 	Sticky []string `json:"sticky,omitzero"`
+	// The services that add secret headers; absent if the daemon is too old for that.
+	HeaderFiles []HeaderFileView `json:"header_files,omitzero"`
 }
 
 // SetPolicy is the request body of POST /v1/fleets/policy.
@@ -2782,6 +2803,16 @@ type SignedChange struct {
 	PolicyVersion *int `json:"policy_version,omitzero"`
 	// That policy as TOML, which POST /v1/fleets/policy takes.
 	Policy string `json:"policy,omitzero"`
+}
+
+// Spender is a peer or a set of members whose requests get a service's secret headers.
+type Spender struct {
+	// For display: a peer's name, tag:worker or every member of research.
+	Who string `json:"who"`
+	// What allows it, such as research rule 3.
+	Rule string `json:"rule"`
+	// The limits on tools, methods, paths and rates, in words.
+	Limits []string `json:"limits"`
 }
 
 // StatementFacts is the user-visible fields of a signed statement.
@@ -2882,6 +2913,132 @@ type TestPolicy struct {
 	Method string `json:"method,omitzero"`
 	// The path of the HTTP request to test; / if only a method is given.
 	Path string `json:"path,omitzero"`
+}
+
+// Tool is a tool. Its name, description and definition were written by its server.
+type Tool struct {
+	// The server that offers it.
+	Server string `json:"server"`
+	// The name to call it by.
+	Name string `json:"name"`
+	// The beginning of its description.
+	Description string `json:"description"`
+	// How well it matches the query, from 0 to 1.
+	Score float64 `json:"score"`
+	// MCP's Tool object with its inputSchema, if definitions were asked for.
+	Definition map[string]any `json:"definition,omitzero"`
+}
+
+// ToolCall is the request body of POST /v1/tools/call.
+type ToolCall struct {
+	// PEER or tag:TAG, followed by /SERVICE unless that is mcp.
+	Server string `json:"server"`
+	// The tool's name.
+	Tool string `json:"tool"`
+	// The arguments, which pass as they are written.
+	Arguments map[string]any `json:"arguments,omitzero"`
+	// Entries for the request's _meta, such as traceparent.
+	Meta map[string]any `json:"meta,omitzero"`
+	// Whether to take the service for MCP although its host does not say so.
+	AssumeMcp bool `json:"assume_mcp,omitzero"`
+}
+
+// ToolEdge is the calls from one agent to one MCP tool of another.
+type ToolEdge struct {
+	// The tool as the caller named it, which need not exist.
+	Tool string `json:"tool"`
+	// The caller.
+	From MapAgent `json:"from"`
+	// The host of the service.
+	To MapAgent `json:"to"`
+	// The service.
+	Service string `json:"service"`
+	// The number of calls that were served.
+	Served uint64 `json:"served"`
+	// The number of calls that were denied or limited.
+	Denied uint64 `json:"denied"`
+	// The number of calls that failed.
+	Failed uint64 `json:"failed"`
+	// The bytes in both directions.
+	TotalBytes uint64 `json:"total_bytes"`
+	// The rule behind the latest denial.
+	Rule string `json:"rule,omitzero"`
+}
+
+// ToolHost is an agent that runs an MCP server.
+type ToolHost struct {
+	// Its node ID.
+	NodeID string `json:"node_id"`
+	// A name that leads to it, such as gpu-1.research, or else its address.
+	Peer string `json:"peer"`
+	// The fleet that it shares with this agent.
+	Fleet string `json:"fleet,omitzero"`
+	// Its tags in that fleet.
+	Tags []string `json:"tags"`
+}
+
+// ToolList is the MCP servers that this agent may use, with the tools that it may call.
+type ToolList struct {
+	// The tools, best match first, or else by server.
+	Tools []Tool `json:"tools"`
+	// The number of matching tools, including those beyond the limit.
+	Total int `json:"total"`
+	// The servers by name, including those that have not answered.
+	Servers []ToolServer `json:"servers"`
+	// Whether all servers are known. It is false if no relay or member has listed a fleet.
+	Complete bool `json:"complete"`
+}
+
+// ToolProgress is a running tool's report.
+type ToolProgress struct {
+	// How much is done, in the tool's own unit.
+	Progress float64 `json:"progress"`
+	// How much there is to do, if that is known.
+	Total *float64 `json:"total,omitzero"`
+	// What the tool is doing.
+	Message string `json:"message,omitzero"`
+}
+
+// ToolQuery is the request body of POST /v1/tools. All fields are optional.
+type ToolQuery struct {
+	// Words to look for in names and descriptions, at most 512 bytes.
+	Query string `json:"query,omitzero"`
+	// Only the servers of PEER or tag:TAG; with /SERVICE, only that one.
+	Server string `json:"server,omitzero"`
+	// Only the members of this fleet.
+	Fleet string `json:"fleet,omitzero"`
+	// The maximum number of tools; defaults to as many as fit a response.
+	Limit int `json:"limit,omitzero"`
+	// Whether each tool comes with its definition.
+	Definitions bool `json:"definitions,omitzero"`
+	// Whether to ask the servers again instead of using their cached lists.
+	Refresh bool `json:"refresh,omitzero"`
+	// Whether to take the service in server for MCP although its host does not say so.
+	AssumeMcp bool `json:"assume_mcp,omitzero"`
+	// How long to wait for servers. By default, each has 3,000 ms from when it was first asked.
+	TimeoutMs uint64 `json:"timeout_ms,omitzero"`
+}
+
+// ToolResult: What a tool has returned.
+type ToolResult struct {
+	// The server that was called.
+	Server string `json:"server"`
+	// MCP's CallToolResult, unchanged. A tool that has failed sets isError in it.
+	Result map[string]any `json:"result"`
+}
+
+// ToolServer is an MCP server, or the replicas behind a tag that all offer the same tools.
+type ToolServer struct {
+	// The name to call it by: PEER or tag:TAG, followed by /SERVICE unless that is mcp.
+	Server string `json:"server"`
+	// The service's name.
+	Service string `json:"service"`
+	// The agents that run it.
+	Hosts []ToolHost `json:"hosts"`
+	// The number of its tools that this agent may call.
+	ToolCount int `json:"tool_count"`
+	// Why its tools are not known. The code is timeout if it has not answered yet.
+	Error *Error `json:"error,omitzero"`
 }
 
 // TopicList is the response to GET /v1/topics.

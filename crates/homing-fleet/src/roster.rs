@@ -8,8 +8,8 @@ use homing_api::fleet_upkeep::FleetMemberships;
 use homing_base::NodeId;
 use homing_base::fleet::{FleetId, Invitation, Ledger, Membership, Notice, NoticeId};
 use homing_control::agent::{AgentHandle, expect_answer};
-use homing_core::io::{FleetCommand, Presence, Roster, RosterEntry};
-use homing_core::{Answer, Command};
+use homing_core::io::{FleetCommand, FleetView, Presence, Roster, RosterEntry};
+use homing_core::{Agent, Answer, Command};
 use homing_system::boxed;
 
 /// The most members listed, which keeps a response below the API's size limit.
@@ -35,6 +35,14 @@ pub async fn all(
         after = page.next;
     }
     Ok((entries, false))
+}
+
+/// Returns whether a roster says who runs. Only the node that all members link to knows that: a
+/// relay, or else the administrator.
+#[must_use]
+pub fn knows_presence(agent: &Agent, fleet: &FleetView, is_complete: bool) -> bool {
+    let is_hub = fleet.administered && fleet.ledger.relays().is_empty();
+    is_hub || (is_complete && agent.fleet_state().has_seed(fleet.ledger.id()))
 }
 
 /// Fetches one page of a fleet's roster, starting after the member `after`.

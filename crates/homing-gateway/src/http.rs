@@ -4,6 +4,7 @@
 //! CONNECT host:port                              tunnel
 //! http://HOST/…  (absolute form)                 proxy: a peer, or another host
 //! /@PEER/SERVICE/…  (or our own absolute form)   path router
+//! /mcp                                           the daemon's own server
 //! anything inside a tunnel                       that tunnel's service
 //! ```
 //! Bodies and trailers are streamed both ways. hyper cannot send 1xx responses other than 100 and
@@ -29,7 +30,7 @@ use crate::received::Received;
 use crate::serve::Gateway;
 use crate::target::{Destination, Route, Target};
 use crate::tunnel::FarEnd;
-use crate::{guard, headers, hop, tunnel, unshared};
+use crate::{guard, headers, hop, local, tunnel, unshared};
 
 /// The proxy user name that enables [`crate::Settings::mesh_only`] for one client, as in
 /// `http://mesh-only@127.0.0.1:7420`.
@@ -159,6 +160,11 @@ async fn route(
     authority: Option<&Authority>,
 ) -> Result<Response<Body>, ApiError> {
     guard::own(&gateway.names, authority, request.headers())?;
+    if let Some(server) = &gateway.tools
+        && request.uri().path().trim_end_matches('/') == local::TOOLS_PATH
+    {
+        return Ok(server.clone().answer(*request).await.map(local::body));
+    }
     let asked = request.uri().path_and_query().map_or("", PathAndQuery::as_str).to_owned();
     let (route, rest) = Route::with_path(&asked)?;
     let path = rest.parse().map_err(|_| ApiError::new(Code::Usage, "the path is malformed"))?;

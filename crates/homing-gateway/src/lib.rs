@@ -35,6 +35,7 @@ mod http;
 mod http1;
 mod kept;
 pub mod limits;
+mod local;
 mod mesh;
 pub mod outcome;
 mod owner;
@@ -56,6 +57,7 @@ mod upstream;
 
 pub use homing_retry::Call;
 pub use http::MESH_ONLY_USER;
+pub use local::{LocalResponse, LocalServer, TOOLS_PATH};
 pub use mesh::{Holder, Host, Mesh, MeshStream, Replica, RequestRecord};
 pub use seldom::seldom;
 pub use serve::{Gateway, Settings, listen, serve};

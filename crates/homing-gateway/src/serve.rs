@@ -30,6 +30,7 @@ use crate::limits::{
     CONNECTIONS_MAX, CONNECTIONS_MIN, DRAIN_BYTES_MAX, DRAIN_MAX, HANDSHAKE_TIMEOUT,
     HEAD_BYTES_MAX, HEAD_MAX, IDLE_CONNECTIONS_MAX, LISTEN_QUEUE_MAX, REQUESTS_PER_CONNECTION_MAX,
 };
+use crate::local::LocalServer;
 use crate::mesh::{Mesh, MeshStream};
 use crate::owner::Owners;
 use crate::target::Target;
@@ -64,6 +65,8 @@ pub struct Gateway {
     pub(crate) tunnel: Option<Target>,
     /// The services to which a tunnel has carried MCP or A2A.
     pub(crate) agent_services: Arc<Mutex<HashSet<Target>>>,
+    /// The server at [`crate::TOOLS_PATH`].
+    pub(crate) tools: Option<Arc<dyn LocalServer>>,
 }
 
 impl Gateway {
@@ -79,6 +82,7 @@ impl Gateway {
             permit: None,
             tunnel: None,
             agent_services: Arc::default(),
+            tools: None,
         }
     }
 }

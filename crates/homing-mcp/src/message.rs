@@ -16,7 +16,7 @@ use crate::observe::parts::Parts;
 use crate::observe::{Framing, Observer, Seen, TEXT_BYTES_MAX, read_whole, roots};
 use crate::scan::replace_lone_surrogates;
 use crate::wire::{
-    CANCELLED, CONNECTION_CLOSED, INITIALIZE, INVALID_REQUEST, LIST_TOOLS, too_large,
+    CANCELLED, CONNECTION_CLOSED, DISCOVER, INITIALIZE, INVALID_REQUEST, LIST_TOOLS, too_large,
 };
 
 pub use crate::observe::parts::Part;
@@ -62,6 +62,11 @@ impl Message {
         Self::of_line(value.to_string())
     }
 
+    /// Builds the response to the request `id`. `result` is JSON on one line.
+    pub fn response(id: &str, result: &str) -> Self {
+        Self::of_line(format!(r#"{{"jsonrpc":"2.0","id":{id},"result":{result}}}"#))
+    }
+
     /// Builds the response that fails the request `id` with `error`.
     pub fn error_response(id: &str, error: &Value) -> Self {
         Self::of_line(format!(r#"{{"jsonrpc":"2.0","id":{id},"error":{error}}}"#))
@@ -103,7 +108,7 @@ impl Message {
 
     /// Returns whether a client sends this to find out which versions a server speaks.
     pub fn is_greeting(&self) -> bool {
-        matches!(self.seen.method.as_deref(), Some(INITIALIZE | "server/discover"))
+        matches!(self.seen.method.as_deref(), Some(INITIALIZE | DISCOVER))
     }
 
     /// Returns whether the text is a JSON object, as that of every real message is.

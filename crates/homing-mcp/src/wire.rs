@@ -16,9 +16,23 @@ pub const METHOD_NOT_FOUND: i64 = -32_601;
 pub const INVALID_PARAMS: i64 = -32_602;
 /// The error code for missing or wrong `Mcp-*` headers (MCP 2026-07-28).
 pub const HEADER_MISMATCH: i64 = -32_020;
+/// The error code for a protocol version that the server does not speak (MCP 2026-07-28).
+pub const UNSUPPORTED_VERSION: i64 = -32_022;
 /// The first implementation-defined code; MCP's SDKs use it for a closed connection.
 pub(crate) const CONNECTION_CLOSED: i64 = -32_000;
 
+/// The protocol versions that have a handshake.
+pub const SESSION_VERSIONS: [&str; 4] =
+    ["2024-11-05", "2025-03-26", "2025-06-18", LATEST_SESSION_VERSION];
+/// The last of them.
+pub const LATEST_SESSION_VERSION: &str = "2025-11-25";
+/// The protocol version in which each request stands alone.
+pub const STATELESS_VERSION: &str = "2026-07-28";
+
+/// The method with which a stateless client asks what a server speaks.
+pub const DISCOVER: &str = "server/discover";
+/// The method with which either side checks that the other is there.
+pub const PING: &str = "ping";
 /// The method with which a client begins a session.
 pub const INITIALIZE: &str = "initialize";
 /// The notification with which a client completes the handshake.

@@ -17,11 +17,12 @@ use homing_control::events::Events;
 use homing_core::Agent;
 use homing_core::audit::history::Link;
 use homing_core::io::{GossipSettings, ReferenceSettings, Settings};
+use homing_discovery::pointers::Pointers;
 use homing_discovery::registry::BoundRegistry;
 use homing_discovery::{dns, gossip_restore};
 use homing_fleet::oidc::Admission;
 use homing_fleet::startup::Startup;
-use homing_home::config::{Config, ConfigError, Layers};
+use homing_home::config::{Config, ConfigError, Layers, PublicServers};
 use homing_home::database_watch::DatabaseWatch;
 use homing_home::health::Health;
 use homing_home::home::{Home, HomeLock};
@@ -43,6 +44,7 @@ use homing_streams::dialer::Dialer;
 use homing_system::clock::Clock;
 use homing_system::opaque::Opaque;
 use homing_system::task;
+use homing_tools::entry::Entry;
 use homing_transfer::content::{self, Content};
 use homing_transfer::message_state::MessageState;
 use homing_transport::{Proxy, Transport, TransportConfig, TransportError, TransportEvent};
@@ -114,7 +116,7 @@ impl Builder {
         self.set("name", name)
     }
 
-    /// Adds a relay, in the form that `homing relay serve` prints.
+    /// Adds a relay, in the form that `homing relay serve` prints, or `public`.
     #[must_use]
     pub fn relay(mut self, relay: impl Into<String>) -> Self {
         self.relays.push(relay.into());
@@ -223,6 +225,7 @@ impl Builder {
         let tun = preflight::open_interface(&config.tun, &key)?;
         let resources = Resources {
             options: self,
+            public: layers.public_servers()?,
             layers,
             config,
             clock,
@@ -293,6 +296,7 @@ fn load_or_create(home: &Home) -> Result<(IdentityKey, bool), StartError> {
 /// The resources that are acquired before any task runs.
 struct Resources {
     options: Builder,
+    public: PublicServers,
     layers: Layers,
     config: Config,
     clock: Clock,
@@ -341,8 +345,13 @@ impl Resources {
         }
         let tunnels = Tunnels::new(&config.gateway, &dialer);
         // An embedded node must not open a port unasked.
-        let gateway = match api {
-            Some(_) => GatewayRole::start(&config.gateway, &dialer, tunnels.gateway()).await,
+        let gateway = match &socket {
+            Some(socket) => {
+                let client = homing_api::Client::new(socket);
+                let entry = Entry::new(client, self.options.program.clone(), home.dir().to_owned());
+                let gateway = tunnels.gateway().with_tools(entry);
+                GatewayRole::start(&config.gateway, &dialer, gateway).await
+            }
             None => None,
         };
         let dns = dns::start(&config.dns, &dialer).await;
@@ -388,9 +397,12 @@ impl Resources {
             },
             call_maps: homing_monitoring::call_map::Gatherer::start(&dialer),
             members: homing_fleet::member_cache::MemberCache::default(),
+            catalogue: homing_tools::Catalogue::new(&dialer, tunnels.gateway()),
+            tool_calls: homing_tools::Calls::new(&dialer, tunnels.gateway()),
             planner: crate::planner::Planner::new(self.options.program),
             #[cfg(feature = "registry")]
             found_cards: std::sync::OnceLock::new(),
+            pointers: Pointers::start(self.public, &agent, self.key.clone(), health.clone()),
             first_join: OnceLock::new(),
             dht_lookups: AtomicU64::default(),
             relay: self.relay,
@@ -457,6 +469,7 @@ impl Resources {
             fleet_passes: passes.unwrap_or_default(),
             fleet_relays: self.fleet_relays(),
             own: self.relay.as_ref().map(|role| role.own()),
+            public: self.public.relays.clone(),
         };
         let bind = |listen| Transport::bind_with(config(listen), plan.clone());
         if let Some(addr) = self.config.listen {
@@ -523,6 +536,7 @@ impl Resources {
                 ..ReferenceSettings::default()
             },
             port_prediction: self.config.port_prediction,
+            public_relays: self.public.relays.clone(),
         };
         let stored = std::mem::take(&mut self.contents.stored);
         let seed = identity_file::random_seed();

@@ -222,6 +222,11 @@ async fn serve(sources: (Cards, Arc<Streams>, OwnSummary), stream: Stream) {
                     readiness::of_service(agent, &streams, exposures, peer, &wanted, example).await;
                 return Ok(reports::response(state.ok().flatten()));
             }
+            let asked = request.uri().path().strip_prefix(homing_tools::PROTOCOLS_PATH);
+            if let Some(Ok(wanted)) = asked.map(str::parse) {
+                let protocols = cards.exposures.protocols_for(peer, &wanted).await;
+                return Ok(reports::response(Some(protocols)));
+            }
             if let Some(wanted) = homing_streams::service_list::requested(request.uri().path()) {
                 let list = cards.exposures.service_list(peer, &wanted).await;
                 let protocol = cards.exposures.protocol_of(&wanted);

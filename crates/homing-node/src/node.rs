@@ -73,7 +73,10 @@ pub(crate) struct Shared {
     pub(crate) registry: Option<RegistryRole>,
     pub(crate) gateway: Option<GatewayRole>,
     pub(crate) tunnels: Tunnels,
+    pub(crate) catalogue: homing_tools::Catalogue,
+    pub(crate) tool_calls: homing_tools::Calls,
     pub(crate) console: Option<Arc<crate::console::Console>>,
+    pub(crate) pointers: Arc<homing_discovery::pointers::Pointers>,
     pub(crate) members: homing_fleet::member_cache::MemberCache,
     /// The members' cards that searches have fetched.
     #[cfg(feature = "registry")]

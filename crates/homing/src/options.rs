@@ -90,7 +90,7 @@ impl<'a> Invocation<'a> {
             "schema" if is_name && !arguments.contains_id("part") => {
                 ("it prints one document", format!("name a part, or {omit}"))
             }
-            "api" | "daemon logs" | "logs" | "metrics" | "netcheck" if is_name => {
+            "api" | "daemon logs" | "logs" | "mcp call" | "metrics" | "netcheck" if is_name => {
                 ("its output has no identifiers", format!("{omit}, or use --json"))
             }
             _ => return Ok(()),

@@ -104,6 +104,15 @@ async def test_a_caller_that_may_search_lists_and_calls_only_that(
     await eventually(recorded)
 
 
+async def test_served_tools_are_found_under_any_name(
+    me: Client, worker: Client, service: str
+) -> None:
+    async with homing.mcp.serve(worker, new_server(), service=service):
+        found = await me.tools("caller", server=f"worker/{service}", timeout=120)
+        done = await me.call_tool(found.tools[0].server, found.tools[0].name)
+        assert done.result["content"][0]["text"] == me.node_id
+
+
 async def test_the_cli_reaches_an_mcp_server(mesh: Mesh, worker: Client, service: str) -> None:
     bridge = mcp.StdioServerParameters(
         command=str(homing.find_binary()),

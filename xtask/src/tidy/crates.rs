@@ -35,12 +35,16 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("discovery", &["registry", "streams"]),
     ("relay", &["fleet"]),
     ("monitoring", &["fleet"]),
-    ("node", &["console", "discovery", "monitoring", "proof", "proxy", "relay", "transfer"]),
+    ("tools", &["fleet", "gateway"]),
+    (
+        "node",
+        &["console", "discovery", "monitoring", "proof", "proxy", "relay", "tools", "transfer"],
+    ),
     ("homing", &["memory", "node", "sim"]),
 ];
 
 /// The crates that a daemon's shell consists of.
-const SHELL: [&str; 16] = [
+const SHELL: [&str; 17] = [
     "calls",
     "congestion",
     "control",
@@ -55,6 +59,7 @@ const SHELL: [&str; 16] = [
     "relay",
     "streams",
     "system",
+    "tools",
     "transfer",
     "transport",
 ];

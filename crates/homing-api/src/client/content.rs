@@ -59,7 +59,7 @@ impl Fetching {
     }
 }
 
-async fn follow<Progress: DeserializeOwned, Done: DeserializeOwned>(
+pub(super) async fn follow<Progress: DeserializeOwned, Done: DeserializeOwned>(
     mut events: EventStream,
     mut on_progress: impl FnMut(Progress),
 ) -> Result<Done, ApiError> {

@@ -115,6 +115,15 @@ operations! {
     FIND = POST "/v1/find" ?[fleet] FindRequest -> FullFound
         fn find(..);
 
+    // Tools
+    /// List or search the MCP tools that this agent may call
+    TOOLS = POST "/v1/tools" ToolQuery -> ToolList
+        fn tools(request) { node.tools(&request).await }
+    /// Call a tool of a peer's MCP server, reporting progress
+    TOOL_CALL = POST "/v1/tools/call" ToolCall -> EventStream<ToolResult>
+        { "progress": ToolProgress, "done": ToolResult, "error": ApiError }
+        fn call_tool(..);
+
     // Streams and services
     /// Open a stream to a trusted peer's service
     CONNECT = POST "/v1/connect" ?peer ?service ?[timeout_ms] -> RawStream
@@ -139,7 +148,7 @@ operations! {
         fn expose as full_expose(request);
     /// List exposed services
     SERVICES = GET "/v1/services" -> FullServices
-        fn services as full_services() { node.full_services() }
+        fn services as full_services() { node.inspect_services().await }
     /// Stop exposing a service and close its streams
     /// Fails with `not_found` if it is not exposed.
     UNEXPOSE = POST "/v1/services/rm" UnexposeRequest -> Done
@@ -225,7 +234,7 @@ operations! {
     CALL_PROOF = GET "/v1/calls/{id}/proof" -> CallProof
         fn call_proof(id: u64) { node.call_proof(id).await }
     /// Get who calls whom, from the summaries of a fleet's members
-    CALL_MAP = GET "/v1/calls/map" ?[fleet] ?[window_s] -> CallMap
+    CALL_MAP = GET "/v1/calls/map" ?[fleet] ?[window_s] ?[quick] -> CallMap
         fn call_map(request: &CallMapQuery) { node.call_map(&request).await }
     /// Explain step by step why a call does or does not work
     EXPLAIN = POST "/v1/explain" ExplainRequest -> Explanation
@@ -462,7 +471,7 @@ pub mod types {
         agent::*, attestation::*, audit::*, call_map::*, calls::*, cards::*, console::*,
         content::*, dht::*, directory::*, drain::*, error::*, events::*, explain::*, exposures::*,
         find::*, fleet_relays::*, fleet_services::*, fleets::*, gossip::*, keys::*, lab::*,
-        messages::*, network::*, peers::*, references::*, streams::*, trust::*,
+        messages::*, network::*, peers::*, references::*, streams::*, tools::*, trust::*,
     };
 
     /// A JSON object without a schema.

@@ -21,6 +21,7 @@ mod routes;
 mod serve;
 mod sse;
 mod state;
+mod tools;
 mod unused;
 mod upgrade;
 

@@ -5,7 +5,9 @@
 //! known records ────────┼─► an index for this search ─► federated search ─► present members, others
 //! cards, if no registry ┘
 //! ```
-//! A node that is a registry searches its own index instead.
+//! A node that is a registry searches its own index instead. The hosts of matching tools are added.
+
+mod tools;
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -98,24 +100,33 @@ impl Node {
         });
         let rosters = self.rosters(fleets).await?;
         let began = self.now().mono;
-        let answer = match &self.shared.registry {
-            Some(role) => {
-                role.registry.ingest_all(rosters.records.clone()).await;
-                role.registry.search(body, rosters.members.clone()).await?
-            }
-            None => {
-                let dir = tempfile::tempdir().map_err(|e| failed(&e))?;
-                let index = self.temporary_index(dir.path(), &rosters).await?;
-                let timeout = Duration::from_millis(timeout_ms.min(TIMEOUT_MAX_MS));
-                index.fetch_cards(self.without_registry(&rosters, services), timeout).await;
-                index.search(body, rosters.members.clone()).await?
-            }
+        let timeout = Duration::from_millis(timeout_ms.min(TIMEOUT_MAX_MS));
+        let dir;
+        let temporary;
+        let index: &Registry = if let Some(role) = &self.shared.registry {
+            role.registry.ingest_all(rosters.records.clone()).await;
+            &role.registry
+        } else {
+            dir = tempfile::tempdir().map_err(|e| failed(&e))?;
+            temporary = self.temporary_index(dir.path(), &rosters).await?;
+            &temporary
         };
+        let searching = async {
+            if self.shared.registry.is_none() {
+                index.fetch_cards(self.without_registry(&rosters, services), timeout).await;
+            }
+            index.search(body.clone(), rosters.members.clone()).await
+        };
+        let (answer, matching) = tokio::join!(searching, self.matching_tools(fleet, search));
+        let answer = answer?;
         let mut found = found(&answer).ok_or_else(|| {
             ApiError::new(Code::Internal, "the search returned an unexpected result")
         })?;
         let elapsed_ms = self.now().mono.since(began).as_millis() as u64;
         found.asked.extend(unsearched(&answer, &rosters, services, elapsed_ms));
+        let matching = matching?;
+        tools::add_hits(&mut found.hits, &matching, index, &body, &rosters.members).await;
+        found.asked.extend(tools::unsearched(&matching, elapsed_ms));
         found.hits = self.present(found.hits, rosters.members).await?;
         found.hits.retain(|hit| fleet.is_none() || hit.fleet.is_some());
         found.hits.truncate(limit as usize);
@@ -135,11 +146,9 @@ impl Node {
             } else {
                 (Vec::new(), true)
             };
-            // Only the node that all members link to knows who runs: a relay, or else the administrator.
-            let id = fleet.ledger.id();
-            let has_seed = self.query(move |agent| agent.fleet_state().has_seed(id)).await?;
-            let is_hub = fleet.administered && fleet.ledger.relays().is_empty();
-            let is_known = is_hub || (is_complete && has_seed);
+            let view = fleet.clone();
+            let is_known =
+                self.query(move |agent| roster::knows_presence(agent, &view, is_complete)).await?;
             if members::is_inside(&fleet) && !is_known {
                 rosters.silent.push(Asked {
                     peer: format!("fleet {}", fleet.ledger.name()),

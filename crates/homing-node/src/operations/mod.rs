@@ -18,6 +18,7 @@ mod drain;
 mod explain;
 #[cfg(feature = "registry")]
 mod find;
+mod first_contact;
 mod fleet_metrics;
 mod fleets;
 mod gossip;
@@ -32,6 +33,7 @@ pub(crate) mod publishing;
 mod references;
 mod services;
 mod standing;
+mod tools;
 mod trust;
 
 use homing_api::network::NetworkFacts;

@@ -49,6 +49,7 @@ mod record;
 mod replay;
 mod roots;
 mod run;
+pub mod secret;
 mod serve;
 mod sessions;
 mod shared;
@@ -68,7 +69,7 @@ use homing_api::exposures::{Exposed, FullExposeRequest, FullServices, ServiceVie
 use homing_api::streams::Protocol;
 use homing_api::{ApiError, Code, HOMING, Schema, Stamp};
 use homing_base::limits::SERVICES_MAX as RECORD_SERVICES_MAX;
-use homing_base::{NodeId, Service, ServiceProtocols};
+use homing_base::{NodeId, Service, ServiceProtocol, ServiceProtocols};
 use homing_control::agent::{AgentHandle, blocking};
 use homing_core::Command;
 use homing_core::io::ExposedPorts;
@@ -109,6 +110,8 @@ pub struct Exposures {
     /// What the agent offered on its previous host and lacks here.
     pub missing: Arc<Missing>,
     probes: Probes,
+    /// Wakes the check of the header files.
+    table_changed: tokio::sync::Notify,
     slots: Slots,
     /// The reason the file is unusable. While it is set, changes are refused.
     damaged: Option<ApiError>,
@@ -167,6 +170,7 @@ impl Exposures {
             declared: BTreeMap::new(),
             redeclare_hint: String::new(),
             probes: Probes::default(),
+            table_changed: tokio::sync::Notify::new(),
             slots: Slots::default(),
             damaged,
             reported_ports: Mutex::new(Some(ExposedPorts::new())),
@@ -290,12 +294,30 @@ impl Exposures {
         }
         let mut all = FullServices::new(Services { schema: Schema::new(), services }, allow_roots);
         all.sticky = sticky;
+        all.header_files = Some(self.header_files());
         Ok(all)
     }
 
     /// Returns the services that `peer` may use, as a JSON array. See [`homing_streams::service_list`].
     #[boxed]
     pub async fn service_list(&self, peer: NodeId, wanted: &Service) -> String {
+        serde_json::json!(self.usable_by(peer, wanted).await).to_string()
+    }
+
+    /// Returns the same services, each with the protocol that was stated for it.
+    #[boxed]
+    pub async fn protocols_for(
+        &self,
+        peer: NodeId,
+        wanted: &Service,
+    ) -> BTreeMap<Service, Option<ServiceProtocol>> {
+        let services = self.usable_by(peer, wanted).await;
+        let table = self.table.lock();
+        let stated = |name: &Service| named(&table, name).find_map(|(_, it)| it.entry.speaks);
+        services.iter().map(|name| (name.clone(), stated(name))).collect()
+    }
+
+    async fn usable_by(&self, peer: NodeId, wanted: &Service) -> Vec<Service> {
         let (now, mut services) = (self.agent.now(), self.streams.services());
         services.retain(|name| {
             let is_unlisted = || named(&self.table.lock(), name).any(|(_, e)| e.entry.unlisted);
@@ -306,7 +328,7 @@ impl Exposures {
             services.retain(|name| access.incoming(name).is_permitted());
             services
         });
-        serde_json::json!(permitted.await.unwrap_or_default()).to_string()
+        permitted.await.unwrap_or_default()
     }
 
     /// Returns the protocol of any service, exposed or not.
@@ -333,6 +355,7 @@ impl Exposures {
             warn!(%error, "cannot list the services in the agent record");
         }
         self.probes.changed.notify_one();
+        self.table_changed.notify_one();
     }
 
     /// Returns the command that lists the services in the agent record.
@@ -356,6 +379,11 @@ impl Exposures {
     fn checked(&self, request: FullExposeRequest) -> Result<Entry, ApiError> {
         checks::check(&request)?;
         let target = &request.exposure.target;
+        let others: Vec<_> = self.table.lock().values().map(|it| it.entry.clone()).collect();
+        for other in &others {
+            let other = (&other.target, other.header_file.as_deref());
+            secret::checks::check_unserved(&[(target, request.header_file.as_deref()), other])?;
+        }
         let name =
             request.exposure.name.clone().or_else(|| target.default_name()).ok_or_else(|| {
                 ApiError::new(Code::Usage, format!("cannot derive a service name from {target}"))

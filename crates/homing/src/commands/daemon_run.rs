@@ -178,7 +178,7 @@ pub(crate) async fn serve(
     })?;
     let home = session.home.clone();
     let mut builder = Node::builder().home_at(home).environment(true).takeover(serving.takeover);
-    builder = builder.program(std::env::current_exe().ok());
+    builder = builder.program(super::program_path::current().ok());
     for setting in layers.settings() {
         if let (Origin::Flag, Some(value)) = (setting.origin, setting.value) {
             builder = builder.set(setting.key, value.to_string());

@@ -14,11 +14,11 @@ use crate::session::Session;
 /// The longest wait that a registry accepts for a federated search.
 const REGISTRY_WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// Search your fleets and registries by keyword, tag, service or protocol
+/// Search your fleets and registries by keyword, tool, tag, service or protocol
 #[derive(Debug, Args)]
 #[command(after_help = help_text!("find"))]
 pub(crate) struct FindArgs {
-    /// Words to look for
+    /// Words to look for in names, cards and MCP tools
     query: Vec<String>,
     /// Require this tag; may be repeated
     #[arg(long, value_name = "TAG")]

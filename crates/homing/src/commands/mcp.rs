@@ -4,22 +4,25 @@
 //! MCP client ──stdio──► mcp connect ──stream──► peer's daemon ─┬─► stdio server     (stdio)
 //!             (local)  (router)     (remote)                   ├─► Streamable HTTP  (streamable)
 //!                                                              └─► HTTP+SSE         (http_sse)
+//! MCP client ──stdio──► mcp connect without a peer ──local API──► every server      (entry)
 //! MCP client ──stdio──► mcp serve ──local API──► this daemon                        (serve)
 //! ```
 //! The peer announces whether a service uses HTTP when it accepts the stream. Standard output carries only
 //! JSON-RPC.
 
+mod call;
 mod clients;
 mod connect;
 mod driver;
+mod entry;
 mod expose;
-mod headers;
 mod http;
 mod http_session;
 mod http_sse;
 mod install;
 mod leg;
 mod limits;
+mod list;
 mod local;
 mod remote;
 mod requests;
@@ -35,12 +38,10 @@ use std::str::FromStr;
 use clap::Subcommand;
 use homing_api::{ApiError, Code};
 use homing_base::Service;
+use homing_tools::names::{self, SERVICE};
 
 use super::Outcome;
 use crate::session::Session;
-
-/// The default service name.
-pub(crate) const SERVICE: &str = "mcp";
 
 /// Share MCP servers with trusted peers, or use theirs
 #[derive(Debug, Subcommand)]
@@ -49,10 +50,16 @@ pub(crate) enum McpCommand {
     /// Expose an MCP server to trusted peers; persists across restarts
     #[command(after_help = help_text!("mcp-expose"))]
     Expose(expose::ExposeArgs),
-    /// Connect standard input and output to a peer's MCP server
+    /// List the MCP tools that this agent may call
+    #[command(after_help = help_text!("mcp-tools"))]
+    Tools(list::ListArgs),
+    /// Call a tool of a peer's MCP server and print its result
+    #[command(after_help = help_text!("mcp-call"))]
+    Call(call::CallArgs),
+    /// Connect standard input and output to a peer's MCP server, or to all
     #[command(after_help = help_text!("mcp-connect"))]
     Connect(connect::ConnectArgs),
-    /// Add a peer's MCP server to the configuration of an MCP client
+    /// Add all peers' tools, or one server, to an MCP client
     #[command(after_help = help_text!("mcp-install"))]
     Install(install::InstallArgs),
     /// Serve this agent's operations as MCP tools on standard input and output
@@ -63,6 +70,8 @@ pub(crate) enum McpCommand {
 pub(crate) async fn run(session: &Session, command: McpCommand) -> Outcome {
     match command {
         McpCommand::Expose(args) => expose::run(session, &args).await,
+        McpCommand::Tools(args) => list::run(session, &args).await,
+        McpCommand::Call(args) => call::run(session, &args).await,
         McpCommand::Connect(args) => connect::run(session, &args).await,
         McpCommand::Install(args) => install::run(session, &args).await,
         McpCommand::Serve(args) => serve::run(session, &args).await,
@@ -81,7 +90,7 @@ impl FromStr for Target {
 
     fn from_str(text: &str) -> Result<Self, ApiError> {
         let (peer, service) = text.split_once('/').unwrap_or((text, SERVICE));
-        let service = tools::service(service)?;
+        let service = names::service(service)?;
         if peer.is_empty() {
             return Err(ApiError::new(
                 Code::Usage,
@@ -94,10 +103,7 @@ impl FromStr for Target {
 
 impl std::fmt::Display for Target {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self.service.as_str() {
-            SERVICE => f.write_str(&self.peer),
-            other => write!(f, "{}/{other}", self.peer),
-        }
+        f.write_str(&names::of(&self.peer, &self.service))
     }
 }
 

@@ -42,6 +42,7 @@ const SCOPES: [(Scope, &[&str]); 5] = [
             "fleet invite",
             "fleet members",
             "handshake",
+            "mcp tools",
             "recv",
             "resolve",
             "send",

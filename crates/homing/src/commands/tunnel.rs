@@ -12,7 +12,7 @@ use homing_base::Service;
 use homing_gateway::hop::UNPROCESSED;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::{Bytes, Incoming};
-use hyper::header::{CONTENT_TYPE, HOST, HeaderValue};
+use hyper::header::{HOST, HeaderValue};
 use hyper::{Request, Response};
 
 use crate::pipes::dial::is_outage;
@@ -154,11 +154,4 @@ pub(crate) fn check_protocol(
     };
     let message = format!("service {service} on {peer} only accepts {}", protocol.as_str());
     Err(ApiError::new(Code::Usage, message).hint(hint))
-}
-
-/// Returns the media type without its parameters, in lower case.
-pub(crate) fn media_type(response: &Response<Incoming>) -> String {
-    let value = response.headers().get(CONTENT_TYPE).and_then(|v| v.to_str().ok());
-    let value = value.unwrap_or_default().split(';').next().unwrap_or_default();
-    value.trim().to_ascii_lowercase()
 }

@@ -52,7 +52,7 @@ pub(crate) async fn run(session: &Session, args: &UrlArgs) -> Outcome {
     }
     let gateway = gateway(session).await?;
     super::warn_if_unknown(session, &args.peer).await;
-    let offer = services(session, args).await;
+    let offer = services(session, &args.peer, &args.service).await;
     if let Some((_, protocol)) = offer {
         check_protocol(&args.peer, args.service.as_str(), protocol)?;
     }
@@ -80,14 +80,18 @@ pub(crate) async fn run(session: &Session, args: &UrlArgs) -> Outcome {
 
 /// Asks the peer which services this agent may use. Returns `None` if it cannot be reached,
 /// and says so if trust is the reason.
-async fn services(session: &Session, args: &UrlArgs) -> Option<(Vec<Service>, Protocol)> {
-    let stream = session.client().ok()?.connect(&args.peer, Service::CARD, service_list::TIMEOUT);
+pub(crate) async fn services(
+    session: &Session,
+    peer: &str,
+    wanted: &Service,
+) -> Option<(Vec<Service>, Protocol)> {
+    let stream = session.client().ok()?.connect(peer, Service::CARD, service_list::TIMEOUT);
     let stream = stream.await.inspect_err(|error| {
         if matches!(error.code, Code::PeerNotTrusted | Code::TrustExpired) {
             output::inform(&format!("note: {}", error.message));
         }
     });
-    service_list::fetch_with_protocol(stream.ok()?.io, &args.service).await
+    service_list::fetch_with_protocol(stream.ok()?.io, wanted).await
 }
 
 /// Returns the running daemon's gateway.

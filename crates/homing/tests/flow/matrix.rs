@@ -1,5 +1,5 @@
-//! Runs real MCP, A2A and gRPC clients through a rolling restart. The test itself is in
-//! `tests/matrix`.
+//! Runs real MCP, A2A and gRPC clients through a rolling restart, and through the entry for all
+//! peers. The tests themselves are in `tests/matrix`.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -10,6 +10,11 @@ use crate::support::{Home, binary, finished};
 
 #[test]
 fn real_clients_lose_no_call_in_a_rolling_restart() {
+    run("run.py", &["--folder"]);
+}
+
+/// Runs a script, whose last argument is the folder for its homes.
+fn run(script: &str, args: &[&str]) {
     let is_whole = |tools: &PathBuf| {
         ["bin/fastmcp", "node_modules/.bin/mcp-inspector"].iter().all(|f| tools.join(f).is_file())
     };
@@ -20,8 +25,15 @@ fn real_clients_lose_no_call_in_a_rolling_restart() {
     // A home keeps the logs in it if the test fails.
     let folder = Home::new();
     let mut python = Command::new(tools.join("bin/python"));
-    python.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/matrix/run.py"));
-    python.arg("--folder").arg(folder.dir()).env("HOMING_BIN", binary());
+    python.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/matrix").join(script));
+    python.args(args).arg(folder.dir()).env("HOMING_BIN", binary());
     let done = finished(python.output().unwrap());
     assert_eq!(done.code, 0, "{}{}", done.stdout, done.stderr);
+}
+
+mod timed {
+    #[test]
+    fn official_clients_use_thirty_servers_through_one_entry() {
+        super::run("entry.py", &[]);
+    }
 }

@@ -21,6 +21,7 @@ from ._operations.fleets import FleetOperations
 from ._operations.keys import KeyOperations
 from ._operations.messages import MessageOperations
 from ._operations.services import ServiceOperations
+from ._operations.tools import ToolOperations
 from ._operations.trust import TrustOperations
 from ._tasks import Opening, cancel
 
@@ -60,6 +61,7 @@ class Client(
     FleetOperations,
     MessageOperations,
     ServiceOperations,
+    ToolOperations,
     TrustOperations,
     KeyOperations,
 ):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import AsyncIterator
-from typing import Any
+from typing import Any, Literal
 
 from . import _http, errors
 from ._client import Client, expect_async
@@ -88,15 +88,33 @@ def serve(
             "shared needs stateless_http=True",
             why="a session's requests would reach processes that do not know it",
         )
-    app = server.streamable_http_app(**options)
     path = options.get("streamable_http_path", "/mcp")
 
-    async def also_at_root(scope: Any, receive: Any, send: Any) -> None:
-        if scope.get("path") == "/":
-            scope = {**scope, "path": path, "raw_path": path.encode()}
-        await app(scope, receive, send)
+    def serve_as(protocol: Literal["mcp"] | None) -> Opening[Server]:
+        app = server.streamable_http_app(**options)
 
-    return me.serve_asgi(service, also_at_root, shared=shared, shutdown_timeout=shutdown_timeout)
+        async def also_at_root(scope: Any, receive: Any, send: Any) -> None:
+            if scope.get("path") == "/":
+                scope = {**scope, "path": path, "raw_path": path.encode()}
+            await app(scope, receive, send)
+
+        return me.serve_asgi(
+            service,
+            also_at_root,
+            shared=shared,
+            shutdown_timeout=shutdown_timeout,
+            protocol=protocol,
+        )
+
+    async def serve_marked() -> Server:
+        try:
+            return await serve_as("mcp")
+        except errors.Usage:
+            # An older daemon cannot state a protocol.
+            return await serve_as(None)
+
+    # Under any other name, peers look for tools only if the protocol is stated.
+    return serve_as(None) if service == "mcp" else Opening(serve_marked(), Server.__aexit__)
 
 
 @contextlib.asynccontextmanager

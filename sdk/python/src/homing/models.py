@@ -99,6 +99,7 @@ __all__ = [
     "GossipStats",
     "GossipTraffic",
     "GrantEffect",
+    "HeaderFileView",
     "HealthItem",
     "History",
     "InboxList",
@@ -174,12 +175,20 @@ __all__ = [
     "Services",
     "Severity",
     "SignedChange",
+    "Spender",
     "StatementFacts",
     "Status",
     "StepState",
     "StreamOutcome",
     "StreamState",
     "Target",
+    "Tool",
+    "ToolEdge",
+    "ToolHost",
+    "ToolList",
+    "ToolProgress",
+    "ToolResult",
+    "ToolServer",
     "TopicList",
     "TopicSubscription",
     "TrustChange",
@@ -795,6 +804,8 @@ class CallMap(Model):
     """The time that it covers."""
     edges: list[CallEdge]
     """The calls, by caller, host and service."""
+    tools: list[ToolEdge]
+    """The calls among those that named an MCP tool, by tool."""
     answered: int
     """The number of agents that gave a summary, including this one."""
     missing: list[MissingSummary]
@@ -1379,7 +1390,8 @@ class FleetChange(Model):
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
 class FleetDelegate(Model):
-    """A key that can invite and remove members and set the policy, or only confirm members."""
+    """A key that can invite and remove members and set the policy, or only confirm or invite
+    members."""
 
     name: str
     """The name by which it can be revoked."""
@@ -1388,8 +1400,8 @@ class FleetDelegate(Model):
     confirm_only: bool = False
     """Whether it can only confirm members."""
     tags: list[str] = dataclasses.field(default_factory=list)
-    """The tags that the members it confirms may have, if it can only confirm; `*` stands for
-    all."""
+    """The tags that its members may have, if it is limited; `*` stands for all. A key with
+    tags but without `confirm_only` can only invite."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -1630,14 +1642,14 @@ class FleetRemoval(Model):
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
 class FleetService(Model):
-    """A service, and the members of one fleet that offer it."""
+    """A service, and the members of one fleet that offer it and have the same tags."""
 
     fleet: str
     """The fleet's name."""
     service: str
     """The service's name."""
     tags: list[str]
-    """Every tag that one of the replicas has."""
+    """The tags of the replicas. A member without tags is listed alone."""
     ready: int
     """The number of replicas that can take a call."""
     replicas: list[ServiceReplica]
@@ -1650,7 +1662,7 @@ class FleetServices(Model):
 
     schema = "homing.fleet_services/v1"
     services: list[FleetService]
-    """The services that members list in their records, by fleet and name."""
+    """The services that members list in their records, by fleet, name and tags."""
     complete: bool
     """Whether other nodes answered for the whole list of members."""
 
@@ -1810,6 +1822,20 @@ class GossipTraffic(Model):
     """Messages and records dropped because they were malformed or exceeded a rate limit."""
     ignored: int
     """Messages from peers that are not gossip partners or have sent forged records."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class HeaderFileView(Model):
+    """The file whose headers a service adds to requests. Its content is never shown."""
+
+    service: str
+    """The service."""
+    path: str
+    """The file's absolute path."""
+    spenders: list[Spender] | None = None
+    """Who may use the service; absent if the file has not been inspected."""
+    error: ApiError | None = None
+    """Why the file cannot be used now."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -3032,6 +3058,8 @@ class Services(Model):
     """The services that receive their callers' MCP roots; absent if none does."""
     sticky: list[str] = dataclasses.field(default_factory=list)
     """The services whose callers stay with one member; absent if there is none."""
+    header_files: list[HeaderFileView] | None = None
+    """The services that add secret headers; absent if the daemon is too old for that."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -3053,6 +3081,18 @@ class SignedChange(Model):
     """The version, if it is a policy."""
     policy: str | None = None
     """That policy as TOML, which `POST /v1/fleets/policy` takes."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class Spender(Model):
+    """A peer or a set of members whose requests get a service's secret headers."""
+
+    who: str
+    """For display: a peer's name, `tag:worker` or `every member of research`."""
+    rule: str
+    """What allows it, such as `research rule 3`."""
+    limits: list[str]
+    """The limits on tools, methods, paths and rates, in words."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -3137,6 +3177,116 @@ class Target(Model):
     """The program and its arguments, executed without a shell."""
     cwd: str | None = None
     """The absolute working directory; defaults to the daemon's."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class Tool(Model):
+    """A tool. Its name, description and definition were written by its server."""
+
+    server: str
+    """The server that offers it."""
+    name: str
+    """The name to call it by."""
+    description: str
+    """The beginning of its description."""
+    score: float
+    """How well it matches the query, from 0 to 1."""
+    definition: dict[str, Any] | None = None
+    """MCP's `Tool` object with its `inputSchema`, if definitions were asked for."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class ToolEdge(Model):
+    """The calls from one agent to one MCP tool of another."""
+
+    tool: str
+    """The tool as the caller named it, which need not exist."""
+    from_: MapAgent
+    """The caller."""
+    to: MapAgent
+    """The host of the service."""
+    service: str
+    """The service."""
+    served: int
+    """The number of calls that were served."""
+    denied: int
+    """The number of calls that were denied or limited."""
+    failed: int
+    """The number of calls that failed."""
+    total_bytes: int
+    """The bytes in both directions."""
+    rule: str | None = None
+    """The rule behind the latest denial."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class ToolHost(Model):
+    """An agent that runs an MCP server."""
+
+    node_id: str
+    """Its node ID."""
+    peer: str
+    """A name that leads to it, such as `gpu-1.research`, or else its address."""
+    fleet: str | None = None
+    """The fleet that it shares with this agent."""
+    tags: list[str]
+    """Its tags in that fleet."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class ToolList(Model):
+    """The MCP servers that this agent may use, with the tools that it may call."""
+
+    schema = "homing.tools/v1"
+    tools: list[Tool]
+    """The tools, best match first, or else by server."""
+    total: int
+    """The number of matching tools, including those beyond the limit."""
+    servers: list[ToolServer]
+    """The servers by name, including those that have not answered."""
+    complete: bool
+    """Whether all servers are known. It is false if no relay or member has listed a fleet."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class ToolProgress(Model):
+    """A running tool's report."""
+
+    schema = "homing.tool_progress/v1"
+    progress: float
+    """How much is done, in the tool's own unit."""
+    total: float | None = None
+    """How much there is to do, if that is known."""
+    message: str | None = None
+    """What the tool is doing."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class ToolResult(Model):
+    """What a tool has returned."""
+
+    schema = "homing.tool_result/v1"
+    server: str
+    """The server that was called."""
+    result: dict[str, Any]
+    """MCP's `CallToolResult`, unchanged. A tool that has failed sets `isError` in it."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class ToolServer(Model):
+    """An MCP server, or the replicas behind a tag that all offer the same tools."""
+
+    server: str
+    """The name to call it by: `PEER` or `tag:TAG`, followed by `/SERVICE` unless that is
+    `mcp`."""
+    service: str
+    """The service's name."""
+    hosts: list[ToolHost]
+    """The agents that run it."""
+    tool_count: int
+    """The number of its tools that this agent may call."""
+    error: ApiError | None = None
+    """Why its tools are not known. The code is `timeout` if it has not answered yet."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)

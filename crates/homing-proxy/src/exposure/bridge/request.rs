@@ -6,7 +6,8 @@ use homing_mcp::handshake::Handshake;
 use homing_mcp::headers::{VERSION, represents};
 use homing_mcp::message::{Frame, Message};
 use homing_mcp::wire::{
-    HEADER_MISMATCH, INVALID_PARAMS, MESSAGE_BYTES_MAX, METHOD_NOT_FOUND, PARSE_ERROR, too_large,
+    HEADER_MISMATCH, INVALID_PARAMS, MESSAGE_BYTES_MAX, METHOD_NOT_FOUND, PARSE_ERROR,
+    SESSION_VERSIONS, too_large,
 };
 use http_body_util::BodyExt;
 use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderName};
@@ -18,9 +19,6 @@ use super::limits::STALL_MAX;
 use super::response::{EVENT_STREAM, JSON, Rejection};
 use crate::exposure::roots::FilteredBody;
 use crate::exposure::tools::RequestBody;
-
-/// The protocol versions that have a handshake.
-const SESSION_VERSIONS: [&str; 4] = ["2024-11-05", "2025-03-26", "2025-06-18", "2025-11-25"];
 
 /// A valid POST.
 pub(super) struct Post {

@@ -8,6 +8,7 @@ use homing_mcp::message::Message;
 use homing_mcp::rules::joined;
 use homing_mcp::wire::{
     HEADER_MISMATCH, INVALID_PARAMS, INVALID_REQUEST, METHOD_NOT_FOUND, PARSE_ERROR,
+    UNSUPPORTED_VERSION,
 };
 use http_body_util::combinators::BoxBody;
 use http_body_util::{BodyExt, Full, StreamBody};
@@ -26,7 +27,6 @@ pub(super) const JSON: &str = "application/json";
 pub(super) const EVENT_STREAM: &str = "text/event-stream";
 // MCP 2026-07-28.
 const MISSING_CAPABILITY: i64 = -32_021;
-const UNSUPPORTED_VERSION: i64 = -32_022;
 
 pub(super) type Response = hyper::Response<BoxBody<Bytes, hyper::Error>>;
 

@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use clap::Args;
 use homing_api::Code;
+use homing_tools::client::reply::resolve;
 use tokio::time::timeout;
 
 use super::driver::Driver;
 use super::limits::SHUTDOWN_TIMEOUT;
 use super::local::LocalClient;
 use super::remote::Remote;
-use super::{Target, http};
+use super::{Target, entry};
 use crate::commands::tunnel::Tunnel;
 use crate::commands::{OK, Outcome};
 use crate::session::Session;
@@ -18,11 +19,11 @@ use crate::signals;
 
 #[derive(Debug, Args)]
 pub(crate) struct ConnectArgs {
-    /// The peer's name, address or node ID, or tag:TAG, and optionally its service [default: mcp]
+    /// The peer's name, address or node ID, or tag:TAG, and its service unless that is mcp [default: all peers]
     #[arg(value_name = "PEER[/SERVER]")]
-    target: Target,
+    target: Option<Target>,
     /// Reconnect when the peer is offline or the stream breaks; --timeout limits each outage
-    #[arg(long)]
+    #[arg(long, requires = "target")]
     retry: bool,
     #[command(flatten)]
     transport: TransportArgs,
@@ -31,20 +32,21 @@ pub(crate) struct ConnectArgs {
 #[derive(Debug, Args)]
 pub(super) struct TransportArgs {
     /// Use HTTP even if the peer does not announce it (for a server exposed by port number)
-    #[arg(long)]
+    #[arg(long, requires = "target")]
     pub(super) http: bool,
     /// Path of the MCP endpoint within the service; implies --http [default: try /, /mcp, /sse]
-    #[arg(long, value_parser = parse_path)]
+    #[arg(long, value_parser = parse_path, requires = "target")]
     pub(super) path: Option<String>,
 }
 
 fn parse_path(text: &str) -> Result<String, &'static str> {
-    let path = http::resolve("/", text).filter(|path| path.starts_with('/'));
+    let path = resolve("/", text).filter(|path| path.starts_with('/'));
     path.ok_or("expected a path such as /mcp")
 }
 
 pub(super) async fn run(session: &Session, args: &ConnectArgs) -> Outcome {
-    let tunnel = Tunnel::new(session, &args.target.peer, &args.target.service)?;
+    let Some(target) = &args.target else { return entry::run(session).await };
+    let tunnel = Tunnel::new(session, &target.peer, &target.service)?;
     let mut terminate = signals::terminate()?;
     let client = LocalClient::start();
     let remote = Arc::new(Remote::new(tunnel, client.clone(), args.retry, session.timeout));

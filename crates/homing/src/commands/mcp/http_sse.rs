@@ -7,10 +7,12 @@
 //! The session lasts as long as the event stream.
 
 use homing_mcp::message::Message;
+use homing_tools::client::events::{Event, EventStream};
+use homing_tools::client::reply::resolve;
 use hyper::{HeaderMap, Method};
 use tokio::time::timeout;
 
-use super::http::{self, Event, EventStream, Failure, Route};
+use super::http::{self, Failure, Route};
 use super::limits::HANDSHAKE_TIMEOUT;
 
 /// Opens a session, and returns the URL for its messages with the server's events.
@@ -20,7 +22,7 @@ pub(super) async fn open(route: Route<'_>, path: &str) -> Result<(String, EventS
     let Ok(Some(Event::Endpoint(url))) = timeout(HANDSHAKE_TIMEOUT, events.next()).await else {
         return Err(reply.unexpected().into());
     };
-    let endpoint = http::resolve(&reply.path, &url).ok_or_else(|| reply.unexpected())?;
+    let endpoint = resolve(&reply.path, &url).ok_or_else(|| reply.unexpected())?;
     Ok((endpoint, events))
 }
 
@@ -29,5 +31,5 @@ pub(super) async fn post(
     endpoint: &str,
     message: &Message,
 ) -> Result<(), Failure> {
-    route.send(Method::POST, endpoint, HeaderMap::new(), &message.line).await?.accepted()
+    http::accepted(&route.send(Method::POST, endpoint, HeaderMap::new(), &message.line).await?)
 }

@@ -10,17 +10,22 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
+use homing_gateway::TOOLS_PATH;
+use homing_node::spelling::is_tag;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::Target;
 use super::clients::Program;
 use super::connect::TransportArgs;
+use super::{Target, entry};
 use crate::commands::card::write_error;
-use crate::commands::{OK, Outcome, warn_if_unknown};
+use crate::commands::{OK, Outcome, program_path, url, warn_if_unknown};
+use crate::output;
 use crate::session::Session;
 
+/// The name of the entry for all peers. `homing` is what people call that of `mcp serve`.
+const ALL_PEERS: &str = "homing-tools";
 /// Larger files are not edited.
 const FILE_BYTES_MAX: usize = 64 * 1_024 * 1_024;
 /// The mode of a new file; such files often come to hold API keys.
@@ -28,9 +33,9 @@ const PRIVATE: u32 = 0o600;
 
 #[derive(Debug, Args)]
 pub(crate) struct InstallArgs {
-    /// The peer's name, address or node ID, or tag:TAG, and optionally its service [default: mcp]
+    /// The peer's name, address or node ID, or tag:TAG, and its service unless that is mcp [default: all peers]
     #[arg(value_name = "PEER[/SERVER]")]
-    target: Target,
+    target: Option<Target>,
     /// The MCP client to configure; generic uses .mcp.json in the current directory
     #[arg(long, value_enum, default_value_t, value_name = "PROGRAM")]
     client: Program,
@@ -40,7 +45,7 @@ pub(crate) struct InstallArgs {
     /// Use this configuration file instead of the client's default
     #[arg(long, value_name = "FILE")]
     file: Option<PathBuf>,
-    /// The server's name in the configuration [default: derived from peer and service]
+    /// The server's name in the configuration [default: homing-tools, or from peer and service]
     #[arg(long = "as", value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     name: Option<String>,
     #[command(flatten)]
@@ -58,11 +63,17 @@ struct Installed {
     changed: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     backup: Option<String>,
+    /// Whether the peer offers the service to this agent, if the daemon could ask.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    offered: Option<bool>,
+    /// Where the gateway serves the entry for all peers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    url: Option<String>,
 }
 
 pub(super) async fn run(session: &Session, args: &InstallArgs) -> Outcome {
-    warn_if_unknown(session, &args.target.peer).await;
-    let name = args.name.clone().unwrap_or_else(|| label(&args.target));
+    let name = args.name.clone().or(args.target.as_ref().map(label));
+    let name = name.unwrap_or_else(|| ALL_PEERS.to_owned());
     let entry = args.client.entry(&program()?, &arguments(session, args));
     let file = args.file.clone().or_else(|| args.client.file());
     let mut done = Installed {
@@ -73,7 +84,22 @@ pub(super) async fn run(session: &Session, args: &InstallArgs) -> Outcome {
         written: args.write,
         changed: false,
         backup: None,
+        offered: None,
+        url: None,
     };
+    if let Some(target) = &args.target {
+        warn_if_unknown(session, &target.peer).await;
+        done.offered = is_offered(session, target).await;
+        if done.offered == Some(false) {
+            output::inform(&format!(
+                "note: {} offers no service named {} to this agent now; see: {HOMING} mcp tools",
+                target.peer, target.service
+            ));
+        }
+    } else {
+        entry::refuse_timeout(session)?;
+        done.url = url::gateway(session).await.ok().map(|gateway| gateway.url + TOOLS_PATH);
+    }
     if !args.write {
         return show(session, args.client, &done);
     }
@@ -86,18 +112,37 @@ pub(super) async fn run(session: &Session, args: &InstallArgs) -> Outcome {
     session.finish(&done, || vec![done.name.clone()], || text(session, &done))
 }
 
+/// Asks without starting the server. A no is not an error, because scripts install entries early.
+async fn is_offered(session: &Session, Target { peer, service }: &Target) -> Option<bool> {
+    let client = session.client().ok()?;
+    let members = match client.status(Some(peer)).await {
+        Ok(status) => status.peers,
+        Err(error) => return (error.code == Code::NotFound).then_some(false),
+    };
+    // Only one member of a tag answers below, and another may have the service.
+    if is_tag(peer) {
+        let all = client.fleet_services(None).await.ok()?.services;
+        let mut hosts = all.iter().filter(|it| it.service == *service).flat_map(|it| &it.replicas);
+        if hosts.any(|host| members.iter().any(|it| it.peer.node_id == host.node_id)) {
+            return Some(true);
+        }
+    }
+    Some(url::services(session, peer, service).await?.0.contains(service))
+}
+
 fn text(session: &Session, done: &Installed) -> String {
     let file = done.file.as_deref().unwrap_or_default();
     if !done.changed {
         return format!("unchanged: {file} already contains {}\n", done.name);
     }
-    let kept = done.backup.as_ref().map(|b| format!("backup: {b}\n"));
-    let mark = session.out.good("✓");
-    format!(
-        "{mark} added {} to {file}; restart the client\n{}",
-        done.name,
-        kept.unwrap_or_default()
-    )
+    let kept = done.backup.as_ref().map(|b| format!("backup: {b}\n")).unwrap_or_default();
+    let name = &done.name;
+    if done.offered == Some(false) {
+        return format!(
+            "added {name} to {file}, but it will not work until the service exists\n{kept}"
+        );
+    }
+    format!("{} added {name} to {file}; restart the client\n{kept}", session.out.good("✓"))
 }
 
 fn show(session: &Session, client: Program, shown: &Installed) -> Outcome {
@@ -105,6 +150,9 @@ fn show(session: &Session, client: Program, shown: &Installed) -> Outcome {
     session.out.result(shown, || vec![shown.name.clone()], || snippet);
     let file = shown.file.as_deref().unwrap_or("the client's configuration");
     session.out.advise(&format!("add this to {file}, or run again with --write"));
+    if let Some(url) = &shown.url {
+        session.out.advise(&format!("a client that takes a URL can use {url}"));
+    }
     Ok(OK)
 }
 
@@ -114,12 +162,9 @@ fn label(target: &Target) -> String {
     target.to_string().chars().map(plain).collect()
 }
 
-/// Returns the absolute path of this binary.
+/// Returns an absolute path of this binary that outlasts upgrades.
 fn program() -> Result<String, ApiError> {
-    let path = std::env::current_exe().map_err(|e| {
-        ApiError::new(Code::Internal, "cannot determine the path of the homing binary")
-            .why(e.to_string())
-    })?;
+    let path = program_path::lasting(program_path::Fallback::CopyForUser)?;
     let text = path.to_str().ok_or_else(|| {
         ApiError::new(Code::Usage, format!("the path {} is not valid UTF-8", path.display()))
     })?;
@@ -128,8 +173,10 @@ fn program() -> Result<String, ApiError> {
 
 /// Builds the arguments, including a custom home because the client may not pass on `HOMING_HOME`.
 fn arguments(session: &Session, args: &InstallArgs) -> Vec<String> {
-    let mut arguments = vec!["mcp".to_owned(), "connect".to_owned(), args.target.to_string()];
-    arguments.push("--retry".to_owned());
+    let mut arguments = vec!["mcp".to_owned(), "connect".to_owned()];
+    if let Some(target) = &args.target {
+        arguments.extend([target.to_string(), "--retry".to_owned()]);
+    }
     arguments.extend(args.transport.http.then(|| "--http".to_owned()));
     if let Some(path) = &args.transport.path {
         arguments.extend(["--path".to_owned(), path.clone()]);

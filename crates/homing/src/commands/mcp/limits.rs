@@ -6,8 +6,6 @@ use std::time::Duration;
 pub(super) const IN_FLIGHT_MAX: usize = 256;
 /// The queue length in each direction; a full queue blocks its sender.
 pub(super) const QUEUE_MAX: usize = 16;
-/// The maximum number of redirects per request.
-pub(super) const REDIRECTS_MAX: usize = 3;
 /// The maximum number of `tools/list` pages to search for a tool's header annotations.
 pub(super) const TOOL_PAGES_MAX: usize = 100;
 /// How many times in a row resuming a response stream may fail before the request fails.
@@ -36,12 +34,6 @@ pub(super) const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
 pub(super) const APPROVAL_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a session waits for its member of a tag before it starts again at another.
 pub(super) const MEMBER_TIMEOUT: Duration = Duration::from_secs(3);
-/// The delay before an event stream is reopened, unless the server sets one with `retry:`.
-pub(super) const RESUME_DELAY: Duration = Duration::from_secs(1);
-/// Prevents a busy loop when a server sends `retry: 0`.
-pub(super) const RESUME_DELAY_MIN: Duration = Duration::from_millis(20);
-/// The longest delay before an event stream is reopened.
-pub(super) const RESUME_DELAY_MAX: Duration = Duration::from_secs(60);
 /// How long to wait for a step of a handshake.
 pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout of each shutdown step; the MCP SDKs use the same value for a local server.

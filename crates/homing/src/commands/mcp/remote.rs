@@ -9,10 +9,10 @@ use homing_api::streams::StreamState;
 use homing_api::trust::TrustState;
 use homing_api::{ApiError, Code};
 use homing_node::spelling::is_tag;
+use homing_tools::client::headers::ToolHeaders;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
-use super::headers::ToolHeaders;
 use super::limits::{APPROVAL_TIMEOUT, MEMBER_TIMEOUT, RETRY_DELAY, RETRY_DELAY_MAX};
 use super::local::LocalClient;
 use crate::commands::replica;

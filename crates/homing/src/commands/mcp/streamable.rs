@@ -20,21 +20,23 @@ use homing_mcp::headers::{LAST_EVENT_ID, SESSION_ID, VERSION};
 use homing_mcp::message::{Frame, Message, Part};
 use homing_mcp::methods::Effect;
 use homing_mcp::wire::{HEADER_MISMATCH, LIST_TOOLS};
+use homing_tools::client::events::EventStream;
+use homing_tools::client::reply::Reply;
+use homing_tools::client::{RESUME_DELAY, RESUME_DELAY_MAX, headers};
 use hyper::{HeaderMap, Method, StatusCode};
 use serde_json::json;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
-use super::http::{EventStream, Failure, Reply, Route};
+use super::http::{self, Failure, Route};
 use super::http_session::{Feed, HttpSession, Terms};
+use super::http_sse;
 use super::leg::{Event, Input, Inputs, Leg};
 use super::limits::{
-    HANDSHAKE_TIMEOUT, RESUME_DELAY, RESUME_DELAY_MAX, RESUME_FAILURES_MAX, RETRY_DELAY,
-    RETRY_DELAY_MAX, TOOL_PAGES_MAX,
+    HANDSHAKE_TIMEOUT, RESUME_FAILURES_MAX, RETRY_DELAY, RETRY_DELAY_MAX, TOOL_PAGES_MAX,
 };
 use super::remote::is_fatal;
 use super::router::Letter;
-use super::{headers, http_sse};
 use crate::commands::tunnel::Holder;
 use crate::output;
 
@@ -160,7 +162,7 @@ impl Streamable {
             self.session.sse_endpoint.get_or_init(|| endpoint);
             let leg = self.leg.clone();
             tasks.spawn(async move {
-                events.forward(&leg, None).await;
+                http::forward(&mut events, &leg, None).await;
                 Err(leg.remote.tunnel.broken(&"the server closed its event stream"))
             });
             return Ok(None);
@@ -231,7 +233,7 @@ impl Streamable {
         if seen.effect() == Effect::Opens {
             self.session.terms.send_modify(|terms| terms.is_initialized = true);
         }
-        reply.accepted()
+        http::accepted(&reply)
     }
 
     /// Waits out an outage with a reply, which no other server could take.
@@ -283,7 +285,9 @@ impl Streamable {
         let reply = self.post(letter, &headers).await?;
         let response = self.read_response(request, reply, &headers).await?;
         if request.lists_tools() && request.seen.version.is_some() {
-            return Ok(self.leg.remote.tools.lock().learn(response));
+            return Ok(self.leg.remote.tools.lock().learn(response, |name, why| {
+                output::inform(&format!("warning: skipped the tool {name:?}: x-mcp-header {why}"));
+            }));
         }
         Ok(response)
     }
@@ -306,7 +310,7 @@ impl Streamable {
         if let Some(body) = reply.events.take() {
             let mut events = EventStream::new(body);
             loop {
-                match events.forward(&self.leg, id).await {
+                match http::forward(&mut events, &self.leg, id).await {
                     Some(response) => return Ok(response),
                     None => self.resume(&mut events, headers.clone()).await?,
                 }
@@ -386,7 +390,7 @@ impl Streamable {
                     };
                     // If the leg closes meanwhile, this ID would repeat events.
                     *feed.lock() = Feed { has_worked: true, last_id: None };
-                    events.forward(&self.leg, None).await;
+                    http::forward(events, &self.leg, None).await;
                     feed.lock().last_id = events.last_id();
                     delay = events.resume_delay();
                 }

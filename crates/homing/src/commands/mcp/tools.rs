@@ -11,11 +11,13 @@ use homing_api::find::{FindRequest, FullFindRequest};
 use homing_api::trust::{ApproveRequest, FullApproval, FullHandshake, HandshakeRequest};
 use homing_api::{ApiError, Client, Code};
 use homing_base::Service;
+use homing_tools::names::service;
 use rmcp::handler::server::wrapper::Parameters;
 use rmcp::model::CallToolResult;
 use rmcp::schemars::{self, JsonSchema};
 use rmcp::{tool, tool_router};
 use serde::Deserialize;
+use serde_json::{Value, json};
 
 use super::serve::{Agent, answer};
 
@@ -140,7 +142,7 @@ impl Agent {
     }
 
     #[tool(
-        description = "Search this agent's fleets and registries by words, tag, service or protocol",
+        description = "Search this agent's fleets and registries by words, tool, tag, service or protocol",
         annotations(title = "Find agents", read_only_hint = true, open_world_hint = true)
     )]
     async fn find(&self, Parameters(what): Parameters<Find>) -> CallToolResult {
@@ -205,11 +207,11 @@ impl Agent {
     }
 
     #[tool(
-        description = "List the services exposed to trusted peers",
-        annotations(title = "Services", read_only_hint = true, open_world_hint = false)
+        description = "List the services that this agent exposes, and in fleet_services those of its fleets",
+        annotations(title = "Services", read_only_hint = true, open_world_hint = true)
     )]
     async fn services(&self) -> CallToolResult {
-        answer(self.client.services().await)
+        answer(all_services(&self.client).await)
     }
 
     #[tool(
@@ -324,6 +326,17 @@ impl Agent {
     }
 }
 
+/// Adds what `homing services` lists to this agent's own services.
+async fn all_services(client: &Client) -> Result<Value, ApiError> {
+    let mut all = json!(client.services().await?);
+    all["fleet_services"] = match client.fleet_services(None).await {
+        // This agent is in no fleet.
+        Err(error) if error.code == Code::NotFound => json!([]),
+        listed => json!(listed?.services),
+    };
+    Ok(all)
+}
+
 /// Exposes any target except a command: a model must not choose what peers can execute.
 async fn expose(client: &Client, what: Expose) -> Result<Exposed, ApiError> {
     let target = Target::parse(&what.target, Path::new("/"))?;
@@ -340,13 +353,6 @@ async fn expose(client: &Client, what: Expose) -> Result<Exposed, ApiError> {
         None => request,
     };
     client.expose(&request).await
-}
-
-pub(super) fn service(text: &str) -> Result<Service, ApiError> {
-    text.parse().map_err(|e: homing_base::name::LabelError| {
-        ApiError::new(Code::Usage, format!("{text:?} is not a valid service name"))
-            .why(e.to_string())
-    })
 }
 
 fn services(texts: Option<Vec<String>>) -> Result<Option<Vec<Service>>, ApiError> {

@@ -32,6 +32,7 @@ mod slow_disks;
 mod tags;
 mod token_files;
 mod tokens;
+mod tools;
 mod tunnels;
 mod unlinked;
 mod upkeep;

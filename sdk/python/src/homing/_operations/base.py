@@ -1,7 +1,9 @@
 """The state and conversions that all operations share."""
 
 import asyncio
+import contextlib
 import copy
+import inspect
 import math
 import os
 import weakref
@@ -61,6 +63,23 @@ class Operations:
                 if not repeatable or clock() >= deadline:
                     raise
             await asyncio.sleep(next(delays))
+
+    async def _report_progress(
+        self,
+        request: Request,
+        parse: Callable[[Any], Any],
+        progress: Callable[[Any], object] | None,
+    ) -> Any:
+        """Reports the progress of a long operation, and returns its result."""
+        with contextlib.closing(await self._api.open(request)) as connection:
+            while True:
+                name, data = await connection.event()
+                if name == "done":
+                    return data
+                if name == "progress" and progress:
+                    result = progress(parse(data))
+                    if inspect.isawaitable(result):
+                        await result
 
 
 _CLIENTS: weakref.WeakSet[Operations] = weakref.WeakSet()

@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import contextlib
-import inspect
 from collections.abc import Callable, Iterable
-from typing import Any
 
 from .. import models
-from .._api import Request, get, post
+from .._api import get, post
 from .base import (
     FilePath,
     Operations,
@@ -148,20 +145,3 @@ class ContentOperations(Operations):
         )
         done = await self._report_progress(request, models.FetchProgress.from_json, progress)
         return models.Fetched.from_json(done)
-
-    async def _report_progress(
-        self,
-        request: Request,
-        parse: Callable[[Any], Any],
-        progress: Callable[[Any], object] | None,
-    ) -> Any:
-        """Reports the progress of a long operation, and returns its result."""
-        with contextlib.closing(await self._api.open(request)) as connection:
-            while True:
-                name, data = await connection.event()
-                if name == "done":
-                    return data
-                if name == "progress" and progress:
-                    result = progress(parse(data))
-                    if inspect.isawaitable(result):
-                        await result

@@ -133,6 +133,8 @@ class Client(_client.Identity):
     ping = blocking(Async.ping)
     resolve = blocking(Async.resolve)
     find = blocking(Async.find)
+    tools = blocking(Async.tools)
+    call_tool = blocking(Async.call_tool)
     add_peer = blocking(Async.add_peer)
     aliases = blocking(Async.aliases)
     set_alias = blocking(Async.set_alias)

@@ -9,8 +9,6 @@ use homing_mcp::message::Message;
 use hyper::header::{HeaderName, HeaderValue};
 use serde_json::Value;
 
-use crate::output;
-
 /// The maximum number of tools whose annotations are cached.
 const TOOLS_MAX: usize = 4_096;
 /// JSON Schema keywords that hold a schema or a list of schemas.
@@ -26,11 +24,12 @@ type Annotation = (HeaderName, Vec<String>);
 
 /// The arguments that each tool mirrors into headers, learned from `tools/list`.
 #[derive(Debug, Default)]
-pub(super) struct ToolHeaders(BTreeMap<String, Vec<Annotation>>);
+pub struct ToolHeaders(BTreeMap<String, Vec<Annotation>>);
 
 impl ToolHeaders {
     /// Records the annotations in a `tools/list` response and removes tools with invalid ones.
-    pub(super) fn learn(&mut self, response: Message) -> Message {
+    /// `on_skip` gets the name of each, and the reason.
+    pub fn learn(&mut self, response: Message, on_skip: impl Fn(&str, &str)) -> Message {
         let mut value = response.to_value();
         let Some(Value::Array(tools)) = value.pointer_mut("/result/tools") else {
             return response;
@@ -40,7 +39,7 @@ impl ToolHeaders {
             let (name, mut found) = (tool["name"].as_str().unwrap_or_default(), Vec::new());
             self.0.remove(name);
             if let Err(why) = collect(&tool["inputSchema"], Some(&[]), &mut found) {
-                output::inform(&format!("warning: skipped the tool {name:?}: x-mcp-header {why}"));
+                on_skip(name, why);
                 return false;
             }
             if !found.is_empty() && self.0.len() < TOOLS_MAX {
@@ -103,10 +102,7 @@ fn one_or_many(value: &Value) -> &[Value] {
 }
 
 /// Returns the headers that a stateless message needs.
-pub(super) fn of_stateless(
-    message: &Message,
-    tools: &ToolHeaders,
-) -> Vec<(HeaderName, HeaderValue)> {
+pub fn of_stateless(message: &Message, tools: &ToolHeaders) -> Vec<(HeaderName, HeaderValue)> {
     let mirrored = message.mirrored().map(|(name, text)| (name, field_value(&text)));
     mirrored.chain(tools.of_call(message)).collect()
 }
@@ -131,12 +127,15 @@ mod tests {
     #[test]
     fn a_stateless_call_repeats_method_name_and_annotated_arguments() {
         let mut tools = ToolHeaders::default();
-        tools.learn(Message::new(
-            &json!({ "result": { "tools": [{ "name": "run", "inputSchema": { "properties": {
+        tools.learn(
+            Message::new(
+                &json!({ "result": { "tools": [{ "name": "run", "inputSchema": { "properties": {
             "region": { "type": "string", "x-mcp-header": "Region" },
             "deep": { "properties": { "n": { "type": "integer", "x-mcp-header": "N" } } },
             "plain": { "type": "string" } } } }] } }),
-        ));
+            ),
+            |_, _| {},
+        );
         let call =
             Message::new(&json!({ "jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": {
             "name": "run", "arguments": { "region": "süd", "deep": { "n": 7 }, "plain": "x" },
@@ -167,8 +166,8 @@ mod tests {
             json!({ "a": { "anyOf": [{ "properties": { "b": header("B", "string") } }] } }),
         ];
         let tools = schemas.map(|s| json!({ "name": "t", "inputSchema": { "properties": s } }));
-        let list =
-            ToolHeaders::default().learn(Message::new(&json!({ "result": { "tools": tools } })));
+        let list = ToolHeaders::default()
+            .learn(Message::new(&json!({ "result": { "tools": tools } })), |_, _| {});
         assert_eq!(list.line, json!({ "result": { "tools": [tools[0]] } }).to_string());
     }
 }

@@ -1,0 +1,141 @@
+//! Serves the entry as Streamable HTTP.
+//!
+//! A session's ID only says whose request a cancellation means. Nothing is stored under it, so it
+//! stays valid when the daemon restarts.
+
+use std::sync::Arc;
+
+use data_encoding::HEXLOWER;
+use futures_util::future::BoxFuture;
+use futures_util::stream::{self, BoxStream};
+use futures_util::{FutureExt, StreamExt};
+use homing_gateway::{LocalResponse, LocalServer};
+use homing_mcp::headers::{SESSION_ID, field_value, represents};
+use homing_mcp::message::{Frame, Message, NO_ID};
+use homing_mcp::rules;
+use homing_mcp::wire::{
+    HEADER_MISMATCH, INITIALIZE, INVALID_REQUEST, MESSAGE_BYTES_MAX, METHOD_NOT_FOUND, PARSE_ERROR,
+    too_large,
+};
+use homing_system::random::random_seed;
+use http_body_util::{BodyExt, Limited};
+use hyper::body::{Bytes, Incoming};
+use hyper::header::{ACCEPT, ALLOW, CONTENT_TYPE, HeaderName, HeaderValue, ORIGIN};
+use hyper::{HeaderMap, Method, Request, Response, StatusCode};
+use tokio::time::timeout;
+
+use super::{Entry, rpc_error};
+use crate::limits::{KEEP_ALIVE_PERIOD, REQUESTS_MAX};
+
+const JSON: &str = "application/json";
+const EVENTS: &str = "text/event-stream";
+
+impl LocalServer for Entry {
+    fn answer(self: Arc<Self>, request: Request<Incoming>) -> BoxFuture<'static, LocalResponse> {
+        async move {
+            let (head, body) = request.into_parts();
+            // A peer's page can have the gateway's own origin, and must not read the inbox.
+            if head.headers.contains_key(ORIGIN) {
+                return rejection(StatusCode::FORBIDDEN, "web pages may not use this server");
+            }
+            if head.method == Method::DELETE {
+                return whole(StatusCode::OK, String::new());
+            }
+            if head.method != Method::POST {
+                let why = "this is an MCP server (Streamable HTTP); begin with a POST";
+                let mut response = rejection(StatusCode::METHOD_NOT_ALLOWED, why);
+                response.headers_mut().insert(ALLOW, HeaderValue::from_static("POST, DELETE"));
+                return response;
+            }
+            if !mentions(&head.headers, CONTENT_TYPE, JSON) {
+                return rejection(StatusCode::UNSUPPORTED_MEDIA_TYPE, "send application/json");
+            }
+            let Ok(body) = Limited::new(body, MESSAGE_BYTES_MAX).collect().await else {
+                return rejection(StatusCode::PAYLOAD_TOO_LARGE, &too_large().message);
+            };
+            post(&self, &head.headers, Frame::parse(&body.to_bytes())).await
+        }
+        .boxed()
+    }
+}
+
+async fn post(entry: &Arc<Entry>, headers: &HeaderMap, frame: Frame) -> LocalResponse {
+    if let Some(fault) = fault(headers, &frame) {
+        return whole(StatusCode::BAD_REQUEST, fault.line);
+    }
+    let Frame { messages, is_batch, .. } = frame;
+    let given = headers.get(SESSION_ID).and_then(|id| id.to_str().ok());
+    let session = given.map_or_else(|| HEXLOWER.encode(&random_seed()[..16]), str::to_owned);
+    let begins = messages.iter().any(|it| it.seen.method.as_deref() == Some(INITIALIZE));
+    let is_stateless = messages.iter().all(|it| it.seen.version.is_some());
+    let may_last = messages.iter().any(|it| it.seen.tool.is_some());
+    let answers = stream::select_all(messages.into_iter().map(|it| entry.handle(&session, it)));
+    if may_last && mentions(headers, ACCEPT, EVENTS) {
+        return events(answers.boxed());
+    }
+    let responses = answers.filter(|it| std::future::ready(it.response_id().is_some())).boxed();
+    let responses: Vec<_> = responses.collect().await;
+    let status = match responses.first().map(|it| it.seen.error_code.filter(|_| is_stateless)) {
+        None => return whole(StatusCode::ACCEPTED, String::new()),
+        Some(None) => StatusCode::OK,
+        Some(Some(METHOD_NOT_FOUND)) => StatusCode::NOT_FOUND,
+        Some(Some(_)) => StatusCode::BAD_REQUEST,
+    };
+    let lines: Vec<_> = responses.into_iter().map(|response| response.line).collect();
+    let mut response = whole(status, rules::joined(&lines, is_batch));
+    if begins {
+        response.headers_mut().insert(SESSION_ID, field_value(&session));
+    }
+    response
+}
+
+/// Returns the response to a body that cannot be served.
+fn fault(headers: &HeaderMap, frame: &Frame) -> Option<Message> {
+    let refuse = |id, code, why: &str| Some(Message::error_response(id, &rpc_error(code, why)));
+    if let Some(defect) = &frame.defect {
+        return refuse(NO_ID, PARSE_ERROR, &defect.message);
+    }
+    let messages = &frame.messages;
+    if !(1..=REQUESTS_MAX).contains(&messages.len())
+        || !messages.iter().all(Message::is_well_formed)
+    {
+        return refuse(NO_ID, INVALID_REQUEST, "expected a JSON-RPC 2.0 message");
+    }
+    messages.iter().filter(|message| message.seen.version.is_some()).find_map(|message| {
+        let (name, _) = message
+            .mirrored()
+            .find(|(name, text)| !headers.get(name).is_some_and(|it| represents(it, text)))?;
+        let why = format!("the header {name} is missing or differs from the body");
+        refuse(message.request_id()?, HEADER_MISMATCH, &why)
+    })
+}
+
+fn mentions(headers: &HeaderMap, name: HeaderName, kind: &str) -> bool {
+    let lists = headers.get_all(name).into_iter().filter_map(|value| value.to_str().ok());
+    let mut kinds = lists.flat_map(|list| list.split(',')).filter_map(|it| it.split(';').next());
+    kinds.any(|it| it.trim().eq_ignore_ascii_case(kind))
+}
+
+fn rejection(status: StatusCode, why: &str) -> LocalResponse {
+    whole(status, Message::error_response(NO_ID, &rpc_error(INVALID_REQUEST, why)).line)
+}
+
+fn whole(status: StatusCode, json: String) -> LocalResponse {
+    respond(status, JSON, stream::iter([Bytes::from(json)]).boxed())
+}
+
+fn events(messages: BoxStream<'static, Message>) -> LocalResponse {
+    let pieces = stream::unfold(messages, |mut messages| async move {
+        let text = match timeout(KEEP_ALIVE_PERIOD, messages.next()).await {
+            Ok(message) => rules::events(&[message?.line]),
+            Err(_) => ":\n\n".to_owned(),
+        };
+        Some((Bytes::from(text), messages))
+    });
+    respond(StatusCode::OK, EVENTS, pieces.boxed())
+}
+
+fn respond(status: StatusCode, kind: &str, body: BoxStream<'static, Bytes>) -> LocalResponse {
+    let response = Response::builder().status(status).header(CONTENT_TYPE, kind);
+    response.body(body).expect("the header is valid")
+}

@@ -1,0 +1,227 @@
+//! Finds the agents that this one may call, and which of their services speak MCP.
+//!
+//! A stream to an exposed command runs it, so no service is ever probed. Its record says what it
+//! speaks, or else its host's report does (`spec/24-reports.md`).
+
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::join_all;
+use homing_api::tools::ToolHost;
+use homing_api::{ApiError, Code};
+use homing_base::fleet::FleetId;
+use homing_base::limits::SERVICES_MAX;
+use homing_base::statement::SignedStatement;
+use homing_base::{Address, NodeId, Now, Record, Service, ServiceProtocol};
+use homing_core::Agent;
+use homing_core::io::{FleetView, PeerRef, RosterEntry, TrustState};
+use homing_core::view::PeerView;
+use homing_fleet::roster;
+use homing_streams::dialer::Dialer;
+use homing_streams::reports::{self, Reply};
+
+use crate::cache::{Cache, Demand};
+use crate::limits::{
+    DOUBT_FRESH, OLD_ROSTER_WAIT, RECENT_ROSTER_WAIT, REPORTED_MAX, ROSTER_RECENT,
+};
+use crate::names;
+
+/// The path of a host's report on its protocols, which the name of a service follows.
+pub const PROTOCOLS_PATH: &str = "/.well-known/homing/protocols/";
+
+/// A host's services, each with whether it speaks MCP.
+pub(crate) type Services = BTreeMap<Service, bool>;
+/// A fleet's members, and whether other nodes have listed them all.
+type Roster = (Vec<RosterEntry>, bool);
+
+/// Another agent, with the services that this one may use.
+pub(crate) struct Host {
+    pub(crate) about: ToolHost,
+    pub(crate) services: Services,
+    /// Whether its record may lack services, because it is full or unknown.
+    pub(crate) has_more: bool,
+    pub(crate) is_offline: bool,
+    /// The services whose program it has reported as down.
+    pub(crate) down: Vec<Service>,
+    /// Changes with its record, and with the rules that this agent has there.
+    pub(crate) version: u64,
+}
+
+pub(crate) struct Hosts {
+    dialer: Dialer,
+    rosters: Cache<FleetId, Roster>,
+    reports: Cache<(NodeId, Service), Option<Services>>,
+}
+
+impl Hosts {
+    pub(crate) fn new(dialer: &Dialer) -> Self {
+        let wait = |age| if age < ROSTER_RECENT { RECENT_ROSTER_WAIT } else { OLD_ROSTER_WAIT };
+        Self {
+            dialer: dialer.clone(),
+            rosters: Cache::new(&dialer.agent, Duration::ZERO, wait),
+            reports: Cache::new(&dialer.agent, DOUBT_FRESH, |_| RECENT_ROSTER_WAIT),
+        }
+    }
+
+    /// Lists the members of each fleet and then the other trusted peers, and whether that is all.
+    pub(crate) async fn all(&self, demand: Demand) -> Result<(Vec<Host>, bool), ApiError> {
+        let now = self.dialer.agent.now();
+        let mut fleets = self.dialer.agent.query(move |agent| agent.fleets(now)).await?;
+        fleets.retain(|fleet| matches!(fleet.validity, Some(Ok(()))));
+        let rosters = join_all(fleets.iter().map(|it| self.roster(it.ledger.id(), demand))).await;
+        let describe = move |agent: &Agent| {
+            let mut hosts = Vec::new();
+            let mut is_complete = true;
+            for (fleet, roster) in fleets.iter().zip(&rosters) {
+                let Some((entries, is_whole)) = roster.as_deref() else {
+                    is_complete = false;
+                    continue;
+                };
+                let is_known = roster::knows_presence(agent, fleet, *is_whole);
+                is_complete &= is_known;
+                hosts.extend(
+                    entries.iter().filter_map(|it| member(agent, now, fleet, it, is_known)),
+                );
+            }
+            let listed: Vec<_> = hosts.iter().map(|host| host.about.node_id).collect();
+            let mut others = agent.peers(now);
+            others.retain(|it| it.trust.relation.is_trusted() && !listed.contains(&it.node_id));
+            hosts.extend(others.iter().map(|view| peer(agent, now, view)));
+            (hosts, is_complete)
+        };
+        self.dialer.agent.query(describe).await
+    }
+
+    async fn roster(&self, fleet: FleetId, demand: Demand) -> Option<Arc<Roster>> {
+        let agent = self.dialer.agent.clone();
+        let load = move || async move { roster::all(&agent, fleet).await }.boxed();
+        self.rosters.read(fleet, 0, demand, load).await?.ok()
+    }
+
+    /// Asks a host for its services, among them `wanted` even if that is unlisted.
+    pub(crate) async fn ask(
+        &self,
+        host: &Host,
+        wanted: &Service,
+        demand: Demand,
+    ) -> Option<Services> {
+        let id = host.about.node_id;
+        let load = || {
+            let dialer = self.dialer.clone();
+            let wanted = wanted.clone();
+            async move { report(&dialer, id, &wanted).await }.boxed()
+        };
+        let read = self.reports.read((id, wanted.clone()), host.version, demand, load).await;
+        Arc::unwrap_or_clone(read?.ok()?)
+    }
+}
+
+fn member(
+    agent: &Agent,
+    now: Now,
+    fleet: &FleetView,
+    entry: &RosterEntry,
+    knows_presence: bool,
+) -> Option<Host> {
+    let own = fleet.membership.as_ref()?;
+    let membership = &entry.membership;
+    let id = membership.node_id();
+    let view = agent.peer(now, id);
+    let is_trusted = view.trust.relation.is_trusted();
+    let is_undecided =
+        matches!(view.trust.state, TrustState::None | TrustState::Requested | TrustState::Pending);
+    let is_excluded = !is_trusted && !is_undecided;
+    // The roster may be older than the ledger, which has the removals.
+    if id == own.node_id() || is_excluded || fleet.ledger.check(now.wall, membership).is_err() {
+        return None;
+    }
+    let name = membership.name.as_ref().filter(|_| entry.holds_name);
+    let name = name.map(|name| format!("{name}.{}", fleet.ledger.name()));
+    let is_offline = knows_presence && !entry.presence.online && view.links.is_empty();
+    // It has been replaced, or nobody would know which server is missing.
+    if is_offline && name.is_none() {
+        return None;
+    }
+    let mut about = ToolHost::new(id, name.unwrap_or_else(|| Address::of(&id).to_string()));
+    about.fleet = Some(fleet.ledger.name().clone());
+    about.tags = membership.tags.iter().map(ToString::to_string).collect();
+    let record = entry.record.iter().chain(&view.record).max_by(|a, b| a.precedence(b));
+    let policy = fleet.ledger.policy().map(|(version, _)| version);
+    let mut host = Host::new(about, &view, record, (policy, &own.tags, &membership.tags));
+    host.services.retain(|service, _| {
+        if is_trusted {
+            return agent.access(now, id).outgoing(service).is_permitted();
+        }
+        // An ordinary member keeps only some of the memberships that a roster lists.
+        fleet.ledger.decide(own.party(), membership.party(), service).allowed
+    });
+    Some(Host { is_offline, down: entry.presence.down.clone().unwrap_or_default(), ..host })
+}
+
+fn peer(agent: &Agent, now: Now, view: &PeerView) -> Host {
+    let id = view.node_id;
+    // Anyone can claim a name, so it is used only if it leads here.
+    let name = view.alias.iter().chain(&view.name).find(|name| {
+        agent.resolve_locally(now, &PeerRef::Name((*name).clone())).is_ok_and(|holder| holder == id)
+    });
+    let name = name.map_or_else(|| Address::of(&id).to_string(), ToString::to_string);
+    let mut host = Host::new(ToolHost::new(id, name), view, view.record.as_ref(), ());
+    host.services.retain(|service, _| agent.access(now, id).outgoing(service).is_permitted());
+    host
+}
+
+impl Host {
+    /// Returns whether a service can be expected to answer.
+    pub(crate) fn runs(&self, service: &Service) -> bool {
+        !self.is_offline && !self.down.contains(service)
+    }
+
+    fn new(about: ToolHost, view: &PeerView, record: Option<&Record>, rules: impl Hash) -> Self {
+        let mut version = DefaultHasher::new();
+        let grant = view.trust.theirs.as_ref().map(SignedStatement::bytes);
+        (record.map(Record::bytes), grant, rules).hash(&mut version);
+        Self {
+            about,
+            services: record.map(recorded).unwrap_or_default(),
+            has_more: record.is_none_or(|record| record.services.len() >= SERVICES_MAX),
+            is_offline: false,
+            down: Vec::new(),
+            version: version.finish(),
+        }
+    }
+}
+
+fn is_mcp(service: &Service, stated: Option<&str>) -> bool {
+    stated.map_or(service.as_str() == names::SERVICE, |it| it == ServiceProtocol::Mcp.as_str())
+}
+
+pub(crate) fn recorded(record: &Record) -> Services {
+    let stated = record.protocols();
+    let speaks = |service| is_mcp(service, stated.get(service).map(|it| it.as_str()));
+    record.services.iter().map(|service| (service.clone(), speaks(service))).collect()
+}
+
+/// Asks a host for the services that this agent may use. An older one gives `None`.
+pub(crate) async fn report(
+    dialer: &Dialer,
+    host: NodeId,
+    wanted: &Service,
+) -> Result<Option<Services>, ApiError> {
+    let stream = dialer.open_card(host).await?;
+    let path = format!("{PROTOCOLS_PATH}{wanted}");
+    let reply = reports::fetch::<BTreeMap<Service, Option<String>>>(stream, &path).await?;
+    let Reply::Report(all) = reply else { return Ok(None) };
+    let services = all.iter().map(|(name, stated)| (name.clone(), is_mcp(name, stated.as_deref())));
+    Ok(Some(services.take(REPORTED_MAX).collect()))
+}
+
+pub(crate) fn not_mcp(server: &str) -> ApiError {
+    ApiError::new(Code::NoSuchService, format!("{server} is not known to be an MCP server"))
+        .why("its host does not say so, and trying it could start another program")
+        .hint(
+            "on its host, expose it with --protocol mcp; or pass --assume-mcp to mcp tools or call",
+        )
+}

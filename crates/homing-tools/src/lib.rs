@@ -1,0 +1,26 @@
+//! Finds and calls the MCP tools of peers, and offers them all as one MCP server.
+//!
+//! This crate is internal: its public items may change in any release.
+//!
+//! ```text
+//! assistant ──stdio, or the gateway's /mcp──► entry ──┐
+//! mcp tools · mcp call · console · SDKs ──────────────┴─► local API ─► catalogue ─► hosts
+//!                                                              └─► calls ──┴─► client ─► gateway
+//! ```
+//! The lists are merged at the caller, so each server sees who calls it and applies its own rules.
+
+mod cache;
+mod calls;
+mod catalogue;
+pub mod client;
+pub mod entry;
+mod hosts;
+mod limits;
+pub mod names;
+pub mod progress;
+mod replicas;
+mod search;
+
+pub use calls::Calls;
+pub use catalogue::Catalogue;
+pub use hosts::PROTOCOLS_PATH;

@@ -1,0 +1,91 @@
+//! Limits of the catalogue, of calls and of the entry.
+
+use std::time::Duration;
+
+/// How long searches wait for a server, from when it was first asked.
+pub(crate) const ANSWER_WAIT: Duration = Duration::from_secs(3);
+/// How long a server has to start, and again to list its tools. `npx` may download it first.
+pub(crate) const START_TIMEOUT: Duration = Duration::from_secs(60);
+/// The age at which a search renews a list in the background, which may start a process.
+pub(crate) const LIST_FRESH: Duration = Duration::from_secs(60);
+/// The same for a failure, and for a list from just after a change that its host may have missed.
+pub(crate) const DOUBT_FRESH: Duration = Duration::from_secs(3);
+/// How long an answer is kept if nobody renews it.
+pub(crate) const CACHE_AGE_MAX: Duration = Duration::from_secs(15 * 60);
+/// A list of members that is younger than this is hardly worth waiting for again.
+pub(crate) const ROSTER_RECENT: Duration = Duration::from_secs(10);
+/// How long a search waits for the successor of a recent list of members.
+pub(crate) const RECENT_ROSTER_WAIT: Duration = Duration::from_millis(40);
+/// The same for an older one, enough for a distant relay.
+pub(crate) const OLD_ROSTER_WAIT: Duration = Duration::from_millis(500);
+/// The servers that are asked at once.
+pub(crate) const LISTINGS_MAX: usize = 64;
+/// A slower server no longer counts towards that, so that dead ones hold up no others.
+pub(crate) const LISTING_TURN: Duration = Duration::from_millis(500);
+/// The servers of one host that are asked at once: half of the processes that it gives a caller.
+pub(crate) const LISTINGS_PER_HOST_MAX: usize = 8;
+/// If this many members with the same tags and service have the same tools, no others are asked.
+pub(crate) const SAMPLE_MAX: usize = 32;
+/// The servers in one search. Those that are down are left out first.
+pub(crate) const SERVERS_MAX: usize = 4_096;
+/// The services that are read from a report, which is as many as a host can expose.
+pub(crate) const REPORTED_MAX: usize = 256;
+/// The size of one server's list. A larger one counts as a failure.
+pub(crate) const LIST_BYTES_MAX: usize = 8 * 1_024 * 1_024;
+/// The pages of one server's list. More count as a failure.
+pub(crate) const PAGES_MAX: usize = 1_000;
+/// The tools in a response of the local API. Further ones are only counted.
+pub(crate) const RESPONSE_BYTES_MAX: usize = 10 * 1_024 * 1_024;
+/// The length of a query, as for `find`.
+pub(crate) const QUERY_BYTES_MAX: usize = 512;
+/// The part of a description or of an error that is searched and shown.
+pub(crate) const TEXT_CHARS_MAX: usize = 2_048;
+/// A tool with a longer name is left out. MCP advises 128 characters.
+pub(crate) const NAME_BYTES_MAX: usize = 512;
+
+/// The servers with which a session is kept. The one that was used longest ago is closed.
+pub(crate) const SESSIONS_MAX: usize = 256;
+/// How long a session outlasts its latest call.
+pub(crate) const SESSION_IDLE_MAX: Duration = Duration::from_secs(15 * 60);
+/// How long a message that nobody waits for may take, such as the end of a session.
+pub(crate) const ASIDE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The redirects that one request follows.
+pub const REDIRECTS_MAX: usize = 3;
+/// The delay before an event stream is reopened, unless the server sets one with `retry:`.
+pub const RESUME_DELAY: Duration = Duration::from_secs(1);
+/// Prevents a busy loop when a server sends `retry: 0`.
+pub(crate) const RESUME_DELAY_MIN: Duration = Duration::from_millis(20);
+/// The longest delay before an event stream is reopened.
+pub const RESUME_DELAY_MAX: Duration = Duration::from_secs(60);
+/// The messages of an HTTP+SSE server that a call may fall behind by. It then fails.
+pub(crate) const FEED_QUEUE_MAX: usize = 1_024;
+/// The reports of progress that wait for a slow reader. Further ones are dropped.
+pub(crate) const PROGRESS_QUEUE_MAX: usize = 256;
+
+/// The tools that `find_tools` returns unless it is asked for more.
+pub(crate) const FOUND_DEFAULT: u32 = 20;
+/// The most that it returns.
+pub(crate) const FOUND_MAX: u32 = 100;
+/// The servers that it names, and again those that have not answered.
+pub(crate) const SERVERS_SHOWN_MAX: usize = 50;
+/// The replicas that it names for each.
+pub(crate) const HOSTS_SHOWN_MAX: usize = 8;
+/// The tools or messages in one result, which a model has to read. The first may be larger.
+pub(crate) const SHOWN_BYTES_MAX: usize = 40 * 1_024;
+/// A larger schema is left out, even that of the first tool.
+pub(crate) const SCHEMA_BYTES_MAX: usize = 128 * 1_024;
+/// How long `send_message` waits for the receipt.
+pub(crate) const RECEIPT_WAIT: Duration = Duration::from_secs(3);
+/// How often it looks for it.
+pub(crate) const RECEIPT_POLL: Duration = Duration::from_millis(50);
+/// The longest wait of `read_messages`.
+pub(crate) const INBOX_WAIT_MAX: Duration = Duration::from_secs(300);
+/// The calls of `ask_agent` that run at once, each in a process. Further ones wait.
+pub(crate) const QUESTIONS_MAX: usize = 32;
+/// The running requests of one entry. Further ones fail.
+pub(crate) const REQUESTS_MAX: usize = 1_024;
+/// The interval of comments on a silent event stream, which keep clients from timing out.
+pub(crate) const KEEP_ALIVE_PERIOD: Duration = Duration::from_secs(15);
+
+const _: () = assert!(LIST_BYTES_MAX < RESPONSE_BYTES_MAX);
+const _: () = assert!(RESPONSE_BYTES_MAX < homing_api::BODY_BYTES_MAX);

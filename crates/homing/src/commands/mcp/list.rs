@@ -1,0 +1,106 @@
+//! `mcp tools`: lists the tools that this agent may call.
+
+use std::time::Duration;
+
+use clap::Args;
+use homing_api::tools::{Tool, ToolList, ToolQuery};
+use homing_api::{Code, HOMING, words};
+use serde_json::Value;
+
+use crate::commands::{OK, Outcome};
+use crate::output;
+use crate::render::Table;
+use crate::render::wrap::cut;
+use crate::session::Session;
+
+/// How long the servers of one peer may take, since the user waits for nothing else.
+const PEER_WAIT: Duration = Duration::from_secs(15);
+/// The widest cell with a server's text; `--json` has all of it.
+const CELL_COLUMNS_MAX: usize = 72;
+/// The servers without an answer that are named.
+const FAILURES_SHOWN_MAX: usize = 10;
+
+#[derive(Debug, Args)]
+pub(crate) struct ListArgs {
+    /// Ask only this peer or tag:TAG, and optionally only this service [default: all peers]
+    #[arg(value_name = "PEER[/SERVER]")]
+    server: Option<String>,
+    /// List only the tools with one of these words in their name or description
+    #[arg(long, value_name = "WORDS")]
+    search: Option<String>,
+    /// Ask every server again instead of using cached lists; a PEER is always asked
+    #[arg(long)]
+    refresh: bool,
+    /// Use the service even if its host does not say that it speaks MCP
+    #[arg(long, requires = "server")]
+    assume_mcp: bool,
+}
+
+pub(super) async fn run(session: &Session, args: &ListArgs) -> Outcome {
+    let mut query = ToolQuery::default();
+    query.server.clone_from(&args.server);
+    query.query = args.search.clone().unwrap_or_default();
+    query.definitions = true;
+    query.refresh = args.refresh || args.server.is_some();
+    query.assume_mcp = args.assume_mcp;
+    let wait = session.timeout.or(args.server.is_some().then_some(PEER_WAIT));
+    query.timeout_ms = wait.map(|wait| wait.as_millis() as u64);
+    let list = session.client()?.tools(&query).await?;
+    let mut failures: Vec<_> = list.servers.iter().filter_map(|it| it.error.as_ref()).collect();
+    failures.sort_by_key(|error| error.code == Code::PeerOffline);
+    if args.server.is_some()
+        && failures.len() == list.servers.len()
+        && let Some(&first) = failures.first()
+    {
+        return Err(first.clone());
+    }
+    let names = || list.tools.iter().map(|tool| one_line(&tool.name)).collect();
+    session.out.result(&list, names, || text(&list));
+    let notes = failures.iter().map(|error| one_line(&error.message_with_cause()));
+    for note in words::abridged(notes, FAILURES_SHOWN_MAX) {
+        session.out.advise(&format!("note: {note}"));
+    }
+    if list.tools.len() < list.total {
+        output::inform(
+            "note: there are more tools than fit one list; name a peer, or use --search",
+        );
+    }
+    if !list.complete {
+        session.out.advise("note: no relay or member gave the whole list, so some may be missing");
+    }
+    Ok(OK)
+}
+
+fn text(list: &ToolList) -> String {
+    let none = if list.servers.is_empty() {
+        format!("no peer offers an MCP server to this agent; see: {HOMING} mcp expose --help\n")
+    } else {
+        "no tools found\n".to_owned()
+    };
+    Table::of(&list.tools)
+        .column("SERVER", |tool| &tool.server)
+        .column("TOOL", |tool| &tool.name)
+        .column("ARGUMENTS", |tool| cut(&arguments(tool).unwrap_or_default(), CELL_COLUMNS_MAX))
+        .column("DESCRIPTION", |tool| cut(&one_line(&tool.description), CELL_COLUMNS_MAX))
+        .optional(&["ARGUMENTS"])
+        .render_or(&none)
+}
+
+/// Names a tool's arguments, the optional ones in brackets.
+fn arguments(tool: &Tool) -> Option<String> {
+    let schema = tool.definition.as_ref()?.get("inputSchema")?;
+    let required = schema["required"].as_array().map_or(&[][..], Vec::as_slice);
+    let names = schema["properties"].as_object()?.keys().map(|name| {
+        if required.contains(&Value::from(name.as_str())) {
+            name.clone()
+        } else {
+            format!("[{name}]")
+        }
+    });
+    Some(names.collect::<Vec<_>>().join(" "))
+}
+
+/// Keeps a server's text from passing for a line of ours.
+pub(super) fn one_line(text: &str) -> String {
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
+}

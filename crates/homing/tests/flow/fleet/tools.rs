@@ -1,0 +1,189 @@
+//! Tests `mcp tools`, `mcp call`, the search for tools, and the entry for all peers.
+//!
+//! `flow::matrix` uses that entry with the official clients.
+
+use std::io::{BufRead, BufReader, Write};
+use std::os::unix::fs::symlink;
+use std::process::{ChildStdout, Command};
+
+use serde_json::{Value, json};
+
+use super::{Fleet, invite, member, set_policy, text};
+use crate::support::{
+    Home, Running, agent, binary, converse_with, establish_trust, finished, relay,
+};
+
+const SERVER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/matrix/plain_server.py");
+
+fn expose(home: &Home, name: &str, server: &[&str]) {
+    let command = ["mcp", "expose", "--name", name, "--", "python3", "-IS", SERVER];
+    let done = home.run(&[&command[..], server].concat());
+    assert_eq!(done.code, 0, "{done:?}");
+}
+
+/// Waits until exactly these tools are listed, each as `SERVER TOOL`.
+#[track_caller]
+fn until_tools(home: &Home, wanted: &[&str]) {
+    home.until_json(&["mcp", "tools"], |list| {
+        let name = |tool: &Value| format!("{} {}", text(&tool["server"]), text(&tool["name"]));
+        list["tools"].as_array().unwrap().iter().map(name).collect::<Vec<_>>() == wanted
+    });
+}
+
+struct Assistant {
+    server: Running,
+    output: BufReader<ChildStdout>,
+}
+
+impl Assistant {
+    fn start(home: &Home, command: &str) -> Self {
+        let mut server = Running(converse_with(&mut home.command(&["mcp", command])));
+        let output = BufReader::new(server.0.stdout.take().unwrap());
+        let mut assistant = Self { server, output };
+        let about = json!({ "name": "test", "version": "1" });
+        let hello =
+            json!({ "protocolVersion": "2025-06-18", "capabilities": {}, "clientInfo": about });
+        assert_eq!(assistant.ask("initialize", &hello)["result"]["protocolVersion"], "2025-06-18");
+        assistant.send(json!({ "method": "notifications/initialized" }));
+        assistant
+    }
+
+    fn send(&mut self, mut message: Value) {
+        message["jsonrpc"] = "2.0".into();
+        writeln!(self.server.0.stdin.as_mut().unwrap(), "{message}").unwrap();
+    }
+
+    /// Sends a request, and returns the next message.
+    fn ask(&mut self, method: &str, params: &Value) -> Value {
+        self.send(json!({ "id": 1, "method": method, "params": params }));
+        let mut line = String::new();
+        self.output.read_line(&mut line).unwrap();
+        serde_json::from_str(&line).unwrap()
+    }
+
+    fn call(&mut self, name: &str, arguments: &Value) -> Value {
+        let params = json!({ "name": name, "arguments": arguments });
+        self.ask("tools/call", &params)["result"]["structuredContent"].take()
+    }
+}
+
+#[test]
+fn a_member_sees_and_finds_the_tools_that_it_may_call() {
+    let fleet = Fleet::new();
+    let admin = &fleet.admin;
+    let token = invite(admin, &["--tag", "worker"]);
+    let [one, two] = ["one", "two"].map(|name| member(name, &token));
+    let mark = one.path("started").display().to_string();
+    assert_eq!(one.run(&["expose", "--name", "not-mcp", "--", "touch", &mark]).code, 0);
+    expose(&one, "mcp", &["sessions", "add", "erase"]);
+    expose(&two, "mcp", &["stateless", "notes"]);
+    for replica in [&one, &two] {
+        expose(replica, "art", &["sessions", "draw"]);
+    }
+    let draw = "tag:worker.research/art draw";
+    until_tools(admin, &["one.research add", "one.research erase", draw, "two.research notes"]);
+    admin.json(&["mcp", "call", "tag:worker/art", "draw"]);
+
+    // A description has the tool's name backwards.
+    for word in ["notes", "seton"] {
+        let found = admin.until_json(&["find", word], |found| found["hits"][0]["name"] == "two");
+        assert_eq!(found["hits"].as_array().unwrap().len(), 1, "{found}");
+    }
+    assert_eq!(admin.json(&["find", "notes", "--tag", "gpu"])["hits"], json!([]));
+    let services = Assistant::start(admin, "serve").call("services", &json!({}));
+    assert_eq!(services["fleet_services"][0]["service"], "art", "{services}");
+
+    for server in ["one/not-mcp", "tag:worker/not-mcp"] {
+        assert_eq!(admin.failure(&["mcp", "tools", server])["code"], "no_such_service");
+        assert_eq!(admin.failure(&["mcp", "call", server, "any"])["code"], "no_such_service");
+    }
+    assert!(!one.path("started").exists());
+
+    let file = one.path("client.json").display().to_string();
+    one.until_json(&["mcp", "install", "laptop"], |done| done["offered"] == false);
+    for (peer, is_ticked) in [("laptop", false), ("two", true), ("tag:worker", true)] {
+        let done = one.run(&["mcp", "install", peer, "--write", "--file", &file]);
+        assert_eq!((done.code, done.stdout.contains('✓')), (0, is_ticked), "{done:?}");
+    }
+
+    let rule = "[[rule]]\nfrom = '*'\nto = '*'\nservices = ['mcp']\ntools = ['add']";
+    set_policy(admin, &format!("default = 'deny'\n{rule}"));
+    until_tools(admin, &["one.research add"]);
+    assert_eq!(admin.failure(&["mcp", "call", "one", "erase"])["code"], "policy_denied");
+    admin.json(&["fleet", "remove", "one", "--yes"]);
+    until_tools(admin, &[]);
+}
+
+#[test]
+fn calls_share_a_session_and_pass_on_numbers_progress_and_cancellation() {
+    let (_relay, url) = relay();
+    let [caller, host] = ["caller", "host"].map(|name| agent(name, &url));
+    establish_trust(&caller, &host, "host");
+    expose(&host, "new", &["stateless", "echo"]);
+    expose(&host, "old", &["sessions", "echo"]);
+    until_tools(&caller, &["host/new echo", "host/old echo"]);
+    let mut assistant = Assistant::start(&caller, "connect");
+    for server in ["host/new", "host/old"] {
+        let call = |arguments| ["mcp", "call", server, "echo", arguments];
+        let done = caller.run(&call("{\n\"n\": 18446744073709551617}"));
+        assert!(done.stdout.contains(r#""n": 18446744073709551617"#), "{done:?}");
+        assert_eq!(caller.run(&call(r#"{"fail": true}"#)).code, 1);
+        assert_eq!(caller.failure(&call("[]"))["code"], "usage");
+        let facts = assistant.call("call_tool", &json!({ "server": server, "tool": "echo" }));
+        assert_eq!((&facts["calls"], &facts["caller"]), (&json!(3), &json!("caller")), "{facts}");
+
+        let held = json!({ "server": server, "tool": "echo", "arguments": { "hold": true } });
+        let held =
+            json!({ "name": "call_tool", "arguments": held, "_meta": { "progressToken": "p" } });
+        assert_eq!(assistant.ask("tools/call", &held)["params"]["progressToken"], "p");
+        assistant
+            .send(json!({ "method": "notifications/cancelled", "params": { "requestId": 1 } }));
+        caller.until_json(&call("{}"), |it| it["result"]["structuredContent"]["cancelled"] == 1);
+
+        assert_eq!(caller.failure(&call(r#"{"exit": true}"#))["code"], "stream_broken");
+        assert_eq!(caller.until_ok(&call("{}"))["result"]["structuredContent"]["calls"], 1);
+    }
+
+    host.json(&["send", "caller", "hello"]);
+    let inbox = assistant.call("read_messages", &json!({ "wait_seconds": 300 }));
+    assert_eq!(inbox["messages"][0]["from"]["node_id"], host.node_id());
+    let gateway = text(&caller.json(&["mcp", "install"])["url"]);
+    let read =
+        r#"{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"read_messages"}}"#;
+    let page = format!("origin: {}", gateway.trim_end_matches("/mcp"));
+    for (header, is_served) in [("accept: */*", true), (&page, false)] {
+        let mut curl = Command::new("curl");
+        curl.args(["-s", "--noproxy", "*", "-H", "content-type: application/json", "-H", header]);
+        let done = finished(curl.args(["-d", read, &gateway]).output().unwrap());
+        assert_eq!(done.stdout.contains("hello"), is_served, "{done:?}");
+    }
+}
+
+#[test]
+fn the_entry_is_ready_without_a_daemon() {
+    let home = Home::new();
+    let mut assistant = Assistant::start(&home, "connect");
+    assert_eq!(assistant.ask("tools/list", &json!({}))["result"]["tools"][4]["name"], "ask_agent");
+    assert_eq!(assistant.call("find_tools", &json!({}))["code"], "daemon_not_running");
+    let question = json!({ "peer": "other", "text": "hello" });
+    assert_eq!(assistant.call("ask_agent", &question)["code"], "daemon_not_running");
+}
+
+#[test]
+fn an_entry_names_no_path_that_an_upgrade_removes() {
+    let prefix = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let path = |rest| prefix.path().canonicalize().unwrap().join(rest);
+    for folder in ["Cellar/homing/1.0/bin", "bin", "opt"] {
+        std::fs::create_dir_all(path(folder)).unwrap();
+    }
+    let file = path("Cellar/homing/1.0/bin/homing");
+    // A child of this process could inherit a file that it writes, which then cannot be run.
+    assert!(Command::new("cp").arg(binary()).arg(&file).status().unwrap().success());
+    symlink(&file, path("bin/homing")).unwrap();
+    symlink(path("Cellar/homing/1.0"), path("opt/homing")).unwrap();
+    for (started, written) in [(path("bin/homing"), "bin/homing"), (file, "opt/homing/bin/homing")]
+    {
+        let done = Home::of(&started).json(&["mcp", "install"]);
+        assert_eq!(done["entry"]["command"], json!(path(written)));
+    }
+}
