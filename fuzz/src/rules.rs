@@ -2,6 +2,7 @@
 
 use homing_base::permit::{Ask, CallRate, Clause, Filter, Permit, plain_path};
 use homing_node::fuzzing::has_method_field;
+use homing_proxy::exposure::secret::fuzzing::check_masking;
 use homing_proxy::exposure::tools::fuzzing::asks_to_delete;
 use hyper::Uri;
 use percent_encoding::percent_decode_str;
@@ -10,7 +11,7 @@ use url::{Url, form_urlencoded};
 use super::replay::Target;
 
 /// The targets in this file, keyed by corpus name.
-pub const TARGETS: &[Target] = &[("http_rules", http_rules)];
+pub const TARGETS: &[Target] = &[("http_rules", http_rules), ("header_file", header_file)];
 
 /// What a server or a proxy in front of it may do to a path.
 const STEPS: [fn(&str) -> Option<String>; 5] = [
@@ -51,6 +52,11 @@ pub fn http_rules(data: &[u8]) {
     }
     assert_eq!(has_method_field(data, 1), has_method_field(data, usize::MAX));
     check_form(data);
+}
+
+/// Checks that a header file's secrets are masked in a response that repeats the whole file.
+pub fn header_file(data: &[u8]) {
+    check_masking(data, data, 1 + data.len() % 7);
 }
 
 fn check_path(path: &str) {

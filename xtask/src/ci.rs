@@ -81,6 +81,7 @@ pub fn other_languages(root: &Path, lints: Lints, report: &mut Report) {
         matrix::mypy(root, report);
     } else {
         report.defer_stage("mypy for the matrix");
+        report.defer_stage("mypy for the sandbox");
     }
 }
 

@@ -29,6 +29,16 @@ const PGBOUNCER: (&str, &str) = ("/usr/sbin/pgbouncer", "pgbouncer");
 /// The proxies that a relay is tested behind, with their packages.
 const PROXIES: [(&str, &str); 3] =
     [("/usr/sbin/nginx", "nginx"), ("/usr/bin/caddy", "caddy"), ("/usr/sbin/haproxy", "haproxy")];
+/// What the sandbox for agents and the guide to public HTTPS run on, with their packages.
+pub const SANDBOX_TOOLS: [(&str, &str); 7] = [
+    ("bwrap", "bubblewrap"),
+    ("/usr/bin/caddy", "caddy"),
+    ("ip", "iproute2"),
+    ("/usr/bin/pebble", "pebble"),
+    ("rg", "ripgrep"),
+    ("/usr/bin/socat", "socat"),
+    ("/usr/bin/tinyproxy", "tinyproxy-bin"),
+];
 
 /// The usual file system in memory.
 const MEMORY_DIR: &str = "/dev/shm";

@@ -152,6 +152,53 @@ pub struct ServiceView {
     pub error: Option<ApiError>,
 }
 
+/// The file whose headers a service adds to requests. Its content is never shown.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct HeaderFileView {
+    /// The service.
+    #[cfg_attr(test, schemars(with = "String"))]
+    pub service: Service,
+    /// The file's absolute path.
+    pub path: PathBuf,
+    /// Who may use the service; absent if the file has not been inspected.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub spenders: Option<Vec<Spender>>,
+    /// Why the file cannot be used now.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<ApiError>,
+}
+
+impl HeaderFileView {
+    /// Describes a file that has not been inspected.
+    #[must_use]
+    pub fn new(service: Service, path: PathBuf) -> Self {
+        Self { service, path, spenders: None, error: None }
+    }
+}
+
+/// A peer or a set of members whose requests get a service's secret headers.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct Spender {
+    /// For display: a peer's name, `tag:worker` or `every member of research`.
+    pub who: String,
+    /// What allows it, such as `research rule 3`.
+    pub rule: String,
+    /// The limits on tools, methods, paths and rates, in words.
+    pub limits: Vec<String>,
+}
+
+impl Spender {
+    /// Creates the description.
+    #[must_use]
+    pub fn new(who: String, rule: String, limits: Vec<String>) -> Self {
+        Self { who, rule, limits }
+    }
+}
+
 /// The result of exposing a service.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -318,7 +365,7 @@ fn check_url(text: &str) -> Result<(), ApiError> {
         return wrong("the scheme must be http or https");
     }
     if !url.username().is_empty() || url.password().is_some() {
-        return wrong("the URL must not contain credentials");
+        return wrong("the URL must not contain credentials; put them in a --header-file");
     }
     if url.query().is_some() || url.fragment().is_some() {
         return wrong("the URL must not contain a query or a fragment");

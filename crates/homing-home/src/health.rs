@@ -131,9 +131,13 @@ items! {
     "relay_udp_silent" Info after 5, None,
         "UDP reaches a peer but not the relay, so peers behind a NAT may stay relayed",
         "open the relay's UDP ports (default: 7842, 7843) in its firewall and in this network's";
+    "pointer_unpublished" Warning after 10, Some("relay_unreachable"),
+        "the lookup server does not have this agent's location",
+        "its code does not work, and peers may not find it after a restart; check the setting public.lookup";
     "no_relay" Info after 0, None,
         "no relay is configured",
-        "peers may be unreachable across NATs; run `homing relay serve` on a public host and pass its URL to --relay";
+        "peers may be unreachable across NATs; run `homing relay serve` on a public host and pass its URL to --relay, \
+         or try Homing out with --relay public";
     "fleet_membership_ended" Warning after 0, None,
         "this agent is no longer a member of its fleet",
         "unless it was removed, a new token works too: " HOMING " fleet join TOKEN; \
@@ -207,6 +211,9 @@ items! {
     "services_not_exposed" Warning after 0, None,
         "saved services could not be exposed",
         "check " HOMING " expose list, fix services.json in the home, then: " HOMING " restart";
+    "header_file_unusable" Warning after 0, None,
+        "a service cannot use its header file, so its requests fail",
+        "repair the file; no restart is needed";
     "services_missing" Warning after 0, None,
         "this agent no longer offers everything that it did on its previous host",
         "--expose and --card restore them at every start";

@@ -163,6 +163,12 @@ impl Proxy {
         bare(self.address().0)
     }
 
+    /// Returns the proxy's port.
+    #[must_use]
+    pub fn port(&self) -> u16 {
+        self.address().1
+    }
+
     /// Opens a TCP connection to the proxy.
     ///
     /// # Errors

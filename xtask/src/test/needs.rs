@@ -20,7 +20,9 @@ pub enum Need {
     OpenApi,
     Clients,
     Matrix,
+    Sandbox,
     Chain,
+    Pkarr,
     Release,
 }
 
@@ -36,7 +38,9 @@ impl Need {
             "+openapi" => Self::OpenApi,
             "+clients" => Self::Clients,
             "+matrix" => Self::Matrix,
+            "+sandbox" => Self::Sandbox,
             "+chain" => Self::Chain,
+            "+pkarr" => Self::Pkarr,
             "+release" => Self::Release,
             _ => bail!("unknown need `{word}`; the top of the file lists them"),
         })
@@ -44,7 +48,15 @@ impl Need {
 
     /// Returns whether an ordinary user gets this without a second build.
     pub fn fits_gate(self) -> bool {
-        !matches!(self, Self::System | Self::Browser | Self::Containers | Self::Release)
+        !matches!(
+            self,
+            Self::System
+                | Self::Browser
+                | Self::Containers
+                | Self::Sandbox
+                | Self::Pkarr
+                | Self::Release
+        )
     }
 
     /// Installs what is missing, and returns the variables through which tests find it.
@@ -69,9 +81,14 @@ impl Need {
             Self::OpenApi => tools = foreign::install_api_tools(root),
             Self::Clients => tools = foreign::install_clients(root),
             Self::Matrix => tools = foreign::install_matrix(root),
+            Self::Sandbox => {
+                system::install(root, &system::SANDBOX_TOOLS);
+                tools = foreign::install_sandbox(root);
+            }
             Self::Chain => {
                 tools.push((foreign::CHAIN_VARIABLE, foreign::install_chain(root).into()));
             }
+            Self::Pkarr => tools = foreign::install_pkarr(root),
             // The build makes it.
             Self::Release => {}
         }

@@ -1,9 +1,11 @@
 //! The twins that have a service's later options.
 
+use std::path::PathBuf;
+
 use homing_base::{Service, ServiceProtocol};
 use serde::{Deserialize, Serialize};
 
-use crate::exposures::{ExposeRequest, Services};
+use crate::exposures::{ExposeRequest, HeaderFileView, Services};
 use crate::schema::described;
 
 /// The request body of `POST /v1/services`.
@@ -25,13 +27,16 @@ pub struct FullExposeRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(with = "Option<String>"))]
     pub protocol: Option<ServiceProtocol>,
+    /// The absolute path of a file with `Name: value` lines, which are added to each request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub header_file: Option<PathBuf>,
 }
 
 impl FullExposeRequest {
     /// Adds the choice whether callers' roots reach the server.
     #[must_use]
     pub fn new(exposure: ExposeRequest, allow_roots: bool) -> Self {
-        Self { exposure, allow_roots, sticky: false, protocol: None }
+        Self { exposure, allow_roots, sticky: false, protocol: None, header_file: None }
     }
 }
 
@@ -57,13 +62,16 @@ pub struct FullServices {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(test, schemars(with = "Vec<String>"))]
     pub sticky: Vec<Service>,
+    /// The services that add secret headers; absent if the daemon is too old for that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub header_files: Option<Vec<HeaderFileView>>,
 }
 
 impl FullServices {
     /// Adds the names of the services that receive roots.
     #[must_use]
     pub fn new(list: Services, allow_roots: Vec<Service>) -> Self {
-        Self { list, allow_roots, sticky: Vec::new() }
+        Self { list, allow_roots, sticky: Vec::new(), header_files: None }
     }
 }
 

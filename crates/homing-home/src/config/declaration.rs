@@ -28,7 +28,8 @@ pub const CARD: &str = "card";
 
 const FORM: &str = "expected NAME=TARGET, such as web=8080, or NAME=-- CMD ARGS for a command";
 const OPTIONS: &str = "--http, --tcp, --keep-host, --allow-roots, --sticky, --unlisted, --cwd, \
-                       --protocol, --require, --measurement, --max-age and --allow-advisories";
+                       --header-file, --protocol, --require, --measurement, --max-age and \
+                       --allow-advisories";
 
 /// One declared service.
 #[derive(Clone, Debug)]
@@ -41,7 +42,7 @@ pub struct Declaration {
     kinds: Vec<String>,
     /// The other conditions on evidence, as a [`Requirement`] spells them.
     conditions: Vec<String>,
-    /// The options as they were written, except `--cwd`.
+    /// The options as they were written, except `--cwd` and `--header-file`.
     options: Vec<String>,
 }
 
@@ -117,6 +118,7 @@ impl Declaration {
         let mut request = FullExposeRequest::new(request, arguments.has("--allow-roots"));
         request.sticky = arguments.has("--sticky");
         request.protocol = arguments.protocol()?;
+        request.header_file = arguments.header_file.take().map(|it| absolute(base, Path::new(&it)));
         let Arguments { kinds, conditions, options, .. } = arguments;
         let declaration = Self { name, request, kinds, conditions, options };
         declaration.requirement().map(|_| declaration)
@@ -143,6 +145,9 @@ impl Declaration {
 impl fmt::Display for Declaration {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut words = self.options.clone();
+        if let Some(file) = &self.request.header_file {
+            words.extend(["--header-file".into(), file.display().to_string()]);
+        }
         match &self.request.exposure.target {
             Target::Command { argv, cwd } => {
                 words
@@ -164,6 +169,7 @@ struct Arguments {
     target: Option<String>,
     command: Option<Vec<String>>,
     cwd: Option<String>,
+    header_file: Option<String>,
     protocol: Option<String>,
     kinds: Vec<String>,
     conditions: Vec<String>,
@@ -190,7 +196,11 @@ impl Arguments {
                     found.conditions.push("allow-advisories".into());
                     found.options.push(word.clone());
                 }
-                "--cwd" | "--protocol" | "--require" | "--measurement" | "--max-age" => {
+                "--header-file" if found.header_file.is_some() => {
+                    return Err("a service has only one --header-file".into());
+                }
+                "--cwd" | "--header-file" | "--protocol" | "--require" | "--measurement"
+                | "--max-age" => {
                     // An unset shell variable must not weaken a requirement.
                     let value = value.or_else(|| words.next());
                     let value = value.filter(|v| !v.trim().is_empty() && !v.starts_with("--"));
@@ -214,6 +224,10 @@ impl Arguments {
         match option {
             "--cwd" => {
                 self.cwd = Some(value);
+                return;
+            }
+            "--header-file" => {
+                self.header_file = Some(value);
                 return;
             }
             "--protocol" => self.protocol = Some(value.clone()),

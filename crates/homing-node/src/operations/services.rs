@@ -69,6 +69,18 @@ impl Node {
         self.shared.exposures.services()
     }
 
+    /// Works like [`Node::full_services`], and checks each header file and who can spend with it.
+    ///
+    /// # Errors
+    /// Those of [`Node::services`].
+    pub async fn inspect_services(&self) -> Result<FullServices, ApiError> {
+        let mut services = self.full_services()?;
+        for file in services.header_files.iter_mut().flatten() {
+            self.shared.exposures.inspect(file).await?;
+        }
+        Ok(services)
+    }
+
     /// Publishes or withdraws a card, and waits for the record to reflect the change.
     ///
     /// # Errors

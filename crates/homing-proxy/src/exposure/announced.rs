@@ -20,7 +20,7 @@ use url::{Position, Url};
 /// A longer first event is not treated as an endpoint.
 const EVENT_BYTES_MAX: usize = 4_096;
 
-/// The server's response body. The second variant is scanned for an endpoint event.
+/// The server's response body. The second variant is scanned for an endpoint event, or masked.
 pub(super) type UpstreamBody = Either<Incoming, BoxBody<Bytes, hyper::Error>>;
 
 /// The paths that one exposed server has announced.

@@ -6,13 +6,16 @@ use homing_home::config::declaration::{Declaration, find_program, reason};
 
 use super::limits::SERVICES_MAX;
 use super::proxy::Proxy;
+use super::secret;
 
 pub(super) fn check(request: &FullExposeRequest) -> Result<(), ApiError> {
     check_allow_roots(request)?;
     check_protocol(request)?;
+    let header_file = request.header_file.as_deref();
     let request = &request.exposure;
     check_keep_host(request)?;
     request.target.check()?;
+    header_file.map_or(Ok(()), |path| secret::checks::check(request, path))?;
     exists(&request.target)?;
     fits(&request.target, request.mode)
 }
@@ -28,10 +31,11 @@ pub(super) fn check_declared(all: &[Declaration]) -> Result<(), String> {
         let request = &request.exposure;
         // Only this finds a host name that a request could not carry.
         if matches!(request.target, Target::Tcp { .. }) {
-            Proxy::new(&request.target, request.keep_host).map_err(refuse)?;
+            Proxy::new(&request.target, request.keep_host, None).map_err(refuse)?;
         }
     }
-    Ok(())
+    let all = all.iter().map(|it| (&it.request.exposure.target, it.request.header_file.as_deref()));
+    secret::checks::check_unserved(&all.collect::<Vec<_>>()).map_err(reason)
 }
 
 /// Checks that a directory or program exists. A server may be started later.

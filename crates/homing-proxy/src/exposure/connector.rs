@@ -8,15 +8,17 @@ use std::task::{Context, Poll};
 use async_trait::async_trait;
 use homing_base::NodeId;
 use homing_gateway::client::Server;
-use homing_http::{Outbound, Stream, tls};
+use homing_http::{Outbound, Scheme, Stream, tls};
 use homing_streams::local::Local;
 use hyper::Version;
 use hyper::http::uri::Authority;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
+use super::address::TargetAddress;
 use super::admission::Admission;
 use super::detect::is_http_banner;
 use super::limits::{CONNECT_TIMEOUT, SILENCE};
@@ -98,17 +100,47 @@ impl AsyncWrite for Wire {
     }
 }
 
+/// The way to a target through the daemon's `HTTPS_PROXY`.
+pub(super) struct ProxyRoute {
+    proxy: homing_http::Proxy,
+    host: Arc<str>,
+    port: u16,
+}
+
+impl ProxyRoute {
+    /// Returns the route, if a proxy applies to `target`.
+    pub(super) fn to(target: &TargetAddress) -> Result<Option<Arc<Self>>, String> {
+        let TargetAddress::Tcp { host, port } = target.clone() else { return Ok(None) };
+        let outbound = Outbound::current();
+        let proxy = outbound.route(Scheme::Https, &host, port).map_err(|e| e.to_string())?;
+        Ok(proxy.cloned().map(|proxy| Arc::new(Self { proxy, host, port })))
+    }
+
+    /// Returns the address to connect to in place of the target's.
+    pub(super) fn address(&self) -> TargetAddress {
+        TargetAddress::Tcp { host: self.proxy.host().into(), port: self.proxy.port() }
+    }
+
+    async fn tunnel(&self, tcp: TcpStream) -> io::Result<Box<dyn Stream>> {
+        tracing::debug!("waiting for the proxy's tunnel");
+        let authorities = Outbound::current().authorities;
+        let opening = self.proxy.tunnel(tcp, &authorities, &self.host, self.port);
+        Ok(Box::new(timeout(CONNECT_TIMEOUT, opening).await?.map_err(io::Error::other)?))
+    }
+}
+
 /// Connects to a fixed address, regardless of the request URI.
 #[derive(Clone)]
 pub(super) struct Connector {
     admission: Arc<Admission>,
     tls: Option<(TlsConnector, ServerName<'static>)>,
+    route: Option<Arc<ProxyRoute>>,
 }
 
 impl Connector {
     /// Creates a plaintext connector.
     pub(super) fn plain(admission: Arc<Admission>) -> Self {
-        Self { admission, tls: None }
+        Self { admission, tls: None, route: None }
     }
 
     /// Creates a TLS connector that trusts the usual authorities and offers `protocols` through ALPN.
@@ -117,12 +149,13 @@ impl Connector {
     /// If `host` is not a valid TLS server name.
     pub(super) fn tls(
         admission: Arc<Admission>,
+        route: Option<Arc<ProxyRoute>>,
         host: &str,
         protocols: &[&[u8]],
     ) -> Result<Self, String> {
         let config = tls::client_config(Outbound::current().authorities, protocols);
         let name = ServerName::try_from(host.to_owned()).map_err(|e| e.to_string())?;
-        Ok(Self { admission, tls: Some((TlsConnector::from(Arc::new(config)), name)) })
+        Ok(Self { admission, tls: Some((TlsConnector::from(Arc::new(config)), name)), route })
     }
 
     pub(super) async fn connect(&self, peer: NodeId) -> io::Result<Wire> {
@@ -130,7 +163,11 @@ impl Connector {
         tracing::debug!("connected; waiting for the target's response");
         match (local, &self.tls) {
             (Local::Tcp(tcp), Some((connector, name))) => {
-                let secured = connector.connect(name.clone(), tcp);
+                let stream: Box<dyn Stream> = match &self.route {
+                    Some(route) => Box::pin(route.tunnel(tcp)).await?,
+                    None => Box::new(tcp),
+                };
+                let secured = connector.connect(name.clone(), stream);
                 let secured = timeout(CONNECT_TIMEOUT, secured).await??;
                 let http2 = secured.get_ref().1.alpn_protocol() == Some(b"h2");
                 Ok(Wire { io: Box::new(secured), http2, _place })

@@ -8,7 +8,7 @@
 //! unreadable file is left untouched and blocks changes until it is repaired.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use homing_api::exposures::{ExposeRequest, FullExposeRequest, Mode, Target};
 use homing_api::streams::{Handling, Protocol, Reads};
@@ -32,6 +32,8 @@ pub(super) struct Entry {
     pub(super) allow_roots: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) sticky: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) header_file: Option<PathBuf>,
     pub(super) unlisted: bool,
     pub(super) since: Stamp,
     /// What the record says that the service speaks; stored by [`protocols`].
@@ -41,8 +43,12 @@ pub(super) struct Entry {
 
 impl Entry {
     pub(super) fn new(name: Service, request: FullExposeRequest, since: Stamp) -> Self {
-        let FullExposeRequest { exposure, allow_roots, sticky, protocol, .. } = request;
+        let FullExposeRequest { exposure, allow_roots, sticky, protocol, header_file, .. } =
+            request;
         let ExposeRequest { target, mode, keep_host, unlisted, .. } = exposure;
+        // Raw bytes would reach a port without the headers.
+        let is_socket = matches!(target, Target::Tcp { .. } | Target::Unix { .. });
+        let mode = if is_socket && header_file.is_some() { Mode::Http } else { mode };
         Self {
             name,
             target,
@@ -50,6 +56,7 @@ impl Entry {
             keep_host,
             allow_roots,
             sticky,
+            header_file,
             unlisted,
             since,
             speaks: protocol,
@@ -77,7 +84,10 @@ impl Entry {
     /// Returns whether both entries have the same target, and options that serve it alike.
     pub(super) fn is_same(&self, other: &Self) -> bool {
         let how = |e: &Self| (e.mode, e.keep_host, e.allow_roots, e.sticky, e.unlisted);
-        self.name == other.name && self.target == other.target && how(self) == how(other)
+        self.name == other.name
+            && self.target == other.target
+            && self.header_file == other.header_file
+            && how(self) == how(other)
     }
 }
 
@@ -153,6 +163,7 @@ mod tests {
             keep_host: false,
             allow_roots: false,
             sticky: false,
+            header_file: None,
             unlisted: false,
             since: Stamp(homing_base::Wall(0)),
             speaks: None,

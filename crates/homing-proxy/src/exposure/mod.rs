@@ -29,6 +29,7 @@ mod file;
 mod forwarded;
 mod framing;
 mod guard;
+mod header_files;
 mod headers;
 mod hold;
 mod http;

@@ -42,7 +42,7 @@ pub(super) fn named_methods(headers: &HeaderMap) -> String {
 }
 
 /// All punctuation is treated alike, as it is by servers that turn headers into variables.
-fn is_among(name: &str, all: &[&str]) -> bool {
+pub(super) fn is_among(name: &str, all: &[&str]) -> bool {
     all.iter().any(|known| {
         let mut pairs = name.bytes().zip(known.bytes());
         name.len() == known.len()

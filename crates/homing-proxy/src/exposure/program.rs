@@ -115,6 +115,7 @@ impl ProgramListener {
             // The program was written for peers, and its other callers pass unread.
             allow_roots: true,
             sticky: false,
+            header_file: None,
             unlisted: true,
             since: Stamp(self.agent.now().wall),
             speaks: None,

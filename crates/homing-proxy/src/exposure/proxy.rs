@@ -3,6 +3,7 @@
 //! HTTP/1.1 requests use pooled connections, which become tunnels after a 101. HTTP/2 requests
 //! share one connection if the target supports it, and fall back to HTTP/1.1 otherwise.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -30,7 +31,7 @@ use url::Url;
 use super::address::TargetAddress;
 use super::admission::{Admission, connections_max};
 use super::announced::{AnnouncedPaths, UpstreamBody};
-use super::connector::{Connector, ServerFor, WebServer};
+use super::connector::{Connector, ProxyRoute, ServerFor, WebServer};
 use super::context::StreamContext;
 use super::detect::PREFACE;
 use super::forwarded::ForwardedBody;
@@ -42,6 +43,7 @@ use super::probe::Upstream;
 use super::problem::problem;
 use super::replay::ReplayStream;
 use super::roots::FilteredBody;
+use super::secret::{self, HeaderFile};
 use super::{framing, headers};
 
 /// The target's response or an error response.
@@ -85,6 +87,7 @@ pub(super) struct Proxy {
     local: Option<OwnName>,
     /// The origins that the target may use for itself in redirects.
     origins: Vec<String>,
+    header_file: Option<HeaderFile>,
 }
 
 impl Proxy {
@@ -92,7 +95,11 @@ impl Proxy {
     ///
     /// # Errors
     /// `usage` if a URL has no valid host.
-    pub(super) fn new(target: &Target, keep_host: bool) -> Result<Option<Self>, ApiError> {
+    pub(super) fn new(
+        target: &Target,
+        keep_host: bool,
+        header_file: Option<&Path>,
+    ) -> Result<Option<Self>, ApiError> {
         let wrong = |why: String| {
             ApiError::new(Code::Usage, format!("{target} cannot be exposed")).why(why)
         };
@@ -109,19 +116,27 @@ impl Proxy {
             Target::Url { url } => of_url(url).ok_or_else(|| wrong("it has no host".into()))?,
             Target::Directory { .. } | Target::Command { .. } => return Ok(None),
         };
-        Self::at(location, keep_host, Capacity::default()).map(Some).map_err(wrong)
+        Self::at(location, keep_host, header_file, Capacity::default()).map(Some).map_err(wrong)
     }
 
     /// Creates a proxy to a program that accepts connections itself, and sees the caller's `Host`.
     pub(super) fn of_program(place: TargetAddress, capacity: Capacity) -> Self {
         let location = (place, None, "localhost".to_owned(), String::new());
-        Self::at(location, true, capacity).expect("localhost is a valid host")
+        Self::at(location, true, None, capacity).expect("localhost is a valid host")
     }
 
-    fn at(location: Location, keep_host: bool, capacity: Capacity) -> Result<Self, String> {
+    fn at(
+        location: Location,
+        keep_host: bool,
+        header_file: Option<&Path>,
+        capacity: Capacity,
+    ) -> Result<Self, String> {
         let (place, tls_host, authority, base) = location;
         let Capacity { requests, connections } = capacity;
-        let upstream = Upstream::new(place);
+        // An API with a key is usually on the internet. Other targets are local, and stay direct.
+        let is_external = header_file.is_some() && tls_host.is_some();
+        let route = if is_external { ProxyRoute::to(&place)? } else { None };
+        let upstream = Upstream::new(route.as_deref().map_or(place, ProxyRoute::address));
         let admission = Arc::new(Admission::new(upstream.clone(), connections));
         let (http1, http2) = match &tls_host {
             None => {
@@ -129,7 +144,9 @@ impl Proxy {
                 (plain.clone(), plain)
             }
             Some(host) => {
-                let tls = |protocols: &[&[u8]]| Connector::tls(admission.clone(), host, protocols);
+                let tls = |protocols: &[&[u8]]| {
+                    Connector::tls(admission.clone(), route.clone(), host, protocols)
+                };
                 (tls(&[b"http/1.1"])?, tls(&[b"h2", b"http/1.1"])?)
             }
         };
@@ -154,6 +171,7 @@ impl Proxy {
             base,
             announced: AnnouncedPaths::default(),
             local,
+            header_file: header_file.map(HeaderFile::new),
         })
     }
 
@@ -164,6 +182,11 @@ impl Proxy {
         context: &Arc<StreamContext>,
         form: Option<Box<FormCheck>>,
     ) -> Answer {
+        if self.header_file.is_some()
+            && let Some((status, why)) = secret::request::refusal(&request)
+        {
+            return error_response(status, "usage", &why);
+        }
         let Some(_place) = self.requests.take(context.peer).await else {
             let why = "too many pending requests from this peer";
             return error_response(StatusCode::TOO_MANY_REQUESTS, "rate_limited", why);
@@ -173,10 +196,19 @@ impl Proxy {
         let public = request.uri().clone();
         let switch = hyper::upgrade::on(&mut request);
         let upgrade = Upgrade::of(&request);
-        let wanted = match self.prepare(&mut request, context) {
+        let wanted = match self.prepare(&mut request) {
             Ok(wanted) => wanted,
             Err(why) => return error_response(StatusCode::BAD_REQUEST, "usage", why),
         };
+        let mut mask = None;
+        if let Some(file) = &self.header_file {
+            let Some(headers) = Box::pin(file.current()).await else { return no_header_file() };
+            secret::request::add(&headers, request.headers_mut());
+            mask = Some(Box::new(secret::Mask::new(&headers)));
+        } else {
+            // Only here: the owner of an API is not told the members' names and tags.
+            context.identity.put(request.headers_mut());
+        }
         let root = self.announced.reroute(context.peer, &public, &mut request);
         let grpc = guard::grpc_type(request.headers()).is_some();
         let http2 = match version {
@@ -207,6 +239,14 @@ impl Proxy {
         }
         match sent.map(|response| self.announced.observe(root, response)) {
             Ok(response) => {
+                let response = match mask {
+                    Some(mask) => secret::mask::response(*mask, response),
+                    None => Some(response),
+                };
+                let Some(response) = response else {
+                    let why = "the target compressed its response although it was asked not to";
+                    return error_response(StatusCode::BAD_GATEWAY, "target_broken", why);
+                };
                 self.received(response, version, wanted.map(|_| switch).zip(upgrade), context)
             }
             Err(SendError::Connect(error)) => self.down(&error),
@@ -218,7 +258,6 @@ impl Proxy {
     fn prepare(
         &self,
         request: &mut Request<FilteredBody>,
-        context: &StreamContext,
     ) -> Result<Option<HeaderValue>, &'static str> {
         if request.method() == Method::CONNECT {
             return Err("CONNECT is not supported: this service is not a proxy");
@@ -235,7 +274,6 @@ impl Proxy {
         if let Some(host) = host {
             headers.entry(HOST).or_insert(host);
         }
-        context.identity.put(headers);
         Ok(wanted)
     }
 
@@ -339,6 +377,13 @@ impl Proxy {
     fn down(&self, error: &std::io::Error) -> Answer {
         debug!(%error, authority = %self.server.authority, "cannot connect to the target");
         let (code, text) = match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+            Some(_) if self.header_file.is_some() => (
+                "target_tls",
+                format!(
+                    "the TLS handshake with the exposed server failed ({error}); a private \
+                     authority belongs in SSL_CERT_FILE of the host's daemon"
+                ),
+            ),
             Some(rustls::Error::InvalidCertificate(_)) => (
                 "target_tls",
                 format!(
@@ -364,6 +409,12 @@ impl Proxy {
         }
         response
     }
+}
+
+/// The caller learns neither the path nor the fault, and may try another replica.
+fn no_header_file() -> Answer {
+    let why = "the service cannot use its header file; `homing status` on its host says why";
+    guard::unprocessed(error_response(StatusCode::BAD_GATEWAY, Code::TargetDown.as_str(), why))
 }
 
 fn broken(error: &hyper::Error) -> Answer {
@@ -469,7 +520,7 @@ mod tests {
     fn the_root_of_a_service_is_the_url_as_it_was_written() {
         let asked = |url: &str, path: &str| {
             let target = Target::Url { url: url.into() };
-            let proxy = Proxy::new(&target, false).unwrap().unwrap();
+            let proxy = Proxy::new(&target, false, None).unwrap().unwrap();
             proxy.uri(&path.parse().unwrap()).unwrap().path_and_query().unwrap().to_string()
         };
         assert_eq!(asked("http://a/mcp", "/"), "/mcp");
@@ -478,7 +529,8 @@ mod tests {
         assert_eq!(asked("http://a/app/", "/css/a.css?v=1"), "/app/css/a.css?v=1");
         assert_eq!(asked("http://a", "/b/"), "/b/");
         assert_eq!(asked("http://a", "*"), "*");
-        let part = Proxy::new(&Target::Url { url: "http://a/app".into() }, false).unwrap().unwrap();
+        let part =
+            Proxy::new(&Target::Url { url: "http://a/app".into() }, false, None).unwrap().unwrap();
         assert!(part.uri(&Uri::from_static("*")).is_err());
     }
 }

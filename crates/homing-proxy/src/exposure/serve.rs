@@ -30,7 +30,7 @@ use super::probe::Upstream;
 use super::process::{CommandLine, Slots};
 use super::proxy::Proxy;
 use super::replay::ReplayStream;
-use super::{command, http};
+use super::{command, http, secret};
 
 const DOWN: &str = "the exposed program is not responding";
 const IDLE: &str = "the stream was idle for a day";
@@ -56,7 +56,13 @@ impl RunningService {
         entry: &Entry,
         group: Option<Group>,
     ) -> Result<Self, ApiError> {
-        let content = match (&entry.target, Proxy::new(&entry.target, entry.keep_host)?) {
+        let header_file = entry.header_file.as_deref();
+        if header_file.is_some() {
+            // `services.json` may have been edited.
+            secret::checks::check_target(&entry.target, entry.mode, entry.keep_host)?;
+        }
+        let proxy = Proxy::new(&entry.target, entry.keep_host, header_file)?;
+        let content = match (&entry.target, proxy) {
             (_, Some(proxy)) => Content::Proxy(Box::new(proxy)),
             (Target::Command { argv, cwd }, _) => {
                 let line = CommandLine {

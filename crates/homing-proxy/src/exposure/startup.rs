@@ -15,6 +15,7 @@ use tracing::warn;
 use super::checks::check_declared;
 use super::file::Entry;
 use super::process::Slots;
+use super::secret::checks::check_unserved;
 use super::serve::RunningService;
 use super::{Exposure, Exposures};
 
@@ -80,11 +81,17 @@ impl Exposures {
     pub fn restore(self: &Arc<Self>, fleet_activity: watch::Receiver<()>) -> Vec<Command> {
         self.report_backends(None);
         let mut failed = Vec::new();
+        let entries: Vec<_> = self.table.lock().values().map(|it| it.entry.clone()).collect();
         for exposure in self.table.lock().values_mut() {
             let entry = &exposure.entry;
             self.missing.settle(&entry.name);
-            exposure.running =
-                RunningService::start(&self.agent, &self.streams, &self.slots, entry, None);
+            // A declared directory may hold the header file of a saved service, or the reverse.
+            let unserved = entries
+                .iter()
+                .try_for_each(|it| check_unserved(&[(&entry.target, it.header_file.as_deref())]));
+            exposure.running = unserved.and_then(|()| {
+                RunningService::start(&self.agent, &self.streams, &self.slots, entry, None)
+            });
             match &exposure.running {
                 Ok(running) => {
                     if let Some(upstream) = &running.upstream {
@@ -109,6 +116,7 @@ impl Exposures {
         *self.reported_ports.lock() = Some(ports.clone());
         self.agent.spawn(self.clone().report_down(down.clone()));
         self.agent.spawn(self.clone().await_fleet(fleet_activity));
+        self.agent.spawn(self.clone().watch_header_files());
         let mut commands = vec![self.listing()];
         commands.extend(
             (!ports.is_empty()).then_some(Command::Fleet(FleetCommand::ExposedPorts(ports))),

@@ -4,8 +4,8 @@ use clap::{Args, Subcommand};
 use homing_api::agent::{ConfigView, Origin};
 use homing_api::attestation::AttestationStatus;
 use homing_api::exposures::{
-    ExposeRequest, Exposed, FullExposeRequest, FullServices, Mode, NOT_HTTP_PORTS, ServiceView,
-    Services, Target, UnexposeRequest,
+    ExposeRequest, Exposed, FullExposeRequest, FullServices, HeaderFileView, Mode, NOT_HTTP_PORTS,
+    ServiceView, Services, Target, UnexposeRequest,
 };
 use homing_api::streams::Protocol;
 use homing_api::{ApiError, Code, HOMING, Schema};
@@ -14,6 +14,7 @@ use serde::Serialize;
 
 use super::attest::require::RequireArgs;
 use super::attest::view::{self, WithAttestation};
+use super::header_file::{self, HeaderFileArgs, WithHeaderFile};
 use super::{OK, Outcome, card, start};
 use crate::output;
 use crate::pipes::address::bracketed;
@@ -47,6 +48,8 @@ pub(crate) struct ExposeArgs {
     /// Leave Host and Origin as the peer sent them
     #[arg(long)]
     keep_host: bool,
+    #[command(flatten)]
+    headers: HeaderFileArgs,
     /// Let callers' MCP roots choose which folders of this host the server uses
     #[arg(long)]
     allow_roots: bool,
@@ -99,6 +102,8 @@ struct Row<'a> {
     allow_roots: bool,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     sticky: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    header_file: Option<&'a HeaderFileView>,
 }
 
 impl<'a> List<'a> {
@@ -116,11 +121,13 @@ impl<'a> List<'a> {
                 None if service.kept => "saved",
                 None => "held",
             };
+            let mut files = services.header_files.iter().flatten();
             Row {
                 service,
                 source,
                 allow_roots: services.allow_roots.contains(&service.name),
                 sticky: services.sticky.contains(&service.name),
+                header_file: files.find(|file| file.service == service.name),
             }
         };
         Self { schema: Schema::new(), services: services.list.services.iter().map(row).collect() }
@@ -144,9 +151,12 @@ pub(crate) async fn run(session: &Session, args: ExposeArgs) -> Outcome {
             session.out.result(&done, Vec::new, || format!("✓ {name} is no longer exposed\n"));
             card::warn_if_advertised(session.client()?, name).await;
         }
-        None if args.foreground => return hold(session, &request(&args)?, &args.require).await,
+        None if args.foreground => {
+            return hold(session, &request(session, &args).await?, &args.require).await;
+        }
         None => {
-            let (client, request) = (session.client()?, request(&args)?);
+            let client = session.client()?;
+            let request = request(session, &args).await?;
             let exposed = args
                 .require
                 .guard(session, &request.exposure, client.full_expose(&request))
@@ -157,7 +167,7 @@ pub(crate) async fn run(session: &Session, args: ExposeArgs) -> Outcome {
     Ok(OK)
 }
 
-fn request(args: &ExposeArgs) -> Result<FullExposeRequest, ApiError> {
+async fn request(session: &Session, args: &ExposeArgs) -> Result<FullExposeRequest, ApiError> {
     let here = std::env::current_dir().map_err(|e| {
         ApiError::new(Code::Usage, "the current directory no longer exists").why(e.to_string())
     })?;
@@ -184,6 +194,7 @@ fn request(args: &ExposeArgs) -> Result<FullExposeRequest, ApiError> {
     let mut request = FullExposeRequest::new(exposure, args.allow_roots);
     request.sticky = args.sticky;
     request.protocol = args.protocol;
+    request.header_file = args.headers.path(session).await?;
     Ok(request)
 }
 
@@ -261,8 +272,14 @@ async fn show(session: &Session, exposed: &Exposed) {
     let service = &exposed.service;
     let mark = session.out.mark(exposed.changed);
     let names = || vec![service.name.to_string()];
-    session.out.result(exposed, names, || {
-        format!("{mark} {} exposes {} to trusted peers\n", service.name, service.target)
+    let full = WithHeaderFile::fetch(session, exposed).await;
+    session.out.result(&full, names, || {
+        format!(
+            "{mark} {} exposes {} to trusted peers\n{}",
+            service.name,
+            service.target,
+            full.text()
+        )
     });
     if session.out.format.is_text()
         && let Ok(me) = own_name(session).await
@@ -272,6 +289,7 @@ async fn show(session: &Session, exposed: &Exposed) {
         }
         output::print(&usage(&me, service));
     }
+    full.warn(session);
     warn_of_other_names(session, service).await;
 }
 
@@ -282,7 +300,10 @@ pub(super) async fn warn_of_other_names(session: &Session, service: &ServiceView
     let port = service.target.port();
     let is_same = |other: &&ServiceView| {
         other.name != service.name
-            && (other.target == service.target || (port.is_some() && other.target.port() == port))
+            && (other.target == service.target
+                || (port.is_some()
+                    && other.target.port() == port
+                    && site(&other.target) == site(&service.target)))
     };
     let others = services.list.services.iter().filter(is_same);
     let others: Vec<_> = others.map(|other| other.name.as_str()).collect();
@@ -293,6 +314,13 @@ pub(super) async fn warn_of_other_names(session: &Session, service: &ServiceView
             others.join(", ")
         ));
     }
+}
+
+/// Returns the domain of an HTTPS URL. Unrelated APIs all have port 443.
+fn site(target: &Target) -> Option<String> {
+    let Target::Url { url } = target else { return None };
+    let url = url::Url::parse(url).ok().filter(|url| url.scheme() == "https")?;
+    url.domain().filter(|domain| *domain != "localhost").map(str::to_owned)
 }
 
 /// Returns the commands and the URL with which a peer reaches the service.
@@ -332,6 +360,7 @@ fn table(rows: &[Row<'_>], attestation: &AttestationStatus) -> String {
         .optional(&["SINCE", "LISTED", "STREAMS"])
         .notes(|s| s.service.error.as_ref().map(|error| format!("not exposed: {error}")))
         .notes(|s| attestation.requirement_of(&s.service.name).map(|r| format!("requires {r}")))
+        .notes(|s| s.header_file.map(header_file::notes).unwrap_or_default())
         .notes(|s| s.allow_roots.then_some("receives its callers' MCP roots"))
         .notes(|s| s.sticky.then_some("sticky: each caller stays with one replica"))
         .notes(|s| (!s.service.kept).then_some("temporary: exposed with --foreground"))

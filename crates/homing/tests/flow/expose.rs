@@ -85,7 +85,7 @@ impl Line {
 }
 
 /// Sends one request and returns the response's headers and body.
-fn ask(home: &Home, service: &str, request: &str) -> (String, String) {
+pub(crate) fn ask(home: &Home, service: &str, request: &str) -> (String, String) {
     let mut line = Line::open(home, service);
     line.say(request.as_bytes());
     let (answer, _) = line.finish();
@@ -93,7 +93,7 @@ fn ask(home: &Home, service: &str, request: &str) -> (String, String) {
     (head.to_lowercase(), body.to_owned())
 }
 
-fn get(home: &Home, service: &str, path: &str) -> (String, String) {
+pub(crate) fn get(home: &Home, service: &str, path: &str) -> (String, String) {
     ask(home, service, &format!("GET {path} HTTP/1.1\r\nHost: x\r\n\r\n"))
 }
 
@@ -105,7 +105,7 @@ pub(crate) fn seen(body: &str, name: &str) -> Option<String> {
     Some(found[1].as_str().unwrap().to_owned())
 }
 
-fn pair() -> (Home, String, Home, Home) {
+pub(crate) fn pair() -> (Home, String, Home, Home) {
     let (relay, url) = relay();
     let (a, b) = (agent("my-agent", &url), agent("agent-b", &url));
     establish_trust(&a, &b, "agent-b");

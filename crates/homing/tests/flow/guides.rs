@@ -31,6 +31,7 @@ use nix::unistd::Pid;
 use tempfile::TempDir;
 
 use crate::flow::python::{self, python, script};
+use crate::flow::sandbox::{ISOLATED, isolated};
 use crate::support::{Home, binary, relay};
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
@@ -68,20 +69,23 @@ const LEFT_RUNNING: [(&str, &str); 6] = [
     ("homing audit log -f", ""),
 ];
 
+/// These run with the host names and ports that they print, in a network of their own.
+const ISOLATED_GUIDES: [&str; 2] = ["public_https", "sandbox"];
+
 macro_rules! guides {
     ($($name:ident)*) => {
         const GUIDES: &[&str] = &[$(stringify!($name)),*];
         $(#[test]
         fn $name() {
-            follow(&format!("docs/guides/{}.md", stringify!($name).replace('_', "-")));
+            follow_guide(stringify!($name));
         })*
     };
 }
 
 guides! {
     a2a anchoring attestation audit cards console content dns expose fleet_keys fleets
-    forward getting_started handshakes keys lab mcp messages monitoring references registry
-    replicas spot tool_rules troubleshooting
+    forward getting_started handshakes keys lab mcp messages monitoring public_https references
+    registry replicas sandbox spot tool_rules troubleshooting
 }
 
 #[test]
@@ -118,15 +122,28 @@ fn a_page_that_hangs_is_described_by_its_processes_and_daemons() {
     assert!(state.contains("homing listen tape") && state.contains("no peers yet"), "{state}");
 }
 
+fn follow_guide(name: &str) {
+    let run = || follow(&format!("docs/guides/{}.md", name.replace('_', "-")));
+    if ISOLATED_GUIDES.contains(&name) {
+        return isolated(&format!("flow::guides::{name}"), run);
+    }
+    run();
+}
+
 fn follow(file: &str) {
     let page = fs::read_to_string(Path::new(ROOT).join(file)).unwrap();
     // A page may mention the other arrangement later, so its first link decides.
     let linked = SETUPS.iter().filter_map(|(link, setup)| Some((page.find(link)?, *setup)));
     let setup = linked.min().map_or("", |(_, setup)| setup);
-    let steps = steps(&with_free_ports(&format!("{setup}{page}")));
+    let page = format!("{setup}{page}");
+    let is_isolated = std::env::var_os(ISOLATED).is_some();
+    let steps = steps(&if is_isolated { page } else { with_free_ports(&page) });
     let Some(tools) = tool_folders(file, &steps) else { return };
     for step in &steps {
-        assert!(step.stays_on_this_machine(), "{file} must mark this as not run: {step:?}");
+        assert!(
+            is_isolated || step.stays_on_this_machine(),
+            "{file} must mark this as not run: {step:?}"
+        );
     }
     let names: Vec<_> = steps.iter().map(|step| step.host.as_str()).collect();
     let mut hosts = Hosts::new(tools, &steps);
@@ -360,6 +377,7 @@ impl Hosts {
         shell.env("BROWSER", "true").env("EDITOR", "true").env("SCRIPTS", script(""));
         shell.env("HOMING_LISTEN", "127.0.0.1:0").env("HOMING_GATEWAY_LISTEN", "127.0.0.1:0");
         shell.env(logs::LEVEL_VARIABLE, logs::level());
+        shell.envs(std::env::var_os(ISOLATED).map(|folder| (ISOLATED, folder)));
         shell.envs(self.relay.iter().map(|(_, url)| ("RELAY_URL", url)));
         shell
     }

@@ -9,6 +9,7 @@ import sys
 import time
 
 GATE = sys.argv[1]
+PORT = int(sys.argv[2]) if sys.argv[2:] else 0
 
 
 class Handler(http.server.BaseHTTPRequestHandler):
@@ -76,6 +77,6 @@ class Handler(http.server.BaseHTTPRequestHandler):
         pass
 
 
-server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
+server = http.server.ThreadingHTTPServer(("127.0.0.1", PORT), Handler)
 print(server.server_port, flush=True)
 server.serve_forever()

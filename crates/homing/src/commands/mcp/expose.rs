@@ -12,6 +12,7 @@ use homing_base::{Service, ServiceProtocol};
 
 use super::limits::PROBE_TIMEOUT;
 use crate::commands::expose::{expose_speaking, own_name, warn_of_other_names};
+use crate::commands::header_file::{HeaderFileArgs, WithHeaderFile};
 use crate::commands::{OK, Outcome};
 use crate::output;
 use crate::session::Session;
@@ -29,6 +30,8 @@ pub(crate) struct ExposeArgs {
         required_unless_present = "command"
     )]
     url: Option<String>,
+    #[command(flatten)]
+    headers: HeaderFileArgs,
     /// Let callers' MCP roots choose which folders of this host the server uses
     #[arg(long)]
     allow_roots: bool,
@@ -52,15 +55,18 @@ pub(super) async fn run(session: &Session, args: &ExposeArgs) -> Outcome {
     request.target.check()?;
     let mut request = FullExposeRequest::new(request, args.allow_roots);
     request.sticky = args.sticky;
+    request.header_file = args.headers.path(session).await?;
     let exposed = expose_speaking(session, &request, ServiceProtocol::Mcp).await?;
-    report(session, &own_name(session).await?, &exposed);
+    report(session, &own_name(session).await?, &exposed).await;
     if args.sticky {
         session
             .out
             .advise("sticky: each caller stays with one replica, and its sessions do not move");
     }
     warn_of_other_names(session, &exposed.service).await;
+    // With a header file, the daemon may go through a proxy that this process does not know.
     if let Some(url) = &args.url
+        && !(request.header_file.is_some() && url.starts_with("https:"))
         && let Some(error) = connection_error(url).await
     {
         output::inform(&format!(
@@ -77,16 +83,18 @@ async fn connection_error(url: &str) -> Option<std::io::Error> {
     tokio::time::timeout(PROBE_TIMEOUT, connecting).await.ok()?.err()
 }
 
-fn report(session: &Session, own: &str, exposed: &Exposed) {
+async fn report(session: &Session, own: &str, exposed: &Exposed) {
     let service = &exposed.service;
     let name = &service.name;
     let verb = if exposed.changed { ":" } else { " already points to" };
-    let text =
-        || format!("{} {name}{verb} {}\n", session.out.mark(exposed.changed), service.target);
-    session.out.result(exposed, || vec![name.to_string()], text);
+    let full = WithHeaderFile::fetch(session, exposed).await;
+    let mark = session.out.mark(exposed.changed);
+    let text = || format!("{mark} {name}{verb} {}\n{}", service.target, full.text());
+    session.out.result(&full, || vec![name.to_string()], text);
     let server = if name.as_str() == super::SERVICE { String::new() } else { format!("/{name}") };
     session.out.advise(&format!("trusted peers can run: homing mcp connect {own}{server}"));
     session.out.advise(&format!("  or, for an HTTP client: homing url {own} {name}"));
+    full.warn(session);
 }
 
 /// Resolves the program and working directory, because the daemon has its own `PATH` and directory.

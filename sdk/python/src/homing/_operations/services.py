@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
+import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from typing import TYPE_CHECKING, Any, Literal, cast
 
@@ -172,16 +173,19 @@ class ServiceOperations(Operations):
         allow_roots: bool = False,
         sticky: bool = False,
         protocol: Literal["mcp", "a2a"] | None = None,
+        header_file: str | os.PathLike[str] | None = None,
     ) -> models.Exposed:
         """Exposes a local port, URL or `models.Target` until `unexpose`, like `homing expose`.
 
         An MCP server receives its callers' roots only with `allow_roots`. With `sticky`, each
         caller of a tag stays with one member, and is told when its MCP session is lost.
-        `protocol` says what the service speaks, so that `find` finds it by that.
+        `protocol` says what the service speaks, so that `find` finds it by that. The
+        `Name: value` lines of `header_file` are added to each request, so callers need no key.
         """
         options = _options(
             mode, keep_host, unlisted, allow_roots=allow_roots, sticky=sticky, protocol=protocol
         )
+        options |= _header_file(header_file)
         request = _exposure("/v1/services", name, target, **options)
         return await self._call(models.Exposed, request)
 
@@ -198,6 +202,7 @@ class ServiceOperations(Operations):
         allow_roots: bool = False,
         sticky: bool = False,
         protocol: Literal["mcp", "a2a"] | None = None,
+        header_file: str | os.PathLike[str] | None = None,
     ) -> Opening[Server]:
         """Works like `expose`, but only until the server is closed or this program exits.
 
@@ -207,6 +212,7 @@ class ServiceOperations(Operations):
         options = _options(
             mode, keep_host, unlisted, allow_roots=allow_roots, sticky=sticky, protocol=protocol
         )
+        options |= _header_file(header_file)
         return serving(self._servers.start(offer, self._exposing(offer, target, options)))
 
     async def unexpose(self, name: str | int) -> models.Done:
@@ -272,6 +278,10 @@ def _options(mode: str, keep_host: bool, unlisted: bool, **later: object) -> dic
     # An older daemon refuses a field that it does not know.
     chosen = {name: value for name, value in later.items() if value}
     return {"mode": mode, "keep_host": keep_host, "unlisted": unlisted, **chosen}
+
+
+def _header_file(path: str | os.PathLike[str] | None) -> dict[str, str]:
+    return {} if path is None else {"header_file": os.path.abspath(path)}
 
 
 def _exposure(path: str, name: str | int, target: Target, **options: object) -> Request:

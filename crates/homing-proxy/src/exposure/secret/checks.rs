@@ -1,0 +1,78 @@
+//! Refuses a header file wherever its content could reach anyone but the target.
+
+use std::net::IpAddr;
+use std::path::Path;
+
+use homing_api::exposures::{ExposeRequest, Mode, Target};
+use homing_api::{ApiError, Code};
+use url::Url;
+
+use super::file;
+
+/// Checks the file, and the service that is to use it.
+pub(crate) fn check(service: &ExposeRequest, path: &Path) -> Result<(), ApiError> {
+    check_target(&service.target, service.mode, service.keep_host)?;
+    if !path.is_absolute() {
+        let message = format!("{} is not an absolute path", path.display());
+        return Err(ApiError::new(Code::Usage, message));
+    }
+    file::read(path).map(drop)
+}
+
+pub(crate) fn check_target(target: &Target, mode: Mode, keep_host: bool) -> Result<(), ApiError> {
+    const ONLY_WEB: &str = "headers are only added to requests for a web server";
+    let (other, why, hint) = match target {
+        Target::Command { .. } => ("a command", ONLY_WEB, "let the command read its key itself"),
+        Target::Directory { .. } => ("a directory", ONLY_WEB, "omit --header-file"),
+        _ if mode == Mode::Tcp => ("--tcp", ONLY_WEB, "omit --tcp"),
+        _ if keep_host => (
+            "--keep-host",
+            "a caller could send the headers to another site at the same address",
+            "omit --keep-host",
+        ),
+        _ if !is_confidential(target) => (
+            "plain HTTP to another host",
+            "the headers would cross the network unencrypted",
+            "expose an https:// URL",
+        ),
+        _ => return Ok(()),
+    };
+    let message = format!("--header-file cannot be used with {other}");
+    Err(ApiError::new(Code::Usage, message).why(why).hint(hint))
+}
+
+fn is_confidential(target: &Target) -> bool {
+    // No other name counts, because the resolver decides where it leads.
+    let is_loopback = |host: &str| {
+        let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
+        host == "localhost" || address.is_ok_and(|it| it.is_loopback())
+    };
+    match target {
+        Target::Tcp { host, .. } => is_loopback(host),
+        Target::Url { url } => Url::parse(url)
+            .is_ok_and(|url| url.scheme() == "https" || url.host_str().is_some_and(is_loopback)),
+        _ => true,
+    }
+}
+
+/// Takes the targets and header files of services, and checks that none serves the file of another.
+pub(crate) fn check_unserved(services: &[(&Target, Option<&Path>)]) -> Result<(), ApiError> {
+    for file in services.iter().filter_map(|(_, file)| *file) {
+        let serving = services.iter().find(|(target, _)| serves(target, file).unwrap_or(false));
+        if let Some((directory, _)) = serving {
+            let message = format!("peers could download the header file {}", file.display());
+            return Err(ApiError::new(Code::Usage, message)
+                .why(format!("it would be in the exposed directory {directory}"))
+                .hint("keep the file outside that directory"));
+        }
+    }
+    Ok(())
+}
+
+fn serves(target: &Target, file: &Path) -> Option<bool> {
+    let Target::Directory { path } = target else { return None };
+    let file = file.canonicalize().ok()?;
+    let below = file.strip_prefix(path.canonicalize().ok()?).ok()?;
+    // A directory hides its dotfiles.
+    Some(below.iter().all(|name| !name.as_encoded_bytes().starts_with(b".")))
+}

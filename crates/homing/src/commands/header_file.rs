@@ -1,0 +1,115 @@
+//! The option `--header-file` of `expose` and `mcp expose`, and what they say about it.
+
+use std::os::unix::fs::PermissionsExt;
+use std::path::PathBuf;
+
+use clap::Args;
+use homing_api::exposures::{Exposed, HeaderFileView, Spender};
+use homing_api::{ApiError, Code, HOMING};
+use serde::Serialize;
+
+use crate::session::Session;
+
+/// The spenders that text output names. `--json` has them all.
+const SPENDERS_SHOWN_MAX: usize = 20;
+
+#[derive(Debug, Args)]
+pub(super) struct HeaderFileArgs {
+    /// Add this file's `Name: value` lines to each request, so that callers need no API key
+    #[arg(long, value_name = "FILE")]
+    header_file: Option<PathBuf>,
+}
+
+impl HeaderFileArgs {
+    /// Returns the absolute path. Links stay, because secret stores rotate a key by replacing one.
+    pub(super) async fn path(&self, session: &Session) -> Result<Option<PathBuf>, ApiError> {
+        let Some(path) = &self.header_file else { return Ok(None) };
+        let wrong = |why: &str| {
+            ApiError::new(Code::Usage, "--header-file needs the path of a file")
+                .why(why)
+                .hint("save the headers in a file, one Name: value a line")
+        };
+        // An error about a missing file would repeat the secret.
+        if path.to_string_lossy().contains(": ") && !path.exists() {
+            return Err(wrong("this looks like a header"));
+        }
+        if ["-", "/dev/stdin", "/dev/fd", "/proc/self"].iter().any(|it| path.starts_with(it)) {
+            return Err(wrong("the daemon reads it for each request, so it cannot be a pipe"));
+        }
+        let path = std::path::absolute(path).ok().filter(|path| path.to_str().is_some());
+        let path = path.ok_or_else(|| wrong("it has no absolute path in UTF-8"))?;
+        if session.client()?.full_services().await?.header_files.is_none() {
+            let message = "the running daemon is too old for --header-file";
+            return Err(
+                ApiError::new(Code::VersionIncompatible, message).hint(format!("{HOMING} restart"))
+            );
+        }
+        Ok(Some(path))
+    }
+}
+
+/// The result of exposing a service, with its header file.
+#[derive(Serialize)]
+pub(super) struct WithHeaderFile<'a> {
+    #[serde(flatten)]
+    exposed: &'a Exposed,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    header_file: Option<HeaderFileView>,
+}
+
+impl<'a> WithHeaderFile<'a> {
+    pub(super) async fn fetch(session: &Session, exposed: &'a Exposed) -> Self {
+        let files = async { session.client().ok()?.full_services().await.ok()?.header_files };
+        let mut files = files.await.into_iter().flatten();
+        Self { exposed, header_file: files.find(|it| it.service == exposed.service.name) }
+    }
+
+    /// Returns the lines that name the file, and those who can spend with it.
+    pub(super) fn text(&self) -> String {
+        let Some(file) = &self.header_file else { return String::new() };
+        let spenders = spenders(file).join("\n              ");
+        format!("  headers:    from {}\n  can spend:  {spenders}\n", file.path.display())
+    }
+
+    /// Points out a secret that is open to more than its owner may expect.
+    pub(super) fn warn(&self, session: &Session) {
+        let Some(file) = &self.header_file else { return };
+        if file.spenders.iter().flatten().any(|it| it.limits.is_empty()) {
+            session.out.advise(&format!(
+                "note: a caller with no limits can do all that the key allows; see \
+                 {HOMING} fleet policy --help, or {HOMING} approve --help"
+            ));
+        }
+        if file.path.metadata().is_ok_and(|facts| facts.permissions().mode() & 0o004 != 0) {
+            session.out.advise(&format!(
+                "warning: the header file is readable by all users; run: chmod 600 {}",
+                homing_api::hint::shell_quote(&file.path.to_string_lossy())
+            ));
+        }
+    }
+}
+
+/// Returns the notes below a service in `expose list`.
+pub(super) fn notes(file: &HeaderFileView) -> Vec<String> {
+    let state = match &file.error {
+        Some(error) => format!("{error}: {}", error.why.as_deref().unwrap_or_default()),
+        None => format!("adds the headers in {}", file.path.display()),
+    };
+    let spenders = spenders(file).into_iter().map(|who| format!("can spend: {who}"));
+    std::iter::once(state).chain(spenders).collect()
+}
+
+fn spenders(file: &HeaderFileView) -> Vec<String> {
+    let all = file.spenders.as_deref().unwrap_or_default();
+    let describe = |Spender { who, rule, limits, .. }: &Spender| {
+        let limits = if limits.is_empty() { "no limits".to_owned() } else { limits.join(" | ") };
+        format!("{who} ({rule}: {limits})")
+    };
+    let mut lines: Vec<_> = all.iter().take(SPENDERS_SHOWN_MAX).map(describe).collect();
+    if all.is_empty() {
+        lines.push("no peer, until a grant or a fleet's policy allows one".to_owned());
+    } else if all.len() > lines.len() {
+        lines.push(format!("{} more, which --json lists", all.len() - lines.len()));
+    }
+    lines
+}
