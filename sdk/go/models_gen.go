@@ -411,7 +411,7 @@ type CallMap struct {
 	// The calls, by caller, host and service.
 	Edges []CallEdge `json:"edges"`
 	// The calls among those that named an MCP tool, by tool.
-	Tools []ToolEdge `json:"tools"`
+	Tools []ToolEdge `json:"tools,omitzero"`
 	// The number of agents that gave a summary, including this one.
 	Answered int `json:"answered"`
 	// The members that gave none.

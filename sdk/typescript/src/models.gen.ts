@@ -416,7 +416,7 @@ export interface CallMap {
   /** The calls, by caller, host and service. */
   edges: Array<CallEdge>;
   /** The calls among those that named an MCP tool, by tool. */
-  tools: Array<ToolEdge>;
+  tools?: Array<ToolEdge>;
   /** The number of agents that gave a summary, including this one. */
   answered: number;
   /** The members that gave none. */

@@ -804,7 +804,7 @@ class CallMap(Model):
     """The time that it covers."""
     edges: list[CallEdge]
     """The calls, by caller, host and service."""
-    tools: list[ToolEdge]
+    tools: list[ToolEdge] = dataclasses.field(default_factory=list)
     """The calls among those that named an MCP tool, by tool."""
     answered: int
     """The number of agents that gave a summary, including this one."""
