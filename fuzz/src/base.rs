@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use homing_base::cbor::check_deterministic;
 use homing_base::fleet::{Ledger, Membership, Notice, Selector, Token};
+use homing_base::pointer::{Pointer, PointerKey};
 use homing_base::sign1::{self, Domain};
 use homing_base::time::{Timestamp, parse_duration};
 use homing_base::{
@@ -26,6 +27,7 @@ pub const TARGETS: &[Target] = &[
     ("time_parse", time_parse),
     ("identity_json", identity_json),
     ("ticket_parse", ticket_parse),
+    ("pointer_parse", pointer_parse),
     ("relay_ref", relay_ref),
     ("ipns_record", ipns_record),
     ("reference_parse", reference_parse),
@@ -161,6 +163,17 @@ pub fn relay_ref(data: &[u8]) {
     if let Some(relay) = one_text_form::<RelayRef>(data) {
         assert!(relay.is_well_formed(), "{relay}");
         assert!(!relay.authority().is_empty());
+    }
+}
+
+/// Checks that codes round-trip, and that a pointer which was read can be signed and read again.
+pub fn pointer_parse(data: &[u8]) {
+    one_text_form::<PointerKey>(data);
+    let identity = IdentityKey::from_seed([3; 32]);
+    let key = PointerKey::of(&identity);
+    let verified = Pointer::verify(&key, data).map(|(pointer, _)| pointer);
+    if let Some(pointer) = verified.or_else(|| Pointer::from_txt(data)) {
+        assert_eq!(Pointer::verify(&key, &pointer.sign(&identity, 1)), Some((pointer, 1)));
     }
 }
 

@@ -42,6 +42,8 @@ pub mod multibase;
 pub mod name;
 pub mod node_id;
 pub mod permit;
+#[doc(hidden)]
+pub mod pointer;
 pub mod rate;
 pub mod record;
 pub mod reference;

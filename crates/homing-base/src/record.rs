@@ -6,17 +6,18 @@
 //!   7 relays [{1 url, 2 pin?, 3 quic port?}] | 8 direct [bstr 6|18] | 9 services [tstr]
 //!   10 card {1 url, 2 sha256}? | 11 tags [tstr] | 12 attestation bstr32? | 13 withdrawn?
 //!   14 trust floor ms? | 15 fleet memberships [bstr]? | 16 number of lasting services?
-//!   17 MCP services bits? | 18 A2A services bits? }
+//!   17 MCP services bits? | 18 A2A services bits? | 19 pointer key bstr32? }
 //! ```
 //! A signed record is at most 1,000 bytes and authorises one instance until `expires`. The highest
 //! [`Rank`] wins. Two different records with the same rank are an equivocation, and the one
 //! with the smaller hash is served. See `spec/02-agent-record.md`.
 
+mod sockets;
+
 use std::cmp::Ordering;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::time::Duration;
 
-use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -30,10 +31,12 @@ use crate::limits::{
 };
 use crate::name::{Name, Service};
 use crate::node_id::NodeId;
+use crate::pointer::PointerKey;
 use crate::relay::RelayRef;
 use crate::service_protocol::{ServiceProtocol, ServiceProtocols, with_bits};
 use crate::sign1::{self, Domain, Envelope};
 use crate::time::{Now, Wall};
+pub use sockets::{decode_direct, encode_direct, socket_addr_bytes, socket_addr_from_bytes};
 
 /// A sequence number. Using `max(previous + 1, unix ms)` keeps it increasing even after state is
 /// lost, provided the clock is roughly right.
@@ -178,6 +181,18 @@ impl AgentRecord {
         lasting: usize,
         protocols: &ServiceProtocols,
     ) -> Result<Record, RecordError> {
+        self.sign_with_pointer(key, lasting, protocols, None)
+    }
+
+    /// Works like [`AgentRecord::sign_with_protocols`], and names the key of the agent's pointer.
+    #[doc(hidden)]
+    pub fn sign_with_pointer(
+        self,
+        key: &IdentityKey,
+        lasting: usize,
+        protocols: &ServiceProtocols,
+        pointer: Option<PointerKey>,
+    ) -> Result<Record, RecordError> {
         let speaking = |protocol| {
             let services = with_bits(&self.services);
             let speakers =
@@ -188,6 +203,7 @@ impl AgentRecord {
             lasting: u8::try_from(lasting).ok().filter(|_| lasting < self.services.len()),
             mcp: speaking(ServiceProtocol::Mcp),
             a2a: speaking(ServiceProtocol::A2a),
+            pointer,
         };
         let mut payload = cbor::encode(&self);
         append_fields(&mut payload, &fields);
@@ -247,7 +263,7 @@ impl AgentRecord {
     }
 }
 
-/// Fields 16 to 18, kept separate because callers build [`AgentRecord`] as a struct literal.
+/// Fields 16 to 19, kept separate because callers build [`AgentRecord`] as a struct literal.
 #[derive(Default, Encode, Decode)]
 #[cbor(map)]
 pub(crate) struct ServiceFields {
@@ -257,6 +273,8 @@ pub(crate) struct ServiceFields {
     mcp: Option<u64>,
     #[n(18)]
     a2a: Option<u64>,
+    #[n(19)]
+    pointer: Option<PointerKey>,
 }
 
 /// Adds the entries of the map `fields`, whose keys are higher, to an encoded record.
@@ -412,6 +430,13 @@ impl Record {
         stated.collect()
     }
 
+    /// Returns the key of the agent's pointer, which it has while it uses a public relay.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn pointer_key(&self) -> Option<PointerKey> {
+        self.service_fields().pointer
+    }
+
     pub(crate) fn service_fields(&self) -> ServiceFields {
         Envelope::open(&self.bytes, RECORD_BYTES_MAX)
             .and_then(|envelope| envelope.decode())
@@ -542,59 +567,4 @@ pub enum RecordError {
         /// The invalid text, truncated to 128 characters.
         url: String,
     },
-}
-
-type EncodeResult<W> = Result<(), minicbor::encode::Error<<W as minicbor::encode::Write>::Error>>;
-
-/// Encodes the IP address and big-endian port in 6 bytes (IPv4) or 18 bytes (IPv6).
-#[must_use]
-pub fn socket_addr_bytes(addr: &SocketAddr) -> Vec<u8> {
-    let mut bytes = match addr.ip() {
-        IpAddr::V4(ip) => ip.octets().to_vec(),
-        IpAddr::V6(ip) => ip.octets().to_vec(),
-    };
-    bytes.extend(addr.port().to_be_bytes());
-    bytes
-}
-
-/// Decodes the output of [`socket_addr_bytes`]; `None` unless it is 6 or 18 bytes long.
-#[must_use]
-pub fn socket_addr_from_bytes(bytes: &[u8]) -> Option<SocketAddr> {
-    let (ip, port) = bytes.split_at_checked(bytes.len().checked_sub(2)?)?;
-    let port = u16::from_be_bytes([port[0], port[1]]);
-    let ip = match ip.len() {
-        4 => IpAddr::from(<[u8; 4]>::try_from(ip).ok()?),
-        16 => IpAddr::from(<[u8; 16]>::try_from(ip).ok()?),
-        _ => return None,
-    };
-    Some(SocketAddr::new(ip, port))
-}
-
-/// Encodes a list of socket addresses as CBOR.
-///
-/// # Errors
-/// Fails if the writer fails.
-pub fn encode_direct<C, W: minicbor::encode::Write>(
-    addrs: &[SocketAddr],
-    e: &mut minicbor::Encoder<W>,
-    _: &mut C,
-) -> EncodeResult<W> {
-    e.array(addrs.len() as u64)?;
-    for addr in addrs {
-        e.bytes(&socket_addr_bytes(addr))?;
-    }
-    Ok(())
-}
-
-/// Decodes a list of socket addresses from CBOR.
-///
-/// # Errors
-/// Fails if an element is not 6 or 18 bytes long.
-pub fn decode_direct<'b, C>(
-    d: &mut minicbor::Decoder<'b>,
-    ctx: &mut C,
-) -> Result<Vec<SocketAddr>, minicbor::decode::Error> {
-    let list: Vec<ByteVec> = d.decode_with(ctx)?;
-    let parsed: Option<Vec<_>> = list.iter().map(|b| socket_addr_from_bytes(b)).collect();
-    parsed.ok_or_else(|| minicbor::decode::Error::message("an address must be 6 or 18 bytes long"))
 }

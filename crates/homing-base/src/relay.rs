@@ -52,6 +52,13 @@ impl RelayRef {
         self.url == other.url || self.authority() == other.authority()
     }
 
+    /// Returns whether one of `relays` names the same host and port.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_among(&self, relays: &[Self]) -> bool {
+        relays.iter().any(|other| self.is_same_relay(other))
+    }
+
     /// Returns whether a URL received from a peer would be accepted by [`FromStr`].
     #[must_use]
     pub fn is_well_formed(&self) -> bool {

@@ -11,6 +11,7 @@ mod dht;
 mod discovery;
 mod fleets;
 mod gossip;
+mod leads;
 mod links;
 mod messages;
 mod ports;
@@ -22,6 +23,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use homing_base::fleet::FleetId;
+use homing_base::pointer::PointerKey;
 use homing_base::statement::SignedStatement;
 use homing_base::{
     Certificate, InstanceId, Name, NodeId, Record, RelayRef, Scope, Seq, Service, Wall,
@@ -49,6 +51,7 @@ pub use fleets::{
     FleetView, FleetWrite, Presence, Roster, RosterEntry, TokenRelays,
 };
 pub use gossip::{GossipSettings, GossipStats, GossipView};
+pub use leads::LeadCommand;
 pub use links::{DialError, DialTarget, Door, EndpointFacts, LinkUp};
 pub use messages::{
     Addressee, Draft, Envelope, FileOffer, FileSource, InboxId, Incoming, MessageCommand,
@@ -211,6 +214,13 @@ pub enum Output {
     Ports(PortRequest),
     /// Replaces the relays that the transport may use for each fleet, in order of preference.
     FleetRelays(Vec<Vec<RelayRef>>),
+    /// Asks for a peer's pointer. One that is found comes back as [`LeadCommand::Pointer`].
+    FetchPointer {
+        /// The peer that is being dialled.
+        peer: NodeId,
+        /// The key that its record names.
+        key: PointerKey,
+    },
     /// Says that [`Command::Replicas`] may give another answer than before.
     ReplicasChanged,
     /// A grant, policy or membership has changed, so the permits of open streams may differ now.
@@ -370,6 +380,8 @@ pub struct Settings {
     pub references: ReferenceSettings,
     /// Whether to try port prediction with trusted peers when hole punching fails.
     pub port_prediction: bool,
+    /// The relays that have no node, so that their users need pointers. This does not put them in use.
+    pub public_relays: Vec<RelayRef>,
 }
 
 /// A peer to join through.

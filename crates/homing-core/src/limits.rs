@@ -137,6 +137,8 @@ pub const MAIN_DIAL_BY_CALLER: Duration = Duration::from_secs(10);
 pub const TRUSTED_CONNECTED_MAX: usize = 256;
 /// Peers to join through, relays included.
 pub const SEEDS_MAX: usize = 64;
+/// The unreached peers whose ticket or pointer is kept. A dropped pointer is fetched again.
+pub const LEADS_MAX: usize = 1_024;
 /// How long a peer is dialled to deliver a statement.
 pub const DELIVERY_MAX: Duration = Duration::from_secs(30 * 24 * 3_600);
 /// Initial delay before an unconfirmed statement is resent on a live link; doubles each time.

@@ -39,6 +39,8 @@ pub struct Admin<'a> {
     pub(crate) daemon: Option<&'a dyn Daemon>,
     /// The agent's relays while no daemon is running.
     pub(crate) configured_relays: Vec<RelayRef>,
+    /// The relays that have no node, and so know nothing of a fleet.
+    pub(crate) public_relays: Vec<RelayRef>,
     /// The agent on this machine, which is not away just because its daemon is stopped.
     pub(crate) own_agent: Option<NodeId>,
     /// Whether it may contact the fleets' relays.
@@ -55,6 +57,7 @@ impl<'a> Admin<'a> {
             keyring,
             daemon,
             configured_relays: Vec::new(),
+            public_relays: Vec::new(),
             own_agent: None,
             is_online: false,
             hearings: Mutex::default(),
@@ -73,6 +76,20 @@ impl<'a> Admin<'a> {
     #[must_use]
     pub fn with_relays(self, configured_relays: Vec<RelayRef>) -> Self {
         Self { configured_relays, ..self }
+    }
+
+    /// Names the relays that `--relay public` stands for.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_public_relays(self, public_relays: Vec<RelayRef>) -> Self {
+        Self { public_relays, ..self }
+    }
+
+    /// Returns whether one of these relays has a node, which a public one has not.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_node(&self, relays: &[RelayRef]) -> bool {
+        relays.iter().any(|relay| !relay.is_among(&self.public_relays))
     }
 
     /// Names the agent on this machine.
@@ -137,7 +154,7 @@ impl<'a> Admin<'a> {
                 .hint(format!("give it one first: {HOMING} up --relay URL")));
         }
         let trusted = if trusts_relays { &relays[..] } else { &[] };
-        let confirmers = Self::confirmers(&ledger, trusted).await?;
+        let confirmers = self.confirmers(&ledger, trusted).await?;
         self.keyring.add(&key, &ledger)?;
         keyring::write(&self.keyring.file(name, POLICY), text)?;
         let token = join.then(|| self.invite_creator(&mut ledger)).transpose()?;

@@ -53,6 +53,7 @@ impl Admin<'_> {
             if relays.is_empty() {
                 relays.clone_from(&self.configured_relays);
             }
+            relays.retain(|relay| !relay.is_among(&self.public_relays));
             for relay in relays {
                 let opened = Desk::open(relay.clone(), ledger, key.clone());
                 asking.push(async move { opened.await.map_err(|silence| (relay, silence)) });

@@ -87,25 +87,36 @@ impl Admin<'_> {
         if relays.is_empty() {
             relays = self.relays_of(&ledger).await?;
         }
-        // With a relay, members need not know or stay connected to this agent.
-        if relays.is_empty() && tickets.is_empty() {
+        // With a relay's node, members need not know or stay connected to this agent.
+        if !self.has_node(&relays) && tickets.is_empty() {
             tickets.extend(agent.and_then(|agent| agent.ticket));
+        }
+        let is_public = !relays.is_empty() && !self.has_node(&relays);
+        if is_public && tickets.is_empty() {
+            return Err(ApiError::new(Code::Usage, "the token would lead to no member")
+                .why("on public relays, new members join through a running one")
+                .hint(format!("start this agent first: {HOMING} up; or add --peer TICKET")));
         }
         if relays.len() > RELAYS_MAX || tickets.len() > TOKEN_PEERS_MAX {
             let message =
                 format!("a token holds at most {RELAYS_MAX} relays and {TOKEN_PEERS_MAX} peers");
             return Err(ApiError::new(Code::Usage, message));
         }
-        let peers = tickets.iter().map(|text| ticket(text)).collect::<Result<Vec<_>, _>>()?;
+        let mut peers = tickets.iter().map(|text| ticket(text)).collect::<Result<Vec<_>, _>>()?;
+        if is_public && request.peers.is_empty() {
+            // This agent's pointer finds it, long after its addresses have gone to others.
+            peers[0].direct.clear();
+        }
         let described = view::invitation(&ledger, &invitation);
         // Members on a relay that is not listed would be cut off from the others. A request does not
         // change a pin, because a script may pass an old one.
         let (mut new, listed) = (request.relays.clone(), ledger.relays());
         new.retain(|relay| !listed.iter().any(|other| other.is_same_relay(relay)));
         let added_relays = if new.is_empty() { new } else { self.additions(&ledger, &new).await? };
+        let displaced = self.displaced(&ledger, &added_relays);
         let notice = self.keyring.edit(&mut ledger, |signer| {
             if !added_relays.is_empty() {
-                signer.sign(|ledger| ledger.relay_change(&added_relays, &[]))?;
+                signer.sign(|ledger| ledger.relay_change(&added_relays, &displaced))?;
             }
             signer.announce_tags(&invitation.tags)?;
             signer.invite(invitation)
@@ -113,10 +124,25 @@ impl Admin<'_> {
         let invalid = |error| problem::of_signing(ledger.name(), &error);
         let mut token = Token::for_invitation(&ledger, secret, &notice).map_err(invalid)?;
         (token.relays, token.peers) = (relays, peers);
-        let token = token.to_string();
         self.publish(&ledger).await?;
+        if is_public && request.peers.is_empty() {
+            // The token leads to this agent, which has the ledger.
+            token.shorten();
+        }
+        let token = self.text_of(token);
         let invited = Invited { schema: Schema::new(), token, invitation: described };
         Ok(FullInvited { invited, lasting: period.lasting, added_relays })
+    }
+
+    /// Writes a token whose invitation has just been published. A relay that has missed that may not
+    /// know the fleet, and then learns its policy and delegates from the first member's token.
+    fn text_of(&self, mut token: Token) -> String {
+        let receipts = &self.delivery.lock().receipts;
+        let is_informed = |relay| receipts.iter().any(|it| it.relay.is_same_relay(relay));
+        if !token.relays.is_empty() && token.relays.iter().all(is_informed) {
+            token.shorten();
+        }
+        token.to_string()
     }
 
     /// A token for the same tags as an earlier one is usually meant for the hosts that have that one.
@@ -174,12 +200,13 @@ impl Admin<'_> {
             new.peers = old.peers;
             new
         };
+        let change = FleetChange { changed, ..self.publish(&ledger).await? };
         Ok(ExtendedInvitation {
             schema: Schema::new(),
             invitation: view::invitation(&ledger, &invitation),
             lasting: invitation.is_lasting(),
-            token: named.token.map(|old| refresh(old).to_string()),
-            change: FleetChange { changed, ..self.publish(&ledger).await? },
+            token: named.token.map(|old| self.text_of(refresh(old))),
+            change,
         })
     }
 

@@ -28,7 +28,8 @@ impl Admin<'_> {
         })
     }
 
-    /// Adds a relay to the list, or replaces the one with the same host and port.
+    /// Adds a relay to the list, or replaces the one with the same host and port. A relay of the
+    /// fleet's own replaces the public ones.
     ///
     /// It fails with `relay_unavailable` if the relay does not answer, unless `no_check` is set.
     #[boxed]
@@ -39,14 +40,31 @@ impl Admin<'_> {
         let changed = !ledger.relays().contains(relay);
         if changed {
             let added = self.additions(&ledger, std::slice::from_ref(relay)).await?;
-            if !request.no_check {
+            if !request.no_check && !relay.is_among(&self.public_relays) {
                 check(relay).await?;
             }
-            self.keyring.sign(&mut ledger, |ledger| ledger.relay_change(&added, &[]))?;
+            let removed = self.displaced(&ledger, &added);
+            self.keyring.sign(&mut ledger, |ledger| ledger.relay_change(&added, &removed))?;
             // The new relay has not been asked yet.
             self.hearings.lock().remove(&ledger.id());
         }
         Ok(FleetChange { changed, ..self.publish(&ledger).await? })
+    }
+
+    /// Returns the public relays that leave the list when `added` join it. Members use only two
+    /// relays, so some would otherwise never connect to the new one.
+    pub(crate) fn displaced(&self, ledger: &Ledger, added: &[RelayRef]) -> Vec<RelayRef> {
+        let mut public = ledger.relays();
+        public.retain(|relay| relay.is_among(&self.public_relays) && self.has_node(added));
+        if !public.is_empty() {
+            self.delivery.lock().notes.push(
+                "the fleet leaves the public relays. An agent that was started with --relay public \
+                 also stays on them, where absent members and earlier tokens find it; to end that, \
+                 on its machine: homing restart --relay URL"
+                    .to_owned(),
+            );
+        }
+        public
     }
 
     /// Removes a relay from the list, unless it is the last one, or the last one that works.
@@ -124,10 +142,13 @@ impl Admin<'_> {
         if !listed.is_empty() {
             return Ok(listed);
         }
-        let own = match self.relay_links().await? {
+        let mut own: Vec<RelayRef> = match self.relay_links().await? {
             Some(links) => links.into_iter().map(|link| link.relay).collect(),
             None => self.configured_relays.clone(),
         };
+        if self.has_node(&own) {
+            own.retain(|relay| !relay.is_among(&self.public_relays));
+        }
         Ok(own.into_iter().take(RELAYS_MAX).collect())
     }
 
@@ -147,6 +168,15 @@ impl Admin<'_> {
         for relay in new {
             all.retain(|other| !other.is_same_relay(relay));
             all.push(relay.clone());
+        }
+        if self.has_node(&all) {
+            if new.iter().any(|relay| relay.is_among(&self.public_relays)) {
+                let message = "a fleet with a relay of its own cannot list a public one";
+                return Err(ApiError::new(Code::Usage, message)
+                    .why("members there would not hear from the others")
+                    .hint("use the URL that `homing relay serve` prints"));
+            }
+            all.retain(|relay| !relay.is_among(&self.public_relays));
         }
         if all.len() > FLEET_RELAYS_MAX {
             let message = format!("a fleet has at most {FLEET_RELAYS_MAX} relays");

@@ -31,7 +31,7 @@ impl Admin<'_> {
             return Err(ApiError::new(Code::NotFound, message)
                 .hint(format!("add it first: {HOMING} fleet relay add URL")));
         }
-        let keys = Self::confirmers(&ledger, &relays).await?;
+        let keys = self.confirmers(&ledger, &relays).await?;
         let changed = keys.iter().any(|(key, _)| !ledger.is_trusted_relay(key));
         self.keyring.edit(&mut ledger, |signer| signer.trust_relays(keys, &[]))?;
         Ok((FleetChange { changed, ..self.publish(&ledger).await? }, relays))
@@ -39,6 +39,7 @@ impl Admin<'_> {
 
     /// Asks relays for their keys, and returns one for each, with its name as a delegate.
     pub(crate) async fn confirmers(
+        &self,
         ledger: &Ledger,
         relays: &[RelayRef],
     ) -> Result<Vec<(PublicKey, Name)>, ApiError> {
@@ -50,6 +51,11 @@ impl Admin<'_> {
                     format!("relay {} cannot look after the fleet", relay.authority()),
                 )
             };
+            if relay.is_among(&self.public_relays) {
+                return Err(refusal(Code::Usage)
+                    .why("a public relay only forwards packets")
+                    .hint(format!("move to a relay of your own: {HOMING} fleet relay add URL")));
+            }
             if !relay.url.starts_with("https:") && !relay.is_loopback() {
                 return Err(refusal(Code::Usage)
                 .why(

@@ -7,6 +7,7 @@
 //! key-backed-up   the fingerprints of the keys in the last backup
 //! config.toml     settings
 //! up.toml         flags saved by `homing up`
+//! public-notice   what the user has been told about the public relays
 //! proxy.json      proxy and certificate variables saved by `homing up`
 //! missing.json    what the agent offered on its previous host and lacks here
 //! daemon.json     the settings of the latest start, to return to if a restart fails

@@ -83,6 +83,7 @@ pub(crate) struct Driver {
     verifier: Arc<Verifier>,
     audit: Arc<AuditLog>,
     keepers: Arc<Exchange>,
+    pointers: Arc<homing_discovery::pointers::Pointers>,
     pub(crate) relay: Option<Arc<RelayRole>>,
     pub(crate) monitoring: Arc<Monitoring>,
     /// Whether the settings name a relay.
@@ -124,6 +125,7 @@ impl Driver {
             verifier: node.attester.verifier.clone(),
             audit,
             keepers: node.history.exchange.clone(),
+            pointers: node.pointers.clone(),
             relay: node.relay.clone(),
             monitoring: node.monitoring.clone(),
             has_configured_relay: !node.config.relays.is_empty(),
@@ -367,6 +369,7 @@ impl Driver {
                 self.health.set("no_relay", !has_relay, String::new);
                 self.transport.set_fleet_relays(relays);
             }
+            Output::FetchPointer { peer, key } => self.pointers.request(peer, key),
             Output::ReplicasChanged => self.replicas_changed.send_replace(()),
             Output::PermitsChanged { peer } => {
                 self.streams.refresh_permits(self.clock.now(), &self.agent, peer)
@@ -528,6 +531,9 @@ impl Driver {
 
     /// Tells users and programs of an event, once what it reports is saved.
     fn announce(&self, event: &Event) {
+        if matches!(event, Event::Published { .. } | Event::Superseded { .. }) {
+            self.pointers.on_record();
+        }
         if let Event::Message(event) = event {
             self.message_state.on_event(event);
             self.streams.record_message(event, &self.agent, self.clock.now());

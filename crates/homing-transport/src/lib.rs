@@ -139,10 +139,11 @@ impl Transport {
         config: TransportConfig,
         plan: RelayPlan,
     ) -> Result<(Self, mpsc::Receiver<TransportEvent>), TransportError> {
-        let RelayPlan { fleet_passes, fleet_relays, own } = plan;
+        let RelayPlan { fleet_passes, fleet_relays, own, public } = plan;
         let (events, receiver) = mpsc::channel(limits::EVENTS_MAX);
         let mut book = RelayBook::new(&config.relays)?;
         (book.proxy, book.own) = (config.proxy.clone(), own);
+        book.public = public;
         let book = Arc::new(book);
         let has_relays = config.relays.iter().chain(fleet_relays.iter().flatten()).next().is_some();
         let keys = DoorKey::generate(&config, has_relays);

@@ -2,7 +2,7 @@
 //! §4.1).
 //!
 //! One socket queries at least two address discovery servers and compares the results. A Homing
-//! relay runs two, on its `quic` port and the next, so one relay is enough.
+//! relay runs two, on its `quic` port and the next, so one relay is enough. A public relay runs one.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -37,7 +37,8 @@ pub(crate) fn servers(book: &RelayBook) -> Vec<(RelayRef, u16)> {
     let secure = book.in_use().into_iter().filter(|r| r.url.starts_with("https://"));
     let both = secure.flat_map(|relay| {
         let first = relay.quic_port.unwrap_or(QUIC_PORT_DEFAULT);
-        [(relay.clone(), first), (relay, first.saturating_add(1))]
+        let ports = if relay.is_among(&book.public) { 1 } else { 2 };
+        [(relay.clone(), first), (relay, first.saturating_add(1))].into_iter().take(ports)
     });
     both.collect()
 }

@@ -45,6 +45,8 @@ pub struct RelayBook {
     /// The proxy for relay connections, if any.
     pub(crate) proxy: Option<Proxy>,
     pub(crate) own: Option<OwnRelay>,
+    /// See [`crate::RelayPlan::public`].
+    pub(crate) public: Vec<RelayRef>,
     table: Mutex<Table>,
 }
 
@@ -82,7 +84,14 @@ impl RelayBook {
             _ => {}
         }
         let (proxy, table) = (None, Mutex::default());
-        let book = Self { configured: configured.to_vec(), roots, proxy, own: None, table };
+        let book = Self {
+            configured: configured.to_vec(),
+            roots,
+            proxy,
+            own: None,
+            public: Vec::new(),
+            table,
+        };
         for relay in configured {
             if !relay.is_well_formed() || book.url(relay).is_none() {
                 return Err(TransportError::Relay { relay: relay.to_string() });

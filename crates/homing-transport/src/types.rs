@@ -47,6 +47,8 @@ pub struct RelayPlan {
     pub fleet_relays: Vec<Vec<RelayRef>>,
     /// The relay that this node serves.
     pub own: Option<OwnRelay>,
+    /// The relays that count as public if they are used: plain iroh relays, run by strangers.
+    pub public: Vec<RelayRef>,
 }
 
 /// A relay that runs in this process.

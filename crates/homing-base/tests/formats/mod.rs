@@ -15,6 +15,7 @@ mod foreign_cose;
 mod foreign_ipns;
 mod identity;
 mod limits;
+mod pointer;
 mod policy;
 mod record;
 mod reference;

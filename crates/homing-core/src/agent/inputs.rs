@@ -161,6 +161,7 @@ impl Agent {
             Command::ResolveReference { key, timeout } => {
                 return self.part::<ReferenceState>().resolve(request, key, timeout);
             }
+            Command::Lead(command) => return self.part::<Dialer>().on_lead(request, command),
             Command::FindHolders(key) => {
                 return self.part::<ReferenceState>().find_holders(request, key);
             }

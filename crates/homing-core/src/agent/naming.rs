@@ -116,6 +116,7 @@ fn knows(state: &State, peer: NodeId) -> bool {
         || state.is_related(peer)
         || state.directory.known.record(peer).is_some()
         || state.connections.last_addresses.contains_key(&peer)
+        || state.dialer.leads.contains_key(&peer)
 }
 
 fn known_ids(state: &State) -> impl Iterator<Item = NodeId> {

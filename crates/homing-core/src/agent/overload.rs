@@ -85,7 +85,7 @@ pub(super) fn awaits_first_seed(state: &State) -> bool {
 /// Returns whether a member has no link to any relay, and so cannot tell who else is in its fleet.
 pub(super) fn is_cut_off(state: &State, fleet: Option<&Name>) -> bool {
     let is_linked = |seed: &Seed| dialer::is_reached(state, Goal::Seed(seed.id));
-    state.has_relay()
+    state.has_relay_node()
         && !state.settings.public
         && state.fleets.has_joined()
         && state.fleets.machine.ids(fleet).next().is_some()

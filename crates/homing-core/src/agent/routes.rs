@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use homing_base::pointer::Pointer;
 use homing_base::{NodeId, Record};
 
 use super::dialer::{Seed, SeedTarget};
@@ -31,7 +32,35 @@ pub(super) fn to_peer(state: &State, peer: NodeId) -> Vec<Route> {
     if admitted && (!has_main || restarted) {
         routes.extend(state.connections.last_addresses.get(&peer).and_then(|all| to_sockets(all)));
     }
+    with_leads(state, peer, routes)
+}
+
+/// Adds the routes that a ticket or a pointer suggests, unless they are among `routes`.
+fn with_leads(state: &State, peer: NodeId, mut routes: Vec<Route>) -> Vec<Route> {
+    let Some(lead) = state.dialer.leads.get(&peer) else { return routes };
+    let record = state.directory.known.valid(state.now, peer);
+    let pointer = lead.pointer.as_ref().filter(|pointer| {
+        !record.is_some_and(|record| {
+            record.instance == pointer.instance
+                && pointer.relays.iter().all(|relay| record.relays.contains(relay))
+        })
+    });
+    for route in pointer.map(to_pointer).into_iter().chain(to_sockets(&lead.direct)) {
+        if !routes.contains(&route) {
+            routes.push(route);
+        }
+    }
     routes
+}
+
+pub(super) fn to_pointer(pointer: &Pointer) -> Route {
+    let target = DialTarget::Endpoint {
+        endpoint: pointer.instance,
+        from: Door::Front,
+        relays: pointer.relays.clone(),
+        direct: Vec::new(),
+    };
+    (target, format!("the instance {:.10} that its pointer names", pointer.instance.to_string()))
 }
 
 /// Returns the route to a record's instance, from the front door if a relay can hide our address.
@@ -82,7 +111,8 @@ pub(super) fn to_seed(state: &State, seed: &Seed) -> Vec<Route> {
         SeedTarget::Hint(PeerHint::Ticket { record, direct }) => {
             let newest = state.directory.known.valid(state.now, record.node_id());
             let route = newest.and_then(|record| to_instance(state, record));
-            route.into_iter().chain(to_sockets(direct)).collect()
+            let routes = route.into_iter().chain(to_sockets(direct)).collect();
+            with_leads(state, record.node_id(), routes)
         }
     }
 }

@@ -63,7 +63,8 @@ pub(super) fn choose(state: &State, fleets: &[RelayCandidates]) -> Choice {
     }
     for fleet in fleets {
         let chosen = for_member(state, fleet);
-        choice.is_moving |= !chosen.iter().any(|relay| is_linked(state, relay));
+        choice.is_moving |=
+            !chosen.is_empty() && !chosen.iter().any(|relay| is_linked(state, relay));
         choice.relays.extend(chosen.into_iter().map(|relay| (relay.clone(), Purpose::Home)));
     }
     choice
@@ -72,8 +73,9 @@ pub(super) fn choose(state: &State, fleets: &[RelayCandidates]) -> Choice {
 fn for_member<'a>(state: &State, fleet: &'a RelayCandidates) -> Vec<&'a RelayRef> {
     let in_use = state.instance.relays();
     let is_in_use = |relay: &&RelayRef| in_use.iter().any(|r| r.is_same_relay(relay));
+    let with_node = fleet.relays.iter().filter(|it| !it.is_among(&state.settings.public_relays));
     // While no relay is connected, as at the start, a dial need not wait for one.
-    let (mut relays, others): (Vec<_>, Vec<_>) = fleet.relays.iter().partition(is_in_use);
+    let (mut relays, others): (Vec<_>, Vec<_>) = with_node.partition(is_in_use);
     let used = relays.len();
     relays.extend(others);
     let count = if fleet.peered {

@@ -111,6 +111,20 @@ impl State {
         !self.settings.relays.is_empty() || !self.dialer.fleet_relays.is_empty()
     }
 
+    /// Returns whether the settings or a fleet name a public relay.
+    pub(crate) fn uses_public_relay(&self) -> bool {
+        self.named_relays().any(|relay| relay.is_among(&self.settings.public_relays))
+    }
+
+    /// Returns whether they name a relay that has a node.
+    pub(crate) fn has_relay_node(&self) -> bool {
+        self.named_relays().any(|relay| !relay.is_among(&self.settings.public_relays))
+    }
+
+    fn named_relays(&self) -> impl Iterator<Item = &homing_base::RelayRef> {
+        self.settings.relays.iter().chain(self.dialer.fleet_relays.iter().flatten())
+    }
+
     /// Returns the number of links beyond which new ones are refused.
     pub(crate) fn links_max(&self) -> usize {
         if self.settings.public { LINKS_PUBLIC_MAX } else { LINKS_MAX }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use homing_base::fleet::{FleetId, Ledger, Membership, TagRef};
+use homing_base::pointer::PointerKey;
 use homing_base::record::CardRef;
 use homing_base::{
     Generation, InstanceId, MessageId, Name, NodeId, Now, PublicKey, Record, Reference, Service,
@@ -29,6 +30,12 @@ use crate::trust::{is_undelivered, request};
 use crate::view::{Counters, KeyView, LinkView, Namesake, PeerView, RequestView, TrustView, Usage};
 
 impl Agent {
+    /// Returns the key of this agent's pointer, if it uses a public relay.
+    #[must_use]
+    pub fn pointer_key(&self) -> Option<PointerKey> {
+        self.state.uses_public_relay().then(|| PointerKey::of(&self.state.key))
+    }
+
     /// Returns this agent's node ID.
     #[must_use]
     pub fn node_id(&self) -> NodeId {

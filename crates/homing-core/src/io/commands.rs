@@ -177,6 +177,8 @@ pub enum Command {
     FindHolders(Holding),
     /// Adds a peer to join through.
     AddPeer(PeerHint),
+    /// Says where a peer may be.
+    Lead(super::LeadCommand),
     /// Replaces the advertised services.
     SetServices(Vec<Service>),
     /// Replaces the advertised services, and what the record says about each.
@@ -268,6 +270,8 @@ pub enum Answer {
     },
     /// The record and how it was found.
     Resolved(Box<Resolution>),
+    /// The other identity that has answered at a pointer, if any.
+    Met(Option<NodeId>),
     /// The peer answered.
     Pinged {
         /// The peer.

@@ -15,6 +15,7 @@ use std::time::Duration;
 use homing_base::cbor::CborError;
 use homing_base::fleet::Membership;
 use homing_base::limits::{DIRECT_ADDRESSES_MAX, RECORD_LIFETIME_MAX, RELAYS_MAX, SERVICES_MAX};
+use homing_base::pointer::PointerKey;
 use homing_base::record::CardRef;
 use homing_base::{
     AgentRecord, Generation, IdentityKey, InstanceId, Mono, Now, Record, RecordError, Seq, Service,
@@ -53,6 +54,9 @@ pub(crate) struct OwnRecord {
     pub protocols: ServiceProtocols,
     /// The protocols at the time of the current record.
     published_protocols: ServiceProtocols,
+    /// Whether the next record names the pointer key, and whether the current one does.
+    pub has_pointer: bool,
+    had_pointer: bool,
     pub card: Option<CardRef>,
     /// The digest of this instance's published evidence.
     pub attestation: Option<[u8; 32]>,
@@ -108,6 +112,8 @@ impl OwnRecord {
             published_protocols: ServiceProtocols::new(),
             card: stored.filter(|r| r.generation() >= key.epoch()).and_then(|r| r.card.clone()),
             attestation: None,
+            has_pointer: false,
+            had_pointer: false,
             started: now.mono,
             published: None,
             adoptions: 0,
@@ -232,6 +238,7 @@ impl OwnRecord {
             return true;
         }
         self.memberships != self.attached
+            || self.has_pointer != self.had_pointer
             || self.held != self.published_held
             || self.protocols != self.published_protocols
             || self.differs(key, settings, facts)
@@ -290,8 +297,9 @@ impl OwnRecord {
             if self.is_ephemeral() { EPHEMERAL_RECORD_LIFETIME } else { RECORD_LIFETIME_MAX };
         record.expires = now.wall.after(settings.record_lifetime.min(most));
         let lasting = self.services.len().saturating_sub(self.held);
+        let pointer = self.has_pointer.then(|| PointerKey::of(key));
         loop {
-            match record.clone().sign_with_protocols(key, lasting, &self.protocols) {
+            match record.clone().sign_with_pointer(key, lasting, &self.protocols, pointer) {
                 Err(RecordError::Encoding(CborError::TooLong { .. })) if shrink(&mut record) => {}
                 Err(e) => return Err(e),
                 Ok(record) => {
@@ -317,6 +325,7 @@ impl OwnRecord {
         self.wanted = Some(signed.content);
         self.attached.clone_from(&self.memberships);
         self.published_held = self.held;
+        self.had_pointer = self.has_pointer;
         self.published_protocols.clone_from(&self.protocols);
         self.is_short_lived = self.is_ephemeral();
         self.published = Some(now.mono);

@@ -42,6 +42,7 @@ fn settings() -> Settings {
         gossip: None,
         references: Default::default(),
         port_prediction: false,
+        public_relays: Vec::new(),
         token_relays: Default::default(),
         own_relay: None,
     }

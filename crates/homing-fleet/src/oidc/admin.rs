@@ -105,10 +105,10 @@ impl Admin<'_> {
         let mut ledger = self.ledger(fleet).await?;
         self.hear(&mut ledger).await?;
         let unlisted = self.additions(&ledger, &[]).await?;
-        if unlisted.is_empty() && ledger.relays().is_empty() {
+        if !self.has_node(&unlisted) && !self.has_node(&ledger.relays()) {
             return Err(ApiError::new(
                 Code::Usage,
-                format!("fleet {} has no relay", ledger.name()),
+                format!("fleet {} has no relay of its own", ledger.name()),
             )
             .why("workloads reach the fleet's signers through a relay")
             .hint(format!("{HOMING} fleet relay add URL")));

@@ -40,7 +40,7 @@ keys! {
     "name" Text "" "the agent's name, a DNS label such as my-agent";
     "identity" Text "" "path of the key file; unset: identity.json in the home directory";
     "listen" Text "" "Address for QUIC (UDP) and lanes (TCP), such as 0.0.0.0:41641; unset: any free port";
-    "relays" List "" "relay URLs printed by `homing relay serve`";
+    "relays" List "" "relay URLs printed by `homing relay serve`, or `public`";
     "peers" List "" "peers to join through: tickets or ADDRESS@HOST:PORT";
     "ephemeral" Bool "false" "join fleets as a member that disappears from lists soon after it stops";
     "publish_addresses" Bool "false" "include direct IP addresses in the public record";
@@ -56,6 +56,11 @@ keys! {
     "drain.grace" Text "25s" "how long running requests may take to finish when the agent stops, 0s to 10m";
     "join.wait" Text "2m" "how long a start with a join code waits for the fleet to admit the agent";
     "log.level" Text "info" "error, warn, info, debug, trace, or directives";
+    "public.relays" List
+        "https://use1-1.relay.n0.iroh.link/,https://usw1-1.relay.n0.iroh.link/,\
+         https://euc1-1.relay.n0.iroh.link/,https://aps1-1.relay.n0.iroh.link/"
+        "the plain iroh relays that `--relay public` stands for";
+    "public.lookup" Text "https://dns.iroh.link/pkarr" "the pkarr server at which the users of those relays meet";
     "relay.enabled" Bool "false" "relay packets for other agents";
     "relay.listen" Text "[::]:3340" "TCP address of the relay";
     "relay.quic_port" Number "7842" "first of two UDP ports for QUIC address discovery; 0: any free pair";

@@ -33,7 +33,7 @@ impl Layers {
         Ok(Config {
             name: self.maybe("name", spelling::name)?,
             listen: self.optional("listen")?,
-            relays: self.list("relays", parsed)?,
+            relays: self.relays()?,
             peers: self.list("peers", peer_hint)?,
             publish_addresses: self.bool("publish_addresses"),
             services: self.list("services", parsed)?,

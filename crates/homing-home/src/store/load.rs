@@ -16,7 +16,7 @@ use super::{fleets, messages, references, schema, witness};
 /// Rows loaded before the agent starts: the whole table of a node that is not public.
 pub const STARTUP_ROWS_MAX: usize = homing_core::gossip::limits::ENTRIES_PRIVATE_MAX;
 
-/// Loads everything except unreadable rows and expired peer records that have no certificate.
+/// Loads everything except unreadable rows and peer records that are of no further use.
 pub(super) fn contents(
     connection: &Connection,
     owner: NodeId,
@@ -28,9 +28,7 @@ pub(super) fn contents(
     for record in rows(connection, "SELECT record FROM agents", &mut damaged, record_of)? {
         match record.node_id() == owner {
             true => stored.own_record = Some(record),
-            false if record.expires > now.wall || record.certificate().is_some() => {
-                stored.records.push(record)
-            }
+            false if is_useful(&record, now) => stored.records.push(record),
             false => {}
         }
     }
@@ -62,6 +60,11 @@ pub(super) fn contents(
     contents.last_port = schema::meta(connection, "last_port")?.and_then(|p| p.parse().ok());
     contents.damaged_rows = damaged;
     Ok(contents)
+}
+
+/// An expired record can still prove a working key, or name the pointer that finds its agent.
+fn is_useful(record: &Record, now: Now) -> bool {
+    record.expires > now.wall || record.certificate().is_some() || record.pointer_key().is_some()
 }
 
 pub(super) fn record_of(row: &Row<'_>) -> Option<Record> {

@@ -53,7 +53,8 @@ impl Node {
     /// Returns the operations that sign with the fleet keys in this node's home.
     #[must_use]
     pub fn fleet_admin(&self) -> Admin<'_> {
-        Admin::new(Keyring::of(self.home()), Some(self)).online()
+        let public = self.shared.pointers.servers.relays.clone();
+        Admin::new(Keyring::of(self.home()), Some(self)).with_public_relays(public).online()
     }
 
     /// Lists the fleets that this agent has joined or administers.

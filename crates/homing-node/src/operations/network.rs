@@ -109,8 +109,9 @@ impl Node {
     /// Returns whether this agent depends on relays and has a link to none of their nodes. A
     /// relay's connection can be up and yet carry nothing.
     pub(super) fn lacks_relay_link(&self, peers: &[PeerView]) -> bool {
+        let public = &self.shared.pointers.servers.relays;
         self.shared.relay.is_none()
-            && !self.shared.transport.relays().is_empty()
+            && self.shared.transport.relays().iter().any(|it| !it.relay.is_among(public))
             && !peers.iter().any(|peer| peer.relay.is_some() && !peer.links.is_empty())
     }
 }

@@ -26,11 +26,13 @@ use crate::node::Node;
 
 /// How long an answer waits for the peer's confirmation, when the peer is connected.
 const DELIVERY_WAIT: Duration = Duration::from_millis(400);
+/// How long it waits for a ticket's peer, whose owner is usually about to approve.
+const FIRST_CONTACT_WAIT: Duration = Duration::from_secs(3);
 const DELIVERY_POLL: Duration = Duration::from_millis(20);
 const TRUST_POLL: Duration = Duration::from_millis(100);
 
 impl Node {
-    /// Grants trust to a peer and requests it in return.
+    /// Grants trust to a peer and requests it in return. The peer may be a ticket or a code.
     ///
     /// # Errors
     /// `not_found`, `ambiguous_name`, `usage`.
@@ -47,11 +49,30 @@ impl Node {
         request: FullHandshake,
     ) -> Result<FullTrustChange, ApiError> {
         let HandshakeRequest { peer, reason, services, lifetime_s } = request.handshake;
+        let contact = self.first_contact(&peer).await?;
+        let peer = contact.map_or(peer, |id| id.to_string());
         let lifetime = lifetime_s.map(Duration::from_secs).or(self.shared.config.trust.lifetime);
         let services = with_limited(services, request.limits.as_deref());
         let command = Command::Handshake { peer: peer_ref(&peer)?, reason, services, lifetime };
         let command = limited_to(request.limits.as_deref(), command);
-        self.trust_command(&peer, beyond_policy_if(request.beyond_policy, command)).await
+        let command = beyond_policy_if(request.beyond_policy, command);
+        let is_public = self.query(Agent::pointer_key).await?.is_some();
+        let mut change = match self.trust_command(&peer, command).await {
+            Err(error) if is_public && error.code == Code::NotFound => Err(error.hint(format!(
+                "a public relay knows no names, so use its code: {HOMING} handshake CODE; on that \
+                 peer, `homing info --code` prints it"
+            ))),
+            other => other,
+        }?;
+        if let Some(peer) = contact.filter(|_| !change.delivered) {
+            let deadline = self.now().mono.after(FIRST_CONTACT_WAIT);
+            while !change.delivered && self.now().mono < deadline {
+                tokio::time::sleep(TRUST_POLL).await;
+                change.rest.delivered = self.delivered(peer).await?;
+            }
+            change.rest.peer = self.summary(peer).await?;
+        }
+        Ok(change)
     }
 
     /// Approves a request.

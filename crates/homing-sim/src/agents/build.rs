@@ -236,6 +236,7 @@ impl Mesh {
             gossip: self.options.gossip,
             references: ReferenceSettings::default(),
             port_prediction: false,
+            public_relays: Vec::new(),
             token_relays: Default::default(),
             own_relay: identity.serves.map(|relay| self.relays[relay.0].reference.clone()),
         }

@@ -236,7 +236,10 @@ impl<'a> Connector<'a> {
 
     fn pass(&self) -> Option<String> {
         let Connection { relays, switch, uplink, .. } = self.task;
-        relays.passes.extend(&uplink.relay, switch.key.pass.as_deref())
+        // A pass names the identity, which a public relay need not learn.
+        let pass =
+            switch.key.pass.as_deref().filter(|_| !uplink.relay.is_among(&relays.book.public));
+        relays.passes.extend(&uplink.relay, pass)
     }
 
     /// Returns whether a denial names a fleet for which there is another proof than the one `used`.

@@ -143,7 +143,10 @@ impl Relays {
     /// Chooses the relays to use, after their list or the state of one has changed.
     fn review(&self) {
         let fleets = self.fleets.lock();
-        let in_use = choice::in_use(self.book.configured(), &fleets, |r| self.error(r).is_some());
+        let mut in_use =
+            choice::in_use(self.book.configured(), &fleets, |r| self.error(r).is_some());
+        // A record holds few relays, and the public ones must not crowd out the user's own.
+        in_use.sort_by_key(|relay| relay.is_among(&self.book.public));
         for switch in &self.switches {
             switch.keep(&in_use);
         }
@@ -216,7 +219,12 @@ impl Relays {
 
     /// Notes the relays at which an endpoint that `from` is about to dial can be found.
     pub(crate) fn expect(&self, from: Door, endpoint: EndpointId, relays: &[RelayRef]) {
-        let relays = relays.iter().map(|relay| self.book.as_configured(relay)).collect();
+        // A peer's record must not lead to the public relays unless this node has chosen them.
+        let is_public = |relay: &RelayRef| relay.is_among(&self.book.public);
+        let is_allowed =
+            |relay: &&RelayRef| !is_public(relay) || self.book.in_use().iter().any(is_public);
+        let relays =
+            relays.iter().filter(is_allowed).map(|it| self.book.as_configured(it)).collect();
         self.switch(from).expect(endpoint, relays);
     }
 

@@ -56,6 +56,9 @@ pub(crate) async fn run(session: &Session, args: FleetArgs) -> Outcome {
     }
     let daemon = daemon.filter(|_| !is_offline);
     let mut admin = Admin::new(keyring, daemon.map(|client| client as &dyn Daemon));
+    if let Some(public) = super::public::servers(session, daemon).await {
+        admin = admin.with_public_relays(public.relays);
+    }
     if daemon.is_none() {
         let own = homing_node::identity_file::load(&session.home.identity()).ok();
         admin = admin.with_relays(relays.unwrap_or_default());

@@ -14,7 +14,7 @@ use homing_node::identity_file;
 use serde::Serialize;
 
 use super::attest::view::{self, WithAttestation};
-use super::{OK, Outcome};
+use super::{OK, Outcome, public};
 use crate::render::{certificate_fields, fields, health_item, words};
 use crate::session::Session;
 
@@ -22,9 +22,12 @@ use crate::session::Session;
 #[derive(Debug, Args)]
 #[command(after_help = help_text!("info"))]
 pub(crate) struct InfoArgs {
-    /// Print only the ticket that other agents pass to --peer
+    /// Print only the ticket that other agents pass to `handshake` or --peer
     #[arg(long)]
     ticket: bool,
+    /// Print only the short code that other agents on the public relays pass to `handshake`
+    #[arg(long, conflicts_with = "ticket")]
+    code: bool,
 }
 
 #[derive(Serialize)]
@@ -33,14 +36,18 @@ struct FullInfo<'a> {
     info: &'a Info,
     #[serde(skip_serializing_if = "Option::is_none")]
     certificate: Option<KeyCertificate>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    code: Option<String>,
 }
 
 pub(crate) async fn run(session: &Session, args: &InfoArgs) -> Outcome {
     let info = session.client()?.info().await?;
-    if args.ticket {
+    let code = public::code(&info);
+    if args.ticket || args.code {
         let ticket = info.ticket.as_deref().ok_or_else(no_ticket)?;
+        let text = if args.code { code.as_deref().ok_or_else(no_code)? } else { ticket };
         if !session.out.format.is_json() {
-            crate::output::print(&format!("{ticket}\n"));
+            crate::output::print(&format!("{text}\n"));
             return Ok(OK);
         }
     }
@@ -51,7 +58,7 @@ pub(crate) async fn run(session: &Session, args: &InfoArgs) -> Outcome {
     let key = certificate_fields(certificate.as_ref());
     let text = || fields(&[details(&info), key, evidence.collect()].concat()) + &health(&info);
     let all = WithAttestation {
-        output: FullInfo { info: &info, certificate },
+        output: FullInfo { info: &info, certificate, code },
         attestation: own.as_ref(),
     };
     session.finish(&all, || vec![info.node_id.to_string()], text)
@@ -70,6 +77,12 @@ pub(super) fn expect_key_in_force(info: &Info) -> Result<(), ApiError> {
             .hint(&item.text));
     }
     Ok(())
+}
+
+fn no_code() -> ApiError {
+    ApiError::new(Code::NotFound, "this agent has no code")
+        .why("only an agent on the public relays has one")
+        .hint(format!("{HOMING} info --ticket; or: {HOMING} restart --relay public"))
 }
 
 fn no_ticket() -> ApiError {
@@ -103,6 +116,7 @@ fn details(info: &Info) -> Vec<(&'static str, String)> {
         ("reachable", reachable(info)),
         ("key", format!("{} ({care})", tilde(&info.identity_file))),
     ];
+    pairs.extend(public::code(info).map(|code| ("code", code)));
     if let Some(dht) = &info.dht {
         pairs.push(("DHT", self::dht(dht)));
     }

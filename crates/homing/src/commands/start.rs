@@ -12,7 +12,8 @@ use homing_api::fleets::Fleet;
 use homing_api::hint::shell_quote;
 use homing_api::peers::PathKind;
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::{Name, RelayRef};
+use homing_base::Name;
+use homing_home::config::RelayChoice;
 use homing_node::config::keys::Key;
 use homing_node::config::{ConfigError, SavedFlags};
 use homing_node::spelling;
@@ -23,7 +24,7 @@ use super::join_flags::{self, JoinFlags};
 use super::launch::running;
 use super::owners::OwnerFlags;
 use super::service::lifecycle;
-use super::{OK, Outcome, config, info};
+use super::{OK, Outcome, config, info, public};
 use crate::output;
 use crate::session::{Session, api_error};
 
@@ -40,9 +41,9 @@ pub(crate) struct StartArgs {
     /// The agent's name: up to 63 letters, digits and hyphens. A host name is lowercased and its domain is dropped
     #[arg(long, value_name = "NAME", value_parser = spelling::hostname)]
     pub(crate) hostname: Option<Name>,
-    /// Relay URL printed by `homing relay serve`; may be repeated
+    /// Relay URL printed by `homing relay serve`, or `public` to try Homing out on iroh's servers; may be repeated
     #[arg(long, value_name = "URL")]
-    pub(crate) relay: Vec<RelayRef>,
+    pub(crate) relay: Vec<RelayChoice>,
     /// A peer to join through: TICKET, ADDRESS@HOST:PORT, NODEID@HOST:PORT or HOST:PORT; may be repeated
     #[arg(long, value_name = "PEER")]
     pub(crate) peer: Vec<String>,
@@ -123,6 +124,8 @@ struct Started<'a> {
     state: &'a DaemonState,
     #[serde(skip_serializing_if = "Option::is_none")]
     fleet: Option<&'a Fleet>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    code: Option<String>,
 }
 
 impl StartArgs {
@@ -294,9 +297,11 @@ async fn report(session: &Session, fleet: Option<Fleet>, changed: bool) -> Outco
     let joined =
         fleet.as_ref().map(|fleet| join_flags::summary(session, fleet)).unwrap_or_default();
     let text = format!("{head}{}{joined}", info::block(&info));
+    let code = public::code(&info);
+    public::announce(session, &info).await;
     let state = DaemonState::new(Some(info), Some(changed));
     let names = || state.info.iter().map(|i| i.node_id.to_string()).collect();
-    session.out.result(&Started { state: &state, fleet: fleet.as_ref() }, names, || text);
+    session.out.result(&Started { state: &state, fleet: fleet.as_ref(), code }, names, || text);
     config::warn_about_saved_flags(session)?;
     for item in state.info.iter().flat_map(|info| &info.health) {
         let notable = item.severity != Severity::Info
@@ -369,8 +374,14 @@ fn differences(args: &StartArgs, info: &Info) -> Vec<String> {
         list.push(format!("its name is {now}, not {name}"));
     }
     for relay in &args.relay {
-        if !info.relays.iter().any(|l| l.relay == *relay) {
-            list.push(format!("it does not use relay {}", relay.authority()));
+        match relay {
+            RelayChoice::Url(relay) if !info.relays.iter().any(|l| l.relay == *relay) => {
+                list.push(format!("it does not use relay {}", relay.authority()));
+            }
+            RelayChoice::Public if public::code(info).is_none() => {
+                list.push("it does not use the public relays".to_owned());
+            }
+            _ => {}
         }
     }
     list
@@ -437,7 +448,9 @@ async fn wait_until_online(session: &Session) -> Result<Info, ApiError> {
     let deadline = Instant::now() + session.timeout.unwrap_or(ONLINE_TIMEOUT).min(ONLINE_TIMEOUT);
     loop {
         let info = session.client()?.info().await?;
-        let reachable = info.online && (info.relays.is_empty() || has_link(session).await?);
+        // A public relay has no node to link to.
+        let needs_link = !info.relays.is_empty() && public::code(&info).is_none();
+        let reachable = info.online && (!needs_link || has_link(session).await?);
         if reachable || info::expect_key_in_force(&info).is_err() || Instant::now() >= deadline {
             // The first neighbour may have revealed what is missing after a move.
             return session.client()?.info().await;

@@ -37,7 +37,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 #[derive(Debug, Args)]
 #[command(after_help = help_text!("handshake"))]
 pub(crate) struct HandshakeArgs {
-    /// Name, address or node ID
+    /// Name, address or node ID, or the ticket or code that `homing info` prints on the peer
     peer: String,
     /// A reason to show to the peer's owner
     #[arg(long, value_name = "TEXT")]
@@ -139,7 +139,8 @@ pub(crate) async fn run(session: &Session, command: TrustCommand) -> Outcome {
 }
 
 pub(crate) async fn handshake(session: &Session, args: &HandshakeArgs) -> Outcome {
-    let before = session.client()?.trust_show(&args.peer).await.ok().map(|shown| shown.entry);
+    // Only the answer tells who is behind a ticket or a code.
+    let entries = session.client()?.trust_list().await?.entries;
     let (services, limits) = args.limits.granted(&args.allow)?;
     let allow = args.limits.with_services(&args.allow);
     let request = HandshakeRequest {
@@ -153,6 +154,7 @@ pub(crate) async fn handshake(session: &Session, args: &HandshakeArgs) -> Outcom
     let mut change = session.client()?.full_handshake(&request).await?;
     let (name, id) = (change.peer.label(), change.peer.node_id.to_string());
     let shown = session.client()?.full_trust_show(&id).await?;
+    let before = entries.into_iter().find(|entry| entry.peer.node_id == change.peer.node_id);
     let ours_before = before.as_ref().and_then(|entry| entry.ours.as_ref());
     let is_new_grant =
         change.changed && shown.entry.ours.as_ref().is_some_and(|s| s.kind == "request");

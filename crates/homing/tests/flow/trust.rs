@@ -106,6 +106,27 @@ fn a_link_that_outlives_trust_does_not_count_as_online() {
 }
 
 #[test]
+fn a_handshake_takes_a_ticket_that_is_folded_and_outdated() {
+    let mut a = Home::new();
+    let mut b = Home::new();
+    a.start(&["--hostname", "planner"]);
+    b.start(&["--hostname", "worker"]);
+    let ticket = b.until_ok(&["info", "--ticket"])["ticket"].as_str().unwrap().to_owned();
+    b.kill();
+    b.start(&["--hostname", "worker"]);
+    assert_eq!(b.failure(&["handshake", &ticket])["code"], "usage");
+    for damaged in [&ticket[..100], "homingcode1abc"] {
+        let error = a.failure(&["handshake", damaged]);
+        assert!(error["hint"].as_str().unwrap().starts_with("copy it again"), "{error}");
+    }
+    a.json(&["handshake", &format!(" {}\r\n> {}\n", &ticket[..70], &ticket[70..])]);
+    pending_request(&b);
+    b.json(&["approve", "planner"]);
+    a.until_ok(PING);
+    assert_eq!(a.json(&["handshake", &ticket])["changed"], false);
+}
+
+#[test]
 fn every_spelling_of_a_peer_is_accepted() {
     let (_relay, url) = relay();
     let (a, b) = (agent("planner", &url), agent("worker", &url));

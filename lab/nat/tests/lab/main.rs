@@ -21,6 +21,7 @@ mod outages;
 mod pairs;
 mod ports;
 mod programs;
+mod public;
 mod random;
 mod references;
 mod relays;
@@ -57,6 +58,7 @@ fn main() -> ExitCode {
         detours::SCENARIOS,
         random::SCENARIOS,
         fleets::SCENARIOS,
+        public::SCENARIOS,
         names::SCENARIOS,
         strangers::SCENARIOS,
         tun::SCENARIOS,

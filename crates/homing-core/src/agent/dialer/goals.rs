@@ -266,6 +266,9 @@ impl Context<'_, Dialer> {
             self.emit(Change::LookUp(LookupKey::NodeId(peer)));
             tried.push("a record lookup at neighbours".to_owned());
         }
+        if self.request_pointer(goal) {
+            tried.push("the lookup server".to_owned());
+        }
         self.with_backoff(goal, |redial, wait| {
             redial.tried.extend(tried);
             redial.on_attempt(now, dials, wait);

@@ -7,6 +7,7 @@
 //! has the seeds and the dials.
 
 mod goals;
+mod leads;
 mod queue;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +24,8 @@ use super::state::{Setup, State};
 use super::{naming, routes, seeds};
 use crate::deadlines::Deadlines;
 use crate::io::{
-    Answer, DialError, DialId, DialTarget, Failure, Output, PeerHint, PeerRef, TrustState,
+    Answer, DialError, DialId, DialTarget, Failure, Output, PeerHint, PeerRef, RequestId,
+    TrustState,
 };
 use crate::limits::{PEERING_REDIAL_MAX, RELAY_BRIEFING, SEEDS_MAX};
 use crate::links::rate::Bucket;
@@ -36,6 +38,9 @@ pub(crate) struct Dialer {
     pub goals: BTreeMap<Goal, Redial>,
     pub seeds: Vec<Seed>,
     next_seed: usize,
+    pub leads: BTreeMap<NodeId, leads::Lead>,
+    /// The commands that wait to learn who answers a dial.
+    meetings: BTreeMap<DialId, RequestId>,
     /// Each fleet's relays, as the transport has last been told.
     pub fleet_relays: Vec<Vec<RelayRef>>,
     /// The relays that were connected at the last look.
@@ -87,7 +92,8 @@ pub(crate) enum SeedTarget {
 impl Dialer {
     pub(super) fn new(setup: &mut Setup<'_>) -> Self {
         let mut dialer = Self::default();
-        for relay in &setup.settings.relays {
+        let public = &setup.settings.public_relays;
+        for relay in setup.settings.relays.iter().filter(|relay| !relay.is_among(public)) {
             dialer.push_seed(SeedTarget::Relay(relay.clone()), Purpose::Configured, None);
         }
         dialer
@@ -223,7 +229,9 @@ impl Part for Context<'_, Dialer> {
             }
             Change::RelayListed(fleet, relay) => {
                 let own = self.settings.own_relay.as_ref();
-                if own.is_none_or(|own| !own.is_same_relay(relay)) {
+                if own.is_none_or(|own| !own.is_same_relay(relay))
+                    && !relay.is_among(&self.settings.public_relays)
+                {
                     self.own().unaware.insert((*fleet, relay.clone()), now.after(RELAY_BRIEFING));
                 }
             }
@@ -240,6 +248,7 @@ impl Part for Context<'_, Dialer> {
                     self.own().set_seed_peer(id, me);
                 }
             }
+            Change::LinkUp { peer, .. } => drop(self.own().leads.remove(peer)),
             Change::LinkDown { peer, was_stable, was_last, .. } => {
                 self.on_link_down(*peer, *was_stable, *was_last)
             }
@@ -302,6 +311,7 @@ impl Context<'_, Dialer> {
         let seeds::Choice { relays: mut wanted, is_moving } = seeds::choose(self, &fleets);
         self.review_briefings();
         wanted.extend(self.dialer.unaware_relays().map(|relay| (relay.clone(), Purpose::Briefing)));
+        wanted.retain(|(relay, _)| !relay.is_among(&self.settings.public_relays));
         let mut kept = BTreeSet::new();
         for (relay, purpose) in wanted {
             let id = self.dialer.seed_at(&relay).map_or(self.dialer.next_seed, |seed| seed.id);
@@ -421,6 +431,7 @@ impl Context<'_, Dialer> {
     }
 
     fn on_dial_failed(&mut self, dial: DialId) {
+        self.end_meeting(dial, None);
         let now = self.now.mono;
         match self.own().end_dial(dial) {
             Some(Goal::Dht(peer)) => self.emit(Change::DhtDialFailed(peer)),
@@ -432,6 +443,7 @@ impl Context<'_, Dialer> {
     }
 
     fn on_dial_succeeded(&mut self, dial: DialId, peer: NodeId) {
+        self.end_meeting(dial, Some(peer));
         let Some(goal) = self.own().end_dial(dial) else { return };
         self.with_goal(goal, |redial| redial.on_connected(dial));
         if let Goal::Seed(id) = goal {
@@ -509,6 +521,7 @@ pub(super) fn is_unroutable(state: &State, peer: NodeId) -> bool {
         && state.dialer.goals.get(&Goal::Peer(peer)).is_none_or(Redial::is_idle)
         && !state.dialer.is_seed(peer)
         && routes::to_peer(state, peer).is_empty()
+        && leads::pointer_key(state, peer).is_none()
         && !state.lookups.resolver.is_in_flight(&LookupKey::NodeId(peer))
         && !is_joining(state)
         && state.instance.own.record().is_some()

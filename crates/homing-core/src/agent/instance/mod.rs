@@ -164,6 +164,7 @@ impl Context<'_, Instance> {
     }
 
     fn publish_if_due(&mut self) {
+        self.own().own.has_pointer = self.uses_public_relay();
         let Some(facts) = facts_to_publish(self) else { return };
         let own = &self.instance.own;
         if own.due(self.now, &self.key, &self.settings, facts)

@@ -16,7 +16,8 @@ pub(super) struct Outage {
 impl Outage {
     /// Returns the state after a look at the links.
     pub(super) fn observe(self, state: &State, is_linked: bool) -> Self {
-        let has_relay = state.has_relay() || state.instance.is_relayed();
+        let has_relay =
+            state.has_relay_node() || (state.instance.is_relayed() && !state.uses_public_relay());
         Self {
             since: (!is_linked).then_some(self.since.unwrap_or(state.now.mono)),
             is_expected: self.is_expected || is_linked || has_relay,

@@ -93,6 +93,7 @@ pub(super) fn settings(n: u8, run: u64) -> Settings {
         gossip: None,
         references: Default::default(),
         port_prediction: false,
+        public_relays: Vec::new(),
         token_relays: Default::default(),
         own_relay: None,
     }
@@ -290,7 +291,10 @@ impl World {
             Output::Heard { .. } | Output::Audit { .. } | Output::AuditLog(_) => {}
             Output::Keeper { .. } => {}
             Output::ReplicasChanged | Output::PermitsChanged { .. } => {}
-            Output::Ports(_) | Output::Attestation(_) | Output::FleetRelays(_) => {}
+            Output::Ports(_)
+            | Output::Attestation(_)
+            | Output::FleetRelays(_)
+            | Output::FetchPointer { .. } => {}
             Output::Reply { request, answer } => {
                 let twice = self.replies.insert(request.0, answer);
                 assert!(twice.is_none(), "a command was answered twice");

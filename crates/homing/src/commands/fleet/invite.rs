@@ -8,7 +8,7 @@ use homing_api::fleet_admin::FullInviteRequest;
 use homing_api::fleets::InviteRequest;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::PublicKey;
-use homing_base::fleet::Token;
+use homing_base::fleet::{Ledger, Token};
 use homing_node::fleet::startup;
 
 use super::args::InviteArgs;
@@ -55,7 +55,10 @@ pub(super) async fn run(context: &Context<'_>, args: InviteArgs) -> Outcome {
     }
     let token = startup::parse_token(&invited.token)?;
     let is_confirming_here = context.daemon.is_some() && context.has_own_keys;
-    if let Some(note) = who_confirms(&token, is_confirming_here).filter(|_| full.lasting) {
+    let ledger = context.admin.ledger(Some(&token.ledger().id().to_string())).await?;
+    if let Some(note) =
+        who_confirms(context, &ledger, &token, is_confirming_here).filter(|_| full.lasting)
+    {
         context.advise(&note);
     }
     report::unheard(context);
@@ -69,8 +72,12 @@ pub(super) async fn run(context: &Context<'_>, args: InviteArgs) -> Outcome {
 }
 
 /// Says who confirms the token's members, unless a relay does.
-fn who_confirms(token: &Token, is_confirming_here: bool) -> Option<String> {
-    let ledger = token.ledger();
+fn who_confirms(
+    context: &Context<'_>,
+    ledger: &Ledger,
+    token: &Token,
+    is_confirming_here: bool,
+) -> Option<String> {
     if ledger.trusted_relays().next().is_some() {
         return None;
     }
@@ -80,10 +87,10 @@ fn who_confirms(token: &Token, is_confirming_here: bool) -> Option<String> {
     if !names.is_empty() {
         return Some(format!("note: {rule}; these delegates can: {}", names.join(", ")));
     }
-    let remedy = if ledger.relays().is_empty() && token.relays.is_empty() {
-        String::new()
-    } else {
+    let remedy = if context.admin.has_node(&[ledger.relays(), token.relays.clone()].concat()) {
         format!(". To let the relay do that: {HOMING} fleet relay trust")
+    } else {
+        String::new()
     };
     Some(if is_confirming_here {
         format!(

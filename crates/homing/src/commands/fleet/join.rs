@@ -27,8 +27,9 @@ pub(super) async fn run(context: &Context<'_>, token: String, ephemeral: bool) -
             .hint(format!("{HOMING} status"))
     })?;
     session.out.result(&fleet, || vec![fleet.id.clone()], || join_flags::summary(session, &fleet));
-    let health = session.client()?.info().await?.health;
-    for item in health.iter().filter(|item| item.code.starts_with("fleet_")) {
+    let info = session.client()?.info().await?;
+    crate::commands::public::announce(session, &info).await;
+    for item in info.health.iter().filter(|item| item.code.starts_with("fleet_")) {
         context.advise(&format!("warning: {}: {}", item.title, item.text));
     }
     Ok(OK)
