@@ -8,7 +8,8 @@ use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
-use super::{CallParams, Entry, structured};
+use super::Entry;
+use super::values::{CallParams, structured};
 use crate::client::session::RawObject;
 use crate::names;
 

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
-use super::{CallParams, fitting, structured};
+use super::values::{CallParams, fitting, structured};
 use crate::client::session::RawObject;
 use crate::limits::{INBOX_WAIT_MAX, RECEIPT_POLL, RECEIPT_WAIT};
 

@@ -8,6 +8,7 @@ mod agents;
 mod http;
 mod messages;
 mod tools;
+mod values;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -23,14 +24,14 @@ use homing_mcp::wire::{
     METHOD_NOT_FOUND, PING, SESSION_VERSIONS, STATELESS_VERSION, UNSUPPORTED_VERSION,
 };
 use parking_lot::Mutex;
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use serde_json::value::RawValue;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use tokio::sync::{Semaphore, watch};
 
+use self::values::{CallParams, members, structured};
 use crate::client::session::{RawObject, program, raw};
-use crate::limits::{QUESTIONS_MAX, REQUESTS_MAX, SHOWN_BYTES_MAX};
+use crate::limits::{QUESTIONS_MAX, REQUESTS_MAX};
 use crate::progress::{self, Reporter};
 
 const TOOLS: &str = include_str!("tools.json");
@@ -54,25 +55,6 @@ pub struct Entry {
 #[derive(Deserialize)]
 struct CallRequest {
     params: CallParams,
-}
-
-#[derive(Deserialize)]
-struct CallParams {
-    name: String,
-    arguments: Option<Box<RawValue>>,
-    #[serde(rename = "_meta")]
-    meta: Option<Map<String, Value>>,
-}
-
-impl CallParams {
-    fn arguments<T: DeserializeOwned>(&self) -> Result<T, ApiError> {
-        serde_json::from_str(self.arguments.as_deref().map_or("{}", RawValue::get)).map_err(
-            |error| {
-                ApiError::new(Code::Usage, format!("the arguments of {} are invalid", self.name))
-                    .why(error.to_string())
-            },
-        )
-    }
 }
 
 impl Entry {
@@ -211,29 +193,4 @@ fn notification(token: &str, progress: &ToolProgress) -> Message {
 
 fn rpc_error(code: i64, message: &str) -> Value {
     json!({ "code": code, "message": message })
-}
-
-fn members(object: &RawValue) -> RawObject {
-    serde_json::from_str(object.get()).unwrap_or_default()
-}
-
-/// Builds a tool's result. Others' text stays within JSON strings, so it cannot forge its label.
-fn structured(value: &impl Serialize, is_error: bool) -> RawObject {
-    let value = raw(value);
-    RawObject::from([
-        ("content".to_owned(), raw(&json!([{ "type": "text", "text": value.get() }]))),
-        ("structuredContent".to_owned(), value),
-        ("isError".to_owned(), raw(&is_error)),
-    ])
-}
-
-/// Takes as many items as a model should read at once, and at least one.
-fn fitting<T: Serialize>(items: impl IntoIterator<Item = T>) -> Vec<T> {
-    let mut bytes = 0;
-    let fits = |item: &T| {
-        let is_first = bytes == 0;
-        bytes += raw(item).get().len();
-        is_first || bytes <= SHOWN_BYTES_MAX
-    };
-    items.into_iter().take_while(fits).collect()
 }

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use super::{CallParams, fitting, members, structured};
+use super::values::{CallParams, fitting, members, structured};
 use crate::client::session::{OnProgress, RawObject, raw};
 use crate::limits::{
     FOUND_DEFAULT, FOUND_MAX, HOSTS_SHOWN_MAX, SCHEMA_BYTES_MAX, SERVERS_SHOWN_MAX,
