@@ -21,6 +21,7 @@ mod signed;
 mod snapshot;
 mod tag;
 mod token;
+mod token_relays;
 mod verdict;
 
 use std::fmt;

@@ -11,9 +11,13 @@ use minicbor::{Decode, Encode};
 
 use super::error::{FleetError, within};
 use super::limits::{TOKEN_CHARS_MAX, TOKEN_PEERS_MAX, TOKEN_POLICY_BYTES_MAX};
-use super::{Invitation, Ledger, Notice};
+use super::token_relays::SimilarRelay;
+use super::{Body, Invitation, Ledger, Notice};
 use crate::limits::RELAYS_MAX;
 use crate::{IdentityKey, RelayRef, Ticket, cbor};
+
+/// The length up to which a token is easy to paste.
+const SHORT_CHARS: usize = 600;
 
 /// An invitation with its secret key and the ways to reach the fleet.
 #[derive(Clone, Debug)]
@@ -40,6 +44,8 @@ struct Encoded {
     peers: Vec<Ticket>,
     #[n(5)]
     confirmation: Option<ByteVec>,
+    #[n(6)]
+    more_relays: Option<Vec<SimilarRelay>>,
 }
 
 impl Token {
@@ -94,6 +100,21 @@ impl Token {
         Ok(Self { relays: Vec::new(), peers: Vec::new(), secret, notice: notice.clone(), ledger })
     }
 
+    /// Leaves out all but the invitation and what authorises its signer. The token's relays or peers
+    /// must have the fleet's ledger, because a member without a policy denies everything.
+    pub fn shorten(&mut self) {
+        let signer = self.notice.signer();
+        let mut ledger = self.ledger.clone();
+        ledger.withdraw(|notice| match notice.body() {
+            Body::Rotation { .. } | Body::Invitation(_) => false,
+            Body::Delegation { key, .. } | Body::Inviter { key, .. } => *key != signer,
+            _ => true,
+        });
+        if ledger.is_authorized(&self.notice) && self.invitation().confirmed().is_none() {
+            self.ledger = ledger;
+        }
+    }
+
     /// Returns the part of the ledger that the token carries.
     #[must_use]
     pub fn ledger(&self) -> &Ledger {
@@ -120,8 +141,11 @@ impl Token {
 
     fn decode(body: &str) -> Option<Self> {
         let bytes = BASE32_NOPAD.decode(body.to_ascii_uppercase().as_bytes()).ok()?;
-        let Encoded { secret, notices, relays, peers, confirmation } =
+        let Encoded { secret, notices, mut relays, peers, confirmation, more_relays } =
             cbor::decode(&bytes, TOKEN_CHARS_MAX).ok()?;
+        for similar in more_relays.iter().flatten().take(RELAYS_MAX) {
+            relays.push(similar.expand(relays.first()?)?);
+        }
         let well_formed = relays.len() <= RELAYS_MAX
             && peers.len() <= TOKEN_PEERS_MAX
             && relays.iter().all(RelayRef::is_well_formed)
@@ -145,7 +169,7 @@ impl fmt::Display for Token {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let is_unlisted = self.ledger.invitation(&self.invitation().key).is_none();
         let notices = self.ledger.notices().chain(is_unlisted.then_some(&self.notice));
-        let encoded = cbor::encode(&Encoded {
+        let mut encoded = Encoded {
             secret: self.secret.to_secret_seed(),
             notices: notices.map(|notice| notice.bytes().to_vec().into()).collect(),
             relays: self.relays.iter().take(RELAYS_MAX).cloned().collect(),
@@ -154,8 +178,27 @@ impl fmt::Display for Token {
                 .invitation()
                 .confirmed()
                 .map(|_| self.notice.bytes().to_vec().into()),
-        });
-        write!(f, "{}{}", Self::PREFIX, BASE32_NOPAD.encode(&encoded).to_ascii_lowercase())
+            more_relays: None,
+        };
+        let plain = encoded.text();
+        encoded.pack_relays();
+        let packed = encoded.text();
+        // Older versions see only the first relay of a packed token, so it has to be worth that.
+        let is_worth_it = plain.len() > SHORT_CHARS && packed.len() <= SHORT_CHARS;
+        f.write_str(if is_worth_it { &packed } else { &plain })
+    }
+}
+
+impl Encoded {
+    fn text(&self) -> String {
+        Token::PREFIX.to_owned() + &BASE32_NOPAD.encode(&cbor::encode(self)).to_ascii_lowercase()
+    }
+
+    fn pack_relays(&mut self) {
+        if let [first, others @ ..] = &self.relays[..] {
+            self.more_relays = Some(others.iter().map(|it| SimilarRelay::new(first, it)).collect());
+            self.relays.truncate(1);
+        }
     }
 }
 

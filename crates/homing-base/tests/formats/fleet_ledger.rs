@@ -276,3 +276,23 @@ proptest! {
         }
     }
 }
+
+proptest! {
+    #[test]
+    fn a_token_with_two_pinned_relays_is_short_and_keeps_both(
+        hosts in prop::collection::vec("[a-c]{1,5}", 2),
+    ) {
+        let mut ledger = ledger();
+        ledger.sign(NOW, &key(ROOT), ledger.next_policy(Policy::new(Action::Allow)))?;
+        join(&mut ledger, ROOT, SECRET, None);
+        let mut token = Token::new(&ledger, key(SECRET))?;
+        for (number, host) in (0..).zip(hosts) {
+            let url = format!("https://relay-{host}.example.net:3340/");
+            token.relays.push(homing_base::RelayRef { url, pin: Some([number; 32]), quic_port: None });
+        }
+        token.shorten();
+        let text = token.to_string();
+        prop_assert!(text.len() <= 600, "{}", text.len());
+        prop_assert_eq!(text.parse::<Token>()?.relays, token.relays);
+    }
+}

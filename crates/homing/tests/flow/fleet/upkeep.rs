@@ -354,3 +354,26 @@ fn hosts_are_confirmed_and_removed_while_one_of_two_relays_is_down() {
     assert_eq!(admin.json(&["fleet", "remove", "host", "--yes"])["published"], true);
     until_state(&host, "removed");
 }
+
+#[test]
+fn a_short_token_leads_to_either_relay_and_to_the_policy() {
+    let relays = [relay(), relay()];
+    let admin = Home::new();
+    create(&admin, &relays[0].1);
+    admin.json(&["fleet", "relay", "add", &relays[1].1]);
+    admin.json(&["fleet", "relay", "trust"]);
+    // A relay that answers much later than the other is not waited for.
+    let token = until("the token is short", || {
+        let token = invite(&admin, &["--tag", "worker"]);
+        if token.len() <= 600 { Ok(token) } else { Err(token.len()) }
+    });
+    let listed = token.parse::<homing_base::fleet::Token>().unwrap().relays;
+    let (first, _) = relays.iter().find(|(_, url)| url.starts_with(&listed[0].url)).unwrap();
+    first.json(&["down"]);
+
+    let host = join(Home::new(), "host", &token);
+    expose_echo(&host, &["echo"]);
+    let caller = Home::new();
+    boot(&caller, "caller", &token);
+    open(&caller, "host.research", "echo").unwrap();
+}
