@@ -110,7 +110,7 @@ pub fn load(path: &Path) -> Result<IdentityKey, IdentityFileError> {
 /// # Errors
 /// See [`IdentityFileError`].
 pub fn load_for_import(path: &Path) -> Result<IdentityKey, IdentityFileError> {
-    match File::open(path) {
+    match homing_system::text_file::open(path) {
         Ok(file) => read_key(path, file),
         Err(e) if e.kind() == io::ErrorKind::NotFound => {
             Err(IdentityFileError::Missing { path: path.into() })

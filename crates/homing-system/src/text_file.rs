@@ -1,8 +1,8 @@
 //! Reads user-supplied text files, up to a size limit, in the encodings of [`homing_base::text`].
 
-use std::fs::OpenOptions;
+use std::fs::File;
 use std::io::{self, Read};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 
 use homing_api::{ApiError, Code};
@@ -15,11 +15,7 @@ use zeroize::Zeroizing;
 /// See [`TextFileError`]. Converting it to [`ApiError`] adds a hint.
 pub fn read(path: &Path, bytes_max: u64) -> Result<String, TextFileError> {
     let failed = |source| TextFileError::Read { path: path.into(), source };
-    let mut file = OpenOptions::new()
-        .read(true)
-        .custom_flags(nix::libc::O_CLOEXEC)
-        .open(path)
-        .map_err(failed)?;
+    let mut file = open(path).map_err(failed)?;
     // It may hold a secret.
     let mut bytes = Zeroizing::new(Vec::new());
     file.by_ref().take(bytes_max.saturating_add(1)).read_to_end(&mut bytes).map_err(failed)?;
@@ -29,6 +25,18 @@ pub fn read(path: &Path, bytes_max: u64) -> Result<String, TextFileError> {
     let text = text::decode(&bytes)
         .map_err(|source| TextFileError::Encoding { path: path.into(), source })?;
     Ok(text.into_owned())
+}
+
+/// Opens a file that a user has named, which may be `/dev/stdin`.
+///
+/// # Errors
+/// Fails as [`File::open`] does.
+pub fn open(path: &Path) -> io::Result<File> {
+    // Linux cannot open it by name if it is a socket, as under Node.js, or another user's pipe.
+    if path == Path::new("/dev/stdin") {
+        return io::stdin().as_fd().try_clone_to_owned().map(File::from);
+    }
+    File::open(path)
 }
 
 /// A failure to read a text file.

@@ -1,6 +1,6 @@
 //! The ways to pass a token, its limits, and relays that admit by fleet.
 
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
 
 use homing_testing::until;
@@ -129,4 +129,17 @@ fn a_relay_admits_only_current_members_of_its_fleet() {
         (start.code == 5).then_some(start.stderr)
     });
     assert!(refused.contains("closed to new members"), "{refused}");
+}
+
+#[test]
+fn a_token_is_read_from_standard_input_that_is_a_socket() {
+    let fleet = Fleet::new();
+    let (mut ours, theirs) = std::os::unix::net::UnixStream::pair().unwrap();
+    ours.write_all(invite(&fleet.admin, &[]).as_bytes()).unwrap();
+    drop(ours);
+    let host = Home::new();
+    let mut up = host.command(&["up", "--join", "-", "--listen", "127.0.0.1:0"]);
+    let output = up.stdin(std::os::fd::OwnedFd::from(theirs)).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    until_state(&host, "member");
 }
