@@ -218,13 +218,13 @@ pub(crate) enum Command {
 /// The commands of `homing --help`, in the order in which a new user needs them.
 pub(crate) const MAIN_COMMANDS: &[&str] = &[
     "demo",
-    "relay",
     "up",
-    "handshake",
-    "approve",
     "fleet",
     "expose",
+    "mcp",
     "run",
+    "relay",
+    "handshake",
     "status",
     "console",
     "doctor",

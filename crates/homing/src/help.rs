@@ -16,6 +16,13 @@ use crate::render::wrap::wrap;
 /// Longer lines of help are hard to read, even on a wide terminal.
 const COLUMNS_MAX: usize = 100;
 const HEAD: &str = "{about}\n\nUsage: homing <COMMAND> [OPTIONS]\n\n";
+/// Words that people try as commands, and what they are looking for.
+const GUESSES: [(&str, &str); 4] = [
+    ("join", "homing up --join TOKEN"),
+    ("invite", "homing fleet invite"),
+    ("tools", "homing mcp tools"),
+    ("version", "homing --version"),
+];
 
 /// Show the main commands, all of them, or the help of one
 #[derive(Debug, Args)]
@@ -143,6 +150,10 @@ fn usage(error: &clap::Error, args: &[OsString]) -> ApiError {
         (ErrorKind::MissingRequiredArgument, Some(what)) => format!("{what} is missing"),
         _ => first_lines(error),
     };
+    let unknown = context(error, ContextKind::InvalidSubcommand).unwrap_or_default();
+    if let Some((_, meant)) = GUESSES.iter().find(|(word, _)| *word == unknown) {
+        return ApiError::new(Code::Usage, message).hint(*meant);
+    }
     let suggestion = [ContextKind::SuggestedArg, ContextKind::SuggestedSubcommand]
         .into_iter()
         .chain([ContextKind::SuggestedValue])

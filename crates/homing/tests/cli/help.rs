@@ -67,6 +67,17 @@ fn the_overview_fits_one_screen_and_leads_to_every_command() {
 }
 
 #[test]
+fn a_guessed_command_leads_to_the_real_one() {
+    let home = Home::new();
+    for (guess, real) in
+        [("join", "up --join"), ("invite", "fleet invite"), ("version", "--version")]
+    {
+        let refused = home.run(&[guess]);
+        assert!(refused.code == 2 && refused.stderr.contains(real), "{}", refused.stderr);
+    }
+}
+
+#[test]
 fn help_explains_a_command_and_never_runs_it() {
     let home = Home::new();
     let shown = home.run(&["help", "fleet", "invite"]).stdout;
