@@ -6,6 +6,7 @@ use homing_base::fleet::{Body, Ledger, Notice};
 use crate::admin::Admin;
 use crate::clock;
 use crate::desk::client::Desk;
+use crate::early_notices::{is_early, is_overruled, is_overtaken};
 
 impl Admin<'_> {
     /// Replaces the notices that the relays refuse for their date. `theirs` is what the fleet has.
@@ -69,39 +70,6 @@ impl Admin<'_> {
     }
 }
 
-/// Returns whether a notice is dated ahead of this machine's clock.
-pub(crate) fn is_early(notice: &Notice) -> bool {
-    notice.is_from_the_future(clock::wall())
-}
-
 fn is_snapshot(notice: &Notice) -> bool {
     matches!(notice.body(), Body::Snapshot(_))
-}
-
-/// Takes out the early notices that the fleet has overruled since they were stored.
-pub(crate) fn withdraw_overruled(ledger: &mut Ledger, stored: &Ledger) {
-    if !stored.notices().any(is_early) {
-        return;
-    }
-    let [before, after] = [stored, ledger].map(|it| {
-        let mut timely = it.clone();
-        timely.withdraw(is_early);
-        timely
-    });
-    ledger.withdraw(|notice| is_early(notice) && is_overruled(notice, &before, &after));
-}
-
-/// Returns whether a notice removes or readmits members that the fleet has decided on between two
-/// states. A restored backup has those, and signing them again would undo the later decision.
-fn is_overruled(notice: &Notice, before: &Ledger, after: &Ledger) -> bool {
-    let (Body::Exclusion { members } | Body::Readmission { members }) = notice.body() else {
-        return false;
-    };
-    members.iter().all(|id| after.last_decision_on(*id) > before.last_decision_on(*id))
-}
-
-/// Returns whether a refused notice is a policy, and the fleet has got that version or a later one.
-fn is_overtaken(refused: &Notice, theirs: &Ledger) -> bool {
-    let Body::Policy { version, .. } = refused.body() else { return false };
-    theirs.policy().is_some_and(|(latest, _)| latest >= *version)
 }

@@ -27,7 +27,7 @@ use homing_home::home::Home;
 use homing_home::identity_file;
 use homing_system::{disk, text_file};
 
-use crate::fast_clock::withdraw_overruled;
+use crate::early_notices::withdraw_overruled;
 use crate::signer::Signer;
 use crate::{clock, update};
 

@@ -22,6 +22,7 @@ mod credential;
 mod delivery;
 pub mod desk;
 mod details;
+mod early_notices;
 mod fast_clock;
 pub mod fleet_pass;
 mod folded;

@@ -15,7 +15,7 @@ use homing_system::boxed;
 use crate::admin::Admin;
 use crate::delivery::{Delivery, Receipt};
 use crate::desk::client::{Desk, Hearing, Silence};
-use crate::fast_clock::is_early;
+use crate::early_notices::is_early;
 use crate::hearing::key_refused;
 use crate::{clock, losses, roster, update, view};
 
