@@ -34,7 +34,7 @@ fn isolate(test: &str, command: &[&str]) {
     shell.env("PATH", format!("{0}/bin:{0}/node_modules/.bin:{path}", tools.display()));
     let done = finished(shell.output().unwrap());
     print!("{}", done.stdout);
-    eprint!("{}", done.stderr);
+    print!("{}", done.stderr);
     assert_eq!(done.code, 0);
 }
 
