@@ -4,6 +4,8 @@
 # The guides' host names lead to this machine there, and only the test's authorities are trusted.
 # $ISOLATED names a folder with a certificate for those names. Every process ends with the command.
 set -eu
+# The sandbox has a /dev of its own, and so would not see files in /dev/shm.
+export TMPDIR=/tmp
 
 if [ $$ != 1 ]; then
     ISOLATED=$(mktemp -d)
