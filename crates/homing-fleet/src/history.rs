@@ -6,7 +6,7 @@ use homing_api::fleet_upkeep::{FleetHistory, SignedChange};
 use homing_api::fleets::{FleetChange, SetPolicy};
 use homing_api::{ApiError, Code, HOMING, Stamp, words};
 use homing_base::fleet::limits::NOTICE_BYTES_MAX;
-use homing_base::fleet::{Body, Invitation, Ledger, Notice, short_key};
+use homing_base::fleet::{Body, Invitation, Ledger, Notice, RelayEntry, short_key};
 use homing_base::{Name, NodeId, PublicKey};
 use homing_system::{boxed, text_file};
 
@@ -183,6 +183,7 @@ fn summary(ledger: &Ledger, names: &Names, notice: &Notice) -> Option<String> {
             let rules = words::count(policy.rules.len(), "rule");
             format!("set policy {version}: {rules}, default {}", policy.default)
         }
+        Body::Relays { entries } if entries.iter().all(RelayEntry::is_repeated) => return None,
         Body::Relays { .. } => "changed the list of relays".to_owned(),
         Body::Issuer(issuer) => {
             format!(

@@ -74,7 +74,10 @@ fn of_own_membership(now: Wall, fleet: &FleetView) -> Option<Warning> {
     let (name, own) = (fleet.ledger.name(), fleet.membership.as_ref()?);
     let invitation = own.invitation().key;
     let lasting = is_lasting(fleet, own);
-    let extend = extension(name, invitation, lasting, false) + alternative(lasting);
+    let extend = match fleet.ledger.invite_limits(&own.notice().signer()) {
+        Some(_) => format!("get a new token from its inviter: {HOMING} fleet join TOKEN"),
+        None => extension(name, invitation, lasting, false) + alternative(lasting),
+    };
     let (code, text) = match fleet.validity.as_ref()? {
         Ok(()) => {
             let ends = fleet.ends?;

@@ -124,7 +124,7 @@ pub fn of_signing(fleet: &Name, error: &FleetError) -> ApiError {
     let problem = |code| ApiError::new(code, format!("cannot sign this change to fleet {fleet}"));
     match error {
         FleetError::Unauthorized { .. } => problem(Code::PermissionDenied)
-            .why("the local key was revoked or replaced, or it is a delegate key that may not sign this")
+            .why("the local key is a delegate key that may not sign this, or was revoked or replaced")
             .hint(format!("use the current fleet key: {HOMING} fleet show {fleet}")),
         FleetError::Full => problem(Code::LimitReached)
             .why(error.to_string())

@@ -292,6 +292,10 @@ impl Directory {
             if is_gone || self.usable_pending(now, member).is_some_and(|n| !member.ignores(n)) {
                 continue;
             }
+            // The members of an invite-only key are meant to end.
+            if self.ledger.invite_limits(&membership.notice().signer()).is_some() {
+                continue;
+            }
             let latest = self.ledger.latest_invitation(membership);
             let lasting = latest.and_then(Notice::invitation).unwrap_or(used).is_lasting();
             // Most ephemeral members stop before their confirmation is due.

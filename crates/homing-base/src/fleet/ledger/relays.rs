@@ -26,6 +26,13 @@ pub struct RelayEntry {
 }
 
 impl RelayEntry {
+    /// Returns whether it only repeats an earlier statement, as after a compaction.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_repeated(&self) -> bool {
+        self.at.is_some()
+    }
+
     pub(in crate::fleet) fn check_all(entries: &[Self]) -> Result<(), FleetError> {
         within("relays", entries.len(), RELAY_ENTRIES_MAX)?;
         if entries.iter().all(|entry| entry.relay.is_well_formed()) {

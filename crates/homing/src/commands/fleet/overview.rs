@@ -94,7 +94,7 @@ fn text(details: &FullFleetDetails, issuers: &[IssuerRule]) -> String {
         pairs.push(("removed", format!("{} more, which --json lists", words::number(more))));
     }
     pairs.extend(details.earlier_invitations.iter().map(|(id, count)| {
-        ("old invitation", format!("{id:.10}, {}", words::count(count, "member")))
+        ("other invitation", format!("{id:.10}, {}", words::count(count, "member")))
     }));
     let table = Table::of(&details.invitations)
         .column("INVITATION", |s| format!("{:.10}", s.status.invitation.id))

@@ -68,6 +68,9 @@ impl<'a> Report<'a> {
         if *confirmed_by > 0 {
             if *changed {
                 advise(&format!("Received by {}.", recipients(receipts, *confirmed_by)));
+                for silence in silences {
+                    advise(&format!("note: they pass it on, since it was not sent to {silence}"));
+                }
             }
             return;
         }

@@ -4,7 +4,8 @@ use serde_json::json;
 
 use super::upkeep::{create, join};
 use super::{
-    expose_echo, invite, member, said, text, until_open, until_state, wait_until_closed, write,
+    Fleet, echoes, expose_echo, invite, member, ping, said, text, until_health, until_open,
+    until_state, wait_until_closed, write,
 };
 use crate::support::{Home, relay};
 
@@ -39,10 +40,25 @@ fn an_orchestrator_starts_members_that_end_with_its_key() {
     let streams = [&first, &second].map(|home| until_open(home, "planner.research", "echo"));
     admin.json(&["fleet", "revoke", &text(&membership["invitation"]), "--yes"]);
     wait_until_closed(&streams[0]);
-    assert!(super::echoes(&streams[1]));
+    assert!(echoes(&streams[1]));
     admin.json(&["fleet", "revoke", "planner", "--yes"]);
     wait_until_closed(&streams[1]);
     assert_ne!(planner.run(&["fleet", "invite"]).code, 0);
+}
+
+#[test]
+fn the_administrator_is_warned_of_a_guests_end_but_not_of_a_sub_agents() {
+    let fleet = Fleet::new();
+    let planner = planner(&fleet.admin, Home::new());
+    let [(_helper, of_helper), (_guest, of_guest)] =
+        [("helper", &planner), ("guest", &fleet.admin)].map(|(name, signer)| {
+            let home = member(name, &invite(signer, &["--expires", "30m"]));
+            ping(&home, "laptop.research");
+            let invitation = text(&until_state(&home, "member")["membership"]["invitation"]);
+            (home, format!("{invitation:.10}"))
+        });
+    until_health(&fleet.admin, &of_guest);
+    assert!(!fleet.admin.json(&["status"])["health"].to_string().contains(&of_helper));
 }
 
 #[test]

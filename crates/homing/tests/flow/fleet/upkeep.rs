@@ -377,3 +377,14 @@ fn a_short_token_leads_to_either_relay_and_to_the_policy() {
     boot(&caller, "caller", &token);
     open(&caller, "host.research", "echo").unwrap();
 }
+
+#[test]
+fn a_compaction_adds_no_change_of_relays_to_the_log() {
+    let (_relay, url) = relay();
+    let admin = Home::new();
+    create(&admin, &url);
+    let has_change = || super::said(&admin, &["fleet", "log"]).contains("list of relays");
+    assert!(has_change());
+    admin.json(&["fleet", "compact"]);
+    assert!(!has_change());
+}
