@@ -89,6 +89,8 @@ async fn show(session: Session, head: &Parts) -> Result<Response, ApiError> {
     let visit = Visit::load(session, head.uri.path(), query).await?;
     let (status, screen) = match screens::render(&visit).await {
         Ok(screen) => (StatusCode::OK, screen),
+        // Without a screen in the answer, an open page keeps its last facts.
+        Err(error) if error.code == Code::DaemonNotRunning => return Err(error),
         Err(error) => {
             let screen = Screen::new("Cannot show this page", "", ui::problem(&error));
             (status_of(&error), screen)
