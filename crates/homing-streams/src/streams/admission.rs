@@ -150,7 +150,7 @@ impl Streams {
         if is_late {
             stream.activity().set_late();
         }
-        self.enqueue(slot, stream);
+        self.enqueue(&service, Some(slot), stream);
     }
 
     async fn deny(&self, incoming: IncomingStream, reason: Failure) {

@@ -11,6 +11,7 @@ use homing_base::Service;
 use homing_core::message::Refusal;
 use homing_system::shares::Shares;
 use homing_system::task;
+use homing_transport::reset::ResetCause;
 use serde::Deserialize;
 use tokio::sync::{Semaphore, mpsc};
 use tracing::debug;
@@ -182,15 +183,7 @@ impl Drop for Listener {
         }
         drop(tables);
         while let Ok(stream) = self.incoming.try_recv() {
-            let place =
-                self.streams.tables().listeners.get_mut(&self.service).and_then(Queues::reserve);
-            match place {
-                Some((protocol, place)) if protocol == stream.protocol() => {
-                    self.streams.enqueue(place, stream);
-                }
-                // Dropping a queued stream would look like an empty response to the peer.
-                _ => stream.abort(),
-            }
+            self.streams.enqueue(&self.service, None, stream);
         }
     }
 }
@@ -262,6 +255,30 @@ impl Streams {
                 return Ok((protocol, slot));
             }
         }
+    }
+
+    /// Queues a stream at its reserved place or, if that listener has gone, with another of its group.
+    pub(super) fn enqueue(
+        &self,
+        service: &Service,
+        reserved: Option<mpsc::OwnedPermit<Stream>>,
+        stream: Stream,
+    ) {
+        let protocol = stream.protocol();
+        // A listener closes its queue under this lock, and then passes on what is in it.
+        let mut tables = self.tables();
+        let listening = tables.listeners.get(service).into_iter().flat_map(|it| &it.senders);
+        let mut open = listening.chain(&tables.console).filter(|queue| !queue.is_closed());
+        let reserved = reserved.filter(|place| open.any(|it| place.same_channel_as_sender(it)));
+        let queues = tables.listeners.get_mut(service).filter(|it| it.protocol == protocol);
+        let place = reserved.or_else(|| Some(queues?.reserve()?.1));
+        if let Some(place) = place {
+            place.send(stream);
+            return;
+        }
+        drop(tables);
+        // Dropping the stream would look like an empty response to the peer.
+        self.abort(stream.id(), ResetCause::Withdrawn);
     }
 
     /// Returns the services that have a listener.

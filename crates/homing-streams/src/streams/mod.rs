@@ -307,15 +307,6 @@ impl Streams {
         self.tables().listeners.get(service).map(|queues| queues.protocol)
     }
 
-    fn enqueue(&self, slot: mpsc::OwnedPermit<Stream>, stream: Stream) {
-        let id = stream.id();
-        let queue = slot.send(stream);
-        // A closed queue drops the stream, which the peer would see as a clean end.
-        if queue.is_closed() {
-            self.abort(id, ResetCause::Withdrawn);
-        }
-    }
-
     /// Gives a newly opened stream an ID and enters it in the table.
     pub fn register(
         &self,
