@@ -81,7 +81,7 @@ fn a_restart_in_place_runs_the_new_version() {
     symlink(&old, &link).unwrap();
     let mut home = prefix.home(&link);
     home.spawn(&["daemon", "run", "--listen", "127.0.0.1:0"]);
-    home.until_ok(&["daemon", "status"]);
+    home.until_ok(&["info"]);
     let new = prefix.install("Cellar/homing/2/bin");
     fs::remove_file(old).unwrap();
     fs::remove_file(&link).unwrap();
