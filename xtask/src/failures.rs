@@ -3,9 +3,10 @@
 //! The summary repeats them, because a CI service may keep only the end of a long log.
 
 /// What marks a failure in the output of the test runners, the compilers and the sweep.
-const MARKS: [&str; 9] = [
+const MARKS: [&str; 10] = [
     "FAILED",
     " panicked at ",
+    "  left: ",
     "_test.go:",
     "--- FAIL",
     "✖ ",
@@ -59,6 +60,7 @@ mod tests {
             "test a ... FAILED\ntest b ... ok\n\nthread 'a' panicked at a.rs:1:1:\n1 != 2\nnote";
         let quoted = ["test a ... FAILED", "thread 'a' panicked at a.rs:1:1:", "1 != 2"];
         assert_eq!(excerpt(libtest), quoted);
+        assert_eq!(excerpt("  left: 1\n right: 2\nnote"), ["left: 1", "right: 2"]);
         let lab = "test a ... FAILED\n  | no path\n  | log of a\ntest b ... ok <1.000s>";
         assert_eq!(excerpt(lab), ["test a ... FAILED", "| no path", "| log of a"]);
         let go = "=== RUN A\n    a_test.go:7: got 1\n--- FAIL: A (0.0s)\n=== RUN B";
