@@ -6,7 +6,7 @@
 //! ```
 //! A CID is the BLAKE3 hash of a file, or of a folder's manifest. Every 16 KiB group is verified
 //! before it is written or sent, so a failing holder can be replaced without losing progress. See
-//! `spec/16-content.md` and decisions 010 and 027.
+//! `spec/16-content.md` and decision 010.
 
 mod counts;
 mod crowd;

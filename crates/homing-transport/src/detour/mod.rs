@@ -9,7 +9,7 @@
 //! addresses, and a peer binds it when it is needed. One of the [`punches`] then opens the path, and
 //! the [`selector`] picks it.
 //!
-//! [`crate::choice`] decides, and [`peer`] acts. See `docs/decisions/025-detours.md`.
+//! [`crate::choice`] decides, and [`peer`] acts. See decision 012.
 
 pub(crate) mod entry;
 mod peer;

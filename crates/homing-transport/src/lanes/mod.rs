@@ -7,7 +7,7 @@
 //!   tokens, records                  ◄─ TCP ──►      `sockets`, `records`
 //! ```
 //! The kernel handles TCP in pieces of 64 KiB, where QUIC costs something for each packet. A lane
-//! is never required, and the stream outlives it: see `flow`, `spec/27-lanes.md` and decision 022.
+//! is never required, and the stream outlives it: see `flow`, `spec/27-lanes.md` and decision 014.
 //! This file opens one, and `choice::lane` says when to leave it and when to try again.
 
 mod addresses;

@@ -4,7 +4,7 @@
 //! length u32 BE ‖ AES-128-GCM ciphertext ‖ tag 16        nonce: IV XOR record number; AAD: the length
 //! ```
 //! The keys come from the TLS 1.3 session of the stream's QUIC connection (RFC 8446 §7.5), which has
-//! authenticated both instance keys. See decision 022.
+//! authenticated both instance keys. See decision 014.
 
 use bytes::{Buf, BytesMut};
 use iroh::endpoint::Connection;

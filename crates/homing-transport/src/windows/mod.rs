@@ -6,7 +6,7 @@
 //!                      └────► the window of its connection
 //! ```
 //! A QUIC stream's window is fixed, so a stream gets a larger one by using several. `sizing` makes
-//! the decisions. See `docs/design/windows.md`.
+//! the decisions. See `docs/design/paths.md`.
 
 mod budget;
 pub(crate) mod bulk;
