@@ -1432,7 +1432,7 @@ type GossipTraffic struct {
 
 // HandshakeRequest is the request body of POST /v1/handshake.
 type HandshakeRequest struct {
-	// The name, address or node ID of the peer.
+	// The name, address, node ID, ticket or code of the peer.
 	Peer string `json:"peer"`
 	// The reason for the request, shown to the peer's owner.
 	Reason string `json:"reason,omitzero"`

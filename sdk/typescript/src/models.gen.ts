@@ -1456,7 +1456,7 @@ export interface GossipTraffic {
 
 /** The request body of `POST /v1/handshake`. */
 export interface HandshakeRequest {
-  /** The name, address or node ID of the peer. */
+  /** The name, address, node ID, ticket or code of the peer. */
   peer: string;
   /** The reason for the request, shown to the peer's owner. */
   reason?: string | null;

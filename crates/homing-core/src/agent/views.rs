@@ -48,6 +48,12 @@ impl Agent {
         self.state.instance.own.record()
     }
 
+    /// Returns the record to put into a ticket; `None` before the first publication.
+    #[must_use]
+    pub fn ticket_record(&self) -> Option<&Record> {
+        self.state.instance.own.for_ticket()
+    }
+
     /// Returns the last record of the run before this one, if that ran with another store and a
     /// relay or peer has returned it.
     #[must_use]

@@ -33,6 +33,8 @@ use crate::limits::{
 pub(crate) struct OwnRecord {
     /// The record of this run.
     record: Option<Record>,
+    /// The same without memberships, for tickets.
+    short: Option<Record>,
     /// The record's content before it was trimmed to fit.
     wanted: Option<AgentRecord>,
     generation: Generation,
@@ -96,6 +98,7 @@ impl OwnRecord {
         let generation = key.generation();
         Self {
             record: None,
+            short: None,
             wanted: None,
             memberships: Vec::new(),
             attached: Vec::new(),
@@ -127,6 +130,11 @@ impl OwnRecord {
 
     pub(crate) fn record(&self) -> Option<&Record> {
         self.record.as_ref()
+    }
+
+    /// Returns the shortest record that leads to this run.
+    pub(crate) fn for_ticket(&self) -> Option<&Record> {
+        self.short.as_ref().or(self.record.as_ref())
     }
 
     /// Returns the record of the instance that replaced this one.
@@ -298,16 +306,28 @@ impl OwnRecord {
         record.expires = now.wall.after(settings.record_lifetime.min(most));
         let lasting = self.services.len().saturating_sub(self.held);
         let pointer = self.has_pointer.then(|| PointerKey::of(key));
+        let sign =
+            |record: AgentRecord| record.sign_with_pointer(key, lasting, &self.protocols, pointer);
         loop {
-            match record.clone().sign_with_pointer(key, lasting, &self.protocols, pointer) {
+            match sign(record.clone()) {
                 Err(RecordError::Encoding(CborError::TooLong { .. })) if shrink(&mut record) => {}
                 Err(e) => return Err(e),
-                Ok(record) => {
-                    let record = Membership::attach(record, key, &self.memberships);
-                    return Ok(PendingRecord { record, content });
+                Ok(signed) => {
+                    let short = self.short_content(record).map(sign).transpose()?;
+                    let record = Membership::attach(signed, key, &self.memberships);
+                    return Ok(PendingRecord { record, short, content });
                 }
             }
         }
+    }
+
+    /// Returns the content of a member's record for tickets, which memberships would make three
+    /// times as long. It ranks just below `next`, so the first connection replaces it.
+    fn short_content(&self, next: AgentRecord) -> Option<AgentRecord> {
+        let sequence = Seq(next.sequence.0.saturating_sub(1));
+        // A sequence that is used twice would be an equivocation.
+        let is_unused = sequence > self.previous;
+        (is_unused && !self.memberships.is_empty()).then_some(AgentRecord { sequence, ..next })
     }
 
     /// Returns whether all memberships are ephemeral, or were when this run last had any.
@@ -322,6 +342,7 @@ impl OwnRecord {
     pub(crate) fn keep(&mut self, now: Now, signed: PendingRecord) {
         self.previous = self.previous.max(signed.record.sequence);
         self.record = Some(signed.record);
+        self.short = signed.short;
         self.wanted = Some(signed.content);
         self.attached.clone_from(&self.memberships);
         self.published_held = self.held;
@@ -337,6 +358,7 @@ impl OwnRecord {
 #[derive(Clone, Debug)]
 pub(crate) struct PendingRecord {
     pub record: Record,
+    short: Option<Record>,
     content: AgentRecord,
 }
 

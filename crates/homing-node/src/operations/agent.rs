@@ -36,6 +36,7 @@ impl Node {
         let (record, superseded) = self
             .query(|agent| (agent.own_record().cloned(), agent.superseded_by().is_some()))
             .await?;
+        let ticket = self.current_ticket().await?;
         self.check_key().await?;
         let dht = self.dht_brief().await?;
         let shared = &self.shared;
@@ -52,7 +53,7 @@ impl Node {
             online: facts.online,
             superseded,
             relays: self.relay_links(),
-            ticket: record.as_ref().map(|record| self.ticket_of(record)),
+            ticket,
             record: record.as_ref().map(record_facts),
             direct: facts.direct,
             publishes_addresses: facts.publish_direct,
@@ -81,18 +82,19 @@ impl Node {
     pub async fn ticket(&self) -> Result<String, ApiError> {
         let deadline = self.now().mono.after(FIRST_RECORD_MAX);
         while self.now().mono < deadline {
-            if let Some(record) = self.query(|agent| agent.own_record().cloned()).await? {
-                return Ok(self.ticket_of(&record));
+            if let Some(ticket) = self.current_ticket().await? {
+                return Ok(ticket);
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         Err(ApiError::new(Code::Timeout, "this agent has no record yet")
-            .hint(format!("{HOMING} doctor shows what is missing")))
+            .hint(format!("see what is missing: {HOMING} doctor")))
     }
 
-    fn ticket_of(&self, record: &Record) -> String {
+    async fn current_ticket(&self) -> Result<Option<String>, ApiError> {
+        let record = self.query(|agent| agent.ticket_record().cloned()).await?;
         let direct = self.shared.transport.facts().direct;
-        Ticket { record: record.bytes().to_vec(), direct }.to_string()
+        Ok(record.map(|record| Ticket { record: record.bytes().to_vec(), direct }.to_string()))
     }
 
     pub(super) fn relay_links(&self) -> Vec<RelayLink> {

@@ -379,6 +379,25 @@ fn a_short_token_leads_to_either_relay_and_to_the_policy() {
 }
 
 #[test]
+fn a_members_ticket_is_short_and_leads_to_it() {
+    let (_relay, url) = relay();
+    let admin = Home::new();
+    create(&admin, &url);
+    admin.json(&["fleet", "relay", "trust"]);
+    let host = join(Home::new(), "host", &invite(&admin, &[]));
+    let info = host.json(&["info"]);
+    let ticket = info["ticket"].as_str().unwrap();
+    assert!(ticket.len() <= 500, "{ticket}");
+
+    let mut guest = Home::new();
+    guest.start(&["--hostname", "guest", "--peer", ticket]);
+    guest.json(&["handshake", ticket]);
+    host.until_json(&["pending"], |pending| pending["requests"][0].is_object());
+    host.json(&["approve", &guest.node_id()]);
+    guest.until_ok(&["ping", "host", "-c", "1"]);
+}
+
+#[test]
 fn a_compaction_adds_no_change_of_relays_to_the_log() {
     let (_relay, url) = relay();
     let admin = Home::new();

@@ -18,6 +18,7 @@ mod relays;
 mod replicas;
 mod restarts;
 mod slow_relay;
+mod tickets;
 mod years;
 
 use homing_base::fleet::{Body, FleetError, FleetId, Invitation, Ledger, Token};
