@@ -1,4 +1,4 @@
-//! The `[dns]` settings, explained in `docs/guides/dns.md`.
+//! The `[dns]` settings, explained in `docs/guides/tun.md`.
 
 use std::net::SocketAddr;
 

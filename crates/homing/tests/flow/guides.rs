@@ -83,9 +83,9 @@ macro_rules! guides {
 }
 
 guides! {
-    a2a anchoring attestation audit cards console content dns expose fleet_keys fleets
-    forward getting_started handshakes keys lab mcp messages monitoring public_https references
-    registry replicas sandbox spot tool_rules troubleshooting
+    a2a anchoring attestation audit cards console content expose fleet_keys fleets
+    forward getting_started handshakes keys lab mcp messages monitoring public_https
+    registry replicas sandbox spot tool_rules troubleshooting tun
 }
 
 #[test]
