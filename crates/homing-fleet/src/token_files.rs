@@ -78,8 +78,7 @@ pub fn remember(home: &Home, token: &Token, path: &Path) -> Result<(), ApiError>
 
 fn watchable(path: &Path) -> Option<PathBuf> {
     let path = std::path::absolute(path).ok()?;
-    let is_descriptor = ["/dev/stdin", "/dev/fd", "/proc"].iter().any(|dir| path.starts_with(dir));
-    (path.is_file() && !is_descriptor && path.to_str().is_some()).then_some(path)
+    (path.is_file() && !text_file::is_descriptor(&path) && path.to_str().is_some()).then_some(path)
 }
 
 /// Stops watching the files of a fleet.

@@ -39,6 +39,13 @@ pub fn open(path: &Path) -> io::Result<File> {
     File::open(path)
 }
 
+/// Returns whether `path` stands for a descriptor of this process, as a shell's `<(command)` does.
+/// Such a file may be readable only once, and another process finds something else there.
+#[must_use]
+pub fn is_descriptor(path: &Path) -> bool {
+    ["/dev/stdin", "/dev/fd", "/proc"].iter().any(|dir| path.starts_with(dir))
+}
+
 /// A failure to read a text file.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]

@@ -45,10 +45,7 @@ impl Application {
             return Ok(());
         }
         let file = self.file.as_deref().and_then(|file| std::path::absolute(file).ok());
-        let is_descriptor = |file: &PathBuf| {
-            ["/dev/stdin", "/dev/fd", "/proc"].iter().any(|dir| file.starts_with(dir))
-        };
-        let file = file.filter(|file| !is_descriptor(file) && file.to_str().is_some());
+        let file = file.filter(|file| !text_file::is_descriptor(file) && file.to_str().is_some());
         let token_file = file.or_else(|| old?.token_file.clone());
         let entry = Entry { code: self.code.to_string(), token_file };
         if old == Some(&entry) {
