@@ -230,7 +230,7 @@ impl Client {
             .why(format!("it listens at {} but did not reply", self.socket.display()))
             .hint(format!(
                 "{HOMING} daemon logs; if it stays stuck: kill -9 $(cat {}), then {HOMING} up",
-                home.join("daemon.pid").display()
+                crate::hint::shell_path(home.join("daemon.pid"))
             ))
     }
 

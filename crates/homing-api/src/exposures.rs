@@ -310,14 +310,16 @@ impl Target {
             Self::Unix { path } | Self::Directory { path } if !path.is_absolute() => {
                 wrong(format!("{} is not an absolute path", path.display()))
             }
-            Self::Command { cwd: Some(cwd), .. } if !cwd.is_absolute() => {
-                wrong(format!("{} is not an absolute path", cwd.display()))
-            }
-            Self::Command { argv, .. } => {
+            Self::Command { argv, cwd } => {
                 let bytes: usize = argv.iter().map(String::len).sum();
                 let fits = argv.len() <= ARGUMENTS_MAX && bytes <= ARGUMENT_BYTES_MAX;
                 match argv.first() {
-                    Some(program) if fits && !program.is_empty() => Ok(()),
+                    Some(program) if fits && !program.is_empty() => match cwd {
+                        Some(cwd) if !cwd.is_absolute() => {
+                            wrong(format!("{} is not an absolute path", cwd.display()))
+                        }
+                        _ => Ok(()),
+                    },
                     Some(_) => wrong(
                         "the command needs a program and is limited to 256 arguments and 32 KiB"
                             .into(),
@@ -339,7 +341,11 @@ impl std::fmt::Display for Target {
             Self::Url { url } => f.write_str(url),
             Self::Unix { path } => write!(f, "unix:{}", path.display()),
             Self::Directory { path } => write!(f, "{}", path.display()),
-            Self::Command { argv, .. } => write!(f, "-- {}", argv.join(" ")),
+            Self::Command { argv, .. } => {
+                let words: Vec<_> =
+                    argv.iter().map(|word| crate::hint::shell_quote(word)).collect();
+                write!(f, "-- {}", words.join(" "))
+            }
         }
     }
 }

@@ -45,7 +45,7 @@ pub struct HomeFlag(Option<String>);
 impl HomeFlag {
     /// Makes the commands that this process suggests name `dir`. Only the first call has an effect.
     pub fn install(dir: &Path) {
-        let _ = OF_PROCESS.set(Self(Some(shell_quote(&dir.to_string_lossy()))));
+        let _ = OF_PROCESS.set(Self(Some(shell_path(dir))));
     }
 
     /// Returns the flag of the request that this task is answering, or else that of the process.
@@ -79,10 +79,18 @@ impl HomeFlag {
 /// Quotes a word for a POSIX shell if necessary.
 #[must_use]
 pub fn shell_quote(word: &str) -> String {
-    if word.chars().all(|c| c.is_ascii_alphanumeric() || "-_.:/=@".contains(c)) {
+    if !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || "-_.:/=@".contains(c))
+    {
         return word.to_owned();
     }
     format!("'{}'", word.replace('\'', r"'\''"))
+}
+
+/// Quotes a path for a POSIX shell if necessary.
+#[doc(hidden)]
+#[must_use]
+pub fn shell_path(path: impl AsRef<Path>) -> String {
+    shell_quote(&path.as_ref().to_string_lossy())
 }
 
 #[cfg(test)]

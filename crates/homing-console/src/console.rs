@@ -118,6 +118,12 @@ async fn connect(session: &mut Session, peer: &str) -> Result<PeerSummary, ApiEr
     session.backend.remote = Some((agent.node_id, Service::CONSOLE));
     match session.backend.fetch::<Info>(op::INFO).await {
         Ok(_) => Ok(agent),
+        Err(error) if error.code == Code::PolicyDenied => Err(ApiError::new(
+            error.code,
+            format!("the fleet's policy denies this agent the console of {peer}"),
+        )
+        .why("a rule must name the service console; `*` and the default do not include it")
+        .hint("on the machine with the fleet key: homing fleet policy edit")),
         Err(error) if error.code == Code::ScopeDenied => {
             let me = session.backend.client.info().await?.address;
             Err(ApiError::new(

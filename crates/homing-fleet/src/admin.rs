@@ -1,8 +1,6 @@
 //! Creates fleets, finds their ledgers and members, and publishes signed changes.
 
-use std::time::Duration;
-
-use homing_api::fleet_admin::FullFleetMembers;
+use homing_api::fleet_admin::{CREATOR_LIFETIME, FullFleetMembers};
 use homing_api::fleets::{CreateFleet, Fleet, FleetList, FleetMember, FleetMembers, JoinFleet};
 use homing_api::peers::AliasKind;
 use homing_api::{ApiError, Code, HOMING, Schema};
@@ -24,8 +22,6 @@ use crate::keyring::{self, FIRST_TOKEN, Keyring, POLICY};
 use crate::policy_tests::Known;
 use crate::{clock, policy_file, update, view};
 
-/// The join window of the creator's invitation.
-const CREATOR_LIFETIME: Duration = Duration::from_secs(3_650 * 86_400);
 /// Labels that have another meaning under `agent.internal`.
 const RESERVED_NAMES: [&str; 2] = ["address", "id"];
 

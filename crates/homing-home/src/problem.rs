@@ -1,5 +1,6 @@
 //! Converts failures of the home, its key file and its settings into user-facing errors.
 
+use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::with_causes;
 use homing_system::text_file::SAVE_AS_UTF_8;
@@ -31,7 +32,7 @@ impl From<&IdentityFileError> for ApiError {
                 .hint(format!("to start over, move {} away first", path.display())),
             E::Permissions { path, .. } => ApiError::new(Code::KeyPermissions, error.to_string())
                 .why("anyone who reads the key can impersonate this agent")
-                .hint(format!("chmod 600 {}", path.display())),
+                .hint(format!("chmod 600 {}", shell_path(path))),
             E::NotAFile { .. } | E::TooLarge { .. } => {
                 ApiError::new(Code::IdentityInvalid, error.to_string())
                     .hint("specify an identity.json file or an Ed25519 private key")
@@ -69,7 +70,7 @@ fn backup_hint(error: BackupError) -> String {
 }
 
 fn key_format_hint(path: &std::path::Path, error: KeyFormatError) -> String {
-    let path = path.display();
+    let path = shell_path(path);
     match error {
         KeyFormatError::EncryptedOpenSsh => {
             format!(
@@ -77,7 +78,7 @@ fn key_format_hint(path: &std::path::Path, error: KeyFormatError) -> String {
             )
         }
         KeyFormatError::EncryptedPkcs8 => {
-            format!("openssl pkey -in '{path}' | {HOMING} key import -")
+            format!("openssl pkey -in {path} | {HOMING} key import -")
         }
         KeyFormatError::Public => {
             "use the private key file, which usually has the same name without .pub".to_owned()

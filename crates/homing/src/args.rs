@@ -217,18 +217,30 @@ pub(crate) enum Command {
 
 /// The commands of `homing --help`, in the order in which a new user needs them.
 pub(crate) const MAIN_COMMANDS: &[&str] = &[
-    "demo",
-    "up",
-    "fleet",
-    "expose",
-    "mcp",
-    "run",
-    "relay",
-    "handshake",
-    "status",
-    "console",
-    "doctor",
+    "demo", "up", "fleet", "expose", "mcp", "calls", "console", "relay", "run", "status", "doctor",
     "down",
+];
+
+/// The subcommands that only `homing help --all` lists, because most users never need them.
+pub(crate) const RARE_COMMANDS: &[(&str, &[&str])] = &[
+    (
+        "fleet",
+        &[
+            "trust-issuer",
+            "issuers",
+            "extend",
+            "log",
+            "rename",
+            "retag",
+            "readmit",
+            "delegate",
+            "rotate",
+            "compact",
+            "export",
+            "import",
+        ],
+    ),
+    ("key", &["protect", "issue", "confirm", "retire", "owner-secret", "check"]),
 ];
 
 /// The groups of `homing help --all`, in order.
@@ -240,8 +252,8 @@ pub(crate) const GROUPS: &[(&str, &[&str])] = &[
             "service",
         ],
     ),
-    ("Troubleshoot", &["explain", "logs", "support-bundle"]),
-    ("Trust", &["handshake", "pending", "approve", "reject", "trust", "fleet"]),
+    ("Trust", &["fleet", "handshake", "pending", "approve", "reject", "trust"]),
+    ("Agents", &["mcp", "a2a"]),
     (
         "Connect",
         &[
@@ -249,7 +261,7 @@ pub(crate) const GROUPS: &[(&str, &[&str])] = &[
             "outbox", "recv", "topic",
         ],
     ),
-    ("Agents", &["mcp", "a2a"]),
+    ("Troubleshoot", &["explain", "logs", "support-bundle"]),
     ("Identity", &["key", "name"]),
     (
         "Discovery",

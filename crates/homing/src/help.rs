@@ -7,7 +7,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Args, CommandFactory, FromArgMatches};
 use homing_api::{ApiError, Code};
 
-use crate::args::{Cli, GROUPS, MAIN_COMMANDS};
+use crate::args::{Cli, GROUPS, MAIN_COMMANDS, RARE_COMMANDS};
 use crate::commands::timeout::Scope;
 use crate::options::Invocation;
 use crate::output::{self, Format};
@@ -17,10 +17,13 @@ use crate::render::wrap::wrap;
 const COLUMNS_MAX: usize = 100;
 const HEAD: &str = "{about}\n\nUsage: homing <COMMAND> [OPTIONS]\n\n";
 /// Words that people try as commands, and what they are looking for.
-const GUESSES: [(&str, &str); 4] = [
+const GUESSES: [(&str, &str); 7] = [
     ("join", "homing up --join TOKEN"),
     ("invite", "homing fleet invite"),
     ("tools", "homing mcp tools"),
+    ("call", "homing mcp call PEER TOOL"),
+    ("members", "homing fleet members"),
+    ("http", "homing url PEER SERVICE"),
     ("version", "homing --version"),
 ];
 
@@ -30,8 +33,8 @@ const GUESSES: [(&str, &str); 4] = [
 struct HelpArgs {
     /// A command, such as `fleet invite`
     command: Vec<String>,
-    /// List every command and global option
-    #[arg(long, conflicts_with = "command")]
+    /// Also list the rarely needed commands and the global options
+    #[arg(long)]
     all: bool,
 }
 
@@ -42,18 +45,39 @@ pub(crate) fn command() -> clap::Command {
     command.help_template(format!("{HEAD}{main}{}", help_text!("homing")))
 }
 
+/// Builds the tree for parsing and ordinary help. The schema and completions use [`command`],
+/// because they leave out what is hidden.
+fn abridged_command() -> clap::Command {
+    RARE_COMMANDS.iter().fold(command(), |root, (name, rare)| {
+        root.mut_subcommand(name, |parent| {
+            let examples = parent.get_after_help().map(ToString::to_string).unwrap_or_default();
+            let end = format!("{examples}\nRarely needed commands: homing help --all {name}");
+            rare.iter().fold(parent.after_help(end), |parent, rare| {
+                parent.mut_subcommand(rare, |sub| sub.hide(true))
+            })
+        })
+    })
+}
+
 /// Renders `homing help --all`.
 fn full_help() -> String {
     let command = command();
     let groups: String =
         GROUPS.iter().map(|(title, names)| group(&command, title, names)).collect();
-    let template = format!("{HEAD}{groups}Options:\n{{options}}\n\n{}", help_text!("homing-all"));
+    let rare = RARE_COMMANDS.iter().filter_map(|(name, rare)| {
+        let title = format!("Rarely needed, after `homing {name}`");
+        Some(group(command.find_subcommand(name)?, &title, rare))
+    });
+    let rare: String = rare.collect();
+    let template =
+        format!("{HEAD}{groups}{rare}Options:\n{{options}}\n\n{}", help_text!("homing-all"));
     command.help_template(template).render_help().to_string()
 }
 
 fn group(command: &clap::Command, title: &str, names: &[&str]) -> String {
     let mut text = format!("{title}:\n");
-    let width = names.iter().map(|name| name.len()).fold(12, usize::max);
+    // Wrapping finds the second column by a gap of two spaces.
+    let width = names.iter().map(|name| name.len() + 1).fold(12, usize::max);
     for name in names {
         let about = command.find_subcommand(name).and_then(clap::Command::get_about);
         let about = about.map(ToString::to_string).unwrap_or_default();
@@ -64,17 +88,17 @@ fn group(command: &clap::Command, title: &str, names: &[&str]) -> String {
 
 /// Answers `homing help`.
 fn requested_help(args: &HelpArgs) -> Result<String, ApiError> {
-    if args.all {
+    if args.all && args.command.is_empty() {
         return Ok(full_help());
     }
-    let mut root = command();
+    let mut root = if args.all { command() } else { abridged_command() };
     // Building gives each subcommand its full name and the global options.
     root.build();
     let mut found = &root;
     for word in &args.command {
         found = found.find_subcommand(word).ok_or_else(|| {
             ApiError::new(Code::Usage, format!("unknown command `{}`", args.command.join(" ")))
-                .hint("homing help --all")
+                .hint(guess(word).unwrap_or("homing help --all"))
         })?;
     }
     Ok(found.clone().render_help().to_string())
@@ -87,7 +111,7 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, Exi
         print_help(&command().render_help().to_string());
         return Err(ExitCode::SUCCESS);
     }
-    let mut root = command();
+    let mut root = abridged_command();
     let stop = |error: clap::Error| match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => {
             print_help(&error.to_string());
@@ -151,8 +175,8 @@ fn usage(error: &clap::Error, args: &[OsString]) -> ApiError {
         _ => first_lines(error),
     };
     let unknown = context(error, ContextKind::InvalidSubcommand).unwrap_or_default();
-    if let Some((_, meant)) = GUESSES.iter().find(|(word, _)| *word == unknown) {
-        return ApiError::new(Code::Usage, message).hint(*meant);
+    if let Some(meant) = guess(&unknown) {
+        return ApiError::new(Code::Usage, message).hint(meant);
     }
     let suggestion = [ContextKind::SuggestedArg, ContextKind::SuggestedSubcommand]
         .into_iter()
@@ -160,6 +184,10 @@ fn usage(error: &clap::Error, args: &[OsString]) -> ApiError {
         .find_map(|kind| context(error, kind));
     let hint = suggestion.map(|s| format!("did you mean {s}?")).unwrap_or(help);
     ApiError::new(Code::Usage, message).hint(hint)
+}
+
+fn guess(unknown: &str) -> Option<&'static str> {
+    GUESSES.iter().find(|(word, _)| *word == unknown).map(|(_, meant)| *meant)
 }
 
 /// Returns clap's message without the `error: ` prefix and the usage block.

@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use homing_api::{ApiError, Client, Code, HOMING, HomeFlag};
+use homing_api::{ApiError, Client, Code, HOMING, HomeFlag, OPERATIONS};
 use homing_node::home::Home;
 use homing_node::identity_file;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::args::Global;
-use crate::commands::config;
+use crate::commands::{config, role};
 use crate::output::{self, Output};
 
 /// The default wait for a peer, chosen so that a command fails in under two seconds. The daemon
@@ -133,7 +133,8 @@ impl Session {
 
     /// Prints the error and returns its exit code.
     pub(crate) fn fail(&self, error: &ApiError) -> ExitCode {
-        output::fail(error, self.out.format)
+        let clearer = outdated_daemon(error).or_else(|| role::running_instead(self, error));
+        output::fail(clearer.as_ref().unwrap_or(error), self.out.format)
     }
 
     /// Prints a note if the daemon's version differs from this program's.
@@ -153,6 +154,17 @@ impl Session {
             ));
         }
     }
+}
+
+/// Rewords a daemon's refusal of an operation that this program knows. Released daemons mark it by
+/// nothing but its text, and the code stays because scripts may test for it.
+fn outdated_daemon(error: &ApiError) -> Option<ApiError> {
+    let (method, path) = error.message.strip_prefix("unknown operation ")?.split_once(' ')?;
+    OPERATIONS.iter().any(|known| known.method == method && known.path == path).then(|| {
+        ApiError::new(error.code, "the running daemon is too old for this command")
+            .why(format!("it lacks the operation {method} {path}"))
+            .hint(format!("{HOMING} restart"))
+    })
 }
 
 /// Builds a single-threaded runtime for a client, or a multi-threaded one for a node.
@@ -186,4 +198,16 @@ where
     ApiError: for<'e> From<&'e E>,
 {
     ApiError::from(&error)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_operation_of_this_version_calls_for_a_restart() {
+        let hint = |text: &str| outdated_daemon(&ApiError::new(Code::Usage, text))?.hint;
+        assert_eq!(hint("unknown operation POST /v1/tools").as_deref(), Some("homing restart"));
+        assert_eq!(hint("unknown operation POST /v1/tolls"), None);
+    }
 }

@@ -1,7 +1,6 @@
 //! A fleet's invitations, and the form that creates one.
 
 use std::cmp::Reverse;
-use std::time::Duration;
 
 use homing_api::Stamp;
 use homing_api::client::with_query;
@@ -16,10 +15,6 @@ use crate::limits::PAGE_ROWS;
 use crate::ui::format::{NONE, time, untrusted};
 use crate::ui::{self, Tone, forms};
 use crate::visit::Visit;
-
-const DAY: Duration = Duration::from_secs(86_400);
-/// How long the invitation lasts that `fleet create` signs for its own agent.
-const CREATOR_DAYS: u32 = 3_650;
 
 pub(super) fn form(visit: &Visit, fleet: &Fleet) -> Markup {
     let controls = html! { div.stack {
@@ -63,29 +58,13 @@ fn state(full: &FullInvitationStatus) -> (Tone, &'static str) {
     }
 }
 
-/// Returns the fleet's creator if this is the invitation that it joined with. The ledger does not
-/// mark that one, so it is known by its terms and by having admitted only the first member.
-fn creator<'m>(
-    full: &FullInvitationStatus,
-    members: &'m [FullFleetMember],
-) -> Option<&'m FullFleetMember> {
-    let invitation = &full.status.invitation;
-    let first = members.iter().min_by_key(|member| member.membership.since)?;
-    let after = |days: u32| first.membership.since.0.after(DAY * days);
-    let is_own = first.membership.invitation.as_ref() == Some(&invitation.id)
-        && full.members == Some(1)
-        && invitation.tags == ["admin"]
-        && (after(CREATOR_DAYS - 30)..after(CREATOR_DAYS + 1)).contains(&invitation.expires.0);
-    is_own.then_some(first)
-}
-
 pub(super) fn table(
     visit: &Visit,
     fleet: &Fleet,
     invitations: &[FullInvitationStatus],
     members: &[FullFleetMember],
 ) -> Markup {
-    let own = invitations.iter().find_map(|full| Some((full, creator(full, members)?)));
+    let own = invitations.iter().find_map(|full| Some((full, full.creator(members)?)));
     let mut sorted: Vec<_> = invitations.iter().collect();
     sorted.retain(|full| own.is_none_or(|(own, _)| own != *full));
     sorted.sort_by_key(|full| {

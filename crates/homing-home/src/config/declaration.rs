@@ -112,7 +112,6 @@ impl Declaration {
         let rest = Some(rest.to_owned()).filter(|rest| !rest.is_empty());
         let mut arguments = Arguments::parse(rest.into_iter().chain(words))?;
         let (target, mode) = (arguments.target(base)?, arguments.mode()?);
-        target.check().map_err(reason)?;
         let (keep_host, unlisted) = (arguments.has("--keep-host"), arguments.has("--unlisted"));
         let request = ExposeRequest { target, name: Some(name.clone()), mode, keep_host, unlisted };
         let mut request = FullExposeRequest::new(request, arguments.has("--allow-roots"));
@@ -121,7 +120,10 @@ impl Declaration {
         request.header_file = arguments.header_file.take().map(|it| absolute(base, Path::new(&it)));
         let Arguments { kinds, conditions, options, .. } = arguments;
         let declaration = Self { name, request, kinds, conditions, options };
-        declaration.requirement().map(|_| declaration)
+        declaration.requirement()?;
+        // This comes last, because any other fault also leaves the paths relative.
+        declaration.request.exposure.target.check().map_err(reason)?;
+        Ok(declaration)
     }
 
     /// Returns whether the declaration says which evidence callers need, even if that is none.
@@ -158,8 +160,8 @@ impl fmt::Display for Declaration {
             Target::Tcp { host, port } if host == "localhost" => words.insert(0, port.to_string()),
             target => words.insert(0, target.to_string()),
         }
-        let quote = |word: &String| if word.is_empty() { "''".into() } else { shell_quote(word) };
-        write!(f, "{}={}", self.name, words.iter().map(quote).collect::<Vec<_>>().join(" "))
+        let words: Vec<_> = words.iter().map(|word| shell_quote(word)).collect();
+        write!(f, "{}={}", self.name, words.join(" "))
     }
 }
 

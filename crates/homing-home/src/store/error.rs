@@ -148,7 +148,10 @@ impl From<&StoreError> for ApiError {
             }
             StoreError::ReadOnly { path } => problem(Code::PermissionDenied)
                 .why("it is read-only or belongs to another user")
-                .hint(format!("make sure you own it, then: chmod 600 {}", path.display())),
+                .hint(format!(
+                    "make sure you own it, then: chmod 600 {}",
+                    homing_api::hint::shell_path(path)
+                )),
             StoreError::Newer { path, .. } => problem(Code::VersionIncompatible)
                 .why("a newer version of Homing has upgraded it")
                 .hint(super::backup::rollback_hint(path, SCHEMA_VERSION)),

@@ -48,7 +48,7 @@ pub(super) fn body<T: DeserializeOwned>(bytes: Body) -> Result<T, ApiError> {
     serde_json::from_slice(&bytes).map_err(|e| {
         ApiError::new(Code::Usage, "the request body is invalid for this operation")
             .why(e.to_string())
-            .hint("homing schema lists the operations and their types")
+            .hint("list the operations and their types: homing schema")
     })
 }
 

@@ -48,5 +48,5 @@ fn too_long(bytes: usize) -> ApiError {
 
 async fn no_operation(request: Request) -> ErrorResponse {
     let message = format!("unknown operation {} {}", request.method(), request.uri().path());
-    ErrorResponse(ApiError::new(Code::Usage, message).hint("homing schema lists the operations"))
+    ErrorResponse(ApiError::new(Code::Usage, message).hint("list the operations: homing schema"))
 }

@@ -56,5 +56,5 @@ fn refusal(operation: &Operation, problem: &str) -> ApiError {
     let known = if query.is_empty() { "none".to_owned() } else { query.join(", ") };
     ApiError::new(Code::Usage, format!("{method} {path} {problem}"))
         .why(format!("its query parameters: {known}"))
-        .hint("homing schema lists the operations and their types")
+        .hint("list the operations and their types: homing schema")
 }

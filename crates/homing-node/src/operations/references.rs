@@ -87,7 +87,7 @@ impl Node {
         }
         match self.newest_reference(what, key.clone(), OWNER_LOOKUP_TIMEOUT).await {
             Err(error) if error.code == Code::NotFound => {
-                Err(error.hint("check the name by running homing ref list on its owner"))
+                Err(error.hint("check the name on its owner: homing ref list"))
             }
             _ => Ok(()),
         }
@@ -141,7 +141,7 @@ impl Node {
         let answer = self.command(what, Command::Reference(command)).await;
         let hinted = |error: ApiError| match error.code {
             Code::NotFound => {
-                error.hint(format!("{HOMING} ref list shows the references of this agent"))
+                error.hint(format!("list this agent's references: {HOMING} ref list"))
             }
             _ => error,
         };
@@ -239,7 +239,7 @@ impl Node {
             }
             ApiError::new(Code::NotFound, format!("{text} was not found"))
                 .why("nobody who was asked has it; a host with a new key has none of its predecessor's")
-                .hint("run homing ref list on its owner; an earlier host's are under NODEID/NAME")
+                .hint("on its owner: homing ref list; an earlier host's are under NODEID/NAME")
         })?;
         let (record, bound) = (&found.reference.record, found.reference.owner());
         let name = bound.map(|(_, name)| name.to_string());

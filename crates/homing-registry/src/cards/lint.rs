@@ -272,7 +272,7 @@ impl Lint {
             self.warn("/description", &message);
         }
         if card.dialect() == Dialect::V03 {
-            self.warn("", "this is an A2A 0.3 card; homing card init creates a 1.0 card");
+            self.warn("", "this is an A2A 0.3 card; `homing card init` creates a 1.0 card");
         } else {
             for pointer in canonical::unknown_fields(card) {
                 let pointer: String = pointer.chars().filter(|c| !c.is_control()).collect();
@@ -280,7 +280,7 @@ impl Lint {
             }
         }
         if card.signatures().is_empty() {
-            self.warn("/signatures", "unsigned; homing card publish signs it");
+            self.warn("/signatures", "unsigned; `homing card publish` signs it");
         }
     }
 

@@ -28,7 +28,7 @@ pub(super) async fn verified(network: &dyn Network, record: &Record) -> Vec<Memb
 pub(super) fn with_tag(mut tags: Vec<String>, fleet: Option<&str>) -> Outcome<Vec<String>> {
     let id = fleet.map(str::parse::<FleetId>).transpose().map_err(|_| {
         Problem::usage("the fleet must be given by its ID of 64 hexadecimal digits")
-            .why("fleet names are not unique; homing fleet show prints the ID")
+            .why("fleet names are not unique; `homing fleet show` prints the ID")
     })?;
     tags.extend(id.map(fleet_tag));
     Ok(tags)

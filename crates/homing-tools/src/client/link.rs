@@ -114,7 +114,7 @@ impl Link {
             Some(Code::RateLimited) => "try again later".to_owned(),
             Some(Code::NotFound | Code::NoSuchService) => format!("{HOMING} mcp tools"),
             None | Some(Code::PolicyDenied) => format!("{HOMING} mcp tools {name}"),
-            Some(_) => format!("{HOMING} explain {} {}", self.peer, self.target.service),
+            Some(_) => format!("{HOMING} explain self {} {}", self.peer, self.target.service),
         };
         let message = format!("the request to {name} failed");
         let mut error = ApiError::new(code.unwrap_or(Code::AgentFailed), message);

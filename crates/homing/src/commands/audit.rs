@@ -14,6 +14,7 @@ use std::time::Duration;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use homing_api::calls::CallProof;
+use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code, Described, HOMING, Stamp};
 use homing_audit::{Reader, ReviewError, Source, export, review};
 use homing_core::audit::limits::TILE_WIDTH;
@@ -155,7 +156,7 @@ async fn history(session: &Session, subject: &str) -> Outcome {
             "peer and reference names need a running daemon; node IDs and IPNS names always work";
         return Err(ApiError::new(Code::NotFound, format!("no entries found for {subject}"))
             .why(why)
-            .hint(format!("{HOMING} audit log --json shows every subject in full")));
+            .hint(format!("see every subject in full: {HOMING} audit log --json")));
     }
     view::list(session, found)
 }
@@ -247,7 +248,7 @@ fn prove(session: &Session, id: u64, to: Option<&Path>) -> Outcome {
         Some(path) => {
             save(path, &json)?;
             view::proof(session, id, path, &bundle);
-            output::inform(&format!("check it: {HOMING} verify {}", path.display()));
+            output::inform(&format!("check it: {HOMING} verify {}", shell_path(path)));
             if bundle.witnesses.is_empty() {
                 session.out.advise(&format!(
                     "note: no peer has cosigned it; in a fleet, name a member that will: \

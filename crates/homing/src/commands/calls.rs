@@ -2,12 +2,14 @@
 
 mod follow;
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
-use homing_api::calls::{Call, CallList, CallQuery, Direction};
+use homing_api::calls::{Call, CallKind, CallList, CallOutcome, CallQuery, Direction};
+use homing_api::hint::shell_path;
 use homing_api::{Code, HOMING, Stamp};
 use homing_node::call_query::Filter;
 use serde_json::json;
@@ -49,6 +51,9 @@ pub(crate) struct CallsArgs {
     /// Show the latest N calls, at most 10000 [default: 100, or 10 with --follow]
     #[arg(long, value_name = "N")]
     limit: Option<u32>,
+    /// Also list the requests that set up MCP sessions, as --json and --follow do
+    #[arg(long)]
+    all: bool,
     /// Keep printing new calls
     #[arg(long, short)]
     follow: bool,
@@ -78,10 +83,14 @@ pub(crate) async fn run(session: &Session, args: CallsArgs) -> Outcome {
     (query.peer, query.service, query.tool) = (args.peer, args.service, args.tool);
     (query.denied, query.since, query.before) = (args.denied, args.since, args.before);
     query.limit = args.limit.or(Some(if args.follow { LIMIT_FOLLOW } else { LIMIT_DEFAULT }));
-    if args.follow { follow::run(session, &query).await } else { list(session, &query).await }
+    if args.follow {
+        follow::run(session, &query).await
+    } else {
+        list(session, &query, args.all).await
+    }
 }
 
-async fn list(session: &Session, query: &CallQuery) -> Outcome {
+async fn list(session: &Session, query: &CallQuery, all: bool) -> Outcome {
     let list = match session.client()?.calls(query).await {
         Err(error) if error.code == Code::DaemonNotRunning && session.home.dir().is_dir() => {
             let mut list = CallList::default();
@@ -94,6 +103,13 @@ async fn list(session: &Session, query: &CallQuery) -> Outcome {
         for call in &list.calls {
             session.out.line(call);
         }
+    } else if session.out.format.is_text() && !all {
+        let shown = without_session_requests(&list.calls);
+        output::show(&table(&shown));
+        if let hidden @ 1.. = list.calls.len() - shown.len() {
+            let hidden = words::count(hidden, "other request");
+            output::inform(&format!("for {hidden} of MCP sessions, add --all"));
+        }
     } else {
         let ids = || list.calls.iter().map(|call| call.id.to_string()).collect();
         session.out.result(&list, ids, || table(&list.calls));
@@ -104,6 +120,20 @@ async fn list(session: &Session, query: &CallQuery) -> Outcome {
     }
     warn_of_dropped(session, &list);
     Ok(OK)
+}
+
+/// Leaves out the handshakes and lists that go with tool calls. Records do not mark them, so they
+/// are known by having succeeded at a service and path where a tool has answered.
+fn without_session_requests(calls: &[Call]) -> Vec<Call> {
+    let is_served = |call: &Call, kind| call.kind == kind && call.outcome == CallOutcome::Ok;
+    let tools = calls.iter().filter(|call| is_served(call, CallKind::Tool));
+    let endpoints: BTreeSet<_> = tools.map(|call| (&call.service, &call.path)).collect();
+    let is_of_session = |call: &Call| {
+        is_served(call, CallKind::Http)
+            && matches!(call.status, Some(200..300))
+            && endpoints.contains(&(&call.service, &call.path))
+    };
+    calls.iter().filter(|call| !is_of_session(call)).cloned().collect()
 }
 
 async fn prove(session: &Session, id: u64, to: Option<&Path>) -> Outcome {
@@ -126,7 +156,7 @@ async fn prove(session: &Session, id: u64, to: Option<&Path>) -> Outcome {
                 ("anchors", anchors.to_string()),
             ]);
             session.out.result(&result, || vec![file.clone()], || summary);
-            session.out.advise(&format!("check it: {HOMING} verify {file}"));
+            session.out.advise(&format!("check it: {HOMING} verify {}", shell_path(path)));
         }
     }
     if proof.audit.witnesses.is_empty() {
@@ -239,4 +269,28 @@ fn took(call: &Call) -> String {
 /// Escapes a peer's text before it is measured, and keeps it from starting a row of its own.
 fn one_line(text: &str) -> String {
     output::escape(text).replace('\r', "\\r").replace('\n', "\\n").replace('\t', "\\t")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_served_requests_to_the_endpoint_of_a_tool_are_left_out() {
+        let calls = [
+            (CallKind::Http, "mcp", "/", 202),
+            (CallKind::Tool, "mcp", "/", 200),
+            (CallKind::Http, "mcp", "/", 401),
+            (CallKind::Http, "mcp", "/admin", 200),
+            (CallKind::Http, "web", "/", 200),
+        ]
+        .map(|(kind, service, path, status)| {
+            let mut call = Call::new(Stamp::now(), Direction::In, kind, service);
+            call.path = Some(path.into());
+            call.status = Some(status);
+            call
+        });
+        assert_eq!(without_session_requests(&calls), calls[1..]);
+        assert_eq!(without_session_requests(&calls[..1]), calls[..1]);
+    }
 }

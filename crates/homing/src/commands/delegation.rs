@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use data_encoding::BASE64;
 use homing_api::agent::Done;
+use homing_api::hint::shell_path;
 use homing_api::references::ResolveReference;
 use homing_api::{ApiError, Code, HOMING, Schema};
 use homing_base::ipns::{IpnsContent, validity_text};
@@ -79,7 +80,7 @@ pub(super) async fn delegate(session: &Session, name: &str, to: &Path) -> Outcom
     let text = || {
         format!(
             "anyone with {0} can update {name} until you withdraw it\nto share it: {HOMING} send PEER --file {0}\n",
-            written.file
+            shell_path(&written.file)
         )
     };
     session.finish(&written, || vec![written.file.clone()], text)

@@ -102,7 +102,7 @@ fn identity(home: &Home, path: &Path) -> Check {
         }
         Err(error) if error.code == Code::NotFound => {
             Check::new("identity", Verdict::Warn, format!("no key yet at {shown}")).hint(format!(
-                "{HOMING} up creates one; to move an agent here, copy its identity.json first"
+                "create one: {HOMING} up; to move an agent here, copy its identity.json first"
             ))
         }
         Err(error) => failed("identity", &error),

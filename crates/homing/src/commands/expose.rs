@@ -293,8 +293,15 @@ async fn show(session: &Session, exposed: &Exposed) {
     warn_of_other_names(session, service).await;
 }
 
-/// Says that rules for one name of a target leave its other names open.
+/// Says that a name is also a built-in service's, or that rules for it leave other names open.
 pub(super) async fn warn_of_other_names(session: &Session, service: &ServiceView) {
+    if !service.name.takes_limits() {
+        session.out.advise(&format!(
+            "warning: rules treat {} as a built-in service, and cannot limit its tools, paths or \
+             rate; choose another --name",
+            service.name
+        ));
+    }
     let Ok(client) = session.client() else { return };
     let Ok(services) = client.full_services().await else { return };
     let port = service.target.port();

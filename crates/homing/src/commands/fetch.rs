@@ -3,8 +3,8 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use clap::Args;
 use clap::builder::{TypedValueParser, ValueParser};
+use clap::{Args, ValueEnum};
 use homing_api::content::{FetchProgress, FetchRequest, FullFetchRequest, FullFetched};
 use homing_api::{ApiError, Code, HOMING, HomeFlag, words};
 use homing_base::ContentId;
@@ -14,7 +14,7 @@ use homing_transfer::content::folder::Destination;
 use super::Outcome;
 use super::progress::{Progress, cancelled};
 use crate::args::OutputTarget;
-use crate::output;
+use crate::output::{self, Format};
 use crate::session::Session;
 
 /// Download a file or folder from trusted peers, resuming if interrupted
@@ -27,7 +27,7 @@ pub(crate) struct FetchArgs {
     #[arg(long, value_name = "PEER")]
     from: Vec<String>,
     /// Write the file or folder here instead of only storing it (for JSON, use --json)
-    #[arg(id = "output", long, short = 'o', value_name = "PATH", value_parser = file())]
+    #[arg(id = "output", long, short = 'o', visible_alias = "to", value_name = "PATH", value_parser = file())]
     output: Option<OutputTarget>,
     /// Let a folder replace files in its destination that no fetch has put there
     #[arg(long, requires = "output")]
@@ -70,6 +70,11 @@ pub(crate) async fn run(session: &Session, args: &FetchArgs) -> Outcome {
         Some(OutputTarget::File(path)) => Some(Target::of(path)?),
         _ => None,
     };
+    if let Some(OutputTarget::File(path)) = &args.output
+        && let Some(word) = path.to_str().filter(|word| Format::from_str(word, false).is_ok())
+    {
+        output::inform(&format!("warning: this writes to ./{word}; for JSON output, use --json"));
+    }
     let what = args.what.clone();
     let content = FetchRequest { what, from: args.from.clone(), max_size_bytes: args.max_size };
     let mut full = download(session, content, target.as_ref(), args.force).await?;

@@ -5,7 +5,9 @@ use std::path::PathBuf;
 
 use clap::Args;
 use homing_api::exposures::{Exposed, HeaderFileView, Spender};
+use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code, HOMING};
+use homing_system::text_file;
 use serde::Serialize;
 
 use crate::session::Session;
@@ -33,7 +35,7 @@ impl HeaderFileArgs {
         if path.to_string_lossy().contains(": ") && !path.exists() {
             return Err(wrong("this looks like a header"));
         }
-        if ["-", "/dev/stdin", "/dev/fd", "/proc/self"].iter().any(|it| path.starts_with(it)) {
+        if path.as_os_str() == "-" || text_file::is_descriptor(path) {
             return Err(wrong("the daemon reads it for each request, so it cannot be a pipe"));
         }
         let path = std::path::absolute(path).ok().filter(|path| path.to_str().is_some());
@@ -83,7 +85,7 @@ impl<'a> WithHeaderFile<'a> {
         if file.path.metadata().is_ok_and(|facts| facts.permissions().mode() & 0o004 != 0) {
             session.out.advise(&format!(
                 "warning: the header file is readable by all users; run: chmod 600 {}",
-                homing_api::hint::shell_quote(&file.path.to_string_lossy())
+                shell_path(&file.path)
             ));
         }
     }

@@ -116,7 +116,9 @@ fn details(info: &Info) -> Vec<(&'static str, String)> {
         ("reachable", reachable(info)),
         ("key", format!("{} ({care})", tilde(&info.identity_file))),
     ];
-    pairs.extend(public::code(info).map(|code| ("code", code)));
+    pairs.extend(
+        public::code(info).map(|code| ("code", format!("{code} (for `homing handshake`)"))),
+    );
     if let Some(dht) = &info.dht {
         pairs.push(("DHT", self::dht(dht)));
     }

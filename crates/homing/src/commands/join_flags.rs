@@ -174,9 +174,10 @@ impl JoinFlags {
         if own.is_some_and(|own| *own != token.invitation().key.to_string()) {
             output::inform(OUTRANKED);
         }
-        if !fleet.connected && !fleet.can_sign {
+        if is_unanswered(&fleet) {
             output::inform(&format!(
-                "warning: no relay or member of fleet {} has answered yet; the agent keeps trying",
+                "warning: nobody of fleet {} has answered yet; the agent keeps trying. Unless the \
+                 fleet has a relay of its own, the agent that made the token must be running",
                 fleet.name
             ));
         }
@@ -264,12 +265,20 @@ async fn is_obsolete(session: &Session, token: &Token) -> Result<bool, ApiError>
     Ok(false)
 }
 
+/// Returns whether nobody has seen the join who could know that its token was revoked.
+fn is_unanswered(fleet: &Fleet) -> bool {
+    !fleet.connected && !fleet.can_sign
+}
+
 /// Formats the line that confirms a join.
 pub(super) fn summary(session: &Session, fleet: &Fleet) -> String {
     if fleet.state == "joining" {
         return format!("not yet a member of fleet {}\n", fleet.name);
     }
     let own = fleet.membership.as_ref().map(describe).unwrap_or_default();
+    if is_unanswered(fleet) {
+        return format!("waiting for fleet {} to answer: {own}\n", fleet.name);
+    }
     format!("{} member of fleet {}: {own}\n", session.out.good("✓"), fleet.name)
 }
 

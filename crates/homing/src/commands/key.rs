@@ -20,6 +20,7 @@ mod words;
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
+use homing_api::hint::shell_path;
 use homing_api::keys::KeyCertificate;
 use homing_api::{ApiError, Client, Code, HOMING};
 use homing_base::{Address, IdentityKey, NodeId, Now, PublicKey};
@@ -29,6 +30,7 @@ use homing_node::clock;
 use homing_node::home::Home;
 use homing_node::identity_file::{self, IdentityFileError};
 use homing_node::store::{self, Store};
+use homing_system::text_file;
 use serde::Serialize;
 use zeroize::Zeroizing;
 
@@ -139,7 +141,8 @@ pub(crate) async fn run(session: &Session, command: KeyCommand) -> Outcome {
             homing_node::preflight::check_date(&key, None, clock::wall()).map_err(api_error)?;
             if read_stored(&file).is_some_and(|bytes| Backup::decode(&bytes).is_some()) {
                 output::inform(&format!(
-                    "note: this imports only the agent's key; for all: {HOMING} key restore FILE"
+                    "note: this imports only the agent's key; for all: {HOMING} key restore {}",
+                    shell_path(&file)
                 ));
             }
             create(session, &session.identity_file().await?, Some(key))
@@ -172,8 +175,9 @@ fn refuse_backup(file: &Path) -> Result<(), ApiError> {
             format!("{} is an encrypted backup", file.display()),
         )
         .hint(format!(
-            "restore it: {HOMING} key restore FILE; or, for a root, make a key from it: {HOMING} \
-             key issue --root FILE"
+            "restore it: {HOMING} key restore {0}; or, for a root, make a key from it: {HOMING} \
+             key issue --root {0}",
+            shell_path(file)
         )));
     }
     Ok(())
@@ -181,8 +185,7 @@ fn refuse_backup(file: &Path) -> Result<(), ApiError> {
 
 /// Reads `file`, unless it is a pipe, which can be read only once.
 fn read_stored(file: &Path) -> Option<Zeroizing<Vec<u8>>> {
-    let is_stored =
-        file.is_file() && !file.starts_with("/dev/stdin") && !file.starts_with("/dev/fd");
+    let is_stored = file.is_file() && !text_file::is_descriptor(file);
     is_stored.then(|| root::read_backup(file).ok()).flatten()
 }
 
@@ -315,7 +318,7 @@ fn load(path: &Path) -> Result<IdentityKey, ApiError> {
     identity_file::load(path).map_err(|error| match api_error(error) {
         missing if missing.code == Code::NotFound => missing.hint(format!(
             "restore the file, or create a new key: {HOMING} key init --identity {}",
-            path.display()
+            shell_path(path)
         )),
         other => other,
     })

@@ -10,7 +10,7 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use homing_api::fleets::StreamArrival;
 use homing_api::streams::{ListenRequest, Protocol};
-use homing_api::{ApiError, Client, Code, HOMING};
+use homing_api::{ApiError, Client, Code};
 use homing_base::Service;
 use homing_core::session::Reason;
 use homing_node::daemon::raise_open_files;
@@ -171,9 +171,9 @@ fn with_way_to_last(error: ApiError) -> ApiError {
     if error.code != Code::DaemonNotRunning {
         return error;
     }
-    error.why("a service of `listen` ends when the daemon stops or restarts").hint(format!(
-        "run this command again once the daemon is up; a service of {HOMING} expose returns by itself"
-    ))
+    error.why("a service of `listen` ends when the daemon stops or restarts").hint(
+        "run this command again once the daemon is up; a service of `expose` returns by itself",
+    )
 }
 
 impl Server {

@@ -54,7 +54,7 @@ pub(crate) mod relay;
 pub(crate) mod replica;
 pub(crate) mod resolve;
 pub(crate) mod restart;
-mod role;
+pub(crate) mod role;
 pub(crate) mod run;
 mod selection;
 pub(crate) mod send;

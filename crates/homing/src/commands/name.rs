@@ -12,7 +12,7 @@ use crate::session::Session;
 #[derive(Debug, Subcommand)]
 #[command(after_help = help_text!("name"))]
 pub(crate) enum NameCommand {
-    /// List aliases, pinned names and the names of trusted peers
+    /// List aliases, remembered names and the names of trusted peers
     #[command(after_help = help_text!("name-list"))]
     List,
     /// Give a peer a local alias, which overrides claimed names

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use homing_api::hint::shell_path;
 use homing_api::keys::KeyCertificate;
 use homing_api::{ApiError, Code, HOMING, Stamp};
 use homing_base::limits::{RECORD_BYTES_MAX, RECORD_LIFETIME_MAX};
@@ -160,7 +161,9 @@ async fn new(session: &Session, args: NewArgs) -> Outcome {
     if let Some(file) = &args.card {
         let card = Card::parse(&read_text(file)?).map_err(|e| {
             let message = format!("{} is not a valid agent card", file.display());
-            ApiError::new(Code::Usage, message).why(e.to_string()).hint("homing card lint FILE")
+            ApiError::new(Code::Usage, message)
+                .why(e.to_string())
+                .hint(format!("homing card lint {}", shell_path(file)))
         })?;
         let url = args.url.unwrap_or_else(|| WELL_KNOWN_PATH.to_owned());
         if url.starts_with('/') {

@@ -180,10 +180,11 @@ async fn list(session: &Session) -> Outcome {
 
 fn kept_by(reference: &Reference) -> String {
     let held = reference.keepers.iter().filter(|k| k.holds_until.is_some()).count();
+    let keepers = words::count(held, "keeper");
     match (reference.own, reference.replicas) {
         (false, _) => "this agent".to_owned(),
-        (true, Some(n)) => format!("{held} keepers, {n} replicas"),
-        (true, None) => format!("{held} keepers"),
+        (true, Some(n)) => format!("{keepers}, {}", words::count(n, "replica")),
+        (true, None) => keepers,
     }
 }
 

@@ -4,7 +4,8 @@
 //! alongside.
 
 use homing_api::agent::{ConfigView, Info};
-use homing_api::{ApiError, Client};
+use homing_api::hint::shell_path;
+use homing_api::{ApiError, Client, Code};
 use homing_node::home::Home;
 use homing_node::logs::LogTarget;
 
@@ -58,6 +59,18 @@ async fn announce(
         output::inform(join_flags::summary(session, &fleet).trim_end());
     }
     Ok(())
+}
+
+/// Adds to the error about a missing daemon that a relay or registry runs beside the default home.
+pub(crate) fn running_instead(session: &Session, error: &ApiError) -> Option<ApiError> {
+    if error.code != Code::DaemonNotRunning || session.names_home() {
+        return None;
+    }
+    let homes = ["relay", "registry"].map(|role| (role, home_of(session, role)));
+    let (role, home) = homes.iter().find(|(_, home)| home.holder().is_some())?;
+    let usual = error.hint.as_ref()?;
+    let dir = shell_path(home.dir());
+    Some(error.clone().hint(format!("{usual}; for the {role} that runs here, add --home {dir}")))
 }
 
 /// Returns the role's home, which is separate from the agent's by default.

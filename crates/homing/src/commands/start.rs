@@ -9,7 +9,7 @@ use std::time::Duration;
 use clap::Args;
 use homing_api::agent::{ConfigView, Info, Severity};
 use homing_api::fleets::Fleet;
-use homing_api::hint::shell_quote;
+use homing_api::hint::{shell_path, shell_quote};
 use homing_api::peers::PathKind;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::Name;
@@ -273,6 +273,9 @@ async fn start_or_update(session: &Session, args: &StartArgs) -> Outcome {
 /// Completes `--join` for a daemon that this command has started, and prints its state.
 pub(super) async fn report_start(session: &Session, args: &StartArgs) -> Outcome {
     let outcome = report(session, args.join.complete(session, true).await?, true).await?;
+    if let Some(name) = &args.hostname {
+        note_fleet_names(session, name).await;
+    }
     let declared = args.declarations();
     if !declared.is_empty() {
         // A supervised daemon has its own environment and flags.
@@ -284,6 +287,22 @@ pub(super) async fn report_start(session: &Session, args: &StartArgs) -> Outcome
         }
     }
     Ok(outcome)
+}
+
+/// Says where `--hostname` has no effect, because a member keeps the name with which it joined.
+async fn note_fleet_names(session: &Session, wanted: &Name) {
+    let Ok(client) = session.client() else { return };
+    let Ok(list) = client.fleets().await else { return };
+    for fleet in list.fleets.iter().filter(|fleet| fleet.state == "member") {
+        let name = fleet.membership.as_ref().and_then(|own| own.name.as_ref());
+        if let Some(name) = name.filter(|name| *name != wanted) {
+            session.out.advise(&format!(
+                "note: fleet {0} knows this agent as {name}; to change that, on the machine with \
+                 the fleet key: homing fleet rename {name} {wanted} --fleet {0}",
+                fleet.name
+            ));
+        }
+    }
 }
 
 /// Prints the state of the running daemon, the fleet that it has joined and any warnings.
@@ -303,6 +322,14 @@ async fn report(session: &Session, fleet: Option<Fleet>, changed: bool) -> Outco
     let names = || state.info.iter().map(|i| i.node_id.to_string()).collect();
     session.out.result(&Started { state: &state, fleet: fleet.as_ref(), code }, names, || text);
     config::warn_about_saved_flags(session)?;
+    // The health item for this appears only after some seconds.
+    let is_unexplained =
+        |info: &&Info| !info.online && info.health.iter().all(|it| it.code != "relay_unreachable");
+    for link in state.info.iter().filter(is_unexplained).flat_map(|info| &info.relays) {
+        if let Some(error) = &link.error {
+            session.out.advise(&format!("warning: cannot use relay {}: {error}", link.label));
+        }
+    }
     for item in state.info.iter().flat_map(|info| &info.health) {
         let notable = item.severity != Severity::Info
             || ["no_relay", "key_group_readable"].contains(&item.code.as_str());
@@ -437,7 +464,7 @@ pub(crate) fn expect_key(session: &Session) -> Result<(), ApiError> {
     if !session.identity_given || !matches!(file.try_exists(), Ok(false)) {
         return Ok(());
     }
-    let file = file.display();
+    let file = shell_path(file);
     Err(ApiError::new(Code::NotFound, format!("key file {file} does not exist"))
         .why("only the default identity.json is created automatically")
         .hint(format!("{HOMING} key init --identity {file}")))

@@ -45,11 +45,17 @@ pub(crate) async fn run(session: &Session, args: &StatusArgs) -> Outcome {
     let status = overview(session, args).await?;
     show(session, args, &status);
     let is_overview = args.peer.is_none() && session.out.format.is_text();
-    if is_overview
-        && session.client()?.export_fleets().await.is_ok_and(|all| !all.updates.is_empty())
-    {
+    if !is_overview {
+        return Ok(OK);
+    }
+    if session.client()?.export_fleets().await.is_ok_and(|all| !all.updates.is_empty()) {
         output::inform(&format!(
             "note: fleet members connect on demand; to list them all: {HOMING} status --fleet"
+        ));
+    } else if status.output.peers.iter().all(|peer| only_relay(peer) || only_dht(peer)) {
+        output::inform(&format!(
+            "to connect your own agents: {HOMING} fleet create NAME\n\
+             for another owner's agent: {HOMING} handshake PEER"
         ));
     }
     Ok(OK)
@@ -141,7 +147,7 @@ fn table(overview: &Overview) -> String {
         .notes(|p| p.lanes.as_ref().filter(|lanes| !lanes.is_unused()).map(words::lanes))
         .notes(|p| problem(p).map(|why| format!("why: {why}")))
         .notes(|p| p.hint.as_ref().map(|hint| format!("try: {hint}")))
-        .render_or(&format!("no peers yet; to add one: {HOMING} handshake PEER\n"));
+        .render_or("no peers yet\n");
     text.extend(relays.into_iter().map(relay_line));
     if !dht_only.is_empty() {
         let nodes = words::count(dht_only.len(), "node");

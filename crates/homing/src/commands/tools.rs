@@ -223,10 +223,17 @@ fn command_facts(command: &clap::Command, identity: Option<&clap::Arg>) -> Value
     let inherited = identity.filter(|_| own.is_none());
     let arguments = command.get_arguments().filter(|a| !a.is_hide_set()).chain(inherited);
     let argument = |a: &clap::Arg| {
+        let valued = a.get_action().takes_values().then_some(a);
+        let choices = valued.into_iter().flat_map(clap::Arg::get_possible_values);
+        let choices = choices.filter(|it| !it.is_hide_set()).map(|it| it.get_name().to_owned());
+        let defaults = valued.into_iter().flat_map(clap::Arg::get_default_values);
         json!({
             "name": a.get_long().map_or_else(|| a.get_id().to_string(), |l| format!("--{l}")),
             "help": a.get_help().map(ToString::to_string),
             "required": a.is_required_set(),
+            "value_name": valued.and_then(|a| a.get_value_names()?.first()).map(ToString::to_string),
+            "choices": choices.collect::<Vec<_>>(),
+            "defaults": defaults.map(|it| it.to_string_lossy()).collect::<Vec<_>>(),
         })
     };
     json!({

@@ -15,6 +15,7 @@ fn every_suggested_command_parses() {
     parser.build();
     let (mut checked, mut wrong) = (0, Vec::new());
     for Literal { file, text, is_hint, .. } in all_literals() {
+        let is_hint = is_hint || text.starts_with("{HOMING}") || text.contains(": {HOMING}");
         let commands = commands(&text.replace("{HOMING}", "homing"));
         for line in commands.into_iter().filter(|line| line.trim() != "homing") {
             checked += 1;
@@ -79,6 +80,7 @@ fn every_hinted_command_is_for_this_agent_or_says_where_it_runs() {
 fn the_check_rejects_broken_hints() {
     for line in [
         "homing reboot",
+        "homing doctor shows why",
         "homing approve",
         "homing up --relay X --nope",
         "homing config set nmae x",
@@ -121,8 +123,11 @@ fn check(parser: &mut clap::Command, line: &str, is_hint: bool) -> Result<(), St
         ErrorKind::ValueValidation | ErrorKind::InvalidValue => {
             !is_hint || is_placeholder(&culprit(ContextKind::InvalidValue))
         }
-        // The sentence continues after the command.
-        ErrorKind::UnknownArgument => !culprit(ContextKind::InvalidArg).starts_with('-'),
+        // A hint is pasted, so its sentence must not run on after the command.
+        ErrorKind::UnknownArgument => {
+            let word = culprit(ContextKind::InvalidArg);
+            !word.starts_with('-') && (!is_hint || is_placeholder(&word))
+        }
         ErrorKind::InvalidSubcommand => {
             !(is_hint || is_command) || is_placeholder(&culprit(ContextKind::InvalidSubcommand))
         }

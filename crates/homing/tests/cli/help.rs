@@ -67,6 +67,39 @@ fn the_overview_fits_one_screen_and_leads_to_every_command() {
 }
 
 #[test]
+fn a_rare_command_is_missing_only_from_the_short_help() {
+    let home = Home::new();
+    for (parent, rare) in [("fleet", "compact"), ("key", "owner-secret")] {
+        let short = home.run(&[parent, "--help"]).stdout;
+        assert!(!short.contains(rare) && short.contains("homing help --all"), "{short}");
+        for args in [&["help", "--all"][..], &["help", "--all", parent], &["completions", "fish"]] {
+            assert!(home.run(args).stdout.contains(rare), "{args:?} lacks {rare}");
+        }
+    }
+}
+
+#[test]
+fn a_hint_quotes_its_path() {
+    let home = Home::new();
+    let file = home.path("my key.json").display().to_string();
+    let error = home.failure(&["up", "--identity", &file]);
+    assert!(error["hint"].as_str().unwrap().ends_with(&format!("--identity '{file}'")), "{error}");
+}
+
+#[test]
+fn a_refused_option_is_reported_with_its_real_fault() {
+    let home = Home::new();
+    let long = format!("x=-- echo{}", " a".repeat(500));
+    for (args, fault) in [
+        (&["up", "--expose", &long][..], "256 arguments"),
+        (&["up", "--expose", "x=--max-age 1h -- echo"], "need --require"),
+    ] {
+        let error = home.failure(args);
+        assert!(error["message"].as_str().unwrap().contains(fault), "{error}");
+    }
+}
+
+#[test]
 fn a_guessed_command_leads_to_the_real_one() {
     let home = Home::new();
     for (guess, real) in

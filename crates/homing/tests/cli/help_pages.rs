@@ -33,11 +33,11 @@ fn the_page_of_commands_is_up_to_date() {
     let root = &home.json(&["schema", "commands"])["commands"];
     let mut page = format!("{COMMANDS}\n| global option | meaning |\n|---|---|\n");
     for option in list(root, "arguments") {
-        page += &format!("| `{}` | {} |\n", text(option, "name"), cell(text(option, "help")));
+        page += &row(option);
     }
     // The groups and their order are those of the help.
     let help = home.run(&["help", "--all"]).stdout;
-    for group in help.split("\n\n").skip(2).take_while(|group| !group.starts_with("Options:")) {
+    for group in help.split("\n\n").skip(2).take_while(|group| !group.starts_with("Rarely")) {
         let (title, rows) = group.split_once(":\n").unwrap();
         page += &format!("\n## {title}\n");
         for name in rows.lines().filter_map(|row| row.strip_prefix("  ")?.split(' ').next()) {
@@ -88,7 +88,7 @@ fn add_command(page: &mut String, path: &str, command: &Value, root: &Value) {
             *page += "\n| argument | meaning |\n|---|---|\n";
         }
         for argument in arguments {
-            *page += &format!("| `{}` | {} |\n", label(argument), cell(text(argument, "help")));
+            *page += &row(argument);
         }
     }
     for sub in subcommands {
@@ -102,10 +102,22 @@ fn own_arguments<'a>(command: &'a Value, root: &Value) -> Vec<&'a Value> {
     list(command, "arguments").iter().filter(|own| !global.contains(own)).collect()
 }
 
+fn row(argument: &Value) -> String {
+    let mut meaning = text(argument, "help").to_owned();
+    assert!(!meaning.is_empty(), "{argument} is not explained");
+    for (key, title) in [("choices", "one of"), ("defaults", "default")] {
+        let values: Vec<_> = list(argument, key).iter().filter_map(Value::as_str).collect();
+        if !values.is_empty() {
+            meaning += &format!(" [{title}: {}]", values.join(", "));
+        }
+    }
+    format!("| `{}` | {} |\n", cell(&label(argument)), cell(&meaning))
+}
+
 fn label(argument: &Value) -> String {
     let name = text(argument, "name");
     if name.starts_with('-') {
-        name.to_owned()
+        format!("{name} {}", text(argument, "value_name")).trim_end().to_owned()
     } else if argument["required"] == true {
         name.to_uppercase()
     } else {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use homing_api::audit::AuditHistory;
-use homing_api::{ApiError, Code, HOMING};
+use homing_api::{ApiError, Code};
 use homing_audit::{Copies, Quota, ReadError, Reader, earlier_logs};
 use homing_base::{Address, IdentityKey, NodeId, Wall};
 use homing_control::agent::blocking;
@@ -213,8 +213,10 @@ fn finish(
     let owner = collection.owner();
     let Some(bundle) = collection.seal(now, key) else {
         let message = format!("no audit log of {} was found", owner.fmt_short());
-        let error = ApiError::new(Code::NotFound, message)
-            .hint(format!("the agent needs a keeper: {HOMING} up --log-keeper PEER"));
+        let error = ApiError::new(Code::NotFound, message).hint(
+            "run this on its log keeper, such as a trusted relay; if it has none, on that agent: \
+                 homing restart --log-keeper PEER",
+        );
         return Err(if problems.is_empty() { error } else { error.why(problems.join("; ")) });
     };
     let bundle = serde_json::to_string_pretty(&bundle).expect("our types serialise");

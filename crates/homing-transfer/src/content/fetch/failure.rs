@@ -52,12 +52,14 @@ pub(super) async fn of_all(
         Code::PeerOffline if peer != "PEER" => {
             format!("check the path with {HOMING} ping {peer}, or try another peer with --from")
         }
-        Code::PolicyDenied => format!("see which rule applies: {HOMING} explain {peer} content"),
+        Code::PolicyDenied => format!("see which rule applies: {HOMING} explain self {peer} content"),
         Code::NotAMember => format!("see who is in the fleet: {HOMING} fleet members"),
         _ if code.denies_access() => {
             format!("request access: {HOMING} handshake {peer} --allow content")
         }
-        _ => format!("name a peer that has it with --from PEER; {HOMING} status lists your peers"),
+        _ => {
+            format!("name a peer that has it with --from PEER; to list your peers: {HOMING} status")
+        }
     };
     ApiError::new(code, message).why(why).hint(hint)
 }

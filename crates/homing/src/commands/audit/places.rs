@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use homing_api::hint::shell_path;
 use homing_api::{Code, HOMING, Stamp};
 use homing_base::NodeId;
 use homing_core::audit::history::{HISTORY_SCHEMA, History, HistoryBundle, Place};
@@ -60,7 +61,7 @@ pub(super) async fn run(session: &Session, of: Option<&str>, to: Option<&Path>) 
     }
     let outcome = show(session, &history, &compiled.problems);
     if let Some(path) = to {
-        output::inform(&format!("check it: {HOMING} verify {}", path.display()));
+        output::inform(&format!("check it: {HOMING} verify {}", shell_path(path)));
     }
     outcome
 }

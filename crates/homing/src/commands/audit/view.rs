@@ -6,7 +6,7 @@ use std::time::Duration;
 use homing_api::Stamp;
 use homing_api::calls::Call;
 use homing_audit::{ExportSummary, ReviewSummary};
-use homing_base::{NodeId, Wall};
+use homing_base::{NodeId, RelayRef, Wall};
 use homing_core::audit::bundle::Verified;
 use homing_core::audit::{
     Cosignature, EntryError, Fact, Hash, NoteKey, ProofBundle, UnverifiedEntry,
@@ -59,7 +59,10 @@ impl EntryView {
     fn short_subject(&self) -> String {
         match self.subject.parse::<NodeId>() {
             Ok(id) => id.fmt_short(),
-            Err(_) => self.subject.clone(),
+            Err(_) => match self.subject.parse::<RelayRef>() {
+                Ok(relay) if self.subject.contains("://") => relay.authority().to_owned(),
+                _ => self.subject.clone(),
+            },
         }
     }
 

@@ -3,6 +3,7 @@
 use std::io::{self, Read, Write};
 use std::path::Path;
 
+use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code, HOMING};
 use homing_registry::cards::target::TargetError;
 use homing_registry::cards::{CardError, FetchError};
@@ -60,7 +61,7 @@ pub(crate) fn read_text(file: &Path) -> Result<Vec<u8>, ApiError> {
     let bytes = read(file)?;
     let card = normalize(file, &bytes)?;
     if card != bytes {
-        let file = file.display();
+        let file = shell_path(file);
         output::inform(&format!(
             "note: {file} was converted to plain UTF-8 JSON; serve the output of:\n  {HOMING} card \
              show - --raw < {file}"

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use homing_api::agent::Done;
 use homing_api::cards::PublishCardRequest;
+use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::IdentityKey;
 use homing_registry::cards::lint::{Lint, Problem, lint};
@@ -46,7 +47,13 @@ pub(super) async fn init(session: &Session, args: &InitArgs) -> Outcome {
     session.out.result(
         &made,
         || vec![made.file.clone()],
-        || format!("✓ {0}\nfill it in, then: {HOMING} card publish {0}\n", made.file),
+        || {
+            format!(
+                "✓ {}\nfill it in, then: {HOMING} card publish {}\n",
+                made.file,
+                shell_path(&made.file)
+            )
+        },
     );
     let card = Card::parse(text.as_bytes()).map_err(|e| invalid_card(&made.file, &e))?;
     if url == PLACEHOLDER_URL {
@@ -168,7 +175,7 @@ pub(super) async fn publish(session: &Session, args: PublishArgs) -> Outcome {
         let message = format!("{} is not a valid agent card", file.display());
         return Err(ApiError::new(Code::Usage, message)
             .why(format!("{}: {}", location(first), first.message))
-            .hint(format!("homing card lint {}", file.display())));
+            .hint(format!("homing card lint {}", shell_path(file))));
     }
     let mut card =
         Card::parse(&bytes).map_err(|e| invalid_card(&file.display().to_string(), &e))?;
@@ -187,7 +194,7 @@ pub(super) async fn publish(session: &Session, args: PublishArgs) -> Outcome {
     }
     let remarks = found.warnings.iter().filter(|problem| problem.pointer != "/signatures").count();
     if remarks > 0 {
-        let (remarks, file) = (words::count(remarks, "warning"), file.display());
+        let (remarks, file) = (words::count(remarks, "warning"), shell_path(file));
         inform(&format!("note: the card has {remarks}: homing card lint {file}"));
     }
     if args.url.is_some() && !args.unsigned {

@@ -202,8 +202,8 @@ fn conclude(to: &Printer, report: &Report) {
         "\n✓ my-agent moved {MOVE} and is still {}\n\
          ✓ trust is still mutual; agent-b needed no changes\n\
          ✓ first ping answered {:.0} ms after the new daemon started\n\n\
-         To try this across machines, run `homing relay serve` on one and \
-         `homing up --relay 'URL'` on the others.",
+         To try this across machines, run `homing up` and \
+         `homing fleet create NAME` on the first.",
         report.address, report.gap_ms
     ));
 }

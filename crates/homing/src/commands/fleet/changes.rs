@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use homing_api::fleets::CreateFleet;
+use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code, HOMING};
 use homing_node::fleet::{Import, policy_file, update};
 use serde_json::json;
@@ -44,6 +45,10 @@ pub(super) async fn create(context: &Context<'_>, args: CreateArgs) -> Outcome {
     pairs.extend(fleet.membership.iter().map(|own| ("this agent", join_flags::describe(own))));
     let text = || format!("{} created fleet {name}\n{}", out.good("✓"), fields(&pairs));
     out.result(&fleet, || vec![fleet.id.clone()], text);
+    if name.as_str() == "tag" {
+        context
+            .advise("warning: TAG.tag.agent.internal now names a member of this fleet, not a tag");
+    }
     context.advise(&format!(
         "Back up its key: {HOMING} key backup FILE\nAdd agents: {HOMING} fleet invite {name} --tag worker"
     ));
@@ -67,8 +72,10 @@ pub(super) async fn delegate(context: &Context<'_>, args: DelegateArgs) -> Outco
     if args.confirm_only && args.tag.is_empty() {
         context.advise("warning: without --tag, it can only confirm members that have no tags");
     }
-    context
-        .advise("Keep the file secret. On the machine that will use it: homing fleet import FILE");
+    context.advise(&format!(
+        "Keep the file secret. On the machine that will use it: homing fleet import {}",
+        shell_path(path.file_name().unwrap_or_default())
+    ));
     Ok(OK)
 }
 

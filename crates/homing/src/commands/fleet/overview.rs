@@ -2,10 +2,14 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use homing_api::fleet_admin::{FullFleetDelegate, FullFleetDetails, FullInvitationStatus};
+use homing_api::fleet_admin::{
+    FullFleetDelegate, FullFleetDetails, FullFleetMember, FullInvitationStatus,
+};
 use homing_api::fleets::{Fleet, InvitationStatus};
 use homing_api::{HOMING, Stamp};
+use homing_base::fleet::Ledger;
 use homing_base::fleet::limits::NEVER;
 use homing_node::fleet::oidc::IssuerRule;
 
@@ -63,10 +67,25 @@ async fn own_duration(context: &Context<'_>, fleet: &Fleet) -> Option<String> {
 pub(super) async fn show(context: &Context<'_>) -> Outcome {
     let details = context.admin.full_details(context.fleet.as_deref()).await?;
     let issuers = context.admin.issuers(Some(&details.id)).await?;
-    context.session.finish(&details, || vec![details.id.clone()], || text(&details, &issuers))
+    let ledger = context.admin.ledger(Some(&details.id)).await?;
+    let mut members = Vec::new();
+    // If nobody has listed the members, asking again would only repeat the wait.
+    if context.session.out.format.is_text()
+        && details.invitations.iter().any(|full| full.members == Some(1))
+        && let Ok(list) = context.admin.list_members(Some(&details.id)).await
+    {
+        members = list.members;
+    }
+    let text = || text(&details, &issuers, &ledger, &members);
+    context.session.finish(&details, || vec![details.id.clone()], text)
 }
 
-fn text(details: &FullFleetDetails, issuers: &[IssuerRule]) -> String {
+fn text(
+    details: &FullFleetDetails,
+    issuers: &[IssuerRule],
+    ledger: &Ledger,
+    members: &[FullFleetMember],
+) -> String {
     let mut pairs = vec![("fleet", details.name.to_string()), ("ID", details.id.clone())];
     if details.key.to_string() != details.id {
         pairs.push(("current key", details.key.to_string()));
@@ -78,8 +97,16 @@ fn text(details: &FullFleetDetails, issuers: &[IssuerRule]) -> String {
         let folded = if usage.folded == 0 { "" } else { &folded };
         ("ledger", format!("{}% full: {size}, {notices}{folded}", usage.percent))
     }));
+    let mut invitations = Vec::new();
+    for full in &details.invitations {
+        // In the table, it would look like a forgotten token that should be revoked.
+        match full.creator(members) {
+            Some(creator) => pairs.push(("created by", join_flags::describe(&creator.membership))),
+            None => invitations.push(full.clone()),
+        }
+    }
     pairs.extend(details.relays.iter().map(|relay| ("relay", relay.authority().to_owned())));
-    pairs.extend(details.delegates.iter().map(|full| ("delegate", delegate(full))));
+    pairs.extend(details.delegates.iter().map(|full| ("delegate", delegate(full, ledger))));
     pairs.extend(
         issuers
             .iter()
@@ -96,7 +123,7 @@ fn text(details: &FullFleetDetails, issuers: &[IssuerRule]) -> String {
     pairs.extend(details.earlier_invitations.iter().map(|(id, count)| {
         ("other invitation", format!("{id:.10}, {}", words::count(count, "member")))
     }));
-    let table = Table::of(&details.invitations)
+    let table = Table::of(&invitations)
         .column("INVITATION", |s| format!("{:.10}", s.status.invitation.id))
         .column("TAGS", |s| s.status.invitation.tags.join(","))
         .list("NAME", |s| &s.status.invitation.name)
@@ -105,15 +132,27 @@ fn text(details: &FullFleetDetails, issuers: &[IssuerRule]) -> String {
         .list("MEMBERS", member_count)
         .list("THEY STAY", stay)
         .optional(&["USES", "NAME"]);
-    let gap = if details.invitations.is_empty() { "" } else { "\n" };
+    let gap = if invitations.is_empty() { "" } else { "\n" };
     fields(&pairs) + gap + &table.render_or("")
 }
 
-fn delegate(full: &FullFleetDelegate) -> String {
+fn delegate(full: &FullFleetDelegate, ledger: &Ledger) -> String {
     let name = &full.delegate.name;
     match (full.confirm_only, &full.tags[..]) {
         (false, []) => name.to_string(),
-        (false, tags) => format!("{name} (only invites tag:{})", tags.join(", tag:")),
+        (false, tags) => {
+            let limit = ledger.invite_limits(&full.delegate.key).map(|limits| {
+                format!(
+                    " for up to {}",
+                    words::duration(Duration::from_millis(limits.lifetime_ms_max))
+                )
+            });
+            format!(
+                "{name} (only invites tag:{}{})",
+                tags.join(", tag:"),
+                limit.unwrap_or_default()
+            )
+        }
         (true, []) => format!("{name} (only confirms members without tags)"),
         (true, [all]) if all == "*" => format!("{name} (looks after the fleet)"),
         (true, tags) => format!("{name} (only confirms tag:{})", tags.join(", tag:")),

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use homing_api::fleets::{FleetChange, FullTestPolicy, SetPolicy, TestPolicy};
+use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::Name;
 use homing_base::fleet::Policy;
@@ -142,7 +143,7 @@ async fn edit(context: &Context<'_>) -> Outcome {
     };
     saved.await.map_err(|error| {
         draft.disable_cleanup(true);
-        let (path, fleet) = (draft.path().display(), before.fleet);
+        let (path, fleet) = (shell_path(draft.path()), before.fleet);
         error.hint(format!(
             "your draft was kept; correct it, then: {HOMING} fleet policy set {path} --fleet {fleet}"
         ))

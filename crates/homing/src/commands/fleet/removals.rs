@@ -40,6 +40,10 @@ pub(super) async fn remove(context: &Context<'_>, agents: Vec<String>, yes: bool
     let asks = !yes && (count > 1 || !plan.closed.is_empty());
     let change = carry_out(context, &plan, asks.then_some(&question), &what).await?;
     crate::commands::trust::report_outliving(context.session, &change.removed).await;
+    if let [id] = change.removed[..] {
+        context
+            .advise(&format!("To undo it: {HOMING} fleet readmit {id} --fleet {}", change.fleet));
+    }
     if let Some(id) = &change.invitation {
         context.advise(&format!(
             "note: its token can still admit new keys. To stop that and keep the other members: \

@@ -30,7 +30,7 @@ pub(super) async fn run(session: &Session, args: ConfirmArgs) -> Outcome {
     let mut request = ConfirmKey::default();
     (request.names, request.all) = (args.names, args.all);
     let done = session.client()?.confirm_key(&request).await?;
-    let head = if done.changed { "confirmed:" } else { "nothing is waiting for a confirmation" };
+    let head = if done.changed { "reinstated:" } else { "nothing is waiting to be reinstated" };
     let text = || {
         format!(
             "{} {head}\n{}",
@@ -60,7 +60,7 @@ async fn list(session: &Session) -> Outcome {
         || ids(statements, fleets),
         || {
             if statements.is_empty() && fleets.is_empty() {
-                return "nothing is waiting for a confirmation\n".to_owned();
+                return "nothing is waiting to be reinstated\n".to_owned();
             }
             let mut text = tables(statements, fleets)
                 + "\nA thief can choose names and dates, so compare the IDs.\n";

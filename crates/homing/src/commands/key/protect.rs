@@ -11,6 +11,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use homing_api::hint::shell_path;
 use homing_api::keys::OutdatedNode;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::{IdentityKey, NodeId, RootKey, identity};
@@ -113,7 +114,7 @@ fn text(session: &Session, done: &Protection, changed: bool) -> String {
 fn expect_replaceable(path: &Path) -> Result<(), ApiError> {
     let real = path.canonicalize().map_err(|error| files::unwritable(path, &error))?;
     let refuse = |code, why: String| {
-        let from = homing_api::hint::shell_quote(&path.to_string_lossy());
+        let from = shell_path(path);
         ApiError::new(code, format!("cannot replace {}", real.display())).why(why).hint(format!(
             "protect a copy, and use it in place of this file: {HOMING} key import {from} --identity COPY, \
              then: {HOMING} key protect FILE --identity COPY"

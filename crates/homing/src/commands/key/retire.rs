@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use data_encoding::BASE64;
-use homing_api::hint::shell_quote;
+use homing_api::hint::shell_path;
 use homing_api::keys::Retirement;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::{Address, Record, RootKey, UnverifiedRecord};
@@ -45,7 +45,7 @@ pub(super) async fn run(session: &Session, args: &RetireArgs) -> Outcome {
     let (address, names) = (Address::of(&id), || vec![id.to_string()]);
     if let Some(file) = &args.to {
         files::create(file, tombstone.bytes())?;
-        let file = shell_quote(&file.to_string_lossy());
+        let file = shell_path(file);
         return session.finish(&Retirement::new(id, 0), names, || {
             format!(
                 "saved the retirement of {address}; nobody has been told\n\

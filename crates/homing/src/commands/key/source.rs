@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::{Name, RootKey};
 use homing_home::backup::{AGENT, Backup, Files, IDENTITY};
@@ -58,7 +59,7 @@ pub(super) fn read(
             let text = homing_home::pasted::plain(&bytes);
             if text.contains("homingupdate1") {
                 return Err(ApiError::new(Code::Usage, "this is a delegate key or a fleet update")
-                    .hint(format!("{HOMING} fleet import FILE")));
+                    .hint(format!("{HOMING} fleet import {}", shell_path(path))));
             }
             if fleet.is_some() || !words::resembles(&text) {
                 return Err(api_error(error).hint("give the file that `key backup` wrote"));
@@ -88,8 +89,10 @@ fn read_fleet_key(
     let dir = path.parent().filter(|dir| dir.parent().is_some_and(|it| it.ends_with("fleets")));
     let name = fleet.cloned().or_else(|| Some(merge::ledger_of(ledger.as_ref()?)?.name().clone()));
     let name = name.or_else(|| dir?.file_name()?.to_str()?.parse().ok()).ok_or_else(|| {
-        ApiError::new(Code::Usage, "key.json does not say which fleet it belongs to")
-            .hint(format!("add --fleet NAME; if it is an agent's key: {HOMING} key import FILE"))
+        ApiError::new(Code::Usage, "key.json does not say which fleet it belongs to").hint(format!(
+            "add --fleet NAME; if it is an agent's key: {HOMING} key import {}",
+            shell_path(&path)
+        ))
     })?;
     let mut files = Files::from([(format!("fleets/{name}/key.json"), key)]);
     let ledger = ledger.filter(|it| merge::ledger_of(it).is_some_and(|it| *it.name() == name));

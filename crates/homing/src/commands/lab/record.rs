@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use clap::Args;
 use homing_api::dht::DhtPeerState;
+use homing_api::hint::shell_path;
 use homing_api::{ApiError, Client, Code, HOMING};
 use homing_base::{NodeId, Wall};
 use homing_node::clock;
@@ -120,7 +121,7 @@ pub(crate) async fn run(session: &Session, args: &RecordArgs) -> Outcome {
             log.lines,
             log.path.display(),
             roster.len(),
-            log.path.display()
+            shell_path(&log.path)
         )
     };
     session.finish(&answer, || vec![log.path.display().to_string()], text)

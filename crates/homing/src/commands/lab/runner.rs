@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code};
 use homing_sim::lab::events::LogError;
 use homing_sim::lab::report::Page;
@@ -125,7 +126,7 @@ impl RunFlags {
         if let Some(path) = &self.html {
             std::fs::write(path, page().html()).map_err(|e| {
                 let message = format!("cannot write the report {}: {e}", path.display());
-                let (command, dir) = (&done.command, done.dir.display());
+                let (command, dir) = (&done.command, shell_path(&done.dir));
                 ApiError::new(code_of(&e), message)
                     .hint(format!("homing lab {command} --resume {dir} --html OTHER"))
             })?;
@@ -164,7 +165,7 @@ impl RunFlags {
         let (command, fleet, extra) = (request.command, request.fleet, request.extra);
         let interruption = (exit != OK && done < all).then(|| {
             stopped(exit, format!("stopped after {done} of {all} trials"))
-                .hint(format!("homing lab {command} --resume {}", dir.display()))
+                .hint(format!("homing lab {command} --resume {}", shell_path(&dir)))
         });
         Ok(RunResults { command, dir, temporary, log_length, fleet, extra, trials, interruption })
     }
@@ -321,7 +322,7 @@ fn run_error(error: &RunError) -> ApiError {
         RunError::NoRun { .. } => ApiError::new(Code::NotFound, message)
             .hint("pass the directory printed by the interrupted run"),
         RunError::OtherCommand { path, command } => ApiError::new(Code::NotFound, message)
-            .hint(format!("homing lab {command} --resume {}", path.display())),
+            .hint(format!("homing lab {command} --resume {}", shell_path(path))),
         RunError::Trials(_) => {
             ApiError::new(Code::Usage, message).hint("use fewer strategies, turnovers or seeds")
         }

@@ -1,8 +1,9 @@
 //! `mcp call`: calls one tool and prints its result. A tool that fails gives exit code 1.
 
 use clap::Args;
-use homing_api::Code;
+use homing_api::hint::shell_quote;
 use homing_api::tools::{ToolCall, ToolProgress};
+use homing_api::{Code, HOMING};
 use homing_mcp::scan::replace_lone_surrogates;
 use homing_mcp::wire::{MESSAGE_BYTES_MAX, too_large};
 use serde_json::Value;
@@ -51,7 +52,13 @@ pub(super) async fn run(session: &Session, args: &CallArgs) -> Outcome {
         output::print_bytes(text.as_bytes());
     }
     if result.is_ok_and(|result| result["isError"] == true) {
-        session.out.advise(&format!("the tool {} reported an error", args.tool));
+        // Most servers report an unknown tool or a wrong argument like a failure of the tool.
+        let flag = if args.assume_mcp { " --assume-mcp" } else { "" };
+        session.out.advise(&format!(
+            "the call of {} failed; to check its name and arguments: {HOMING} mcp tools {}{flag}",
+            args.tool,
+            shell_quote(&args.server)
+        ));
         return Ok(Code::AgentFailed.exit());
     }
     Ok(OK)

@@ -9,6 +9,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code};
 use nix::unistd::{User, geteuid};
 use serde::Serialize;
@@ -191,8 +192,13 @@ impl Unit {
     pub(super) fn log_command(&self) -> String {
         match self.scope {
             _ if launchd::is_used() => {
-                let file = self.home().unwrap_or_default().join(launchd::ERROR_FILE);
-                format!("homing logs; failed starts are in {}", file.display())
+                let home = self.home().unwrap_or_default();
+                let file = home.join(launchd::ERROR_FILE);
+                format!(
+                    "homing logs --home {}; failed starts are in {}",
+                    shell_path(&home),
+                    file.display()
+                )
             }
             Scope::System => format!("journalctl -u {}", self.name),
             Scope::User => format!("journalctl --user-unit {}", self.name),

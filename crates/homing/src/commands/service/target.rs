@@ -4,6 +4,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
+use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code};
 use homing_node::home::Home;
 use nix::unistd::{Gid, Uid, User, getegid, geteuid, setegid, seteuid};
@@ -133,8 +134,9 @@ impl Target {
         if let Some(wanted) =
             run_as.as_ref().filter(|wanted| home.exists() && wanted.uid != owner.uid)
         {
-            return Err(usage(format!("{} belongs to {}", home.display(), owner.name))
-                .hint(format!("omit --run-as, or: chown -R {}: {}", wanted.name, home.display())));
+            return Err(usage(format!("{} belongs to {}", home.display(), owner.name)).hint(
+                format!("omit --run-as, or: chown -R {}: {}", wanted.name, shell_path(home)),
+            ));
         }
         let is_explicit = flags.system || flags.user || flags.instance.is_some();
         let enabled = Unit::enabled_for(&home).filter(|_| !is_explicit);

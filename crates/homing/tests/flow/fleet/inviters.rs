@@ -26,7 +26,8 @@ fn an_orchestrator_starts_members_that_end_with_its_key() {
     admin.json(&["fleet", "relay", "trust"]);
     let planner = planner(&admin, join(Home::new(), "planner", &invite(&admin, &[])));
     expose_echo(&planner, &["echo"]);
-    assert!(said(&admin, &["fleet", "show"]).contains("planner (only invites tag:helper)"));
+    let shown = said(&admin, &["fleet", "show"]);
+    assert!(shown.contains("planner (only invites tag:helper for up to 1h)"), "{shown}");
     assert!(said(&admin, &["fleet", "log"]).contains("let planner invite tag:helper for up to 1h"));
     let before = admin.json(&["fleet", "export"]);
 
