@@ -2,7 +2,7 @@
 
 use homing_base::Service;
 use homing_base::permit::{CallLimits, CallRate, Filter, GrantLimits};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 /// Which requests a caller may make, and how often.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,8 +34,45 @@ pub struct ServiceLimits {
     #[cfg_attr(test, schemars(with = "String"))]
     pub service: Service,
     /// The limits. Without any, the whole service is allowed.
-    #[serde(flatten)]
+    #[serde(flatten, deserialize_with = "without_empty_lists")]
     pub limits: RequestLimits,
+}
+
+/// Limits as a client wrote them, where an empty list differs from an absent one.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct WrittenLimits {
+    #[serde(deserialize_with = "present")]
+    tools: Option<Vec<String>>,
+    #[serde(deserialize_with = "present")]
+    methods: Option<Vec<String>>,
+    #[serde(deserialize_with = "present")]
+    paths: Option<Vec<String>>,
+    rate: Option<CallRate>,
+}
+
+/// Refuses `null`, which some languages write for a list to which nothing was added.
+fn present<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Vec<String>>, D::Error> {
+    Vec::deserialize(input).map(Some)
+}
+
+/// Refuses an empty list, which seems to allow nothing and would allow everything.
+fn without_empty_lists<'de, D: Deserializer<'de>>(input: D) -> Result<RequestLimits, D::Error> {
+    let WrittenLimits { tools, methods, paths, rate } = WrittenLimits::deserialize(input)?;
+    let lists = [("tools", &tools), ("methods", &methods), ("paths", &paths)];
+    let empty = lists.iter().filter(|(_, list)| list.as_ref().is_some_and(Vec::is_empty));
+    let empty: Vec<_> = empty.map(|(key, _)| *key).collect();
+    // The Python SDK's model writes all three lists, and leaves the unused ones empty.
+    let has_every_list = lists.iter().all(|(_, list)| list.is_some());
+    let has_limit = empty.len() < lists.len() || rate.is_some();
+    if let Some(key) = empty.first().filter(|_| !(has_every_list && has_limit)) {
+        return Err(serde::de::Error::custom(format!(
+            "an empty list of {key} would allow all of them; leave out the service to deny it, \
+             or `{key}` to allow all"
+        )));
+    }
+    let [tools, methods, paths] = [tools, methods, paths].map(Option::unwrap_or_default);
+    Ok(RequestLimits { tools, methods, paths, rate })
 }
 
 impl ServiceLimits {

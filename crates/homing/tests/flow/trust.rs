@@ -233,3 +233,32 @@ fn lists_say_what_each_side_may_use_and_what_holds_a_message() {
     a.json(&["trust", "revoke", "server", "--yes"]);
     is_held_by("revoked");
 }
+
+#[test]
+fn a_grant_that_would_differ_from_its_request_is_refused() {
+    let (_relay, url) = relay();
+    let a = agent("planner", &url);
+    let b = agent("worker", &url);
+    establish_trust(&a, &b, "worker");
+    let body = |limits| format!(r#"{{"peer":"planner","limits":[{{"service":"mcp",{limits}}}]}}"#);
+    for (limits, why) in [
+        (r#""tools":[]"#, "empty list of tools"),
+        (r#""methods":[],"rate":"1/s""#, "empty list of methods"),
+        (r#""methods":["GET"],"paths":[]"#, "empty list of paths"),
+        (r#""tools":[],"methods":[],"paths":[]"#, "empty list of tools"),
+        (r#""tools":null"#, "null"),
+        (r#""tool":["search"]"#, "unknown field"),
+    ] {
+        for path in ["/v1/approve", "/v1/handshake"] {
+            let error = b.failure(&["api", "POST", path, "--data", &body(limits)]);
+            assert!(error["code"] == "usage" && error.to_string().contains(why), "{error}");
+        }
+    }
+    for verb in ["approve", "handshake"] {
+        assert_eq!(b.failure(&[verb, "planner", "--allow", "all,console"])["code"], "usage");
+    }
+
+    let from_python = body(r#""tools":["search"],"methods":[],"paths":[]"#);
+    let granted = b.json(&["api", "POST", "/v1/approve", "--data", &from_python]);
+    assert_eq!(granted["limits"], json!([{"service": "mcp", "tools": ["search"]}]));
+}

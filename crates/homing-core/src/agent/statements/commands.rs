@@ -294,5 +294,12 @@ fn checked_scope(services: Option<Vec<Service>>) -> Result<Option<Scope>, Failur
     if list.is_empty() {
         return Err(Failure::Invalid("the list of services cannot be empty".into()));
     }
-    Ok(Some(scope_of(list)))
+    let console = list.iter().find(|service| service.is_console()).cloned();
+    match (scope_of(list), console) {
+        // A statement has either a list or the wildcard, which never covers the console.
+        (Scope::All, Some(console)) => Err(Failure::Invalid(format!(
+            "`all` cannot be combined with {console}; list each service by name"
+        ))),
+        (scope, _) => Ok(Some(scope)),
+    }
 }
