@@ -325,6 +325,7 @@ impl Resources {
         let api = socket.as_deref().map(ApiSocket::bind).transpose()?;
         let has_relay = !self.relays().is_empty() || !self.fleets.token_relays.is_empty();
         self.health.set("no_relay", !has_relay, String::new);
+        let has_moved = !self.is_key_new && self.contents.stored.own_record.is_none();
         let (core, services) = (self.agent(&transport), self.services());
         let (history, otlp) = (self.layers.history()?, self.layers.otlp()?);
         let is_alone = !has_relay && self.config.peers.is_empty() && history.keepers.is_empty();
@@ -365,6 +366,9 @@ impl Resources {
         let streams = dialer.streams.clone();
         let exposures = Exposures::load(&home, services, agent.clone(), streams, health.clone());
         let exposures = Arc::new(exposures.with_declared(self.declared.services));
+        if has_moved {
+            exposures.missing.on_arrival(clock.now().wall);
+        }
         let history = History::start(history, &home, &audit, &dialer.streams.calls, &agent);
         if link.is_none() {
             history.find_previous();

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use homing_api::HOMING;
-use homing_base::{Record, Service};
+use homing_base::{Record, Service, Wall};
 use homing_home::health::Health;
 use homing_system::{disk, text_file};
 use parking_lot::Mutex;
@@ -39,6 +39,8 @@ struct State {
 struct Offer {
     services: BTreeSet<Service>,
     card: bool,
+    /// When the key first ran in this home, until the previous host's record has been compared.
+    unknown_since: Option<Wall>,
 }
 
 impl Missing {
@@ -49,10 +51,21 @@ impl Missing {
         Self { path, health, state: Mutex::new(State { missing, ..State::default() }) }
     }
 
+    /// Notes that an existing key starts in a new home. This run may reach nobody, and a later one
+    /// could not tell the previous host's record from this host's. Blocks.
+    pub fn on_arrival(&self, now: Wall) {
+        self.update(|state| state.missing.unknown_since = Some(now));
+    }
+
+    /// Returns whether a record is from the previous host, of which none has been compared yet.
+    pub fn awaits(&self, record: &Record) -> bool {
+        self.state.lock().missing.unknown_since.is_some_and(|arrival| record.issued < arrival)
+    }
+
     /// Compares the previous host's record with this run. Blocks.
     pub fn compare(&self, record: &Record) {
         let services = record.lasting_services().iter().cloned().collect();
-        let offered = Offer { services, card: record.card.is_some() };
+        let offered = Offer { services, card: record.card.is_some(), unknown_since: None };
         if self.update(|state| state.missing = offered)
             && let Some(text) = self.health.text_of("services_missing")
         {

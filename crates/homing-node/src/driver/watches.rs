@@ -30,8 +30,8 @@ pub(super) struct Watches {
     references: ReferenceWatch,
     rejections: RejectionWatch,
     missing: Arc<Missing>,
-    /// The rank of the previous host's record that `missing` has been given.
-    predecessor: Option<Rank>,
+    /// The rank of the last returned record that was considered for `missing`.
+    returned: Option<Rank>,
     next_review: Mono,
 }
 
@@ -45,7 +45,7 @@ impl Watches {
             references: ReferenceWatch::default(),
             rejections: RejectionWatch::default(),
             missing: node.exposures.missing.clone(),
-            predecessor: None,
+            returned: None,
             next_review: Mono::default(),
         }
     }
@@ -58,8 +58,9 @@ impl Watches {
                 None
             }));
         }
-        if let Some(record) = agent.predecessor_record()
-            && self.predecessor.replace(record.rank()) != Some(record.rank())
+        if let Some(record) = agent.returned_record()
+            && self.returned.replace(record.rank()) != Some(record.rank())
+            && (agent.predecessor_record().is_some() || self.missing.awaits(record))
         {
             let missing = self.missing.clone();
             let record = record.clone();

@@ -138,3 +138,20 @@ fn a_successor_offers_what_is_declared_and_names_what_is_missing() {
     assert!(served["text"].as_str().unwrap().contains("signatures"), "{served}");
     assert_eq!(second.failure(&["card", "publish", "--withdraw"])["exit"], 8);
 }
+
+#[test]
+fn a_successor_that_first_ran_without_a_relay_still_names_what_is_missing() {
+    let (relay, url) = relay();
+    let mut first = agent("worker", &url);
+    expose_echo(&first, "lost");
+    relay.until_json(&["resolve", &first.node_id()], |record| record["services"][0] == "lost");
+    first.kill();
+
+    let second = first.with_same_key();
+    second.json(&UP);
+    // This waits for a record, which is stored and outranks the first host's.
+    expose_echo(&second, "other");
+    second.json(&["restart", "--relay", &url]);
+    let text = until("the warning", || missing(&second));
+    assert!(text.contains("--name lost"), "{text}");
+}

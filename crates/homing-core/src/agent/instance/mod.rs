@@ -34,6 +34,8 @@ pub(crate) struct Instance {
     audited_endpoints: Option<Hash>,
     /// The last record of the run before this one, if that ran with another store.
     pub predecessor: Option<Record>,
+    /// The newest record of an earlier run that a relay or peer has returned, whatever its store.
+    returned: Option<Box<Record>>,
     /// The rank of the newest record of an earlier run, stored or received.
     earlier_rank: Rank,
     /// The latest epoch that this identity is known to have had. This run's key may lack it.
@@ -57,6 +59,7 @@ impl Instance {
             drained: false,
             audited_endpoints: stored.own_record.as_ref().map(|record| endpoints_digest(record)),
             predecessor: None,
+            returned: None,
             earlier_rank: stored.own_record.as_ref().map(Record::rank).unwrap_or_default(),
             latest_epoch: stored.own_record.as_ref().map(Record::epoch).unwrap_or_default(),
         }
@@ -75,6 +78,15 @@ impl Instance {
     /// Lists the relays that are connected.
     pub(crate) fn relays(&self) -> &[homing_base::RelayRef] {
         self.facts.as_ref().map_or(&[], |facts| &facts.relays)
+    }
+}
+
+impl super::Agent {
+    /// Returns the newest record of an earlier run that a relay or peer has returned. Unlike
+    /// [`Self::predecessor_record`], it may be older than the stored one.
+    #[must_use]
+    pub fn returned_record(&self) -> Option<&Record> {
+        self.state.instance.returned.as_deref()
     }
 }
 
@@ -213,11 +225,16 @@ impl Context<'_, Instance> {
     /// Keeps the newest record of the runs that this one has replaced.
     fn note_predecessor(&mut self, seen: &Record) {
         self.note_epoch(seen.epoch());
-        if seen.instance != self.settings.instance
-            && seen.generation() >= self.key.epoch()
-            && self.instance.standby.is_none()
-            && seen.rank() > self.instance.earlier_rank
+        if seen.instance == self.settings.instance
+            || seen.generation() < self.key.epoch()
+            || self.instance.standby.is_some()
         {
+            return;
+        }
+        if self.instance.returned.as_ref().is_none_or(|known| seen.rank() > known.rank()) {
+            self.own().returned = Some(Box::new(seen.clone()));
+        }
+        if seen.rank() > self.instance.earlier_rank {
             self.own().earlier_rank = seen.rank();
             self.own().predecessor = Some(seen.clone());
             self.own().own.replaced = Some(seen.instance);
