@@ -5,8 +5,8 @@
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use homing_base::Address;
 use homing_base::limits::{DIRECT_ADDRESSES_MAX, RELAYS_MAX};
+use homing_base::{Address, RelayRef};
 use homing_core::io::{EndpointFacts, Input};
 use homing_core::ip::is_public;
 use homing_core::message::Network;
@@ -15,7 +15,7 @@ use iroh::{EndpointAddr, Watcher};
 
 use crate::doors::{Doors, Pair};
 use crate::limits::MAPPING_ATTEMPTS;
-use crate::network_watch::own_v4;
+use crate::network_watch::{has_only_loopback, own_v4};
 use crate::relays::Relays;
 use crate::shared::Shared;
 use crate::tasks::Tasks;
@@ -68,9 +68,9 @@ async fn watch(shared: Arc<Shared>, own: Option<IpAddr>) {
         // A failed UDP probe proves nothing unless the relay that was asked is up. This node's
         // own relay may be out of reach at its public address, and yet serve everyone else.
         let is_own = |relay: &_| shared.book.own.as_ref().is_some_and(|own| own.public == *relay);
-        let testable =
-            shared.book.discovery().is_some_and(|r| connected.contains(&r) && !is_own(&r));
-        let measured = measured.filter(|report| report.has_udp() || testable);
+        let asked = shared.book.discovery().filter(|r| connected.contains(r) && !is_own(r));
+        let measured =
+            measured.filter(|it| it.has_udp() || asked.as_ref().is_some_and(is_testable));
         let relays: Vec<_> = shared.relays.usable().into_iter().take(RELAYS_MAX).collect();
         let facts = EndpointFacts {
             direct: useful(direct, own, own_v4()),
@@ -92,6 +92,12 @@ async fn watch(shared: Arc<Shared>, own: Option<IpAddr>) {
             varies = mapping.answer() => mapping.varies = varies,
         }
     }
+}
+
+/// iroh sends no probe from a host with only loopback, although UDP reaches a relay on that host.
+fn is_testable(relay: &RelayRef) -> bool {
+    let is_here = |host| relay.authority().starts_with(host);
+    !(["127.", "[::1]", "localhost:"].into_iter().any(is_here) && has_only_loopback())
 }
 
 fn real_addresses(main: &EndpointAddr) -> Vec<SocketAddr> {

@@ -116,6 +116,11 @@ fn is_configured(address: &SockaddrStorage) -> bool {
         || address.as_sockaddr_in6().is_some_and(|a| !a.ip().is_unicast_link_local())
 }
 
+/// Returns whether no interface but loopback is running.
+pub(crate) fn has_only_loopback() -> bool {
+    NetworkState::read().running.is_empty()
+}
+
 /// Returns the source address of the default IPv4 route, if there is one.
 pub fn own_v4() -> Option<IpAddr> {
     ROUTE_PROBES.into_iter().filter(SocketAddr::is_ipv4).find_map(source)

@@ -4,6 +4,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
+use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 
@@ -141,4 +142,35 @@ fn agents_without_a_relay_are_told_how_to_find_each_other_again() {
         let done = a.run(&["ping", "b", "-c", "1", "--timeout", "1s"]);
         if done.stderr.contains("homing up --peer TICKET") { Ok(()) } else { Err(done) }
     });
+}
+
+/// Starts an agent that logs its libraries too, and returns it once the log has these words twice:
+/// once for each door.
+fn agent_with_full_log(relay: &str, words: &str) -> (Home, String) {
+    let mut home = Home::new();
+    home.variables.push(("HOMING_LOG_LEVEL", "debug,iroh_relay=trace".into()));
+    home.json(&["up", "--listen", "127.0.0.1:0", "--relay", relay]);
+    home.until_json(&["netcheck"], |check| check["relays"][0]["connected"] == true);
+    let read = || std::fs::read_to_string(home.path("daemon.log")).ok();
+    let log = until(words, || read().filter(|log| log.matches(words).count() >= 2));
+    (home, log)
+}
+
+#[test]
+fn udp_is_not_called_blocked_on_a_host_with_only_loopback() {
+    if !super::disks::in_namespace(&["--map-root-user", "--net"]) {
+        return;
+    }
+    assert!(Command::new("ip").args(["link", "set", "lo", "up"]).status().unwrap().success());
+    let (_relay, url) = relay();
+    let (home, _) = agent_with_full_log(&url, "net_report generated");
+    let check = home.json(&["netcheck"]);
+    assert_ne!(check["network"]["udp_v4"], false, "{check}");
+}
+
+#[test]
+fn the_log_of_libraries_omits_the_password_of_the_loopback_port() {
+    let (_relay, url) = relay();
+    let (_home, log) = agent_with_full_log(&url, "connect done");
+    assert!(!log.contains("@127.0.0.1") && !log.contains("proxy-authorization"), "{log}");
 }
