@@ -23,8 +23,8 @@ struct Question {
 }
 
 pub(super) async fn ask(entry: &Entry, params: &CallParams) -> Result<RawObject, ApiError> {
-    let Question { peer, text, context, task } = params.arguments()?;
-    let (peer, service) = names::parse(&peer)?;
+    let Question { peer: asked, text, context, task } = params.arguments()?;
+    let (peer, service) = names::parse(&asked)?;
     let peer = peer.to_string();
     let program = entry.program.as_ref().ok_or_else(|| {
         ApiError::new(Code::NotFound, "this embedded node cannot ask agents")
@@ -46,7 +46,7 @@ pub(super) async fn ask(entry: &Entry, params: &CallParams) -> Result<RawObject,
         // Notes may come before the error.
         let errors = String::from_utf8_lossy(&output.stderr);
         let reported = errors.find('{').and_then(|at| serde_json::from_str(&errors[at..]).ok());
-        return Err(reported.unwrap_or_else(|| failed(&output.status)));
+        return Err(reported.map_or_else(|| failed(&output.status), |it| for_assistant(it, &asked)));
     };
     // Only the member that has answered for a tag can continue.
     let member = answer["member"]["address"].as_str().unwrap_or(&peer);
@@ -57,6 +57,18 @@ pub(super) async fn ask(entry: &Entry, params: &CallParams) -> Result<RawObject,
         "text": answer["text"],
     });
     Ok(structured(&shown, !output.status.success()))
+}
+
+/// Says what a missing service means, since an assistant has named none and runs no commands.
+fn for_assistant(mut error: ApiError, asked: &str) -> ApiError {
+    if error.code != Code::NoSuchService {
+        return error;
+    }
+    error.message = format!("there is no A2A agent at {asked}");
+    error.hint(
+        "use find_tools or send_message instead, or PEER/SERVICE for an agent under another name; \
+         to offer one, its owner runs: homing a2a expose URL",
+    )
 }
 
 async fn run(mut command: Command, input: &str) -> std::io::Result<Output> {

@@ -144,6 +144,9 @@ fn calls_share_a_session_and_pass_on_numbers_progress_and_cancellation() {
         assert_eq!(caller.until_ok(&call("{}"))["result"]["structuredContent"]["calls"], 1);
     }
 
+    let refusal = assistant.call("ask_agent", &json!({ "peer": "host", "text": "hello" }));
+    assert!(refusal.to_string().contains("no A2A agent at host"), "{refusal}");
+
     host.json(&["send", "caller", "hello"]);
     let inbox = assistant.call("read_messages", &json!({ "wait_seconds": 300 }));
     assert_eq!(inbox["messages"][0]["from"]["node_id"], host.node_id());
