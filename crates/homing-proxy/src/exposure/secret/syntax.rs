@@ -34,7 +34,9 @@ pub(super) enum SyntaxError {
 }
 
 pub(super) fn parse(bytes: &[u8]) -> Result<SecretHeaders, SyntaxError> {
-    let text = decode(bytes).replace("\r\n", "\n");
+    // A comment may be in any code page.
+    let text = homing_base::text::decode(bytes).unwrap_or_else(|_| String::from_utf8_lossy(bytes));
+    let text = text.replace("\r\n", "\n");
     let mut headers = HeaderMap::new();
     for (number, line) in (1..).zip(text.split(['\n', '\r'])) {
         let line = line.trim_start_matches('\u{feff}').trim();
@@ -68,15 +70,4 @@ fn parse_line(number: usize, line: &str) -> Result<(HeaderName, HeaderValue), Sy
     // This keeps it out of `Debug`, and out of the compression table that HTTP/2 callers share.
     value.set_sensitive(true);
     Ok((name, value))
-}
-
-/// Windows PowerShell writes UTF-16. A comment may be in any code page.
-fn decode(bytes: &[u8]) -> String {
-    let unit = match bytes {
-        [0xff, 0xfe, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] => u16::from_be_bytes,
-        _ => return String::from_utf8_lossy(bytes).into_owned(),
-    };
-    let units: Vec<_> = bytes.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
-    String::from_utf16_lossy(&units)
 }
