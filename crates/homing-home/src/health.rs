@@ -73,7 +73,7 @@ items! {
         "this key shares its derived secrets with a stolen one", "then: " HOMING " restart";
     "identity_in_use" Error after 0, None,
         "a newer instance of this identity runs elsewhere",
-        "run homing down on the instance you do not need; this one resumes if the other stops; \
+        "run `homing down` on the instance you do not need; this one resumes if the other stops; \
          if the other is a thief's, see: " HOMING " key issue --help";
     "clock_skew" Error after 0, None,
         "this machine's clock or a peer's clock is wrong", "enable NTP: timedatectl set-ntp true";
@@ -97,7 +97,7 @@ items! {
     "key_not_in_use" Warning after 0, None,
         "the key file has a later key than the running daemon", "use it: " HOMING " restart";
     "key_unconfirmed" Warning after 0, None,
-        "trust from an earlier key is waiting for a confirmation", "review it: " HOMING " key confirm";
+        "trust from an earlier key is waiting to be reinstated", "review it: " HOMING " key confirm";
     "key_unsupported" Warning after 0, None,
         "a peer or relay is too old to accept this agent's working key", "upgrade Homing there";
     "relay_unreachable" Warning after 3, None,
@@ -170,7 +170,8 @@ items! {
          HOMING_OIDC_TOKEN_FILE";
     "fleet_name_taken" Warning after 0, None,
         "another fleet member holds this agent's name",
-        "it returns when the other member stops; to rename this agent: " HOMING " restart --hostname NAME --join TOKEN";
+        "it returns when that member stops, or, if their tags differ, when its membership ends; \
+         to rename this agent: " HOMING " restart --hostname NAME --join TOKEN";
     "fleet_policy_conflict" Warning after 0, None,
         "two fleet policies conflict, and one of them is not in force",
         "see it: " HOMING " fleet policy show --overridden; then sign what should apply: " HOMING " fleet policy edit";
@@ -254,10 +255,10 @@ items! {
         "a member has not cosigned the latest entries of the audit log",
         "it is asked again automatically; check audit.witnesses in: " HOMING " config list";
     "audit_keeper_behind" Warning after 10, None,
-        "a keeper lacks entries of the audit log",
+        "a log keeper lacks entries of the audit log",
         "the upload is retried automatically; check audit.keepers in: " HOMING " config list";
     "audit_copies_full" Warning after 0, None,
-        "this keeper is refusing entries of other agents' audit logs",
+        "this log keeper is refusing entries of other agents' audit logs",
         "remove old logs from audit-copies in the home, or raise audit.keep_bytes_per_agent or audit.keep_bytes_max";
     "audit_failed" Warning after 0, None,
         "the audit log is not recording every event",
@@ -292,7 +293,7 @@ items! {
         "anchoring of the audit log is overdue",
         "see " HOMING " audit anchor status; check audit.anchor.url, the account's balance and the fee ceiling";
     "name_moved" Warning after 0, None,
-        "a pinned name is now claimed by a different agent",
+        "a remembered name is now claimed by a different agent",
         "it still refers to the original agent; to change that: " HOMING " name alias NAME NODE_ID";
     "key_permissions" Error after 0, None,
         "other users can access the key",

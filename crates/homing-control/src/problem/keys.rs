@@ -64,7 +64,7 @@ pub fn of_peer(what: &str, peer: &PeerView) -> Option<ApiError> {
     } else {
         return None;
     };
-    let message = format!("trust with {what} is waiting for a confirmation");
+    let message = format!("trust with {what} is waiting to be reinstated");
     Some(ApiError::new(Code::TrustExpired, message).why(why).hint(hint))
 }
 

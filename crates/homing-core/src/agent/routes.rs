@@ -87,7 +87,7 @@ pub(super) fn to_instance(state: &State, record: &Record) -> Option<Route> {
 pub(super) fn to_main_door(state: &State, peer: NodeId) -> Option<Route> {
     let door = state.connections.doors.get(&peer)?;
     (!door.direct.is_empty() || !door.relays.is_empty())
-        .then(|| (door.target(), "its main door".to_owned()))
+        .then(|| (door.target(), "the addresses that it sent to this agent".to_owned()))
 }
 
 /// Returns how long to wait before the first dial of a main door, so that only one side dials.

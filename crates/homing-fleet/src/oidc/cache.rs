@@ -95,7 +95,7 @@ impl Caches {
         self.report();
     }
 
-    /// Verifies a token's signature. It is refused only by pinned keys or by ones just fetched.
+    /// Verifies a token's signature. It is refused only by supplied keys or by ones just fetched.
     pub(super) async fn verify(
         &self,
         rule: &Issuer,
@@ -130,7 +130,7 @@ impl Caches {
                     self.on_mismatch(&cache, &why);
                 }
                 let remedy =
-                    if is_pinned { "; the rule's pinned keys may be outdated" } else { "" };
+                    if is_pinned { "; the rule's supplied keys may be outdated" } else { "" };
                 Err(Decision::Refused(format!("the OIDC token is not accepted: {why}{remedy}")))
             }
             _ => Err(Decision::Undecided(match state.failure {
@@ -213,7 +213,7 @@ impl Caches {
             if !self.is_older(state.mismatch, MISMATCH_SHOWN) {
                 let keys = match &cache.source.keys_url {
                     Some(place) => format!("the keys at {place}"),
-                    None => "the pinned keys".to_owned(),
+                    None => "the supplied keys".to_owned(),
                 };
                 let period = words::duration(MISMATCH_SHOWN);
                 outdated.push(format!("{url}: {keys} have refused a token in the last {period}"));

@@ -39,7 +39,7 @@ macro_rules! keys {
 keys! {
     "name" Text "" "the agent's name, a DNS label such as my-agent";
     "identity" Text "" "path of the key file; unset: identity.json in the home directory";
-    "listen" Text "" "Address for QUIC (UDP) and lanes (TCP), such as 0.0.0.0:41641; unset: any free port";
+    "listen" Text "" "address for QUIC (UDP) and lanes (TCP), such as 0.0.0.0:41641; unset: any free port";
     "relays" List "" "relay URLs printed by `homing relay serve`, or `public`";
     "peers" List "" "peers to join through: tickets or ADDRESS@HOST:PORT";
     "ephemeral" Bool "false" "join fleets as a member that disappears from lists soon after it stops";
@@ -96,8 +96,8 @@ keys! {
     "attest.nvidia_ocsp_url" Text "" "OCSP responder for NVIDIA certificates; unset: NVIDIA's service";
     "audit.enabled" Bool "true" "keep an audit log in the home directory";
     "audit.bytes_max" Number "1073741824" "maximum size of the audit log on disk, in bytes";
-    "audit.keepers" List "" "up to four names, addresses or relay that keep the audit log; unset: a trusted relay";
-    "audit.place" Text "" "what a new audit log calls this host; unset: the host name, if there is a keeper";
+    "audit.keepers" List "" "up to four log keepers, each a name, an address or `relay`; unset: a trusted relay";
+    "audit.place" Text "" "what a new audit log calls this host; unset: the host name, if it has a log keeper";
     "audit.keep" Bool "false" "keep the audit logs of trusted peers and members; unset: only as a trusted relay";
     "audit.keep_bytes_per_agent" Number "67108864" "maximum size of the copies of one agent's logs, in bytes";
     "audit.keep_bytes_max" Number "1073741824" "maximum size of all copies of audit logs, in bytes";

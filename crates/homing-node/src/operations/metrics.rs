@@ -111,7 +111,11 @@ impl Node {
         let trusted = peers.iter().filter(|p| p.trust.relation.is_trusted()).count();
         let links: usize = peers.iter().map(|p| p.links.len()).sum();
         let facts = self.shared.transport.facts();
-        text.gauge("online", "1 when the front door is reachable.", u8::from(facts.online));
+        text.gauge(
+            "online",
+            "1 when a relay is connected, or none is configured.",
+            u8::from(facts.online),
+        );
         text.gauge("peers", "Peers with a trust relationship or link.", peers.len());
         text.gauge("peers_trusted", "Peers with mutual trust.", trusted);
         text.gauge("links", "Open authenticated links.", links);

@@ -116,9 +116,9 @@ impl Context<'_, Requests> {
         } else if !self.connections.links.is_connected(peer) {
             self.advance_unconnected(request, peer, began, is_over);
         } else if is_over && overload::is_busy(self, self.now.mono, peer, began) {
-            self.reply_busy(request, peer, "a link with the peer's main door");
+            self.reply_busy(request, peer, "a link with the peer that can carry calls");
         } else if is_over {
-            self.time_out(request, "a link with the peer's main door");
+            self.time_out(request, "a link with the peer that can carry calls");
         }
     }
 

@@ -208,7 +208,7 @@ fn a_refusal_names_what_is_wrong_with_the_token() {
         assert!(refusal(&rule, &unsigned).contains("not a JWT that is signed"));
     }
     assert!(refusal(&rule, &token).contains("do not include its key"));
-    until_health(&fleet.admin, &format!("{}: the pinned keys", issuer.url));
+    until_health(&fleet.admin, &format!("{}: the supplied keys", issuer.url));
     until_logged(&fleet.admin, "do not verify its issuer's token");
     assert_eq!(issuer.trust(&fleet.admin, &["--jwks", &jwks()])["join"], rule["join"]);
     until("new keys clear the report", || !has_item(&fleet.admin, "issuer_keys_outdated"));
