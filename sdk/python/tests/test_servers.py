@@ -15,7 +15,7 @@ from starlette.routing import Route
 from support import Gate, echo, running, withdrawn
 
 import homing
-from homing import Client, _acceptor
+from homing import Client, _acceptor, _asgi
 from homing.testing import Mesh
 
 RESPONSE = b"HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\ndone"
@@ -79,6 +79,22 @@ async def test_closing_lets_a_running_request_finish(
     assert await call == "done"
     with contextlib.suppress(asyncio.CancelledError):
         await task
+
+
+async def test_a_request_on_its_way_to_a_closing_application_is_answered(
+    me: Client, worker: Client, service: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(_asgi, "SETTLE_SECONDS_MAX", 60)
+    server = await serve(worker, "asgi", service, gate := Gate())
+    [exposed] = [each for each in (await worker.services()).services if each.name == service]
+    # This stands for the daemon, which has connected and is about to write.
+    reader, writer = await asyncio.open_unix_connection(exposed.target.path)
+    with contextlib.closing(writer):
+        server.close()
+        await gate.open_once_withdrawn(me, service)
+        writer.write(b"GET / HTTP/1.0\r\nhoming-peer-node-id: a\r\nhoming-peer-address: a\r\n\r\n")
+        assert (await reader.read()).endswith(b"done")
+    await server.wait_closed()
 
 
 @pytest.mark.parametrize("kind", ["asgi", "streams"])

@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 import inspect
 import socket
+import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -26,6 +27,10 @@ KEEP_ALIVE_SECONDS = 60
 """Longer than the daemon keeps idle connections, so that it never reuses a closing one."""
 LIFESPAN_SECONDS = 30
 """How long the application's own shutdown may take once its requests have ended."""
+SETTLE_SECONDS = 0.1
+"""How long the daemon gets to pass on a request that it accepted before the withdrawal."""
+SETTLE_SECONDS_MAX = 2
+"""Limits that wait, because a WebSocket stays open until uvicorn shuts down."""
 HOST = b"localhost:80"
 """The MCP SDK's check against DNS rebinding accepts `localhost` only with a port."""
 
@@ -44,6 +49,14 @@ class _Uvicorn(uvicorn.Server):
         finally:
             for server in self.servers if self.started else []:
                 server.close()
+
+    async def settle(self, timeout: float) -> None:
+        """Waits for the daemon to close its connections, on which a request may be on its way."""
+        deadline = time.monotonic() + min(timeout, SETTLE_SECONDS_MAX)
+        while (left := deadline - time.monotonic()) > 0:
+            await asyncio.sleep(min(left, SETTLE_SECONDS))
+            if not self.server_state.connections:
+                return
 
     def cut_requests(self) -> None:
         for request in self.server_state.tasks:
@@ -96,9 +109,11 @@ async def running(app: App, directory: Path, shutdown_timeout: float) -> AsyncIt
                     )
                 await asyncio.wait([task], timeout=0.01)
             yield str(path)
-            server.should_exit = True
+            deadline = time.monotonic() + shutdown_timeout
             closing.set_result(None)
-            await asyncio.wait([task], timeout=shutdown_timeout)
+            await server.settle(shutdown_timeout)
+            server.should_exit = True
+            await asyncio.wait([task], timeout=deadline - time.monotonic())
         finally:
             server.should_exit = True
             server.cut_requests()
