@@ -109,8 +109,18 @@ function responseOf(incoming: IncomingMessage, url: URL, { method, signal }: Out
   const decoder = DECODERS.get(incoming.headers["content-encoding"]?.toLowerCase() ?? "");
   // Reading ahead frees the connection of a short body that nobody reads, so that the program can exit.
   const source = pipeline(incoming, decoder?.() ?? new PassThrough(), () => {});
+  head.headers = afterDecoding(head.headers);
   return new Response(
     bodyOf(source, { explain: (error) => (signal?.aborted ? signal.reason : explain(error, url)) }),
     head,
   );
+}
+
+/** Returns the headers of a fetched response without those that described its compressed body. */
+export function afterDecoding(fetched: Headers): Headers {
+  if (!DECODERS.has(fetched.get("content-encoding")?.toLowerCase() ?? "")) return fetched;
+  const headers = new Headers(fetched);
+  headers.delete("content-encoding");
+  headers.delete("content-length");
+  return headers;
 }

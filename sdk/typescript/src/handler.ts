@@ -1,6 +1,7 @@
 // Runs a function from `Request` to `Response` as an HTTP server.
 
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
+import { afterDecoding } from "./fetch.js";
 import { HEADER_BYTES_MAX } from "./limits.js";
 import type { PeerSummary } from "./models.gen.js";
 import { bodyOf, headersOf, sendBody } from "./web.js";
@@ -69,7 +70,9 @@ async function answer(
   if (!(response?.headers instanceof Headers)) {
     throw new TypeError("it returned no Response; pass an Express app as createServer(app)");
   }
-  outgoing.writeHead(response.status, [...response.headers].flat());
+  // Only a fetched response has a URL. The global `fetch` decodes its body, but keeps the headers.
+  const head = response.url ? afterDecoding(response.headers) : response.headers;
+  outgoing.writeHead(response.status, [...head].flat());
   if (response.body && method !== "HEAD" && !signal.aborted) return sendBody(response.body, outgoing);
   outgoing.end();
   await response.body?.cancel();

@@ -1,10 +1,9 @@
 // Finds an agent's daemon, and starts it with `homing up`.
 
 import { spawn } from "node:child_process";
-import { randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { existsSync } from "node:fs";
-import { type FileHandle, mkdtemp, open, rmdir, unlink } from "node:fs/promises";
+import { mkdtemp, rmdir } from "node:fs/promises";
 import { homedir, tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { text } from "node:stream/consumers";
@@ -111,24 +110,16 @@ function findProgram(): string {
   return process.env.HOMING_BIN || (existsSync(packaged) ? packaged : "homing");
 }
 
-/** Returns a file without a name. Node's pipes are sockets, which cannot be opened as `/dev/stdin`. */
-async function inputOf(content: string): Promise<FileHandle> {
-  const path = join(tmpdir(), `homing-${randomUUID()}`);
-  const file = await open(path, "wx+", 0o600);
-  await unlink(path);
-  await file.write(content, 0);
-  return file;
-}
-
 async function up(flags: string[], place: object, token = "", signal?: AbortSignal): Promise<void> {
   const program = findProgram();
-  const input = flags.includes("--join=-") ? await inputOf(token) : undefined;
   const child = spawn(program, ["--json", "up", ...flags], {
     env: { ...process.env, ...place },
-    stdio: [input?.fd ?? "ignore", "ignore", "pipe"],
+    stdio: [flags.includes("--join=-") ? "pipe" : "ignore", "ignore", "pipe"],
     signal,
   });
-  const ended = Promise.all([child.stderr ? text(child.stderr) : "", once(child, "exit"), input?.close()]);
+  // A program that stops reading says why.
+  child.stdin?.on("error", () => {}).end(token);
+  const ended = Promise.all([child.stderr ? text(child.stderr) : "", once(child, "exit")]);
   const [stderr] = await ended.catch((cause) => {
     signal?.throwIfAborted();
     const hint = `install homing-VERSION-${process.platform}-${process.arch}.tgz, or set HOMING_BIN`;

@@ -37,6 +37,12 @@ test("the text of any JSON message is what was sent", async () => {
   inbox.close();
 });
 
+test("a message that JSON would garble is refused", async () => {
+  for (const body of [new Uint8Array(2), Buffer.from("a"), { deep: [new Map()] }, new ArrayBuffer(1)]) {
+    await assert.rejects(me.send("one", body), { code: "usage" });
+  }
+});
+
 test("a subscription ends with its signal or its client, and reports a refusal", async () => {
   const other = await connect({ home: planner.home });
   const control = new AbortController();

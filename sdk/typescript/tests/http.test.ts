@@ -107,6 +107,21 @@ test("a handler and a Node server learn who calls", async () => {
   await service.close();
 });
 
+test("a handler can pass on a compressed response that it has fetched", async (t) => {
+  const outside = createServer((_, to) => to.setHeader("content-encoding", "gzip").end(gzipSync("plain")));
+  await once(outside.listen(0, "127.0.0.1"), "listening");
+  t.after(() => void outside.close());
+  const handlers: Handler[] = [
+    () => fetch(`${WEB}/gzip`),
+    () => fetch(`${WEB}/gzip`).then((response) => new Response(response.body, response)),
+    () => fetch(`http://127.0.0.1:${(outside.address() as AddressInfo).port}/`),
+  ];
+  for (const handler of handlers) {
+    routes["/passed"] = handler;
+    assert.equal(await read(`${WEB}/passed`), "plain");
+  }
+});
+
 test("bodies and headers arrive as with the standard fetch", async () => {
   const body = new FormData();
   body.set("file", new Blob(["content"]));
