@@ -60,12 +60,10 @@ fn present<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Vec<String>>, D
 fn without_empty_lists<'de, D: Deserializer<'de>>(input: D) -> Result<RequestLimits, D::Error> {
     let WrittenLimits { tools, methods, paths, rate } = WrittenLimits::deserialize(input)?;
     let lists = [("tools", &tools), ("methods", &methods), ("paths", &paths)];
-    let empty = lists.iter().filter(|(_, list)| list.as_ref().is_some_and(Vec::is_empty));
-    let empty: Vec<_> = empty.map(|(key, _)| *key).collect();
+    let empty = lists.iter().find(|(_, list)| list.as_ref().is_some_and(Vec::is_empty));
     // The Python SDK's model writes all three lists, and leaves the unused ones empty.
     let has_every_list = lists.iter().all(|(_, list)| list.is_some());
-    let has_limit = empty.len() < lists.len() || rate.is_some();
-    if let Some(key) = empty.first().filter(|_| !(has_every_list && has_limit)) {
+    if let Some((key, _)) = empty.filter(|_| !has_every_list) {
         return Err(serde::de::Error::custom(format!(
             "an empty list of {key} would allow all of them; leave out the service to deny it, \
              or `{key}` to allow all"

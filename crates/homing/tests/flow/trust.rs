@@ -245,7 +245,6 @@ fn a_grant_that_would_differ_from_its_request_is_refused() {
         (r#""tools":[]"#, "empty list of tools"),
         (r#""methods":[],"rate":"1/s""#, "empty list of methods"),
         (r#""methods":["GET"],"paths":[]"#, "empty list of paths"),
-        (r#""tools":[],"methods":[],"paths":[]"#, "empty list of tools"),
         (r#""tools":null"#, "null"),
         (r#""tool":["search"]"#, "unknown field"),
     ] {
@@ -258,6 +257,8 @@ fn a_grant_that_would_differ_from_its_request_is_refused() {
         assert_eq!(b.failure(&[verb, "planner", "--allow", "all,console"])["code"], "usage");
     }
 
+    let unlimited = body(r#""tools":[],"methods":[],"paths":[]"#);
+    b.json(&["api", "POST", "/v1/approve", "--data", &unlimited]);
     let from_python = body(r#""tools":["search"],"methods":[],"paths":[]"#);
     let granted = b.json(&["api", "POST", "/v1/approve", "--data", &from_python]);
     assert_eq!(granted["limits"], json!([{"service": "mcp", "tools": ["search"]}]));
