@@ -61,6 +61,13 @@ impl Agent {
         self.state.instance.predecessor.as_ref()
     }
 
+    /// Returns the newest record of an earlier run that a relay or peer has returned. Unlike
+    /// [`Self::predecessor_record`], it may be older than the stored one.
+    #[must_use]
+    pub fn returned_record(&self) -> Option<&Record> {
+        self.state.instance.returned.as_deref()
+    }
+
     /// Returns the card for the next record. The previous run's card applies until it is changed.
     #[must_use]
     pub fn own_card(&self) -> Option<&CardRef> {

@@ -35,7 +35,7 @@ pub(crate) struct Instance {
     /// The last record of the run before this one, if that ran with another store.
     pub predecessor: Option<Record>,
     /// The newest record of an earlier run that a relay or peer has returned, whatever its store.
-    returned: Option<Box<Record>>,
+    pub returned: Option<Box<Record>>,
     /// The rank of the newest record of an earlier run, stored or received.
     earlier_rank: Rank,
     /// The latest epoch that this identity is known to have had. This run's key may lack it.
@@ -78,15 +78,6 @@ impl Instance {
     /// Lists the relays that are connected.
     pub(crate) fn relays(&self) -> &[homing_base::RelayRef] {
         self.facts.as_ref().map_or(&[], |facts| &facts.relays)
-    }
-}
-
-impl super::Agent {
-    /// Returns the newest record of an earlier run that a relay or peer has returned. Unlike
-    /// [`Self::predecessor_record`], it may be older than the stored one.
-    #[must_use]
-    pub fn returned_record(&self) -> Option<&Record> {
-        self.state.instance.returned.as_deref()
     }
 }
 
