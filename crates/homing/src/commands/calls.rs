@@ -123,15 +123,15 @@ async fn list(session: &Session, query: &CallQuery, all: bool) -> Outcome {
 }
 
 /// Leaves out the handshakes and lists that go with tool calls. Records do not mark them, so they
-/// are known by having succeeded at a service and path where a tool has answered.
+/// are known by having succeeded where the same two agents have used a tool.
 fn without_session_requests(calls: &[Call]) -> Vec<Call> {
     let is_served = |call: &Call, kind| call.kind == kind && call.outcome == CallOutcome::Ok;
     let tools = calls.iter().filter(|call| is_served(call, CallKind::Tool));
-    let endpoints: BTreeSet<_> = tools.map(|call| (&call.service, &call.path)).collect();
+    let endpoints: BTreeSet<_> = tools.map(|call| (call.peer, &call.service, &call.path)).collect();
     let is_of_session = |call: &Call| {
         is_served(call, CallKind::Http)
             && matches!(call.status, Some(200..300))
-            && endpoints.contains(&(&call.service, &call.path))
+            && endpoints.contains(&(call.peer, &call.service, &call.path))
     };
     calls.iter().filter(|call| !is_of_session(call)).cloned().collect()
 }
