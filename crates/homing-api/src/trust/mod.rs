@@ -77,7 +77,7 @@ impl TrustFacts {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct HandshakeRequest {
-    /// The name, address or node ID of the peer.
+    /// The name, address, node ID, ticket or code of the peer.
     pub peer: String,
     /// The reason for the request, shown to the peer's owner.
     #[serde(default)]
