@@ -52,7 +52,9 @@ pub(super) async fn of_all(
         Code::PeerOffline if peer != "PEER" => {
             format!("check the path with {HOMING} ping {peer}, or try another peer with --from")
         }
-        Code::PolicyDenied => format!("see which rule applies: {HOMING} explain self {peer} content"),
+        Code::PolicyDenied => {
+            format!("see which rule applies: {HOMING} explain self {peer} content")
+        }
         Code::NotAMember => format!("see who is in the fleet: {HOMING} fleet members"),
         _ if code.denies_access() => {
             format!("request access: {HOMING} handshake {peer} --allow content")
