@@ -1,11 +1,17 @@
-//! Wraps ring's packet keys, to see each packet before it is encrypted. No cryptography changes.
+//! Wraps ring's packet keys, to see each packet on its way in or out. No cryptography changes.
 
 use std::sync::{Arc, LazyLock};
 
+use homing_system::clock;
 use rustls::crypto::cipher::{AeadKey, Iv};
 use rustls::crypto::{CipherSuiteCommon, CryptoProvider, ring};
 use rustls::quic::{Algorithm, HeaderProtectionKey, PacketKey, Tag};
 use rustls::{Error, SupportedCipherSuite, Tls13CipherSuite};
+
+use super::backlog::{Activity, Backlog};
+
+/// A pause stops the whole process, so all its nodes share this.
+static ACTIVITY: Activity = Activity::new();
 
 /// Returns the provider for the main door.
 pub(crate) fn provider() -> Arc<CryptoProvider> {
@@ -34,7 +40,8 @@ struct WrappedAlgorithm(&'static dyn Algorithm);
 
 impl Algorithm for WrappedAlgorithm {
     fn packet_key(&self, key: AeadKey, iv: Iv) -> Box<dyn PacketKey> {
-        Box::new(WrappedKey(self.0.packet_key(key, iv)))
+        let backlog = Backlog::new(&ACTIVITY, clock::awake_since_boot());
+        Box::new(WrappedKey { inner: self.0.packet_key(key, iv), backlog })
     }
 
     fn header_protection_key(&self, key: AeadKey) -> Box<dyn HeaderProtectionKey> {
@@ -46,7 +53,10 @@ impl Algorithm for WrappedAlgorithm {
     }
 }
 
-struct WrappedKey(Box<dyn PacketKey>);
+struct WrappedKey {
+    inner: Box<dyn PacketKey>,
+    backlog: Backlog,
+}
 
 impl PacketKey for WrappedKey {
     fn encrypt_in_place_for_path(
@@ -56,8 +66,9 @@ impl PacketKey for WrappedKey {
         header: &[u8],
         payload: &mut [u8],
     ) -> Result<Tag, Error> {
+        ACTIVITY.note(clock::awake_since_boot());
         super::blank(path, payload);
-        self.0.encrypt_in_place_for_path(path, number, header, payload)
+        self.inner.encrypt_in_place_for_path(path, number, header, payload)
     }
 
     fn encrypt_in_place(
@@ -66,7 +77,7 @@ impl PacketKey for WrappedKey {
         header: &[u8],
         payload: &mut [u8],
     ) -> Result<Tag, Error> {
-        self.0.encrypt_in_place(number, header, payload)
+        self.inner.encrypt_in_place(number, header, payload)
     }
 
     fn decrypt_in_place_for_path<'a>(
@@ -76,7 +87,10 @@ impl PacketKey for WrappedKey {
         header: &[u8],
         payload: &'a mut [u8],
     ) -> Result<&'a [u8], Error> {
-        self.0.decrypt_in_place_for_path(path, number, header, payload)
+        if self.backlog.has_waited(&ACTIVITY, clock::awake_since_boot()) {
+            return Err(Error::DecryptError);
+        }
+        self.inner.decrypt_in_place_for_path(path, number, header, payload)
     }
 
     fn decrypt_in_place<'a>(
@@ -85,18 +99,18 @@ impl PacketKey for WrappedKey {
         header: &[u8],
         payload: &'a mut [u8],
     ) -> Result<&'a [u8], Error> {
-        self.0.decrypt_in_place(number, header, payload)
+        self.inner.decrypt_in_place(number, header, payload)
     }
 
     fn tag_len(&self) -> usize {
-        self.0.tag_len()
+        self.inner.tag_len()
     }
 
     fn confidentiality_limit(&self) -> u64 {
-        self.0.confidentiality_limit()
+        self.inner.confidentiality_limit()
     }
 
     fn integrity_limit(&self) -> u64 {
-        self.0.integrity_limit()
+        self.inner.integrity_limit()
     }
 }

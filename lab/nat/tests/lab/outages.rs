@@ -35,6 +35,22 @@ const RELAY_RETURN: Duration = Duration::from_secs(3);
 const SPIKE: Duration = Duration::from_millis(2_500);
 
 fn paused_peer(notes: &mut Notes) -> Result<()> {
+    side_by_side(notes, &[("all packets wait", &pause), ("the later ones are lost", &lossy_pause)])
+}
+
+/// Loses packets as a socket does that fills up during the pause.
+fn lossy_pause(notes: &mut Notes) -> Result<()> {
+    let mut bed = Testbed::start(Layout::OneNat)?;
+    bed.b.agent.suspend(true)?;
+    thread::sleep(SPIKE);
+    let overflow = bed.impair(Span::AToB, Packets::Udp, Effect::Drop)?;
+    thread::sleep(OUTAGE);
+    bed.heal(overflow)?;
+    bed.b.agent.suspend(false)?;
+    bed.work.finish(notes)
+}
+
+fn pause(notes: &mut Notes) -> Result<()> {
     let bed = Testbed::start(Layout::OneNat)?;
     bed.b.agent.suspend(true)?;
     thread::sleep(OUTAGE);
