@@ -58,12 +58,21 @@ pub(super) fn read(path: &Path) -> Result<SecretHeaders, ApiError> {
         let message = format!("cannot use the header file {}", path.display());
         ApiError::new(Code::Usage, message).why(why).hint(hint)
     };
-    let bytes = read_bytes(path).map_err(|error| {
+    let bytes = read_steady(path).map_err(|error| {
         unusable(error.to_string(), "save the headers in a file that the daemon's user can read")
     })?;
     syntax::parse(&bytes).map_err(|error| {
         unusable(error.to_string(), "write one header a line, such as Authorization: Bearer KEY")
     })
+}
+
+/// Reads twice, because a file that is rewritten during a read can yield part of a key, or parts of two.
+fn read_steady(path: &Path) -> io::Result<Vec<u8>> {
+    let bytes = read_bytes(path)?;
+    if bytes != read_bytes(path)? {
+        return Err(io::Error::other("it changed while it was being read"));
+    }
+    Ok(bytes)
 }
 
 fn read_bytes(path: &Path) -> io::Result<Vec<u8>> {
@@ -72,9 +81,35 @@ fn read_bytes(path: &Path) -> io::Result<Vec<u8>> {
     if !file.metadata()?.is_file() {
         return Err(io::Error::other("it is not a regular file"));
     }
-    let mut bytes = Vec::new();
+    // Without room, the first read takes 32 bytes, and two attempts could break off alike.
+    let mut bytes = Vec::with_capacity(FILE_BYTES_MAX as usize);
     if file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > FILE_BYTES_MAX {
         return Err(io::Error::other(format!("it has more than {FILE_BYTES_MAX} bytes")));
     }
     Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{fs, thread};
+
+    use super::*;
+
+    #[test]
+    fn a_file_that_is_being_rewritten_yields_no_part_of_a_key() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let versions = ["a", "b"].map(|it| format!("Authorization: Bearer {}\n", it.repeat(40)));
+        thread::scope(|scope| {
+            let writer = scope.spawn(|| {
+                for version in versions.iter().cycle().take(2_000) {
+                    fs::write(file.path(), version).unwrap();
+                }
+            });
+            while !writer.is_finished() {
+                let bytes = read_steady(file.path()).unwrap_or_default();
+                let is_whole = versions.iter().any(|version| version.as_bytes() == bytes);
+                assert!(is_whole || syntax::parse(&bytes).is_err(), "{bytes:?}");
+            }
+        });
+    }
 }
