@@ -9,12 +9,13 @@
 
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use homing_streams::local::Local;
-use homing_system::{sockets, task};
+use homing_system::{clock, sockets, task};
 use nix::libc::{EADDRNOTAVAIL, EAGAIN, EMFILE, ENFILE};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
@@ -31,7 +32,8 @@ pub(super) struct Upstream {
     pub(super) address: TargetAddress,
     /// Counts the connections that have succeeded.
     connections: Arc<AtomicU64>,
-    /// Counts the times that the server has gone down.
+    /// Counts the times that the server has gone down. It starts at the time of the exposure,
+    /// because a service that is offered again may have another server.
     outages: Arc<AtomicU64>,
     is_down: watch::Sender<bool>,
 }
@@ -74,7 +76,7 @@ impl Upstream {
         Self {
             address,
             connections: Arc::default(),
-            outages: Arc::default(),
+            outages: Arc::new(clock::since_boot().0.into()),
             is_down: watch::Sender::new(false),
         }
     }
@@ -132,16 +134,20 @@ impl Upstream {
     pub(super) fn run(&self) -> u64 {
         let listener = match &self.address {
             TargetAddress::Tcp { host, port } => {
-                let inode = |ip| sockets::listener_inode(SocketAddr::new(ip, *port));
+                let inode = |ip| sockets::listener_inode(SocketAddr::new(ip, *port)).map(u64::from);
                 if &**host == "localhost" {
                     inode(Ipv4Addr::LOCALHOST.into()).or_else(|| inode(Ipv6Addr::LOCALHOST.into()))
                 } else {
                     host.parse().ok().filter(IpAddr::is_loopback).and_then(inode)
                 }
             }
-            TargetAddress::Unix { .. } | TargetAddress::Program(_) => None,
+            // Each run makes a new file, which may get the inode of the one before.
+            TargetAddress::Unix { path } => {
+                path.metadata().ok().map(|file| file.ino() ^ file.mtime_nsec().unsigned_abs())
+            }
+            TargetAddress::Program(_) => None,
         };
-        listener.map_or_else(|| self.outages.load(Relaxed), u64::from)
+        listener.unwrap_or_else(|| self.outages.load(Relaxed))
     }
 
     /// Finds out without connecting whether something listens; `None` if that is not possible.
@@ -222,7 +228,7 @@ impl Probes {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::net::UnixListener;
+    use std::os::unix::net::{UnixListener, UnixStream};
 
     use super::*;
 
@@ -237,6 +243,19 @@ mod tests {
         upstream.probe_while_down().await;
         assert!(!upstream.is_down());
         assert_eq!(server.accept().unwrap_err().kind(), ErrorKind::WouldBlock);
+    }
+
+    #[test]
+    fn a_server_that_replaces_a_unix_socket_is_a_new_run() {
+        let dir = tempfile::tempdir().unwrap();
+        let [path, next] = ["s", "next"].map(|name| dir.path().join(name));
+        let _servers = [&path, &next].map(|path| UnixListener::bind(path).unwrap());
+        let upstream = Upstream::new(TargetAddress::Unix { path: path.clone().into() });
+        let first = upstream.run();
+        let _client = UnixStream::connect(&path).unwrap();
+        assert_eq!(upstream.run(), first);
+        std::fs::rename(next, path).unwrap();
+        assert_ne!(upstream.run(), first);
     }
 
     #[cfg(target_os = "linux")]
