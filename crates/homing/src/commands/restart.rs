@@ -225,6 +225,7 @@ pub(super) async fn inherit(
 /// Makes a foreground daemon execute itself again.
 async fn in_place(session: &Session, args: &StartArgs, old: &OldDaemon) -> Result<(), ApiError> {
     prepare_in_place(session, args, old).await.map_err(|error| old.keep(session, error))?;
+    args.warn_of_plain_takeover();
     last_start::take_failure(&session.home);
     let path = request_file(session);
     std::fs::write(&path, "").map_err(|source| api_error(HomeError::Directory { path, source }))?;

@@ -239,6 +239,16 @@ impl StartArgs {
         flags.extend(self.owner.to_flags());
         flags
     }
+
+    /// Warns where the daemon gets only saved flags, which never include `--takeover`.
+    pub(crate) fn warn_of_plain_takeover(&self) {
+        if self.takeover {
+            output::inform(
+                "warning: a unit or a foreground daemon takes over before it is reachable, so \
+                 calls may pause",
+            );
+        }
+    }
 }
 
 pub(crate) async fn up(session: &Session, args: &StartArgs) -> Outcome {

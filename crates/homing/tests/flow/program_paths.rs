@@ -86,7 +86,8 @@ fn a_restart_in_place_runs_the_new_version() {
     fs::remove_file(old).unwrap();
     fs::remove_file(&link).unwrap();
     symlink(&new, &link).unwrap();
-    home.json(&["restart"]);
+    let restarted = home.run(&["restart", "--takeover"]);
+    assert!(restarted.code == 0 && restarted.stderr.contains("may pause"), "{restarted:?}");
     let pid = &home.json(&["info"])["pid"];
     assert_eq!(fs::read_link(format!("/proc/{pid}/exe")).unwrap(), new);
 }

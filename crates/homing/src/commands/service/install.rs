@@ -134,8 +134,7 @@ pub(super) async fn run(session: &Session, selection: &Selection, args: &Install
         return Ok(OK);
     }
     let changed = activate(session, &target, &flags, &variables, &files, args.no_start).await?;
-    let heading =
-        if changed { "✓ service installed\n" } else { "unchanged: service installed\n" };
+    let heading = if changed { "✓ unit installed\n" } else { "unchanged: unit installed\n" };
     Report::read(&target, Some(changed)).await.print(session, heading);
     let exposes = session.home.services().exists() || !flags.expose.is_empty();
     advise(&target, role == Role::Agent && !args.no_sandbox && exposes);

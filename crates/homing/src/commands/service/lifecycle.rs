@@ -46,6 +46,7 @@ pub(crate) async fn start(
         });
         return launch::spawn(session, args, variables).await;
     }
+    args.warn_of_plain_takeover();
     let previous = args.save_ahead(session)?;
     let started = start_unit(session, &unit).await?;
     if started.is_err() {
