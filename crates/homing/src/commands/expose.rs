@@ -1,5 +1,7 @@
 //! `homing expose`: manages the services that the daemon offers to peers.
 
+use std::path::{Path, PathBuf};
+
 use clap::{Args, Subcommand};
 use homing_api::agent::{ConfigView, Origin};
 use homing_api::attestation::AttestationStatus;
@@ -23,6 +25,9 @@ use crate::session::{Session, daemon_stopped};
 
 /// How the socket names of PostgreSQL, MySQL and Redis begin.
 const NOT_HTTP_SOCKETS: [&str; 4] = [".s.PGSQL.", "mysql.sock", "mysqld.sock", "redis"];
+/// Programs that run a local script. Others, such as `docker` and `ssh`, may name a file elsewhere.
+const INTERPRETERS: [&str; 8] = ["python", "uv", "node", "bun", "deno", "ruby", "sh", "bash"];
+const SCRIPT_ENDINGS: [&str; 7] = [".py", ".js", ".mjs", ".cjs", ".ts", ".rb", ".sh"];
 
 /// Share a program, socket or directory with trusted peers
 #[derive(Debug, Args)]
@@ -290,7 +295,34 @@ async fn show(session: &Session, exposed: &Exposed) {
         output::print(&usage(&me, service));
     }
     full.warn(session);
+    warn_of_missing_script(session, service);
     warn_of_other_names(session, service).await;
+}
+
+/// Warns of a mistyped script, which would otherwise fail only at the first call.
+pub(super) fn warn_of_missing_script(session: &Session, service: &ServiceView) {
+    if let Some(file) = script(&service.target)
+        && matches!(file.try_exists(), Ok(false))
+    {
+        session.out.advise(&format!(
+            "warning: service {} runs {}, which does not exist",
+            service.name,
+            file.display()
+        ));
+    }
+}
+
+/// Returns the script of a command such as `python3 server.py`.
+fn script(target: &Target) -> Option<PathBuf> {
+    let Target::Command { argv, cwd: Some(cwd) } = target else { return None };
+    let (program, arguments) = argv.split_first()?;
+    let program = Path::new(program).file_name()?.to_str()?;
+    let program = program.trim_end_matches(|c: char| c.is_ascii_digit() || c == '.');
+    // Any other option may take a value or change the directory.
+    let file = arguments.iter().find(|word| !["run", "-u"].contains(&word.as_str()))?;
+    let is_path = !file.starts_with('-') && !file.contains(':');
+    let is_script = is_path && SCRIPT_ENDINGS.iter().any(|ending| file.ends_with(ending));
+    (is_script && INTERPRETERS.contains(&program)).then(|| cwd.join(file))
 }
 
 /// Says that a name is also a built-in service's, or that rules for it leave other names open.

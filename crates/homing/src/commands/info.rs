@@ -79,6 +79,21 @@ pub(super) fn expect_key_in_force(info: &Info) -> Result<(), ApiError> {
     Ok(())
 }
 
+/// Warns if this agent is out of a fleet, which explains an empty list. Returns whether it is.
+pub(super) async fn warn_if_no_member(session: &Session) -> bool {
+    let Ok(client) = session.client() else { return false };
+    // This also updates the health item, which otherwise lags by some seconds.
+    let Ok(list) = client.fleets().await else { return false };
+    if list.fleets.iter().all(|fleet| fleet.state == "member") {
+        return false;
+    }
+    let Ok(info) = client.info().await else { return false };
+    let ended = info.health.iter().find(|item| item.code == "fleet_membership_ended");
+    let Some(item) = ended else { return false };
+    session.out.advise(&format!("warning: {}: {}", item.title, item.text));
+    true
+}
+
 fn no_code() -> ApiError {
     ApiError::new(Code::NotFound, "this agent has no code")
         .why("only an agent on the public relays has one")
@@ -96,7 +111,7 @@ pub(crate) fn block(info: &Info) -> String {
     fields(&details(info))
 }
 
-fn details(info: &Info) -> Vec<(&'static str, String)> {
+pub(super) fn details(info: &Info) -> Vec<(&'static str, String)> {
     let name = info.name.as_ref().map_or_else(|| "none".to_owned(), ToString::to_string);
     let is_temporary = Home::at(&info.home).is_temporary()
         && Path::new(&info.identity_file).starts_with(&info.home);

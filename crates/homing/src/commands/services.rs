@@ -25,6 +25,9 @@ pub(crate) struct ServicesArgs {
 
 pub(crate) async fn run(session: &Session, args: &ServicesArgs) -> Outcome {
     let mut list = session.client()?.fleet_services(args.fleet.as_deref()).await?;
+    if list.services.is_empty() {
+        super::info::warn_if_no_member(session).await;
+    }
     if !list.complete {
         output::inform("note: no relay or member gave the whole list, so some may be missing");
     }

@@ -24,8 +24,9 @@ use super::join_flags::{self, JoinFlags};
 use super::launch::running;
 use super::owners::OwnerFlags;
 use super::service::lifecycle;
-use super::{OK, Outcome, config, info, public};
+use super::{OK, Outcome, config, expose, info, public};
 use crate::output;
+use crate::render::{fields, listed};
 use crate::session::{Session, api_error};
 
 /// How long `up` waits for a relay before reporting that the agent is not reachable yet.
@@ -325,13 +326,22 @@ async fn report(session: &Session, fleet: Option<Fleet>, changed: bool) -> Outco
     };
     let joined =
         fleet.as_ref().map(|fleet| join_flags::summary(session, fleet)).unwrap_or_default();
-    let text = format!("{head}{}{joined}", info::block(&info));
+    // The daemon runs even if it does not give this list.
+    let services = session.client()?.full_services().await;
+    let services = services.map(|all| all.list.services).unwrap_or_default();
+    let offered = listed(services.iter().filter(|it| it.error.is_none()).map(|it| &it.name));
+    let mut details = info::details(&info);
+    details.extend((!offered.is_empty()).then_some(("services", offered)));
+    let text = format!("{head}{}{joined}", fields(&details));
     let code = public::code(&info);
     public::announce(session, &info).await;
     let state = DaemonState::new(Some(info), Some(changed));
     let names = || state.info.iter().map(|i| i.node_id.to_string()).collect();
     session.out.result(&Started { state: &state, fleet: fleet.as_ref(), code }, names, || text);
     config::warn_about_saved_flags(session)?;
+    for service in &services {
+        expose::warn_of_missing_script(session, service);
+    }
     // The health item for this appears only after some seconds.
     let is_unexplained =
         |info: &&Info| !info.online && info.health.iter().all(|it| it.code != "relay_unreachable");

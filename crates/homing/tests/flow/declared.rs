@@ -155,3 +155,20 @@ fn a_successor_that_first_ran_without_a_relay_still_names_what_is_missing() {
     let text = until("the warning", || missing(&second));
     assert!(text.contains("--name lost"), "{text}");
 }
+
+#[test]
+fn up_lists_the_services_and_warns_only_of_a_script_that_is_plainly_missing() {
+    let home = Home::new();
+    std::fs::write(home.path("here.sh"), "").unwrap();
+    let run = |args: &[&str]| {
+        let done = support::finished(home.command(args).current_dir(home.dir()).output().unwrap());
+        assert_eq!((done.code, done.stderr.matches("does not exist").count()), (0, 1), "{done:?}");
+        assert!(done.stderr.contains("/typo.sh, which"), "{done:?}");
+        done.stdout
+    };
+    let services = "a=-- sh typo.sh; b=-- sh here.sh out.sh; c=-- sh -c x.sh; d=-- echo x.sh";
+    let printed = run(&[&UP[..], &["--expose", services]].concat());
+    assert!(printed.contains("services   a, b, c, d\n"), "{printed}");
+    run(&["expose", "--name", "e", "--", "sh", "typo.sh"]);
+    run(&["mcp", "expose", "--", "sh", "-u", "typo.sh"]);
+}

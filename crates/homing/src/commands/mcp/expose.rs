@@ -11,7 +11,9 @@ use homing_api::{ApiError, Code};
 use homing_base::{Service, ServiceProtocol};
 
 use super::limits::PROBE_TIMEOUT;
-use crate::commands::expose::{expose_speaking, own_name, warn_of_other_names};
+use crate::commands::expose::{
+    expose_speaking, own_name, warn_of_missing_script, warn_of_other_names,
+};
 use crate::commands::header_file::{HeaderFileArgs, WithHeaderFile};
 use crate::commands::{OK, Outcome};
 use crate::output;
@@ -63,6 +65,7 @@ pub(super) async fn run(session: &Session, args: &ExposeArgs) -> Outcome {
             .out
             .advise("sticky: each caller stays with one replica, and its sessions do not move");
     }
+    warn_of_missing_script(session, &exposed.service);
     warn_of_other_names(session, &exposed.service).await;
     // With a header file, the daemon may go through a proxy that this process does not know.
     if let Some(url) = &args.url

@@ -100,14 +100,31 @@ pub(super) async fn run(session: &Session, args: &InstallArgs) -> Outcome {
         entry::refuse_timeout(session)?;
         done.url = url::gateway(session).await.ok().map(|gateway| gateway.url + TOOLS_PATH);
     }
-    if !args.write {
-        return show(session, args.client, &done);
+    let outcome = if args.write {
+        write(session, args.client, file, done)?
+    } else {
+        show(session, args.client, &done)?
+    };
+    if args.target.is_none() {
+        session.out.advise(
+            "note: the assistant reaches your peers' tools through find_tools and call_tool; \
+             it also gets send_message, read_messages and ask_agent",
+        );
     }
+    Ok(outcome)
+}
+
+fn write(
+    session: &Session,
+    client: Program,
+    file: Option<PathBuf>,
+    mut done: Installed,
+) -> Outcome {
     let file = file.ok_or_else(|| {
         ApiError::new(Code::NotFound, "cannot determine your home directory")
             .hint("pass the configuration file with --file")
     })?;
-    let (changed, backup) = merge(&file, args.client, &done.name, &done.entry)?;
+    let (changed, backup) = merge(&file, client, &done.name, &done.entry)?;
     (done.changed, done.backup) = (changed, backup.map(|b| b.display().to_string()));
     session.finish(&done, || vec![done.name.clone()], || text(session, &done))
 }

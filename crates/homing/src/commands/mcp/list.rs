@@ -7,7 +7,7 @@ use homing_api::tools::{Tool, ToolList, ToolQuery};
 use homing_api::{Code, HOMING, words};
 use serde_json::Value;
 
-use crate::commands::{OK, Outcome};
+use crate::commands::{OK, Outcome, info};
 use crate::output;
 use crate::render::Table;
 use crate::render::wrap::cut;
@@ -19,6 +19,8 @@ const PEER_WAIT: Duration = Duration::from_secs(15);
 const CELL_COLUMNS_MAX: usize = 72;
 /// The servers without an answer that are named.
 const FAILURES_SHOWN_MAX: usize = 10;
+/// The next step for a server that broke off, whose standard error is in that log.
+const SEE_LOG: &str = "for the cause, run on the server's host: homing logs";
 
 #[derive(Debug, Args)]
 pub(crate) struct ListArgs {
@@ -52,13 +54,18 @@ pub(super) async fn run(session: &Session, args: &ListArgs) -> Outcome {
         && failures.len() == list.servers.len()
         && let Some(&first) = failures.first()
     {
-        return Err(first.clone());
+        let error = first.clone();
+        return Err(if error.code == Code::StreamBroken { error.hint(SEE_LOG) } else { error });
     }
+    let is_explained = list.tools.is_empty() && info::warn_if_no_member(session).await;
     let names = || list.tools.iter().map(|tool| one_line(&tool.name)).collect();
-    session.out.result(&list, names, || text(&list));
+    session.out.result(&list, names, || text(&list, is_explained));
     let notes = failures.iter().map(|error| one_line(&error.message_with_cause()));
     for note in words::abridged(notes, FAILURES_SHOWN_MAX) {
         session.out.advise(&format!("note: {note}"));
+    }
+    if failures.iter().any(|error| error.code == Code::StreamBroken) {
+        session.out.advise(SEE_LOG);
     }
     if list.tools.len() < list.total {
         output::inform(
@@ -71,8 +78,8 @@ pub(super) async fn run(session: &Session, args: &ListArgs) -> Outcome {
     Ok(OK)
 }
 
-fn text(list: &ToolList) -> String {
-    let none = if list.servers.is_empty() {
+fn text(list: &ToolList, is_explained: bool) -> String {
+    let none = if list.servers.is_empty() && !is_explained {
         format!("no peer offers an MCP server to this agent; see: {HOMING} mcp expose --help\n")
     } else {
         "no tools found\n".to_owned()

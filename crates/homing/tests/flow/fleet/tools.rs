@@ -6,6 +6,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::os::unix::fs::symlink;
 use std::process::{ChildStdout, Command};
 
+use homing_testing::until;
 use serde_json::{Value, json};
 
 use super::{Fleet, invite, member, set_policy, text};
@@ -189,4 +190,32 @@ fn an_entry_names_no_path_that_an_upgrade_removes() {
         let done = Home::of(&started).json(&["mcp", "install"]);
         assert_eq!(done["entry"]["command"], json!(path(written)));
     }
+}
+
+#[test]
+fn an_empty_list_names_the_log_of_a_failed_server_or_the_removal() {
+    let until_said = |home: &Home, args: &[&str], wanted: &str| {
+        until(wanted, || {
+            let done = home.run(args);
+            let is_said = done.stderr.contains(wanted) && !done.stdout.contains("no peer offers");
+            if is_said { Ok(()) } else { Err(format!("{done:?}")) }
+        });
+    };
+    let fleet = Fleet::new();
+    let worker = member("worker", &invite(&fleet.admin, &[]));
+    super::until_state(&worker, "member");
+    assert_eq!(worker.run(&["mcp", "expose", "--", "sh", "-c", "read request"]).code, 0);
+    until_said(&fleet.admin, &["mcp", "tools", "worker"], "host: homing logs");
+    until_said(&fleet.admin, &["mcp", "tools", "--refresh"], "host: homing logs");
+
+    fleet.admin.json(&["fleet", "remove", &worker.node_id(), "--yes"]);
+    until_said(&worker, &["mcp", "tools"], "was removed");
+    until_said(&worker, &["services"], "was removed");
+}
+
+#[test]
+fn only_the_entry_for_all_peers_is_said_to_have_tools_of_its_own() {
+    let home = Home::new();
+    assert!(home.run(&["mcp", "install"]).stderr.contains("find_tools"));
+    assert!(!home.run(&["mcp", "install", "worker"]).stderr.contains("find_tools"));
 }
