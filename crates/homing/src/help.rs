@@ -16,13 +16,18 @@ use crate::render::wrap::wrap;
 /// Longer lines of help are hard to read, even on a wide terminal.
 const COLUMNS_MAX: usize = 100;
 const HEAD: &str = "{about}\n\nUsage: homing <COMMAND> [OPTIONS]\n\n";
+const TOOL_ARGUMENTS: &str =
+    "give the arguments as one JSON object; in a shell: '{\"a\": 2, \"b\": 3}'";
 /// Words that people try as commands, and what they are looking for.
-const GUESSES: [(&str, &str); 7] = [
+const GUESSES: [(&str, &str); 10] = [
     ("join", "homing up --join TOKEN"),
     ("invite", "homing fleet invite"),
     ("tools", "homing mcp tools"),
     ("call", "homing mcp call PEER TOOL"),
     ("members", "homing fleet members"),
+    ("remove", "homing fleet remove AGENT"),
+    ("backup", "homing key backup keys.json"),
+    ("restore", "homing key restore FILE"),
     ("http", "homing url PEER SERVICE"),
     ("version", "homing --version"),
 ];
@@ -98,7 +103,7 @@ fn requested_help(args: &HelpArgs) -> Result<String, ApiError> {
     for word in &args.command {
         found = found.find_subcommand(word).ok_or_else(|| {
             ApiError::new(Code::Usage, format!("unknown command `{}`", args.command.join(" ")))
-                .hint(guess(word).unwrap_or("homing help --all"))
+                .hint(guess(word, *word == args.command[0]).unwrap_or("homing help --all"))
         })?;
     }
     Ok(found.clone().render_help().to_string())
@@ -168,6 +173,8 @@ fn usage(error: &clap::Error, args: &[OsString]) -> ApiError {
         (ErrorKind::UnknownArgument, Some(word)) => {
             if help == EXPOSE_HELP {
                 help = "homing expose TARGET --name SERVICE".to_owned();
+            } else if help == "homing mcp call --help" {
+                help = TOOL_ARGUMENTS.to_owned();
             }
             format!("unexpected argument {word}")
         }
@@ -175,7 +182,7 @@ fn usage(error: &clap::Error, args: &[OsString]) -> ApiError {
         _ => first_lines(error),
     };
     let unknown = context(error, ContextKind::InvalidSubcommand).unwrap_or_default();
-    if let Some(meant) = guess(&unknown) {
+    if let Some(meant) = guess(&unknown, help == "homing --help") {
         return ApiError::new(Code::Usage, message).hint(meant);
     }
     let suggestion = [ContextKind::SuggestedArg, ContextKind::SuggestedSubcommand]
@@ -186,7 +193,11 @@ fn usage(error: &clap::Error, args: &[OsString]) -> ApiError {
     ApiError::new(Code::Usage, message).hint(hint)
 }
 
-fn guess(unknown: &str) -> Option<&'static str> {
+fn guess(unknown: &str, is_first_word: bool) -> Option<&'static str> {
+    // After `trust` or `name`, something other than a member is to be removed.
+    if unknown == "remove" && !is_first_word {
+        return None;
+    }
     GUESSES.iter().find(|(word, _)| *word == unknown).map(|(_, meant)| *meant)
 }
 

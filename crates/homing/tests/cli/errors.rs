@@ -72,6 +72,12 @@ fn typos_get_a_suggestion() {
     let home = Home::new();
     let cases = [
         (&["up", "--hostnam", "x"][..], "did you mean --hostname?"),
+        (&["restore", "keys.json"], "homing key restore"),
+        (&["backup"], "homing key backup"),
+        (&["remove", "worker"], "homing fleet remove"),
+        (&["trust", "remove", "x"], "did you mean revoke?"),
+        (&["mcp", "call", "worker", "add", "a=2", "b=3"], "give the arguments as one JSON object"),
+        (&["mcp", "call", "worker", "add", "2", "3"], "give the arguments as one JSON object"),
         (&["stauts"], "did you mean status?"),
         (&["trust", "revok", "x"], "did you mean revoke?"),
         (&["ping", "x", "-o", "jsn"], "did you mean json"),

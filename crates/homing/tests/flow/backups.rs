@@ -198,3 +198,22 @@ fn a_working_key_is_due_after_an_issue_and_its_root_stays_offline() {
     restore[1] = "restore";
     assert!(spare.json(&restore)["certificate"].is_object());
 }
+
+#[test]
+fn the_printed_commands_lead_from_a_new_fleet_to_its_restore() {
+    let disk = Home::new();
+    let paste = |home: &Home, printed: &str| {
+        let line = printed.lines().find_map(|line| line.split_once(": homing key ")).unwrap().1;
+        let args: Vec<_> = ["key"].into_iter().chain(line.split(' ')).collect();
+        let done = finished(home.command(&args).current_dir(disk.dir()).output().unwrap());
+        assert_eq!(done.code, 0, "{done:?}");
+        done.stdout
+    };
+    let home = Home::new();
+    home.json(&["key", "init"]);
+    let created = home.run(&["fleet", "create", "research"]);
+    let saved = paste(&home, &(created.stdout + &created.stderr));
+    assert!(disk.path("keys.json").exists());
+    let restored = paste(&Home::new(), &saved);
+    assert!(restored.contains(": homing up\n"), "{restored}");
+}

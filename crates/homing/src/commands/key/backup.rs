@@ -9,6 +9,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code};
 use homing_home::backup::{AGENT, Backup};
 use homing_home::reminder;
@@ -139,7 +140,14 @@ pub(super) async fn run(session: &Session, args: &BackupArgs) -> Outcome {
         }
     }
     let report = Report::of(&saved, &path, changed, is_encrypted);
-    session.finish(&report, || report.names(), || report.text(&session.out.mark(changed)))
+    let text = || {
+        format!(
+            "{}Keep it on another disk. On a new machine: homing key restore {}\n",
+            report.text(&session.out.mark(changed)),
+            shell_path(&path)
+        )
+    };
+    session.finish(&report, || report.names(), text)
 }
 
 /// Ends the reminder for keys that were copied in another way.

@@ -113,12 +113,21 @@ pub(super) fn replaceable(path: &Path, id: NodeId) -> Result<Option<IdentityKey>
     };
     match loaded {
         Err(IdentityFileError::Missing { .. }) => Ok(None),
-        Err(error) => Err(api_error(error).hint("it is not overwritten; move it away, or choose another file")),
+        Err(error) => {
+            Err(api_error(error)
+                .hint("it is not overwritten; move it away, or choose another file"))
+        }
         Ok(key) if key.node_id() != id => Err(foreign(path, key.node_id(), id)),
         Ok(key) if key.certificate().is_some() => Ok(Some(key)),
-        Ok(_) => Err(ApiError::new(Code::AlreadyExists, format!("{} holds the root itself", path.display()))
-            .why("a root is only replaced after its backup has been read back")
-            .hint(format!("{HOMING} key protect FILE; if this file was stolen, end the address: {HOMING} key retire"))),
+        Ok(_) => Err(ApiError::new(
+            Code::AlreadyExists,
+            format!("{} holds the root itself", path.display()),
+        )
+        .why("a root is only replaced after its backup has been read back")
+        .hint(format!(
+            "{HOMING} key protect root.age; if this file was stolen, \
+             end the address: {HOMING} key retire"
+        ))),
     }
 }
 

@@ -116,8 +116,8 @@ fn expect_replaceable(path: &Path) -> Result<(), ApiError> {
     let refuse = |code, why: String| {
         let from = shell_path(path);
         ApiError::new(code, format!("cannot replace {}", real.display())).why(why).hint(format!(
-            "protect a copy, and use it in place of this file: {HOMING} key import {from} --identity COPY, \
-             then: {HOMING} key protect FILE --identity COPY"
+            "protect a copy, and use it in place of this file: {HOMING} key import {from} \
+             --identity copy.json, then: {HOMING} key protect root.age --identity copy.json"
         ))
     };
     if !root::text_of(&root::read_secret(&real)?)

@@ -239,8 +239,10 @@ fn next_steps(session: &Session, place: &Place, steps: &[Step], saved: &Files) -
             "Start the {role} with its old host name, port and flags: {homing} {role} serve"
         ));
     } else {
-        let relay = relay.map_or_else(|| "URL".to_owned(), |it| shell_quote(&it.to_string()));
-        lines.push(format!("Start the agent: {homing} up --hostname NAME --relay {relay}"));
+        let relay = relay.map(|it| format!(" --relay {}", shell_quote(&it.to_string())));
+        let relay = relay.unwrap_or_default();
+        // A backup has no name, and a pasted placeholder would become one.
+        lines.push(format!("Start the agent, adding its old name and flags: {homing} up{relay}"));
     }
     for name in fleets.iter().filter(|_| place.role == AGENT) {
         let has_ledger = place.home.dir().join(format!("fleets/{name}/ledger")).exists();
@@ -249,8 +251,8 @@ fn next_steps(session: &Session, place: &Place, steps: &[Step], saved: &Files) -
         } else {
             format!(
                 "The key works once this agent is a member of {name}. Otherwise, on any member: \
-                 homing fleet export {name} > FILE, and here: \
-                 {homing} key restore FILE --fleet {name}"
+                 homing fleet export {name} > {name}.ledger, and here: \
+                 {homing} key restore {name}.ledger --fleet {name}"
             )
         });
     }
