@@ -64,6 +64,17 @@ impl Sandbox {
         }
     }
 
+    /// Restores the key of the home directory `from` in a new one.
+    pub(super) async fn restore_key(&self, from: &str, to: &str) -> Result<(), ApiError> {
+        let mut command = self.command(&self.home(to));
+        command.args(["key", "restore"]).arg(self.home(from).join("identity.json"));
+        let done = command.output().await.map_err(|e| internal_error(to, &e))?;
+        if !done.status.success() {
+            return Err(internal_error(to, &String::from_utf8_lossy(&done.stderr).trim()));
+        }
+        Ok(())
+    }
+
     /// Builds a command that ignores the user's `HOMING_*` variables.
     fn command(&self, home: &Path) -> Command {
         let mut command = Command::new(&self.program);

@@ -63,7 +63,9 @@ async fn open_relay(sandbox: &Sandbox, to: &Printer) -> Result<String, ApiError>
         .as_str()
         .ok_or_else(|| internal_error("the relay", &"it did not print a URL"))?;
     let shown = url.split('#').next().unwrap_or(url);
-    to.inform(&format!("$ homing relay serve\n  {shown}"));
+    to.inform(&format!(
+        "$ homing relay serve --hostname 127.0.0.1  # prints RELAY_URL\n  {shown}#…"
+    ));
     Ok(url.to_owned())
 }
 
@@ -84,7 +86,7 @@ async fn start_agent(
         until(&what, async || client.info().await.map(|info| info.online.then_some(info))).await?;
     let took = words::millis(began.elapsed().as_secs_f64() * 1_000.0);
     let ip = listen.split(':').next().unwrap_or(listen);
-    to.inform(&format!("$ homing daemon start --hostname {name}        (on {ip}, {took})"));
+    to.inform(&format!("$ homing up --hostname {name} --relay \"$RELAY_URL\"  # on {ip}, {took}"));
     to.inform(&format!("  address  {}", info.address));
     to.inform(&format!("  node ID  {}", info.node_id));
     Ok(info)
@@ -133,11 +135,8 @@ async fn move_agent(
     let killed = Instant::now();
     let pid = sandbox.kill("host-1").await?;
     to.inform(&format!("$ kill -9 {pid}"));
-    let new_home = sandbox.home("host-3");
-    std::fs::create_dir_all(&new_home).map_err(|e| internal_error("host-3", &e))?;
-    std::fs::copy(sandbox.home("host-1").join("identity.json"), new_home.join("identity.json"))
-        .map_err(|e| internal_error("identity.json", &e))?;
-    to.inform("$ cp identity.json …          (to another host)");
+    sandbox.restore_key("host-1", "host-3").await?;
+    to.inform("$ homing key restore identity.json  # on another host");
     let began = Instant::now();
     let watcher = sandbox.client("host-2");
     let starting = start_agent(sandbox, to, "host-3", "my-agent", PLACES[1], relay);
@@ -203,7 +202,7 @@ fn conclude(to: &Printer, report: &Report) {
          ✓ trust is still mutual; agent-b needed no changes\n\
          ✓ first ping answered {:.0} ms after the new daemon started\n\n\
          To try this across machines, run `homing up` and \
-         `homing fleet create NAME` on the first.",
+         `homing fleet create research` on the first.",
         report.address, report.gap_ms
     ));
 }
