@@ -80,7 +80,7 @@ impl Link {
         let message = format!("the request to {} was cut off", self.name());
         ApiError::new(Code::StreamBroken, message)
             .why(why.to_string())
-            .hint("see the log on its host")
+            .hint("for the cause, run on the server's host: homing logs")
     }
 
     /// Returns the error in a response that one of the two daemons has written.

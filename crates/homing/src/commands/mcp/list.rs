@@ -54,8 +54,7 @@ pub(super) async fn run(session: &Session, args: &ListArgs) -> Outcome {
         && failures.len() == list.servers.len()
         && let Some(&first) = failures.first()
     {
-        let error = first.clone();
-        return Err(if error.code == Code::StreamBroken { error.hint(SEE_LOG) } else { error });
+        return Err(first.clone());
     }
     let is_explained = list.tools.is_empty() && info::warn_if_no_member(session).await;
     let names = || list.tools.iter().map(|tool| one_line(&tool.name)).collect();
