@@ -52,8 +52,9 @@ fn keys_that_were_fetched_for_one_rule_serve_another_through_an_outage() {
     // Each command has fetched them once.
     until("the signer has fetched the keys", || issuer.fetches.load(Ordering::Relaxed) > 2);
     issuer.is_down.store(true, Ordering::Relaxed);
-    for rule in &rules {
-        admitted(&issuer, rule, "worker");
+    // Members with different tags cannot share a name.
+    for (rule, name) in rules.iter().zip(["first", "second"]) {
+        admitted(&issuer, rule, name);
     }
 
     issuer.rotate();
