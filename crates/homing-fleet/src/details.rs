@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use homing_api::fleet_admin::{
-    FullFleetDelegate, FullFleetDetails, FullInvitationStatus, LedgerUsage,
+    FullFleetDelegate, FullFleetDetails, FullFleetMember, FullInvitationStatus, LedgerUsage,
 };
 use homing_api::fleets::{FleetDelegate, FleetDetails, FleetRemoval, InvitationStatus};
 use homing_api::{ApiError, Schema, Stamp};
@@ -25,11 +25,21 @@ impl Admin<'_> {
     #[boxed]
     pub async fn full_details(&self, fleet: Option<&str>) -> Result<FullFleetDetails, ApiError> {
         let ledger = self.ledger(fleet).await?;
+        Ok(self.details_and_members(&ledger).await?.0)
+    }
+
+    /// Works like [`Admin::full_details`], and also returns the members that it has counted.
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn details_and_members(
+        &self,
+        ledger: &Ledger,
+    ) -> Result<(FullFleetDetails, Vec<FullFleetMember>), ApiError> {
         let uses = match self.daemon {
             Some(daemon) => daemon.ledgers().await?.uses,
             None => BTreeMap::new(),
         };
-        let roster = self.known_roster(&ledger).await?;
+        let roster = self.known_roster(ledger).await?;
         let mut counts = BTreeMap::<String, (u32, u32)>::new();
         for member in roster.iter().flat_map(|roster| &roster.members) {
             let Some(id) = member.membership.invitation.clone() else { continue };
@@ -42,7 +52,7 @@ impl Admin<'_> {
             let count = roster.is_some().then(|| counts.remove(&id).unwrap_or_default());
             FullInvitationStatus {
                 status: InvitationStatus {
-                    invitation: view::invitation(&ledger, invitation),
+                    invitation: view::invitation(ledger, invitation),
                     revoked: ledger.is_revoked(&invitation.key),
                     used: uses.get(&id).copied(),
                 },
@@ -55,21 +65,19 @@ impl Admin<'_> {
         let invitations = ledger.invitations().map(|(_, invitation)| status(invitation)).collect();
         let removals =
             ledger.removals().map(|(node_id, at)| FleetRemoval { node_id, at: Stamp(at) });
-        Ok(FullFleetDetails {
+        let details = FullFleetDetails {
             schema: Schema::new(),
             name: ledger.name().clone(),
             id: ledger.id().to_string(),
             key: ledger.root(),
             relays: ledger.relays(),
-            delegates: ledger
-                .delegates()
-                .map(|(key, name)| delegate(&ledger, *key, name))
-                .collect(),
+            delegates: ledger.delegates().map(|(key, name)| delegate(ledger, *key, name)).collect(),
             invitations,
             earlier_invitations: counts.into_iter().map(|(id, (count, _))| (id, count)).collect(),
             removals: removals.collect(),
-            ledger: Some(usage(&ledger)),
-        })
+            ledger: Some(usage(ledger)),
+        };
+        Ok((details, roster.map(|roster| roster.members).unwrap_or_default()))
     }
 }
 

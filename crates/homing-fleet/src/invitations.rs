@@ -58,6 +58,16 @@ impl Admin<'_> {
     /// Works like [`Admin::invite`], with a choice of the join window.
     #[boxed]
     pub async fn full_invite(&self, full: &FullInviteRequest) -> Result<FullInvited, ApiError> {
+        Ok(self.invite_with_ledger(full).await?.0)
+    }
+
+    /// Works like [`Admin::full_invite`], and also returns the ledger, of which a token has only part.
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn invite_with_ledger(
+        &self,
+        full: &FullInviteRequest,
+    ) -> Result<(FullInvited, Ledger), ApiError> {
         let mut ledger = self.ledger(full.limits.fleet.as_deref()).await?;
         let key_limits = self.keyring.invite_limits(&ledger);
         let mut full = full.clone();
@@ -131,7 +141,7 @@ impl Admin<'_> {
         }
         let token = self.text_of(token);
         let invited = Invited { schema: Schema::new(), token, invitation: described };
-        Ok(FullInvited { invited, lasting: period.lasting, added_relays })
+        Ok((FullInvited { invited, lasting: period.lasting, added_relays }, ledger))
     }
 
     /// Writes a token whose invitation has just been published. A relay that has missed that may not

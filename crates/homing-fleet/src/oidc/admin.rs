@@ -146,8 +146,16 @@ impl Admin<'_> {
     /// Lists a fleet's issuer rules.
     #[boxed]
     pub async fn issuers(&self, fleet: Option<&str>) -> Result<Vec<IssuerRule>, ApiError> {
-        let ledger = self.ledger(fleet).await?;
-        Ok(ledger.issuers().filter_map(|issuer| describe(&ledger, issuer)).collect())
+        Ok(IssuerRule::all(&self.ledger(fleet).await?))
+    }
+}
+
+impl IssuerRule {
+    /// Lists the rules in a ledger.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn all(ledger: &Ledger) -> Vec<Self> {
+        ledger.issuers().filter_map(|issuer| describe(ledger, issuer)).collect()
     }
 }
 

@@ -193,12 +193,15 @@ fn a_token_is_not_left_in_a_file_that_everyone_can_read() {
     let home = Home::new();
     ok(&home, "fleet create red --no-join");
     for (content, mode, said) in [("", 0o600, "0600"), ("a log\n", 0o644, "chmod 600")] {
-        let path = home.path("token");
+        let path = home.path("my token");
         std::fs::write(&path, content).unwrap();
         std::fs::set_permissions(&path, Permissions::from_mode(0o644)).unwrap();
         let file = File::options().append(true).open(&path).unwrap();
         let done = finished(command(&home, "fleet invite").stdout(file).output().unwrap());
         assert!(done.code == 0 && done.stderr.contains(said), "{done:?}");
+        if cfg!(target_os = "linux") && !content.is_empty() {
+            assert!(done.stderr.contains("/my token'\n"), "{done:?}");
+        }
         assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, mode);
     }
 }

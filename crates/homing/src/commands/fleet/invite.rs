@@ -6,6 +6,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 
 use homing_api::fleet_admin::FullInviteRequest;
 use homing_api::fleets::InviteRequest;
+use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::PublicKey;
 use homing_base::fleet::{Ledger, Token};
@@ -38,7 +39,7 @@ pub(super) async fn run(context: &Context<'_>, args: InviteArgs) -> Outcome {
     });
     request.window_s = args.period.window_s();
     request.never_expires = args.period.never_expires();
-    let full = context.admin.full_invite(&request).await?;
+    let (full, ledger) = context.admin.invite_with_ledger(&request).await?;
     let (invited, invitation) = (&full.invited, &full.invited.invitation);
     protect_output();
     context.session.out.value(&full, &invited.token);
@@ -55,7 +56,6 @@ pub(super) async fn run(context: &Context<'_>, args: InviteArgs) -> Outcome {
     }
     let token = startup::parse_token(&invited.token)?;
     let is_confirming_here = context.daemon.is_some() && context.has_own_keys;
-    let ledger = context.admin.ledger(Some(&token.ledger().id().to_string())).await?;
     if let Some(note) =
         who_confirms(context, &ledger, &token, is_confirming_here).filter(|_| full.lasting)
     {
@@ -114,9 +114,12 @@ pub(super) fn protect_output() {
     if found.len() == 0 && file.set_permissions(Permissions::from_mode(0o600)).is_ok() {
         output::inform("note: the token's file is readable only by its owner (mode 0600)");
     } else {
-        output::inform(
-            "warning: every user can read the token's file; to fix that: chmod 600 FILE",
-        );
+        // Only Linux names the file behind a descriptor this way.
+        let remedy = match std::fs::read_link("/proc/self/fd/1") {
+            Ok(path) => format!("to fix that: chmod 600 {}", shell_path(path)),
+            Err(_) => "run chmod 600 on it".to_owned(),
+        };
+        output::inform(&format!("warning: every user can read the token's file; {remedy}"));
     }
 }
 

@@ -65,27 +65,13 @@ async fn own_duration(context: &Context<'_>, fleet: &Fleet) -> Option<String> {
 }
 
 pub(super) async fn show(context: &Context<'_>) -> Outcome {
-    let details = context.admin.full_details(context.fleet.as_deref()).await?;
-    let issuers = context.admin.issuers(Some(&details.id)).await?;
-    let ledger = context.admin.ledger(Some(&details.id)).await?;
-    let mut members = Vec::new();
-    // If nobody has listed the members, asking again would only repeat the wait.
-    if context.session.out.format.is_text()
-        && details.invitations.iter().any(|full| full.members == Some(1))
-        && let Ok(list) = context.admin.list_members(Some(&details.id)).await
-    {
-        members = list.members;
-    }
-    let text = || text(&details, &issuers, &ledger, &members);
+    let ledger = context.admin.ledger(context.fleet.as_deref()).await?;
+    let (details, members) = context.admin.details_and_members(&ledger).await?;
+    let text = || text(&details, &ledger, &members);
     context.session.finish(&details, || vec![details.id.clone()], text)
 }
 
-fn text(
-    details: &FullFleetDetails,
-    issuers: &[IssuerRule],
-    ledger: &Ledger,
-    members: &[FullFleetMember],
-) -> String {
+fn text(details: &FullFleetDetails, ledger: &Ledger, members: &[FullFleetMember]) -> String {
     let mut pairs = vec![("fleet", details.name.to_string()), ("ID", details.id.clone())];
     if details.key.to_string() != details.id {
         pairs.push(("current key", details.key.to_string()));
@@ -108,7 +94,7 @@ fn text(
     pairs.extend(details.relays.iter().map(|relay| ("relay", relay.authority().to_owned())));
     pairs.extend(details.delegates.iter().map(|full| ("delegate", delegate(full, ledger))));
     pairs.extend(
-        issuers
+        IssuerRule::all(ledger)
             .iter()
             .map(|rule| ("issuer", format!("{} for invitation {:.10}", rule.issuer, rule.id))),
     );
