@@ -33,15 +33,17 @@ impl Node {
     /// # Errors
     /// Fails only if the node has stopped.
     pub async fn info(&self) -> Result<Info, ApiError> {
-        let (record, superseded) = self
-            .query(|agent| (agent.own_record().cloned(), agent.superseded_by().is_some()))
+        let (record, ticket_record, superseded) = self
+            .query(|agent| {
+                let superseded = agent.superseded_by().is_some();
+                (agent.own_record().cloned(), agent.ticket_record().cloned(), superseded)
+            })
             .await?;
-        let ticket = self.current_ticket().await?;
         self.check_key().await?;
         let dht = self.dht_brief().await?;
         let shared = &self.shared;
         let (facts, now) = (shared.transport.facts(), self.now());
-        let me = self.myself();
+        let me = self.as_published(record.as_ref());
         Ok(Info {
             schema: Schema::new(),
             address: me.address,
@@ -53,7 +55,7 @@ impl Node {
             online: facts.online,
             superseded,
             relays: self.relay_links(),
-            ticket,
+            ticket: ticket_record.map(|record| self.ticket_of(&record)),
             record: record.as_ref().map(record_facts),
             direct: facts.direct,
             publishes_addresses: facts.publish_direct,
@@ -82,8 +84,8 @@ impl Node {
     pub async fn ticket(&self) -> Result<String, ApiError> {
         let deadline = self.now().mono.after(FIRST_RECORD_MAX);
         while self.now().mono < deadline {
-            if let Some(ticket) = self.current_ticket().await? {
-                return Ok(ticket);
+            if let Some(record) = self.query(|agent| agent.ticket_record().cloned()).await? {
+                return Ok(self.ticket_of(&record));
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
@@ -91,10 +93,9 @@ impl Node {
             .hint(format!("see what is missing: {HOMING} doctor")))
     }
 
-    async fn current_ticket(&self) -> Result<Option<String>, ApiError> {
-        let record = self.query(|agent| agent.ticket_record().cloned()).await?;
+    fn ticket_of(&self, record: &Record) -> String {
         let direct = self.shared.transport.facts().direct;
-        Ok(record.map(|record| Ticket { record: record.bytes().to_vec(), direct }.to_string()))
+        Ticket { record: record.bytes().to_vec(), direct }.to_string()
     }
 
     pub(super) fn relay_links(&self) -> Vec<RelayLink> {

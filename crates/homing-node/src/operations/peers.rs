@@ -51,8 +51,11 @@ impl Node {
         };
         let idle = self.idle(&views).await?;
         let (now, shared) = (self.now(), &self.shared);
-        let in_table: BTreeSet<NodeId> =
-            self.query(move |agent| agent.dht_view(now).map(ids)).await?.unwrap_or_default();
+        let (in_table, record) = self
+            .query(move |agent| {
+                (agent.dht_view(now).map(ids).unwrap_or_default(), agent.own_record().cloned())
+            })
+            .await?;
         let status = |view: &PeerView| {
             let mut status = status_of(shared, view, now, idle.contains(&view.node_id));
             status.rest.dht = in_table.contains(&view.node_id);
@@ -60,7 +63,7 @@ impl Node {
         };
         Ok(Status {
             schema: Schema::new(),
-            agent: self.myself(),
+            agent: self.as_published(record.as_ref()),
             online: shared.transport.facts().online,
             peers: views.iter().map(status).collect(),
             health: self.check_key().await.map(|()| self.health())?,
@@ -232,6 +235,16 @@ impl Node {
         let node_id = self.node_id();
         let name = self.shared.config.name.clone();
         homing_api::peers::PeerSummary { name, address: Address::of(&node_id), node_id }
+    }
+
+    /// Describes this agent as peers see it: without a name of its own, it has that of its membership.
+    pub(super) fn as_published(
+        &self,
+        record: Option<&homing_base::Record>,
+    ) -> homing_api::peers::PeerSummary {
+        let mut me = self.myself();
+        me.name = me.name.or_else(|| record?.name.clone());
+        me
     }
 }
 

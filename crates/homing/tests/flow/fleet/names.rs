@@ -141,3 +141,16 @@ fn searches_show_a_membership_only_while_it_is_valid() {
     });
     assert_eq!(registry.json(&find)["hits"], json!([]));
 }
+
+#[test]
+fn a_member_that_returns_with_only_its_key_shows_its_name() {
+    let Fleet { admin, .. } = &Fleet::new();
+    let token = invite(admin, &[]);
+    let mut worker = member("worker", &token);
+    until_members(admin, 2);
+    worker.kill();
+    let mut restored = worker.with_same_key();
+    restored.start(&[&["--join", &token], &LOOPBACK[..]].concat());
+    restored.until_json(&["info"], |info| info["name"] == "worker");
+    assert_eq!(restored.json(&["status"])["agent"]["name"], "worker");
+}
