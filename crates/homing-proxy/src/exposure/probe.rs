@@ -32,9 +32,9 @@ pub(super) struct Upstream {
     pub(super) address: TargetAddress,
     /// Counts the connections that have succeeded.
     connections: Arc<AtomicU64>,
-    /// Counts the times that the server has gone down. It starts at the time of the exposure,
+    /// Goes up each time that the server goes down. It starts at the time of the exposure,
     /// because a service that is offered again may have another server.
-    outages: Arc<AtomicU64>,
+    run_number: Arc<AtomicU64>,
     is_down: watch::Sender<bool>,
 }
 
@@ -76,7 +76,7 @@ impl Upstream {
         Self {
             address,
             connections: Arc::default(),
-            outages: Arc::new(clock::since_boot().0.into()),
+            run_number: Arc::new(clock::since_boot().0.into()),
             is_down: watch::Sender::new(false),
         }
     }
@@ -127,7 +127,7 @@ impl Upstream {
     fn set_down(&self, is_down: bool) {
         let has_changed =
             self.is_down.send_if_modified(|old| std::mem::replace(old, is_down) != is_down);
-        self.outages.fetch_add(u64::from(has_changed && is_down), Relaxed);
+        self.run_number.fetch_add(u64::from(has_changed && is_down), Relaxed);
     }
 
     /// Returns a number that changes when the server is seen to have restarted.
@@ -147,7 +147,7 @@ impl Upstream {
             }
             TargetAddress::Program(_) => None,
         };
-        listener.unwrap_or_else(|| self.outages.load(Relaxed))
+        listener.unwrap_or_else(|| self.run_number.load(Relaxed))
     }
 
     /// Finds out without connecting whether something listens; `None` if that is not possible.

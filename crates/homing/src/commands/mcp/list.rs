@@ -19,8 +19,6 @@ const PEER_WAIT: Duration = Duration::from_secs(15);
 const CELL_COLUMNS_MAX: usize = 72;
 /// The servers without an answer that are named.
 const FAILURES_SHOWN_MAX: usize = 10;
-/// The next step for a server that broke off, whose standard error is in that log.
-const SEE_LOG: &str = "for the cause, run on the server's host: homing logs";
 
 #[derive(Debug, Args)]
 pub(crate) struct ListArgs {
@@ -63,8 +61,10 @@ pub(super) async fn run(session: &Session, args: &ListArgs) -> Outcome {
     for note in words::abridged(notes, FAILURES_SHOWN_MAX) {
         session.out.advise(&format!("note: {note}"));
     }
-    if failures.iter().any(|error| error.code == Code::StreamBroken) {
-        session.out.advise(SEE_LOG);
+    // The note cannot say why a server broke off.
+    let broken = failures.iter().find(|error| error.code == Code::StreamBroken);
+    if let Some(hint) = broken.and_then(|error| error.hint.as_deref()) {
+        session.out.advise(hint);
     }
     if list.tools.len() < list.total {
         output::inform(
