@@ -69,7 +69,9 @@ pub enum SecretError {
         source: std::io::Error,
     },
     /// Other users can access the file.
-    #[error("{path} is accessible to other users (mode {mode:03o}); run `chmod 600 {path}`")]
+    #[error(
+        "{path} is accessible to other users (mode {mode:03o}); use chmod to set its mode to 600"
+    )]
     Open {
         /// The path of the file.
         path: PathBuf,

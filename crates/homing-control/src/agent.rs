@@ -99,7 +99,7 @@ impl AgentHandle {
     /// Describes a failure. For an unknown name, a member is sent to its fleets and not to a ticket.
     #[boxed]
     pub async fn plain_error(&self, subject: &str, failure: &Failure) -> ApiError {
-        let error = problem::of_failure(subject, failure, self.now().wall);
+        let error = problem::of_failure(self.node_id, subject, failure, self.now().wall);
         if !matches!(failure, Failure::NotFound { what, .. } if what.parse::<Name>().is_ok()) {
             return error;
         }

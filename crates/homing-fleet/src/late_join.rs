@@ -53,6 +53,6 @@ pub(crate) async fn settle(
             agent.command("the fleet", Command::Fleet(FleetCommand::Leave(id))).await?;
             routes::save(home, id, None)?;
         }
-        return Err(problem::of_membership(fleet.ledger.name(), error));
+        return Err(problem::of_membership(agent.node_id, fleet.ledger.name(), error));
     }
 }

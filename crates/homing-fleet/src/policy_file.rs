@@ -1,6 +1,6 @@
 //! Parses and prints a fleet's policy as TOML.
 
-use homing_api::{ApiError, Code, HOMING};
+use homing_api::{ApiError, Code};
 use homing_base::Name;
 use homing_base::fleet::{Ledger, Policy, PolicyPart};
 
@@ -76,8 +76,7 @@ fn offset_of(text: &str, part: &PolicyPart) -> Option<usize> {
 
 fn invalid(text: &str, offset: Option<usize>, cause: &str) -> ApiError {
     let error = |message: String| {
-        ApiError::new(Code::ConfigInvalid, message)
-            .hint(format!("correct it, then: {HOMING} fleet policy check FILE"))
+        ApiError::new(Code::ConfigInvalid, message).hint("correct it, then try again")
     };
     let Some(offset) = offset else { return error(format!("the policy is invalid: {cause}")) };
     let index = text.bytes().take(offset).filter(|byte| *byte == b'\n').count();

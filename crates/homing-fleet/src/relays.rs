@@ -3,6 +3,7 @@
 use homing_api::agent::RelayLink;
 use homing_api::fleet_relays::{AddFleetRelay, FleetRelay, FleetRelays, RemoveFleetRelay};
 use homing_api::fleets::{FleetChange, RevokeInvitation};
+use homing_api::hint::shell_quote;
 use homing_api::{ApiError, Code, HOMING, Schema};
 use homing_base::fleet::limits::FLEET_RELAYS_MAX;
 use homing_base::fleet::{Ledger, confirmer_name, rank_relays};
@@ -56,13 +57,13 @@ impl Admin<'_> {
     pub(crate) fn displaced(&self, ledger: &Ledger, added: &[RelayRef]) -> Vec<RelayRef> {
         let mut public = ledger.relays();
         public.retain(|relay| relay.is_among(&self.public_relays) && self.has_node(added));
-        if !public.is_empty() {
-            self.delivery.lock().notes.push(
+        if let Some(relay) = added.first().filter(|_| !public.is_empty()) {
+            self.delivery.lock().notes.push(format!(
                 "the fleet leaves the public relays. An agent that was started with --relay public \
                  also stays on them, where absent members and earlier tokens find it; to end that, \
-                 on its machine: homing restart --relay URL"
-                    .to_owned(),
-            );
+                 on its machine: homing restart --relay {}",
+                shell_quote(&relay.to_string())
+            ));
         }
         public
     }

@@ -370,10 +370,13 @@ impl Plan {
         let delegates = self.ledger.delegates().filter(|(key, _)| may_be_held(key));
         let names: Vec<_> = delegates.map(|(_, name)| name.as_str()).collect();
         if !names.is_empty() && !self.bodies.is_empty() {
+            // Among several, only the user knows which key the host has.
+            let name = if let [only] = names[..] { only } else { "NAME" };
             self.warnings.push(format!(
                 "a host that holds a delegate key ({}) can still sign with it; to end that: \
-                 {HOMING} fleet revoke NAME",
-                names.join(", ")
+                 {HOMING} fleet revoke {name} --fleet {}",
+                names.join(", "),
+                self.ledger.name()
             ));
         }
     }

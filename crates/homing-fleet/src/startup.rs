@@ -325,7 +325,9 @@ impl Startup {
                         .await
                         .map(|()| made)
                 }
-                Err(failure) => Err(problem::of_failure(SUBJECT, &failure, agent.now().wall)),
+                Err(failure) => {
+                    Err(problem::of_failure(agent.node_id, SUBJECT, &failure, agent.now().wall))
+                }
             };
             match made {
                 Ok(made) => join = Some(made),
@@ -363,7 +365,9 @@ pub fn rehearse(
 ) -> Result<(), ApiError> {
     let fleet = join_alone(now, token, key, config, ephemeral)?;
     match fleet.validity.filter(|_| fleet.membership.as_ref().is_some_and(is_provisional)) {
-        Some(Err(error)) => Err(problem::fleet::of_membership(fleet.ledger.name(), &error)),
+        Some(Err(error)) => {
+            Err(problem::fleet::of_membership(key.node_id(), fleet.ledger.name(), &error))
+        }
         _ => Ok(()),
     }
 }
@@ -378,7 +382,7 @@ fn join_alone(
 ) -> Result<FleetView, ApiError> {
     let mut fleets = Fleets::new(now, key.clone(), false, String::new());
     let joined = fleets.join(now, token, config.name.clone(), ephemeral);
-    joined.map_err(|failure| problem::of_failure(SUBJECT, &failure, now.wall))?;
+    joined.map_err(|failure| problem::of_failure(key.node_id(), SUBJECT, &failure, now.wall))?;
     fleets.views(now).pop().ok_or_else(|| problem::fleet::unknown(None))
 }
 

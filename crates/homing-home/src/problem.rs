@@ -50,8 +50,8 @@ impl From<&IdentityFileError> for ApiError {
             E::Format { path, source } => {
                 chained(Code::IdentityInvalid, error, &key_format_hint(path, *source))
             }
-            E::Backup { source, .. } => {
-                chained(Code::IdentityInvalid, error, &backup_hint(*source))
+            E::Backup { path, source } => {
+                chained(Code::IdentityInvalid, error, &backup_hint(path, *source))
             }
             E::Content { .. } => {
                 chained(Code::IdentityInvalid, error, "restore identity.json from your backup")
@@ -60,12 +60,14 @@ impl From<&IdentityFileError> for ApiError {
     }
 }
 
-fn backup_hint(error: BackupError) -> String {
+fn backup_hint(path: &std::path::Path, error: BackupError) -> String {
     match error {
         BackupError::Damaged => "copy all of it again, or use another copy".to_owned(),
         BackupError::Version => "upgrade Homing".to_owned(),
         BackupError::Several => "put the one that you mean into a file of its own".to_owned(),
-        BackupError::NoIdentity => format!("restore its other keys: {HOMING} key restore FILE"),
+        BackupError::NoIdentity => {
+            format!("restore its other keys: {HOMING} key restore {}", shell_path(path))
+        }
     }
 }
 
@@ -74,7 +76,8 @@ fn key_format_hint(path: &std::path::Path, error: KeyFormatError) -> String {
     match error {
         KeyFormatError::EncryptedOpenSsh => {
             format!(
-                "decrypt a copy of the file: ssh-keygen -p -N '' -f COPY, then: {HOMING} key import COPY"
+                "decrypt a copy of the file: cp {path} {path}.plain && ssh-keygen -p -N '' -f \
+                 {path}.plain, then: {HOMING} key import {path}.plain, and delete the copy"
             )
         }
         KeyFormatError::EncryptedPkcs8 => {

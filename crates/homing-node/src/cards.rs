@@ -191,7 +191,7 @@ fn card_ref(text: &str, url: Option<String>) -> Result<CardRef, ApiError> {
     is_object.map_err(|e| {
         ApiError::new(Code::Usage, "the card must be a JSON object")
             .why(e.to_string())
-            .hint("homing card lint FILE")
+            .hint("correct it, then try again")
     })?;
     let url = url.filter(|url| !url.is_empty()).unwrap_or_else(|| TUNNEL_PATH.to_owned());
     if !url.starts_with('/') {

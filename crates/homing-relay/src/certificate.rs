@@ -181,7 +181,10 @@ fn check_private(path: &Path) -> Result<(), RelayError> {
     if mode & 0o077 != 0 {
         return Err(refused(
             path,
-            format!("other users can read it (mode {mode:o}); chmod 600 it"),
+            format!(
+                "other users can read it (mode {mode:o}); run: chmod 600 {}",
+                homing_api::hint::shell_path(path)
+            ),
         ));
     }
     Ok(())

@@ -248,7 +248,7 @@ impl Dialer {
         cause: StreamError,
         attempt: &Attempt,
     ) -> Failed {
-        let error = problem::of_stream(callee.label, &cause);
+        let error = problem::of_stream(callee.label, service, &cause);
         let setback = match cause {
             StreamError::Draining => Setback::Draining,
             StreamError::Refused(Refusal::RateLimited) => Setback::Full,

@@ -4,12 +4,12 @@ use std::path::Path;
 
 use homing_api::fleet_admin::FleetLosses;
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::Name;
 use homing_base::fleet::{FleetError, MemberName};
+use homing_base::{Name, NodeId};
 use homing_core::io::{FleetCause, FleetFailure};
 
 /// Describes a failed command. `what` is its subject as the user typed it.
-pub(crate) fn of_failure(what: &str, failure: &FleetFailure) -> ApiError {
+pub(crate) fn of_failure(me: NodeId, what: &str, failure: &FleetFailure) -> ApiError {
     let fleet = &failure.fleet;
     match &failure.cause {
         FleetCause::Unknown => unknown(Some(fleet.as_str())),
@@ -17,7 +17,7 @@ pub(crate) fn of_failure(what: &str, failure: &FleetFailure) -> ApiError {
             ApiError::new(Code::NameTaken, format!("this agent is in another fleet named {fleet}"))
                 .hint(format!("leave that one first: {HOMING} fleet leave {fleet}"))
         }
-        FleetCause::Own(error) => of_membership(fleet, error),
+        FleetCause::Own(error) => of_membership(me, fleet, error),
         FleetCause::Peer { error, .. } => {
             ApiError::new(Code::NotAMember, format!("{what} is not a member of fleet {fleet}"))
                 .why(error.to_string())
@@ -36,7 +36,7 @@ pub(crate) fn of_failure(what: &str, failure: &FleetFailure) -> ApiError {
 }
 
 /// Describes a problem with this agent's own membership or invitation.
-pub fn of_membership(fleet: &Name, error: &FleetError) -> ApiError {
+pub fn of_membership(me: NodeId, fleet: &Name, error: &FleetError) -> ApiError {
     use FleetError as E;
     let new_token = format!(
         "on the machine with the fleet key: homing fleet invite {fleet}; then here: {HOMING} fleet join TOKEN"
@@ -60,10 +60,7 @@ pub fn of_membership(fleet: &Name, error: &FleetError) -> ApiError {
         E::Removed { .. } => (
             Code::NotAMember,
             format!("this agent was removed from fleet {fleet}"),
-            format!(
-                "on the machine with the fleet key: homing fleet readmit NODE_ID --fleet {fleet}; \
-                 for this agent's node ID: {HOMING} info"
-            ),
+            format!("on the machine with the fleet key: homing fleet readmit {me} --fleet {fleet}"),
         ),
         E::NameNotAllowed { .. } | E::NameReserved { .. } => (
             Code::NameTaken,
@@ -98,8 +95,8 @@ pub fn of_update(fleet: &Name, error: ApiError) -> ApiError {
     }
     let message = format!("fleet {fleet} does not accept the latest change in this update");
     ApiError { message, ..error }.hint(
-        "if its key was revoked or replaced, adopt it on the machine with the fleet key: homing fleet \
-         import FILE --sign-again",
+        "if its key was revoked or replaced, import it on the machine with the fleet key, and add \
+         --sign-again",
     )
 }
 
@@ -152,10 +149,10 @@ pub fn would_undo(fleet: &Name, losses: &FleetLosses, can_repair: bool) -> ApiEr
         "repeat with --yes to import it and sign these again with the key in this home".to_owned()
     } else {
         format!(
-            "to keep them, run here: {HOMING} fleet export {fleet} > FILE; on the machine that \
-             signed the update: homing fleet import FILE --sign-again, and export again. To keep confirmed \
-             members, import here with --keys DIR --yes. To accept the loss: --yes (in the API: \
-             force)"
+            "to keep them, run here: {HOMING} fleet export {fleet} > {fleet}.ledger; on the machine \
+             that signed the update: homing fleet import {fleet}.ledger --sign-again, and export \
+             again. To keep confirmed members, import here with --keys DIR --yes. To accept the \
+             loss: --yes (in the API: force)"
         )
     };
     ApiError::new(Code::WouldUndo, format!("this update to fleet {fleet} would undo {what}"))

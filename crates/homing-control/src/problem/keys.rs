@@ -12,7 +12,7 @@ pub fn replaced(later: &Certificate) -> ApiError {
     if later.is_retirement() {
         return ApiError::new(Code::Withdrawn, "this agent's address has been retired")
             .why(format!("its root signed that at {at}, which cannot be undone"))
-            .hint("start a new agent in another directory: homing up --home DIR");
+            .hint("start a new agent in another directory: homing up --home ~/.homing-new");
     }
     ApiError::new(Code::KeyReplaced, "this agent's key has been replaced")
         .why(format!("its root issued a later key at {at}, so peers refuse this one"))

@@ -34,7 +34,7 @@ pub(crate) fn ambiguous(
 }
 
 /// Describes a failed command. `what` is its subject as the user typed it.
-pub fn of_failure(what: &str, failure: &Failure, now: Wall) -> ApiError {
+pub fn of_failure(me: NodeId, what: &str, failure: &Failure, now: Wall) -> ApiError {
     match failure {
         Failure::NotFound { what, asked } => not_found(what, *asked),
         Failure::Ambiguous { name, claimants } => {
@@ -109,7 +109,7 @@ pub fn of_failure(what: &str, failure: &Failure, now: Wall) -> ApiError {
                 .hint("bring its owner back online, which renews the reference automatically")
         }
         Failure::Storage { fault, applied } => homing_home::store::unsaved(*fault, *applied),
-        Failure::Fleet(failure) => crate::problem::fleet::of_failure(what, failure),
+        Failure::Fleet(failure) => crate::problem::fleet::of_failure(me, what, failure),
         Failure::Disabled { .. } => dht_disabled(),
         Failure::Invalid(why) => ApiError::new(Code::Usage, why),
         other => ApiError::new(Code::Internal, format!("{what}: {other:?}")),
@@ -268,10 +268,7 @@ pub fn of_refusal(what: &str, refusal: Refusal) -> ApiError {
             Code::ScopeDenied,
             format!("{what} does not allow you to use this service"),
         )
-        .hint(format!(
-            "see why: {HOMING} explain self {what} SERVICE; or request access: {HOMING} handshake \
-             {what} --allow SERVICE"
-        )),
+        .hint(format!("see what it allows: {HOMING} trust show {what}")),
         Refusal::TrustExpired => not_trusted(what, TrustState::Expired),
         Refusal::RateLimited => {
             ApiError::new(Code::RateLimited, format!("{what} is rate-limiting requests"))
@@ -314,8 +311,14 @@ pub fn silent(what: &str, within: std::time::Duration) -> ApiError {
 }
 
 /// Describes a stream that failed to open or broke.
-pub fn of_stream(what: &str, error: &StreamError) -> ApiError {
+pub fn of_stream(what: &str, service: &Service, error: &StreamError) -> ApiError {
     match error {
+        StreamError::Refused(Refusal::ScopeDenied) => {
+            of_refusal(what, Refusal::ScopeDenied).hint(format!(
+                "see why: {HOMING} explain self {what} {service}; or request access: {HOMING} \
+                 handshake {what} --allow {service}"
+            ))
+        }
         StreamError::Refused(refusal) => of_refusal(what, *refusal),
         StreamError::Reset(cause) => cause.error(),
         StreamError::Draining => draining(what),
@@ -324,7 +327,7 @@ pub fn of_stream(what: &str, error: &StreamError) -> ApiError {
         }
         other => ApiError::new(Code::StreamBroken, format!("the stream with {what} broke"))
             .why(other.to_string())
-            .hint(format!("to reconnect automatically: {HOMING} connect PEER SERVICE --retry")),
+            .hint("try again; `connect` does that itself if you add --retry"),
     }
 }
 
@@ -347,10 +350,10 @@ pub fn trust_ended(peer: NodeId) -> ApiError {
 }
 
 /// Returns the error that ends a stream whose peer may no longer use `service`.
-pub fn scope_narrowed(service: &Service) -> ApiError {
+pub fn scope_narrowed(peer: NodeId, service: &Service) -> ApiError {
     ApiError::new(Code::ScopeDenied, format!("this peer is no longer allowed to use {service}"))
         .why("its grant or the fleet's policy was narrowed, which closes streams to the removed services")
-        .hint(format!("{HOMING} approve PEER --allow {service}"))
+        .hint(format!("see why: {HOMING} explain {peer} self {service}"))
 }
 
 /// Describes a peer that lacks the evidence that this agent requires.
@@ -379,14 +382,18 @@ pub fn stopping() -> ApiError {
 mod tests {
     use super::*;
 
+    fn me() -> NodeId {
+        homing_home::identity_file::generate().node_id()
+    }
+
     #[test]
     fn clock_skew_is_reported_as_a_possible_cause() {
         let lost = Failure::NotFound { what: "gpu-7".into(), asked: 1 };
-        let error = with_wrong_clock(of_failure("gpu-7", &lost, Wall(0)), &lost, "by 90.0 s");
+        let error = with_wrong_clock(of_failure(me(), "gpu-7", &lost, Wall(0)), &lost, "by 90.0 s");
         assert!(error.why.unwrap().ends_with("of a peer is wrong: by 90.0 s"));
         assert!(error.hint.unwrap().starts_with("set the clock"));
         let mine = Failure::Myself;
-        let error = with_wrong_clock(of_failure("me", &mine, Wall(0)), &mine, "by 90.0 s");
+        let error = with_wrong_clock(of_failure(me(), "me", &mine, Wall(0)), &mine, "by 90.0 s");
         assert_eq!(error.why, None);
     }
 
@@ -395,12 +402,12 @@ mod tests {
         let relay = "https://198.51.100.7:3340/".parse().unwrap();
         let down = [RelayHealth { relay, error: None }];
         let lost = Failure::NotFound { what: "gpu-7".into(), asked: 0 };
-        let error = with_dead_relays(of_failure("gpu-7", &lost, Wall(0)), &lost, &down);
+        let error = with_dead_relays(of_failure(me(), "gpu-7", &lost, Wall(0)), &lost, &down);
         assert_eq!(error.code, Code::NotFound);
         assert!(error.why.unwrap().contains("no relay answers: 198.51.100.7:3340 (no connection"));
 
         let mine = Failure::Myself;
-        let error = with_dead_relays(of_failure("me", &mine, Wall(0)), &mine, &down);
+        let error = with_dead_relays(of_failure(me(), "me", &mine, Wall(0)), &mine, &down);
         assert_eq!(error.why, None, "has nothing to do with relays");
     }
 }

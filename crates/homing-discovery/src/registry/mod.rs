@@ -169,7 +169,7 @@ pub fn check_card_url(url: &str) -> Result<(), ApiError> {
 pub fn check_card(text: &str) -> Result<(), String> {
     let Some(first) = lint(text.as_bytes()).errors.into_iter().next() else { return Ok(()) };
     let place = if first.pointer.is_empty() { "the card" } else { &first.pointer };
-    Err(format!("{place}: {} (to list every error: homing card lint FILE)", first.message))
+    Err(format!("{place}: {} (`card lint` lists every error)", first.message))
 }
 
 /// Signs a card as `homing card publish` does.

@@ -91,7 +91,7 @@ impl Workload<'_> {
             && !pattern.matches(name)
         {
             let error = FleetError::NameNotAllowed { name: name.clone(), pattern: pattern.clone() };
-            let problem = problem::of_membership(self.fleet(), &error);
+            let problem = problem::of_membership(self.key.node_id(), self.fleet(), &error);
             return Err(problem.hint("choose another with --hostname"));
         }
         Ok(())

@@ -6,6 +6,7 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use homing_api::hint::shell_path;
 use rusqlite::{Connection, ffi};
 
 /// Copies the database at `path`, which has schema `version`.
@@ -27,11 +28,11 @@ pub(super) fn create(connection: &Connection, path: &Path, version: i64) -> rusq
 /// Explains how to proceed with a database whose schema is newer than `supported`.
 pub(super) fn rollback_hint(path: &Path, supported: i64) -> String {
     let mut backups = (1..=supported).rev().map(|version| location(path, version));
-    let path = path.display();
+    let path = shell_path(path);
     let rollback = match backups.find(|backup| backup.exists()) {
         Some(backup) => format!(
-            "discard the changes since the update: rm -f '{path}-wal' && cp -p '{}' '{path}'",
-            backup.display()
+            "discard the changes since the update: rm -f {path}-wal && cp -p {} {path}",
+            shell_path(backup)
         ),
         None => format!("restore {path} from a backup made before the update"),
     };

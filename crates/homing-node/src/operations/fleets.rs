@@ -100,7 +100,7 @@ impl Node {
         };
         let fleet = self.wait_for_fleet(id, SYNC_TIMEOUT, &is_settled).await?;
         if let Some(Err(error)) = fleet.validity.as_ref().filter(|_| !view::is_waiting(&fleet)) {
-            return Err(problem::of_membership(fleet.ledger.name(), error));
+            return Err(problem::of_membership(self.node_id(), fleet.ledger.name(), error));
         }
         if fleet.peers == 0 {
             // A relay for one fleet keeps its ledger from those it refuses, and only says why. While

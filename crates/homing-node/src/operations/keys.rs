@@ -158,7 +158,7 @@ impl Node {
         let invalid = |why: String| {
             ApiError::new(Code::SignatureInvalid, "the retirement does not verify")
                 .why(why)
-                .hint(format!("sign it again: {HOMING} key retire --root FILE --to FILE"))
+                .hint(format!("sign it again: {HOMING} key retire --root FILE --to agent.retired"))
         };
         let bytes = BASE64.decode(record.trim().as_bytes()).map_err(|e| invalid(e.to_string()))?;
         let record = UnverifiedRecord::parse(&bytes).and_then(UnverifiedRecord::verify_signature);

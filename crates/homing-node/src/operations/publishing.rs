@@ -166,7 +166,7 @@ impl Node {
         };
         let mut value = content_path(&text).map_err(|e| {
             ApiError::new(Code::Usage, e.to_string()).hint(format!(
-                "publish a CID or a path; for a file or folder, use: {HOMING} publish NAME --file PATH"
+                "publish a CID or a path; for a file or folder, use: {HOMING} publish {name} --file PATH"
             ))
         })?;
         if name.as_str() == SETTING_NAME && Mode::from_setting(&value).is_none() {

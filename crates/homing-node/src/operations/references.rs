@@ -117,13 +117,15 @@ impl Node {
         else {
             return Err(refused("it has no binding to an owner".into()));
         };
-        let key = ReferenceKey::Bound { owner, name };
+        let key = ReferenceKey::Bound { owner, name: name.clone() };
         let changed = self.offer_reference(reference.clone()).await?;
         let wanted = key.clone();
         let newest = self.query(move |agent| agent.known_reference(&wanted)).await?;
         if newest.as_ref() != Some(&reference) {
             return Err(ApiError::new(Code::StaleSequence, "a newer version is known").hint(
-                format!("view it with {HOMING} resolve NAME, or publish again to replace it"),
+                format!(
+                    "view it with {HOMING} resolve {owner}/{name}, or publish again to replace it"
+                ),
             ));
         }
         if owner != self.node_id() {

@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use homing_api::streams::{Protocol, Reads};
-use homing_api::{ApiError, Code, HOMING, HomeFlag, handover};
+use homing_api::{ApiError, Code, HomeFlag, handover};
 use homing_base::{NodeId, Service};
 use homing_control::agent::tag_ref;
 use homing_control::problem;
@@ -309,13 +309,11 @@ impl Connection {
 /// Fails before any data is sent if the host expects sessions or datagrams.
 ///
 /// # Errors
-/// `usage`, with the command that suits the host.
+/// `usage`, with the option that suits the host.
 pub fn expect_bytes(protocol: Protocol) -> Result<(), ApiError> {
     let (takes, hint) = match protocol {
-        Protocol::Sessions => {
-            ("sessions", "add --resume here, or remove it on the other side".into())
-        }
-        Protocol::Datagrams => ("datagrams", format!("{HOMING} forward udp:PORT PEER:SERVICE")),
+        Protocol::Sessions => ("sessions", "add --resume here, or remove it on the other side"),
+        Protocol::Datagrams => ("datagrams", "use `forward`, with udp: before the local port"),
         Protocol::Bytes | Protocol::Http => return Ok(()),
     };
     Err(ApiError::new(Code::Usage, format!("the other side only accepts {takes}"))

@@ -336,7 +336,7 @@ impl Streams {
         }
         // The grant may have changed since the stream was authorised.
         if tables.scopes.get(&peer).is_some_and(|scope| is_outside(&entry, peer, scope)) {
-            entry.reset(ResetCause::Withdrawn, problem::scope_narrowed(&entry.service));
+            entry.reset(ResetCause::Withdrawn, problem::scope_narrowed(peer, &entry.service));
         }
         self.recheck_permit(&entry, changes);
         if tables.enforces_evidence {
@@ -379,7 +379,7 @@ impl Streams {
         drop(tables);
         for entry in outside {
             self.counts.severed.fetch_add(1, Ordering::Relaxed);
-            entry.reset(ResetCause::Withdrawn, problem::scope_narrowed(&entry.service));
+            entry.reset(ResetCause::Withdrawn, problem::scope_narrowed(peer, &entry.service));
         }
     }
 

@@ -143,9 +143,13 @@ async fn current_binding(
             Code::KeyReplaced,
             "the owner has replaced the key of this reference",
         )
-        .hint("ask the owner for a new delegation: homing ref delegate NAME --to FILE")),
+        .hint(ask_owner(&given.name))),
         later => Ok(later.unwrap_or(given)),
     }
+}
+
+fn ask_owner(name: &ReferenceName) -> String {
+    format!("ask the owner for a new delegation: homing ref delegate {name} --to delegation.json")
 }
 
 /// Returns a sequence above the latest one, or the same sequence if the value is unchanged.
@@ -169,7 +173,7 @@ fn open(file: &Path, delegation: &Delegation) -> Result<(IdentityKey, SignedBind
     let broken = |why: String| {
         ApiError::new(Code::SignatureInvalid, format!("{} does not verify", file.display()))
             .why(why)
-            .hint("ask the owner for a new one: homing ref delegate NAME --to FILE")
+            .hint(ask_owner(&delegation.name))
     };
     let bytes = |text: &str| BASE64.decode(text.as_bytes()).map_err(|e| broken(e.to_string()));
     let seed = Zeroizing::new(bytes(&delegation.key)?);

@@ -243,7 +243,7 @@ fn body(text: &str) -> Result<String, ApiError> {
     let input = read_stdin(2 * BODY_BYTES_MAX as u64 + 4)?;
     String::from_utf8(input)
         .or_else(|e| crate::json::decode("standard input", e.as_bytes()))
-        .map_err(|e| e.hint(format!("send binary data as a file: {HOMING} send PEER --file FILE")))
+        .map_err(|e| e.hint("save binary data in a file, and send that with --file"))
 }
 
 fn json_body(text: &str) -> Result<ExactJson, ApiError> {

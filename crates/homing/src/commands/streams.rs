@@ -53,7 +53,7 @@ pub(crate) struct ConnectArgs {
 pub(crate) const SESSIONS: Preamble = Preamble {
     bytes: PREAMBLE,
     missing: "the other side does not support --resume",
-    hint: "start it there with homing listen SERVICE --resume, or connect without --resume",
+    hint: "add --resume to `listen` there, or connect without --resume",
 };
 
 pub(crate) async fn connect(session: &Session, args: &ConnectArgs) -> Outcome {

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
-use homing_api::{ApiError, Code, HOMING, Stamp};
+use homing_api::{ApiError, Code, Stamp};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -143,7 +143,7 @@ fn create(path: &Path, bytes: &[u8]) -> Result<(), ApiError> {
             _ => Code::PermissionDenied,
         };
         ApiError::new(code, format!("cannot create {}: {error}", path.display()))
-            .hint(format!("choose another file: {HOMING} support-bundle --to FILE"))
+            .hint("choose another file with --to")
     };
     let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
     file.map_err(failed)?.write_all(bytes).map_err(|error| {

@@ -187,9 +187,10 @@ pub(crate) async fn handshake(session: &Session, args: &HandshakeArgs) -> Outcom
         advise_approval(session, &name).await;
     }
     let was_mutual = !is_new_grant && before.is_some_and(|e| e.trust.state == TrustState::Mutual);
-    if was_mutual && args.expires.is_some() {
+    if was_mutual && let Some(expires) = args.expires {
         output::inform(&format!(
-            "warning: --expires was not applied to existing trust; use: {HOMING} approve {name} --expires DURATION"
+            "warning: --expires was not applied to existing trust; use: {HOMING} approve {name} --expires {}s",
+            expires.as_secs()
         ));
     } else if was_mutual && !change.changed && !needs_more && !allow.is_empty() {
         output::inform(&format!(

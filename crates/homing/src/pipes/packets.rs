@@ -26,7 +26,7 @@ use crate::output;
 pub(crate) const PREAMBLE: Preamble = Preamble {
     bytes: *b"HDGM\x01",
     missing: "the other side does not accept datagrams",
-    hint: "start it there with homing listen SERVICE --to udp:PORT",
+    hint: "add --to udp:PORT to `listen` there",
 };
 /// The queue length per stream. Overflow drops the oldest datagram.
 const QUEUE_MAX: usize = 256;

@@ -105,7 +105,7 @@ fn bad_settings_are_reported_before_anything_is_sent() {
     refused("config_invalid", "audit.anchor.key_file or audit.anchor.keystore");
     let open = file(&home.path("open.key"), KEY, 0o644);
     set(&home, &[("key_file", &open)]);
-    refused("config_invalid", "chmod 600");
+    refused("config_invalid", "its mode to 600");
     let key = file(&home.path("account.key"), &format!("\u{feff}{KEY}\r\n"), 0o600);
     set(&home, &[("key_file", &key)]);
     refused("peer_offline", "127.0.0.1:1");

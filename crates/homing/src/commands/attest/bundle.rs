@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use clap::Args;
+use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code, Described, HOMING, Stamp};
 use homing_attest::collateral::Cache;
 use homing_attest::{Evidence, Platform};
@@ -100,7 +101,7 @@ pub(crate) fn refuse_raw_evidence(file: &Path) -> Result<(), ApiError> {
     let Some(platform) = evidence.and_then(|e| Platform::of_report(&e.report)) else {
         return Ok(());
     };
-    let file = file.display();
+    let file = shell_path(file);
     Err(ApiError::new(Code::Usage, format!("{file} is raw {platform} evidence, not a bundle"))
         .hint(format!("{HOMING} attest verify {file}")))
 }

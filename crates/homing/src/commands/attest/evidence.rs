@@ -6,6 +6,7 @@ use std::time::Instant;
 use clap::Args;
 use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use homing_api::attestation::used_measurements;
+use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code, HOMING, Stamp};
 use homing_attest::{Claims, Evidence, Platform, Roots, VerifyError, x509};
 use homing_base::attestation::{self, EvidenceKind, Requirement};
@@ -124,9 +125,8 @@ pub(super) fn read_evidence(
         Ok((platform.or(Platform::of_report(&evidence.report)).ok_or_else(unknown)?, evidence))
     };
     parse_file(file, parse).map_err(|error| match error.code {
-        Code::AttestationRejected if is_json => {
-            error.hint(format!("if this is an agent's bundle: {HOMING} verify {}", file.display()))
-        }
+        Code::AttestationRejected if is_json => error
+            .hint(format!("if this is an agent's bundle: {HOMING} verify {}", shell_path(file))),
         Code::AttestationRejected => error.hint("pass a signed report in binary, hex or Base64"),
         _ => error,
     })

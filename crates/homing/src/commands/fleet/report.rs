@@ -82,7 +82,8 @@ impl<'a> Report<'a> {
         } else {
             advise(&format!(
                 "note: members have not received this. Start the daemon, or run: {HOMING} fleet \
-                 export {fleet} > FILE; on any running member: homing fleet import FILE"
+                 export {fleet} > {fleet}.ledger; on any running member: homing fleet import \
+                 {fleet}.ledger"
             ));
         }
     }

@@ -5,6 +5,7 @@ use std::io::{self, IsTerminal, Write};
 use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::Path;
 
+use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::{IdentityKey, identity};
 use homing_home::backup::Backup;
@@ -29,8 +30,11 @@ pub(super) fn replace_key(path: &Path, key: &IdentityKey) -> Result<(), ApiError
     let bytes = super::root::read_backup(path);
     if bytes.is_ok_and(|bytes| Backup::decode(&bytes).is_some()) {
         let message = format!("{} is a backup that may hold other keys", path.display());
-        return Err(ApiError::new(Code::AlreadyExists, message)
-            .hint(format!("move it away, and unpack it: {HOMING} key restore FILE")));
+        let file = shell_path(path);
+        return Err(ApiError::new(Code::AlreadyExists, message).hint(format!(
+            "move it away: mv -i {file} {file}.backup; then unpack it: {HOMING} key restore \
+             {file}.backup"
+        )));
     }
     let write = || {
         let path = path.canonicalize()?;

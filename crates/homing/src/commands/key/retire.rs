@@ -88,6 +88,6 @@ fn read(file: &Path) -> Result<Record, ApiError> {
             Code::SignatureInvalid,
             format!("{} is not a valid retirement", file.display()),
         )
-        .hint(format!("sign one: {HOMING} key retire --root FILE --to FILE"))
+        .hint(format!("sign one: {HOMING} key retire --root FILE --to agent.retired"))
     })
 }

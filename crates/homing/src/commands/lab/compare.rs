@@ -100,9 +100,8 @@ pub(crate) async fn run(session: &Session, args: &CompareArgs) -> Outcome {
             let mut fleet = args.fleet.fleet()?;
             if fleet.events.is_some() {
                 let message = "compare varies the turnover, so it cannot replay an event log";
-                return Err(homing_api::ApiError::new(homing_api::Code::Usage, message).hint(
-                    "homing lab simulate --events FILE --strategy STRATEGY, once per strategy",
-                ));
+                return Err(homing_api::ApiError::new(homing_api::Code::Usage, message)
+                    .hint("replay it with `lab simulate`, once for each --strategy"));
             }
             if let Some(sessions) = &mut fleet.sessions
                 && sessions.median.or(sessions.mean).is_none()

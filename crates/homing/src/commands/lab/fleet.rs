@@ -149,7 +149,7 @@ impl FleetFlags {
             (
                 "--events",
                 self.events.is_some(),
-                "homing lab simulate --events FILE --strategy STRATEGY, once per strategy",
+                "replay it with `lab simulate`, once for each --strategy",
             ),
         ];
         let Some((flag, _, hint)) = given.into_iter().find(|(_, given, _)| *given) else {

@@ -128,7 +128,7 @@ impl RunFlags {
                 let message = format!("cannot write the report {}: {e}", path.display());
                 let (command, dir) = (&done.command, shell_path(&done.dir));
                 ApiError::new(code_of(&e), message)
-                    .hint(format!("homing lab {command} --resume {dir} --html OTHER"))
+                    .hint(format!("homing lab {command} --resume {dir} --html {dir}/report.html"))
             })?;
             output::inform(&format!("report: {}", path.display()));
         }
@@ -317,8 +317,10 @@ fn run_error(error: &RunError) -> ApiError {
     match error {
         RunError::Fleet(error) => fleet_error(error),
         RunError::Directory { error, .. } => io_error(message, error),
-        RunError::Occupied { .. } => ApiError::new(Code::AlreadyExists, message)
-            .hint("continue that run with --resume DIR, or choose another directory"),
+        RunError::Occupied { path } => ApiError::new(Code::AlreadyExists, message).hint(format!(
+            "continue that run with --resume {}, or choose another directory",
+            shell_path(path)
+        )),
         RunError::NoRun { .. } => ApiError::new(Code::NotFound, message)
             .hint("pass the directory printed by the interrupted run"),
         RunError::OtherCommand { path, command } => ApiError::new(Code::NotFound, message)

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
+use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code, HOMING};
 use homing_http::{VARIABLES, Variables};
 use homing_node::config::{Origin, outbound};
@@ -191,8 +192,10 @@ fn check(target: &Target, args: &InstallArgs) -> Result<(), ApiError> {
         && (unit.path().exists() || unit.is_enabled() || Home::at(&other).holder().is_some())
     {
         let message = format!("{} belongs to the agent in {}", unit.name, other.display());
-        return Err(ApiError::new(Code::AlreadyExists, message)
-            .hint(format!("choose another unit: add --home {} --instance NAME", home.display())));
+        return Err(ApiError::new(Code::AlreadyExists, message).hint(format!(
+            "choose another unit: add --home {} --instance NAME",
+            shell_path(home)
+        )));
     }
     let mut paths = args.credential.iter().map(|(_, file)| file).chain(&args.writable);
     match paths.find(|path| !args.no_start && !path.exists()) {

@@ -15,7 +15,8 @@ fn a_removed_member_returns_only_when_it_is_readmitted() {
     assert_eq!(admin.json(&["fleet", "remove", &id])["changed"], true, "it is always signed");
     until_state(&worker, "removed");
     let refused = worker.failure(&["fleet", "join", &invite(admin, &[])]);
-    assert!(text(&refused["hint"]).contains("fleet readmit"), "{refused}");
+    let command = format!("homing fleet readmit {id} --fleet research");
+    assert!(text(&refused["hint"]).ends_with(&command), "{refused}");
 
     assert_eq!(admin.failure(&["fleet", "readmit", &admin.node_id()])["code"], "not_found");
     admin.json(&["fleet", "readmit", &id[..10]]);
