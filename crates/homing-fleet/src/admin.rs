@@ -340,7 +340,7 @@ impl<'a> Admin<'a> {
                     .hint(format!("use the full node ID, or start the daemon: {HOMING} up"));
             }
             error
-                .why("it has not joined, was removed or has expired, or its relay is unreachable")
+                .why("it has not joined, was renamed or removed, has expired, or its relay is unreachable")
                 .hint(format!(
                     "{similar}{HOMING} fleet members {fleet}; a full node ID always works"
                 ))

@@ -5,7 +5,7 @@ use std::time::Duration;
 use homing_api::fleet_upkeep::AssignMember;
 use homing_api::fleets::FleetChange;
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::fleet::{Assignment, Invitation, Ledger, Notice};
+use homing_base::fleet::{Assignment, Invitation, Ledger, Notice, Party};
 use homing_base::{Name, NodeId, PublicKey};
 use homing_control::problem::fleet as problem;
 use homing_core::io::RosterEntry;
@@ -16,6 +16,7 @@ use crate::clock;
 use crate::desk::client::Silence;
 use crate::hearing::key_refused;
 use crate::invitations::tags;
+use crate::renaming::Renaming;
 
 /// How long a running member may take to use a confirmation.
 const ADOPTION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -64,6 +65,16 @@ impl Admin<'_> {
         let is_enforced = ledger.check_terms(id, entry.membership.notice()).is_err();
         if is_same && (basis == entry.membership.notice() || is_enforced) {
             return Ok(FleetChange { changed: false, ..self.publish(&ledger).await? });
+        }
+        let claimed = name_of(entry);
+        if let Some(new_name) = name.as_ref().filter(|_| name != claimed)
+            && let Some((_, policy)) = ledger.policy()
+        {
+            // New tags are meant to change access, so both names are judged with them.
+            let tags = tags.as_ref().or(present).map_or(&[][..], Vec::as_slice);
+            let party = Party { name: claimed.as_ref(), tags, ..entry.membership.party() };
+            let holds_name = member.membership.name.is_some() || claimed != entry.membership.name;
+            Renaming { member: party, holds_name, new_name }.check(ledger.name(), policy)?;
         }
         let Assignment { confirmation, reassignment, .. } =
             self.keyring.edit(&mut ledger, |signer| {
@@ -156,7 +167,16 @@ impl Admin<'_> {
         match hearings.get(&ledger.id()).and_then(|hearing| hearing.silences.first()) {
             Some((_, Silence::UnknownKey)) => key_refused(ledger.name()),
             Some((relay, Silence::Unavailable(cause))) => {
-                error.why(format!("relay {} has not answered: {cause}", relay.authority()))
+                // A restored backup knows only the relays of its time.
+                let hint = format!(
+                    "{}; if the fleet has moved to another relay, name that: {HOMING} fleet relay \
+                     add URL --fleet {}",
+                    error.hint.as_deref().unwrap_or("retry"),
+                    ledger.name()
+                );
+                error
+                    .why(format!("relay {} has not answered: {cause}", relay.authority()))
+                    .hint(hint)
             }
             _ => error,
         }

@@ -25,7 +25,7 @@ use crate::oidc::verifier::Verifiers;
 use crate::oidc::wards;
 
 /// Lists this key's confirmations, one per line, so that a rotation can retain them offline.
-const FILE: &str = "confirmations";
+pub(crate) const FILE: &str = "confirmations";
 /// The shortest interval between passes; short, because an administrator may be online only briefly.
 const INTERVAL: Duration = Duration::from_millis(500);
 

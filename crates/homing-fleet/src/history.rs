@@ -6,13 +6,13 @@ use homing_api::fleet_upkeep::{FleetHistory, SignedChange};
 use homing_api::fleets::{FleetChange, SetPolicy};
 use homing_api::{ApiError, Code, HOMING, Stamp, words};
 use homing_base::fleet::limits::NOTICE_BYTES_MAX;
-use homing_base::fleet::{Body, Invitation, Ledger, Notice, RelayEntry, short_key};
+use homing_base::fleet::{Body, Invitation, Ledger, NamePattern, Notice, RelayEntry, short_key};
 use homing_base::{Name, NodeId, PublicKey};
 use homing_system::{boxed, text_file};
 
 use crate::admin::Admin;
 use crate::keyring::{self, Keyring};
-use crate::{policy_file, update};
+use crate::{confirmations, policy_file, update};
 
 /// The file with the policies that this keyring has seen, oldest first, in the form of an update.
 const POLICIES: &str = "policies";
@@ -40,8 +40,29 @@ impl Admin<'_> {
             .filter_map(|it| Some((it.node_id, it.membership.name.clone()?)))
             .collect();
         let mut history = FleetHistory::default();
-        history.changes = notices.iter().filter_map(|it| describe(&ledger, &names, it)).collect();
+        let confirmations = self.assigning_confirmations(&ledger).await;
+        let describe = |notice| {
+            let mut change = describe(&ledger, &names, notice)?;
+            change.summary.extend(assigned(notice, &confirmations));
+            Some(change)
+        };
+        history.changes = notices.iter().filter_map(describe).collect();
         Ok(history)
+    }
+
+    /// Gathers the confirmations that may hold the values of a reassignment, which the ledger lacks:
+    /// those that this keyring has signed, and those in use.
+    async fn assigning_confirmations(&self, ledger: &Ledger) -> Vec<Notice> {
+        if !ledger.notices().any(|it| matches!(it.body(), Body::Reassignment { .. })) {
+            return Vec::new();
+        }
+        let mut all =
+            self.keyring.listed_notices(ledger.name(), confirmations::FILE).unwrap_or_default();
+        for entry in self.whole_roster(ledger).await.unwrap_or_default() {
+            all.push(entry.membership.notice().clone());
+            all.extend(entry.pending);
+        }
+        all
     }
 
     /// Returns the version and the text of an earlier policy; by default, the one before the current.
@@ -159,7 +180,7 @@ fn summary(ledger: &Ledger, names: &Names, notice: &Notice) -> Option<String> {
         }
         Body::Delegation { name, .. } => format!("added delegate {name}"),
         Body::Inviter { name, limits, .. } => {
-            format!("let {name} {}", crate::inviters::describe(limits))
+            format!("let {name} {}", crate::key_limits::describe(limits))
         }
         Body::Confirmer { key, name, .. } => {
             let mut grants = ledger.notices().filter(
@@ -195,6 +216,21 @@ fn summary(ledger: &Ledger, names: &Names, notice: &Notice) -> Option<String> {
         Body::Snapshot(_) => "compacted the ledger".to_owned(),
         _ => return None,
     })
+}
+
+/// Continues the summary of a reassignment with the name and the tags that it left the member with.
+fn assigned(notice: &Notice, confirmations: &[Notice]) -> Option<String> {
+    let Body::Reassignment { members } = notice.body() else { return None };
+    let terms = confirmations
+        .iter()
+        .filter(|it| it.issued() == notice.issued())
+        .filter_map(Notice::invitation)
+        .find(|it| it.confirmed().is_some_and(|key| *members == [key.node_id()]))?;
+    let name = terms.names.as_ref().and_then(NamePattern::only_name);
+    let mut values: Vec<_> = name.iter().map(|name| format!("name {name}")).collect();
+    values.extend(terms.tags.iter().map(|tag| format!("tag:{tag}")));
+    values.extend(terms.tags.is_empty().then(|| "no tags".to_owned()));
+    Some(format!(": {}", values.join(", ")))
 }
 
 fn invited(invitation: &Invitation) -> String {

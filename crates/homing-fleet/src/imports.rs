@@ -108,7 +108,7 @@ impl Admin<'_> {
             return Err(problem::would_undo(update.name(), undone, import.can_repair));
         }
         if let Some(key) = new_key {
-            self.keyring.add(key, update)?;
+            self.keyring.import(key, update, before)?;
         } else if !import.is_stored {
             return self.send(update, &[], confirmed).await;
         }

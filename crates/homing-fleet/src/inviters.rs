@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use homing_api::fleet_admin::FullInviteRequest;
 use homing_api::fleets::FleetChange;
-use homing_api::{ApiError, Code, words};
+use homing_api::{ApiError, Code};
 use homing_base::Name;
 use homing_base::fleet::{Body, Invitation, InviteFault, InviteLimits, Ledger};
 use homing_system::boxed;
@@ -13,6 +13,7 @@ use homing_system::boxed;
 use crate::admin::Admin;
 use crate::clock;
 use crate::invitations::{LIFETIME_MAX_S, tags};
+use crate::key_limits::describe;
 use crate::keyring::Keyring;
 
 impl Admin<'_> {
@@ -66,10 +67,4 @@ pub(crate) fn check(invitation: &Invitation, limits: &InviteLimits) -> Result<()
     Err(ApiError::new(Code::PermissionDenied, "this key cannot sign such an invitation")
         .why(format!("it can only {}, and cannot reserve names", describe(limits)))
         .hint(hint))
-}
-
-/// Completes the sentence "the key can …".
-pub(crate) fn describe(limits: &InviteLimits) -> String {
-    let tags: Vec<_> = limits.tags.iter().map(|tag| format!("tag:{tag}")).collect();
-    format!("invite {} for up to {}", tags.join(", "), words::duration(limits.lifetime_max()))
 }

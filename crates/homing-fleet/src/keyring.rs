@@ -21,15 +21,17 @@ use std::path::{Path, PathBuf};
 use data_encoding::BASE64URL_NOPAD;
 use homing_api::{ApiError, Code};
 use homing_base::fleet::{Body, FleetError, Ledger, Notice};
-use homing_base::{IdentityKey, Name, PublicKey};
+use homing_base::{IdentityKey, Name, PublicKey, identity};
 use homing_control::problem::fleet as problem;
 use homing_home::home::Home;
 use homing_home::identity_file;
 use homing_system::{disk, text_file};
+use zeroize::Zeroizing;
 
 use crate::early_notices::withdraw_overruled;
+use crate::key_limits::refusal;
 use crate::signer::Signer;
-use crate::{clock, update};
+use crate::{clock, losses, update};
 
 const KEY: &str = "key.json";
 const NEXT_KEY: &str = "key.next.json";
@@ -153,6 +155,30 @@ impl Keyring {
         File::open(&self.dir).and_then(|dir| dir.sync_all()).map_err(failed)
     }
 
+    /// Stores a key in place of a delegate key that its `ledger` or the `known` one has revoked, or
+    /// else as a new one.
+    pub(crate) fn import(
+        &self,
+        key: &IdentityKey,
+        ledger: &Ledger,
+        known: &Ledger,
+    ) -> Result<(), ApiError> {
+        let fleet = ledger.name();
+        if self.ledger(fleet)?.is_none_or(|stored| stored.id() != ledger.id()) {
+            return self.add(key, ledger);
+        }
+        let _lock = self.lock_directory(fleet)?;
+        let mut latest = known.clone();
+        latest.merge(clock::wall(), ledger.notices().cloned().collect());
+        // Any other key may be the only copy of one that is still needed.
+        let is_revoked = |old| losses::is_dismissed(&latest, old) && old != latest.root();
+        if !(self.public_key(ledger).is_some_and(is_revoked) && latest.accepts_signer(key.public()))
+        {
+            return self.add(key, ledger);
+        }
+        write(&self.key_file(fleet), &Zeroizing::new(identity::to_json(key)))
+    }
+
     /// Signs the notice that `body` builds from the latest ledger, and stores the result.
     pub(crate) fn sign(
         &self,
@@ -210,7 +236,7 @@ impl Keyring {
         let name = ledger.name().clone();
         let key = self.key(&name)?;
         let mut signer = Signer::new(ledger, &key);
-        let result = change(&mut signer).map_err(|e| problem::of_signing(&name, &e))?;
+        let result = change(&mut signer).map_err(|e| refusal(signer.ledger, key.public(), &e))?;
         self.record_folded(&name, &signer.folded)?;
         Ok(result)
     }

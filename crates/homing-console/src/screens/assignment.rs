@@ -13,7 +13,7 @@ pub(super) fn renaming(member: &FullFleetMember) -> Markup {
         p {
             "It keeps its address and its tags."
             @if let Some(old) = membership.full_name() {
-                " Callers that use " (ui::code(&old)) " need the new name, and so do rules that name it."
+                " Callers that use " (ui::code(&old)) " need the new name. Rules that name it must first list both."
             }
         }
         (timing(member))

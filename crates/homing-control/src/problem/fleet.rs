@@ -188,7 +188,7 @@ pub fn unknown(fleet: Option<&str>) -> ApiError {
 
 pub(crate) fn no_such_member(MemberName { member, fleet }: &MemberName) -> ApiError {
     ApiError::new(Code::NotFound, format!("fleet {fleet} has no known member {member}"))
-        .why("it has not joined, or its membership has ended")
+        .why("it has not joined, was renamed, or its membership has ended")
         .hint(format!("{HOMING} fleet members {fleet}"))
 }
 

@@ -42,6 +42,8 @@ use crate::node::Node;
 const SYNC_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to wait for the agent that counts an invitation's uses.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long a join waits to hear whether its name is taken.
+const NAME_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The shortest and the longest time between two looks for changes that are held back.
 const HELD_BACK_PAUSE: Duration = Duration::from_secs(1);
@@ -112,8 +114,22 @@ impl Node {
                 return Err(problem::refused_by_relay(fleet.ledger.name(), cause));
             }
         }
+        let fleet = self.hear_of_name(fleet).await?;
         // Fetching the roster at every join would cost a large fleet quadratic traffic.
         Ok(view::fleet(&fleet, &Keyring::of(self.home()), 1))
+    }
+
+    /// Returns the fleet once it has had its chance to say that another member holds this agent's
+    /// name. The ledgers can agree before that, but a link keeps its order, so the answer to any
+    /// later question will do. The empty end of the roster is the cheapest.
+    async fn hear_of_name(&self, fleet: FleetView) -> Result<FleetView, ApiError> {
+        if fleet.synced == 0 || fleet.name_holder != Some(self.node_id()) {
+            return Ok(fleet);
+        }
+        let id = fleet.ledger.id();
+        let question = self.roster_page(id, Some(NodeId([0xff; 32])));
+        let _ = tokio::time::timeout(NAME_TIMEOUT, question).await;
+        self.fleet(Some(&id.to_string())).await
     }
 
     /// Breaks with the fleet if a join code is older than the membership.

@@ -85,9 +85,9 @@ pub(crate) async fn run(session: &Session, args: FleetArgs) -> Outcome {
         FleetCommand::Show(_) => overview::show(context).await,
         FleetCommand::Log(_) => history::log(context).await,
         FleetCommand::Members { tag, watch: false, .. }
-            if daemon.is_none() && context.has_key().await =>
+            if daemon.is_some() || context.has_key().await =>
         {
-            members::from_relays(context, &tag).await
+            members::list(context, &tag).await
         }
         FleetCommand::Members { tag, watch, .. } => {
             members::run(session, context.fleet.as_deref(), &tag, watch).await

@@ -25,7 +25,11 @@ pub(super) async fn retag(context: &Context<'_>, member: String, tags: Vec<Strin
 }
 
 async fn assign(context: &Context<'_>, request: &AssignMember, what: &str) -> Outcome {
-    report(context, &context.admin.assign(request).await?, what);
+    let change = context.admin.assign(request).await?;
+    report(context, &change, what);
+    if change.changed && request.name.is_some() {
+        context.advise("Its old name no longer leads to it, so give its callers the new one.");
+    }
     context.advise("This holds until the member joins with a newer token.");
     Ok(OK)
 }

@@ -58,6 +58,10 @@ pub(super) async fn create(context: &Context<'_>, args: CreateArgs) -> Outcome {
 pub(super) async fn delegate(context: &Context<'_>, args: DelegateArgs) -> Outcome {
     let (name, fleet) = (&args.name, context.fleet.as_deref());
     let path = args.to.unwrap_or_else(|| format!("{name}.key").into());
+    if path == Path::new("-") {
+        return Err(ApiError::new(Code::Usage, "a delegate's key cannot go to standard output")
+            .hint(format!("name a file: --to {name}.key")));
+    }
     let change = if args.confirm_only {
         context.admin.delegate_confirming(fleet, name, &args.tag, &path).await?
     } else if let Some(lifetime) = args.max_lifetime {

@@ -9,6 +9,8 @@ use homing_api::fleets::Membership;
 use homing_api::peers::Presence;
 use homing_api::trust::TrustState;
 use homing_base::fleet::limits::NEVER;
+use homing_node::fleet::startup;
+use homing_node::identity_file;
 
 use super::Context;
 use crate::commands::{OK, Outcome, status};
@@ -40,12 +42,35 @@ pub(crate) async fn run(
     Ok(OK)
 }
 
-/// Lists the members that the fleet's relays know, for a key holder without a daemon.
-pub(super) async fn from_relays(context: &Context<'_>, tags: &[String]) -> Outcome {
-    let mut list = context.admin.list_members(context.fleet.as_deref()).await?;
+/// Lists the members once. A key holder without a daemon asks the relays.
+pub(super) async fn list(context: &Context<'_>, tags: &[String]) -> Outcome {
+    let fleet = context.fleet.as_deref();
+    let mut list = match context.daemon {
+        Some(client) => client.full_fleet_members(fleet).await?,
+        None => context.admin.list_members(fleet).await?,
+    };
+    let is_missing = context.daemon.is_some() && !list.members.iter().any(|it| it.is_self);
     retain_tagged(&mut list, tags);
     print(context.session, &list);
+    if is_missing && list.complete && may_have_lost_membership(context).await {
+        context.advise(&format!(
+            "note: this agent has the fleet key, but is not a member. To join: {HOMING} fleet \
+             invite {} --tag admin | {HOMING} fleet join -",
+            list.fleet
+        ));
+    }
     Ok(OK)
+}
+
+/// Returns whether this agent may be the fleet's creator, whose membership no backup holds and no
+/// token brings back. It could also be another machine with the key, so it does not join by itself.
+async fn may_have_lost_membership(context: &Context<'_>) -> bool {
+    let Ok(ledger) = context.admin.ledger(context.fleet.as_deref()).await else { return false };
+    let key = identity_file::load(&context.admin.keyring().key_file(ledger.name()));
+    context.has_own_keys
+        && key.is_ok_and(|key| key.public() == ledger.root())
+        && ledger.invitations().any(|(_, it)| it.tags.iter().any(|tag| tag.as_str() == "admin"))
+        && !startup::has_left_fleet(&context.session.home, ledger.id())
 }
 
 fn retain_tagged(list: &mut FullFleetMembers, tags: &[String]) {

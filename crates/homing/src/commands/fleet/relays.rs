@@ -35,6 +35,11 @@ pub(super) async fn run(context: &Context<'_>, command: RelayCommand) -> Outcome
                     "To let it look after the fleet too: {HOMING} fleet relay trust {label}"
                 ));
             }
+            if change.changed && context.has_own_keys {
+                context.advise(&format!(
+                    "Earlier backups lack this URL, so update yours: {HOMING} key backup keys.json"
+                ));
+            }
             if let Some(old) = old.filter(|_| is_poorer) {
                 context.advise(&format!(
                     "note: the new URL lacks the pin or the UDP port of the old one; to go back: \

@@ -112,6 +112,11 @@ impl Report {
 pub(super) async fn run(session: &Session, args: &BackupArgs) -> Outcome {
     let (places, here) = machine::read(session).await?;
     let Some(target) = &args.file else { return dismiss_reminder(session, &places, &here) };
+    if files::is_stream(target) {
+        return Err(ApiError::new(Code::Usage, "a backup cannot go to standard output")
+            .why("it is read back before it counts")
+            .hint("name a file instead of -, such as keys.json"));
+    }
     let is_encrypted = args.encrypt || args.unlock.is_given();
     let name = match here.main_identity() {
         _ if is_encrypted => "keys.age",

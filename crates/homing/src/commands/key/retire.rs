@@ -32,6 +32,10 @@ pub(crate) struct RetireArgs {
 }
 
 pub(super) async fn run(session: &Session, args: &RetireArgs) -> Outcome {
+    if args.to.as_deref().is_some_and(files::is_stream) {
+        return Err(ApiError::new(Code::Usage, "a retirement cannot go to standard output")
+            .hint("name a file: --to retirement"));
+    }
     let tombstone = match &args.from {
         Some(file) => read(file)?,
         None => {

@@ -45,6 +45,11 @@ fn an_orchestrator_starts_members_that_end_with_its_key() {
     admin.json(&["fleet", "revoke", "planner", "--yes"]);
     wait_until_closed(&streams[1]);
     assert_ne!(planner.run(&["fleet", "invite"]).code, 0);
+
+    std::fs::remove_file(admin.path("planner.key")).unwrap();
+    let planner = self::planner(&admin, planner);
+    let third = member("third", &invite(&planner, &[]));
+    until_open(&third, "planner.research", "echo");
 }
 
 #[test]
@@ -87,5 +92,6 @@ fn a_key_that_only_invites_is_refused_everything_else() {
         let refused = planner.run(&[&["--json", "fleet"], args].concat());
         let output = refused.stdout + &refused.stderr;
         assert!(refused.code != 0 && output.contains("permission_denied"), "{args:?}: {output}");
+        assert!(output.contains("can only invite tag:helper"), "{args:?}: {output}");
     }
 }

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::{invite, member, ping, set_policy, text, until_state, write};
-use crate::support::{Home, relay};
+use crate::support::{Home, finished, relay};
 
 /// Carries everything that `from` knows about the fleet to `to`.
 pub(super) fn carry(from: &Home, to: &Home) {
@@ -69,4 +69,47 @@ fn mistakes_are_explained_without_a_daemon() {
     assert_eq!(error["code"], "invitation_invalid");
     home.json(&["fleet", "create", "staging"]);
     assert_eq!(home.failure(&["fleet", "invite"])["code"], "usage");
+}
+
+#[test]
+fn an_import_replaces_only_a_revoked_key() {
+    let owner = Home::new();
+    let ci = Home::new();
+    owner.json(&["fleet", "create", "research", "--no-join"]);
+    let delegate = |name| {
+        let file = owner.path(name).display().to_string();
+        owner.json(&["fleet", "delegate", name, "--to", &file]);
+        file
+    };
+    let first = delegate("first");
+    let second = delegate("second");
+    ci.json(&["fleet", "import", &first]);
+    for home in [&owner, &ci] {
+        assert_eq!(home.failure(&["fleet", "import", &second])["code"], "already_exists");
+    }
+    owner.json(&["fleet", "revoke", "first"]);
+    carry(&owner, &ci);
+    ci.json(&["fleet", "import", &second]);
+    // Here only the new file tells of the revocation.
+    owner.json(&["fleet", "revoke", "second"]);
+    ci.json(&["fleet", "import", &delegate("third")]);
+    assert_eq!(ci.failure(&["fleet", "import", &first])["code"], "permission_denied");
+    invite(&ci, &[]);
+}
+
+#[test]
+fn no_key_is_written_to_a_file_named_dash() {
+    let home = Home::new();
+    let work = Home::new();
+    home.json(&["key", "init"]);
+    home.json(&["fleet", "create", "research"]);
+    for args in [
+        &["fleet", "delegate", "ci", "--to", "-"][..],
+        &["key", "backup", "-"],
+        &["key", "retire", "--yes", "--to", "-"],
+    ] {
+        let output = finished(home.command(args).current_dir(work.dir()).output().unwrap());
+        assert!(output.code != 0 && output.stderr.contains("name a file"), "{output:?}");
+        assert!(!work.path("-").exists());
+    }
 }

@@ -24,6 +24,8 @@ mod policy;
 mod posts;
 mod relays;
 mod removals;
+mod renaming;
+mod restores;
 mod routes;
 mod scale;
 mod search;
