@@ -332,10 +332,7 @@ pub fn peer_ref(text: &str) -> Result<PeerRef, ApiError> {
         )));
     }
     homing_system::spelling::peer(text).parse().map_err(|e: homing_base::name::LabelError| {
-        let shown: String = text.chars().take(80).collect();
-        ApiError::new(Code::Usage, format!("{shown:?} is not a valid name, address or node ID"))
-            .why(e.to_string())
-            .hint("use a name such as my-agent, an address beginning with fd, or 64 hex digits")
+        homing_system::spelling::invalid_peer(text, e.to_string())
     })
 }
 

@@ -72,14 +72,10 @@ impl FromStr for Peer {
         if let Ok(name) = bare.to_ascii_lowercase().parse() {
             return Ok(Peer::Member(name));
         }
-        bare.to_ascii_lowercase().parse().map(Peer::Name).map_err(|why| {
-            ApiError::new(
-                Code::Usage,
-                format!("{:?} is not a valid name, address or node ID", cut(text)),
-            )
-            .why(format!("{why}"))
-            .hint("use a name such as my-agent, an address beginning with fd, or 64 hex digits")
-        })
+        bare.to_ascii_lowercase()
+            .parse()
+            .map(Peer::Name)
+            .map_err(|why| homing_system::spelling::invalid_peer(text, format!("{why}")))
     }
 }
 

@@ -5,10 +5,11 @@
 
 use std::net::IpAddr;
 
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 use homing_base::Name;
-use homing_base::fleet::TagRef;
+use homing_base::fleet::{TagRef, Token};
 use homing_base::limits::NAME_BYTES_MAX;
+use homing_base::pointer::CODE_PREFIX;
 
 /// The text with which every ticket begins.
 pub const TICKET_PREFIX: &str = "homing1";
@@ -100,6 +101,29 @@ pub fn tag_ref(text: &str) -> Result<Option<TagRef>, ApiError> {
             .why(why.to_string())
             .hint("write tag:worker, or tag:worker.research to name the fleet")
     })
+}
+
+/// Explains why a text does not name a peer. It never repeats a token, which is a secret.
+#[must_use]
+pub fn invalid_peer(text: &str, why: String) -> ApiError {
+    let plain = peer(text);
+    if plain.contains(Token::PREFIX) {
+        return ApiError::new(Code::Usage, "this is a fleet's token, not a peer")
+            .hint(format!("join the fleet with it: {HOMING} up --join TOKEN"));
+    }
+    for (prefix, kind) in [(TICKET_PREFIX, "ticket"), (CODE_PREFIX, "code")] {
+        if plain.starts_with(prefix) && plain.len() > NAME_BYTES_MAX {
+            return ApiError::new(Code::Usage, format!("a {kind} cannot stand for a peer here"))
+                .hint(format!(
+                    "use the peer's name, after asking it for trust: {HOMING} handshake {}",
+                    kind.to_uppercase()
+                ));
+        }
+    }
+    let shown: String = text.chars().take(80).collect();
+    ApiError::new(Code::Usage, format!("{shown:?} is not a valid name, address or node ID"))
+        .why(why)
+        .hint("use a name such as my-agent, an address beginning with fd, or 64 hex digits")
 }
 
 #[cfg(test)]

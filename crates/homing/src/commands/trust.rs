@@ -2,6 +2,7 @@
 
 mod fleet;
 mod limits;
+mod peer_file;
 mod pending;
 mod shown;
 
@@ -151,7 +152,11 @@ pub(crate) async fn handshake(session: &Session, args: &HandshakeArgs) -> Outcom
     };
     let mut request = FullHandshake::new(request, args.beyond_policy);
     request.limits = limits;
-    let mut change = session.client()?.full_handshake(&request).await?;
+    let asked = session.client()?.full_handshake(&request).await;
+    let mut change = asked.map_err(|error| match error.code {
+        Code::Usage | Code::NotFound => peer_file::error(&args.peer).unwrap_or(error),
+        _ => error,
+    })?;
     let (name, id) = (change.peer.label(), change.peer.node_id.to_string());
     let shown = session.client()?.full_trust_show(&id).await?;
     let before = entries.into_iter().find(|entry| entry.peer.node_id == change.peer.node_id);
