@@ -139,6 +139,15 @@ pub const TRUSTED_CONNECTED_MAX: usize = 256;
 pub const SEEDS_MAX: usize = 64;
 /// The unreached peers whose ticket or pointer is kept. A dropped pointer is fetched again.
 pub const LEADS_MAX: usize = 1_024;
+/// Other agents' relays that are asked for records at once. The rest wait for a later attempt.
+pub const INQUIRIES_MAX: usize = 32;
+/// The questions on one link with such a relay, which stay within its budget of messages.
+pub const INQUIRY_PEERS_MAX: u32 = 64;
+const _: () = assert!(INQUIRY_PEERS_MAX as u64 <= DIAL_LOOKUPS_BURST);
+/// The longest pause between questions about an absent peer, each of which costs a connection.
+pub const INQUIRY_PAUSE_MAX: Duration = Duration::from_secs(120);
+/// The longest such pause while a call waits for the peer.
+pub const INQUIRY_PAUSE_URGENT_MAX: Duration = Duration::from_secs(1);
 /// How long a peer is dialled to deliver a statement.
 pub const DELIVERY_MAX: Duration = Duration::from_secs(30 * 24 * 3_600);
 /// Initial delay before an unconfirmed statement is resent on a live link; doubles each time.

@@ -102,6 +102,7 @@ impl Agent {
             }
             (Message::Ask(ask), Some(peer)) => self.part::<Lookups>().on_ask(id, peer, ask),
             (Message::Answer(answer), Some(peer)) => {
+                self.part::<Dialer>().on_answer(id, &answer);
                 self.part::<Lookups>().on_answer(id, peer, &answer)
             }
             (Message::Echo(token), Some(_)) => self.part::<Authorization>().on_echo(id, token),

@@ -22,6 +22,8 @@ pub(crate) enum Goal {
     Seed(usize),
     /// A link for DHT requests, which is dialled once and never retried.
     Dht(NodeId),
+    /// A link with the node of another agent's relay, which is dialled once to ask for records.
+    Inquiry,
 }
 
 impl Goal {
@@ -29,7 +31,7 @@ impl Goal {
     pub(crate) fn peer(self) -> Option<NodeId> {
         match self {
             Self::Peer(peer) | Self::Main(peer) => Some(peer),
-            Self::Seed(_) | Self::Dht(_) => None,
+            Self::Seed(_) | Self::Dht(_) | Self::Inquiry => None,
         }
     }
 }
@@ -53,6 +55,8 @@ pub(crate) struct Redial {
     pub refused_at: Option<Mono>,
     /// When the peer last said that it is overloaded.
     pub overloaded_at: Option<Mono>,
+    /// When the peer's own relays were first and last asked for it, since the last success.
+    pub inquired: Option<(Mono, Mono)>,
 }
 
 /// Returns the delay after `failures` failed attempts, without jitter.
@@ -120,6 +124,7 @@ impl Redial {
     pub(crate) fn on_reached(&mut self) {
         self.due = None;
         self.tried.clear();
+        self.inquired = None;
         self.attempted = true;
     }
 

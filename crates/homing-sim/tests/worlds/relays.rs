@@ -1,6 +1,8 @@
 //! Tests for relay failures and NAT traversal.
 
-use homing_sim::{Mesh, MovedState, NatKind};
+use homing_core::Command;
+use homing_core::io::{LeadCommand, PeerHint};
+use homing_sim::{AgentIx, Mesh, MovedState, NatKind};
 
 use crate::{Expectations, friends, ms, secs};
 
@@ -81,6 +83,63 @@ fn two_public_agents_need_no_relay_at_all() {
     let took = world.first_ping(b, a, secs(5));
     world.holds();
     assert!(took.is_some_and(|took| took < secs(2)), "{took:?}");
+}
+
+/// Returns a guest and a worker that have met by a ticket, and share no relay.
+fn met_by_ticket(seed: u64, has_relay: bool) -> (Mesh, AgentIx, AgentIx) {
+    let mut world = Mesh::new(seed);
+    let theirs = world.add_relay();
+    let ours = Vec::from_iter(has_relay.then(|| world.add_relay()));
+    let worker = world.agent(NatKind::Symmetric, &[theirs]);
+    let guest = world.agent(NatKind::Symmetric, &ours);
+    world.run_for(secs(3));
+    let Some(PeerHint::Ticket { record, direct }) = world.ticket(worker) else {
+        panic!("it has published");
+    };
+    world.command(world.run_of(guest), Command::Lead(LeadCommand::Ticket { record, direct }));
+    world.establish_trust(guest, worker);
+    assert!(world.run_until(secs(20), |w| w.reports_mutual(guest, worker)));
+    world.run_for(secs(5));
+    (world, guest, worker)
+}
+
+#[test]
+fn a_peer_on_another_relay_is_found_after_both_have_restarted() {
+    for seed in 0..20 {
+        let (mut world, guest, worker) = met_by_ticket(seed, seed % 2 == 0);
+        world.restart(guest, secs(5));
+        world.restart(worker, ms(500));
+        world.run_for(secs(6));
+        let took = world.first_ping(guest, worker, secs(20));
+        world.holds();
+        assert!(took.is_some_and(|took| took < secs(3)), "seed {seed}: {took:?}");
+    }
+}
+
+#[test]
+fn one_call_finds_a_peer_that_is_still_starting_on_another_relay() {
+    let (mut world, guest, worker) = met_by_ticket(58, false);
+    world.restart(worker, ms(60_400));
+    world.run_for(secs(60));
+    world.ping(guest, worker).unwrap();
+    world.holds();
+}
+
+#[test]
+fn another_relay_is_rarely_asked_for_an_absent_peer_unless_a_call_waits() {
+    let (mut world, guest, worker) = met_by_ticket(57, false);
+    let links = |world: &Mesh| world.core(guest).unwrap().counters().links_proven;
+    let before = links(&world);
+    world.run_for(secs(600));
+    assert_eq!(links(&world), before);
+
+    world.restart(worker, secs(3_600));
+    world.run_for(secs(3_603));
+    let asked = links(&world) - before;
+    assert!((10..50).contains(&asked), "{asked}");
+    let took = world.first_ping(guest, worker, secs(20));
+    world.holds();
+    assert!(took.is_some_and(|took| took < secs(3)), "{took:?}");
 }
 
 #[test]

@@ -127,6 +127,53 @@ fn a_handshake_takes_a_ticket_that_is_folded_and_outdated() {
 }
 
 #[test]
+fn a_handshake_takes_an_old_ticket_from_another_relay_and_outlasts_restarts() {
+    let (_relay, url) = relay();
+    let (_other, other_url) = relay();
+    let mut worker = agent("worker", &url);
+    // The port changes too, so that the last addresses lead nowhere.
+    let restart = |home: &mut Home, name: &str, url: &str| {
+        home.kill();
+        let _ = std::fs::remove_file(home.path("last-port"));
+        home.start(&["--hostname", name, "--listen", "127.0.0.1:0", "--relay", url]);
+    };
+    agent("local", &url).until_ok(&["resolve", "worker"]);
+    let ticket = worker.json(&["info", "--ticket"])["ticket"].as_str().unwrap().to_owned();
+    restart(&mut worker, "worker", &url);
+    let mut planner = agent("planner", &other_url);
+    planner.json(&["handshake", &ticket]);
+    pending_request(&worker);
+    worker.json(&["approve", &planner.node_id()]);
+    planner.until_ok(PING);
+
+    planner.kill();
+    restart(&mut worker, "worker", &url);
+    restart(&mut planner, "planner", &other_url);
+    planner.until_ok(PING);
+}
+
+#[test]
+fn hints_lead_on_from_a_file_a_token_or_a_ticket_in_place_of_a_peer() {
+    let mut home = Home::new();
+    home.start(&["--hostname", "planner", "--listen", "127.0.0.1:0"]);
+    let ticket = home.until_ok(&["info", "--ticket"])["ticket"].as_str().unwrap().to_owned();
+    let token = format!("homingfleet1{}", "secret".repeat(30));
+    let check = |args: &[&str], wanted: &str| {
+        let error = home.failure(args);
+        assert!(error["hint"].as_str().unwrap().contains(wanted), "{error}");
+        assert!(!error.to_string().contains("secret"), "{error}");
+    };
+    check(&["ping", &ticket], "handshake TICKET");
+    check(&["ping", &token], "up --join TOKEN");
+    check(&["handshake", &token], "up --join TOKEN");
+    let file = home.path("received");
+    for (content, wanted) in [(&ticket, "handshake \"$(cat "), (&token, "up --join /")] {
+        std::fs::write(&file, content).unwrap();
+        check(&["handshake", file.to_str().unwrap()], wanted);
+    }
+}
+
+#[test]
 fn every_spelling_of_a_peer_is_accepted() {
     let (_relay, url) = relay();
     let (a, b) = (agent("planner", &url), agent("worker", &url));

@@ -73,9 +73,11 @@ impl Context<'_, Connections> {
             return;
         };
         let is_for_dht = link.dial.is_some_and(|dial| self.dialer.is_for_dht(dial));
-        let brief = link.brief || (is_for_dht && link.proven.is_none());
+        let is_for_inquiry = link.dial.is_some_and(|dial| self.dialer.is_for_inquiry(dial));
+        let brief = link.brief || is_for_inquiry || (is_for_dht && link.proven.is_none());
         let Some(mut hello) = own_hello(self) else { return };
         hello.proof.take_if(|_| !link.local_main);
+        hello.dht.take_if(|_| is_for_inquiry);
         hello.brief = (brief && link.dial.is_some()).then_some(true);
         let (sequence, peer) = (record.sequence, link.peer());
         if let Some(link) = self.link_mut(id) {
@@ -136,9 +138,11 @@ impl Context<'_, Connections> {
                 return self.close(id, ByeReason::Superseded);
             }
         }
+        let is_for_inquiry = dial.is_some_and(|dial| self.dialer.is_for_inquiry(dial));
         if let Some(link) = self.link_mut(id) {
             link.brief |= link.dial.is_none() && hello.brief == Some(true);
-            (link.dht, link.leaf) = (hello.dht, hello.leaf);
+            link.dht = hello.dht.filter(|_| !is_for_inquiry);
+            link.leaf = hello.leaf;
             link.reads_availability = hello.availability == Some(true);
             link.introduction.may_be_early = hello.early == Some(true);
             link.reads_certificates = hello.certificates == Some(true);

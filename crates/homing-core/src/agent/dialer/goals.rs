@@ -113,7 +113,7 @@ impl Context<'_, Dialer> {
                     && links.carries(peer)
             }
             Goal::Seed(id) => self.dialer.seed(id).is_some(),
-            Goal::Dht(_) => false,
+            Goal::Dht(_) | Goal::Inquiry => false,
         }
     }
 
@@ -174,7 +174,7 @@ impl Context<'_, Dialer> {
                 Some(Urgency::Background)
             }
             Goal::Main(_) => Some(Urgency::MainDoor),
-            Goal::Seed(_) | Goal::Dht(_) => None,
+            Goal::Seed(_) | Goal::Dht(_) | Goal::Inquiry => None,
         }
     }
 
@@ -238,7 +238,7 @@ impl Context<'_, Dialer> {
             Goal::Seed(id) => {
                 self.dialer.seed(id).map(|seed| routes::to_seed(self, seed)).unwrap_or_default()
             }
-            Goal::Dht(_) => Vec::new(),
+            Goal::Dht(_) | Goal::Inquiry => Vec::new(),
         };
         routes.retain(|(target, _)| !self.dialer.goals[&goal].is_in_flight(target));
         routes
@@ -273,6 +273,10 @@ impl Context<'_, Dialer> {
             redial.tried.extend(tried);
             redial.on_attempt(now, dials, wait);
         });
+        if let Goal::Peer(peer) = goal {
+            let is_urgent = matches!(self.urgency(goal), Some(Urgency::Call));
+            self.inquire(peer, is_urgent);
+        }
     }
 
     /// Charges a lookup to its budget. A neighbour closes a link that asks too often.

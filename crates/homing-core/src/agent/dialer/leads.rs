@@ -4,8 +4,8 @@
 
 use std::net::SocketAddr;
 
-use homing_base::NodeId;
 use homing_base::pointer::{Pointer, PointerKey};
+use homing_base::{NodeId, RelayRef};
 
 use super::{Dialer, SeedTarget};
 use crate::agent::change::Change;
@@ -21,6 +21,8 @@ use crate::links::redial::Goal;
 pub(crate) struct Lead {
     /// The pointer key from a ticket, whose record may have expired.
     key: Option<PointerKey>,
+    /// The relays in that record.
+    pub(super) relays: Option<Vec<RelayRef>>,
     pub pointer: Option<Pointer>,
     pub direct: Vec<SocketAddr>,
 }
@@ -68,6 +70,7 @@ impl Context<'_, Dialer> {
                 let is_private = !record.relays.is_empty() && record.direct.is_empty();
                 let lead = self.lead(peer);
                 lead.key = record.pointer_key().filter(|_| is_newest);
+                lead.relays = is_newest.then(|| record.relays.clone());
                 lead.direct = if is_private { Vec::new() } else { direct };
                 self.follow_lead(peer);
                 if record.check_lifetime(self.now).is_ok() {
@@ -90,7 +93,7 @@ impl Context<'_, Dialer> {
         let peer = match goal {
             Goal::Peer(peer) => Some(peer),
             Goal::Seed(id) => self.dialer.seed(id).and_then(|seed| seed.peer),
-            Goal::Main(_) | Goal::Dht(_) => None,
+            Goal::Main(_) | Goal::Dht(_) | Goal::Inquiry => None,
         };
         let Some(peer) = peer else { return false };
         let Some(key) = pointer_key(self, peer) else { return false };

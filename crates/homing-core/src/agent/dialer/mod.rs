@@ -7,6 +7,7 @@
 //! has the seeds and the dials.
 
 mod goals;
+mod inquiries;
 mod leads;
 mod queue;
 
@@ -39,6 +40,9 @@ pub(crate) struct Dialer {
     pub seeds: Vec<Seed>,
     next_seed: usize,
     pub leads: BTreeMap<NodeId, leads::Lead>,
+    inquiries: BTreeMap<DialId, inquiries::Inquiry>,
+    /// When the relays of a peer that has been called are asked once more.
+    second_inquiries: Deadlines<NodeId>,
     /// The commands that wait to learn who answers a dial.
     meetings: BTreeMap<DialId, RequestId>,
     /// Each fleet's relays, as the transport has last been told.
@@ -258,11 +262,14 @@ impl Part for Context<'_, Dialer> {
             Change::RecordAccepted { record, .. } => self.skip_backoff(record.node_id()),
             Change::ContactAdded(peer)
             | Change::TrustChanged { peer, to: TrustState::Mutual, .. } => self.skip_backoff(*peer),
-            Change::PeerNeeded(peer) => self.with_goal(Goal::Peer(*peer), |redial| {
-                if !redial.has_fresh_dials(now) {
-                    redial.skip_backoff(now);
-                }
-            }),
+            Change::PeerNeeded(peer) => {
+                self.inquire_for_call(*peer);
+                self.with_goal(Goal::Peer(*peer), |redial| {
+                    if !redial.has_fresh_dials(now) {
+                        redial.skip_backoff(now);
+                    }
+                });
+            }
             // Whatever failed while we were cut off is worth another try now.
             Change::NetworkChanged | Change::EndpointChanged { came_online: true, .. } => {
                 self.redial_returned_relays();
@@ -284,15 +291,19 @@ impl Part for Context<'_, Dialer> {
     }
 
     fn tick(&mut self) {
+        self.review_inquiries();
         self.review_seeds();
         self.review_goals();
         self.emit(Change::GoalsReviewed);
     }
 
     fn next_wakeup(&self) -> Option<Mono> {
-        let Dialer { due, queue, handover, unaware, .. } = &self.dialer;
-        let deadlines = [due.next(), queue.deadline(), handover.deadline()];
-        deadlines.into_iter().flatten().chain(unaware.values().copied()).min()
+        let Dialer { due, queue, handover, unaware, inquiries, second_inquiries, .. } =
+            &self.dialer;
+        let deadlines =
+            [due.next(), queue.deadline(), handover.deadline(), second_inquiries.next()];
+        let answers = inquiries.values().map(|inquiry| inquiry.deadline);
+        deadlines.into_iter().chain(answers).flatten().chain(unaware.values().copied()).min()
     }
 }
 
@@ -434,6 +445,7 @@ impl Context<'_, Dialer> {
         self.end_meeting(dial, None);
         let now = self.now.mono;
         match self.own().end_dial(dial) {
+            Some(Goal::Inquiry) => self.end_inquiry(dial),
             Some(Goal::Dht(peer)) => self.emit(Change::DhtDialFailed(peer)),
             Some(goal) if self.dialer.goals.get(&goal).is_some_and(|redial| redial.owns(dial)) => {
                 self.with_backoff(goal, |redial, wait| redial.on_failed(now, dial, wait));
@@ -445,6 +457,9 @@ impl Context<'_, Dialer> {
     fn on_dial_succeeded(&mut self, dial: DialId, peer: NodeId) {
         self.end_meeting(dial, Some(peer));
         let Some(goal) = self.own().end_dial(dial) else { return };
+        if goal == Goal::Inquiry {
+            return self.send_questions(dial, peer);
+        }
         self.with_goal(goal, |redial| redial.on_connected(dial));
         if let Goal::Seed(id) = goal {
             self.own().set_seed_peer(id, peer);
@@ -475,7 +490,7 @@ pub(super) fn is_reached(state: &State, goal: Goal) -> bool {
             let is_ours_to_replace = link.is_crowded && link.dial.is_some();
             !link.liveness.is_suspected() && !is_ours_to_replace
         }),
-        Goal::Dht(_) => true,
+        Goal::Dht(_) | Goal::Inquiry => true,
         Goal::Seed(id) => (state.dialer.seed(id).and_then(|seed| seed.peer))
             .is_some_and(|peer| peer == state.me || connections.links.carries(peer)),
     }
@@ -486,6 +501,10 @@ pub(super) fn is_expected(state: &State, dial: DialId, peer: NodeId) -> bool {
     let seed = match state.dialer.dials.get(&dial) {
         None | Some(Goal::Peer(_)) => return true,
         Some(Goal::Main(expected) | Goal::Dht(expected)) => return *expected == peer,
+        // An ordinary link serves such a node, and its `Hello` has brought its own record.
+        Some(Goal::Inquiry) => {
+            return !state.dialer.needs(peer) && !state.connections.links.has_persistent(peer);
+        }
         Some(Goal::Seed(id)) => state.dialer.seed(*id),
     };
     let Some(seed) = seed else { return true };
@@ -521,6 +540,7 @@ pub(super) fn is_unroutable(state: &State, peer: NodeId) -> bool {
         && state.dialer.goals.get(&Goal::Peer(peer)).is_none_or(Redial::is_idle)
         && !state.dialer.is_seed(peer)
         && routes::to_peer(state, peer).is_empty()
+        && !state.dialer.inquiries.values().any(|inquiry| inquiry.is_about(peer))
         && leads::pointer_key(state, peer).is_none()
         && !state.lookups.resolver.is_in_flight(&LookupKey::NodeId(peer))
         && !is_joining(state)
