@@ -198,6 +198,12 @@ fn is_mcp(service: &Service, stated: Option<&str>) -> bool {
     stated.map_or(service.as_str() == names::SERVICE, |it| it == ServiceProtocol::Mcp.as_str())
 }
 
+/// Returns whether a record lists an MCP server.
+#[must_use]
+pub fn offers_mcp(record: &Record) -> bool {
+    recorded(record).into_values().any(|is_mcp| is_mcp)
+}
+
 pub(crate) fn recorded(record: &Record) -> Services {
     let stated = record.protocols();
     let speaks = |service| is_mcp(service, stated.get(service).map(|it| it.as_str()));

@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use homing_api::tools::{Tool, ToolList, ToolQuery};
 use homing_api::{Code, HOMING, words};
+use homing_base::{Ticket, UnverifiedRecord};
 use serde_json::Value;
 
 use crate::commands::{OK, Outcome, info};
@@ -13,7 +14,8 @@ use crate::render::Table;
 use crate::render::wrap::cut;
 use crate::session::Session;
 
-/// How long the servers of one peer may take, since the user waits for nothing else.
+/// How long servers may take when the user waits for nothing else: those of one peer, or all if
+/// none has answered.
 const PEER_WAIT: Duration = Duration::from_secs(15);
 /// The widest cell with a server's text; `--json` has all of it.
 const CELL_COLUMNS_MAX: usize = 72;
@@ -45,7 +47,14 @@ pub(super) async fn run(session: &Session, args: &ListArgs) -> Outcome {
     query.assume_mcp = args.assume_mcp;
     let wait = session.timeout.or(args.server.is_some().then_some(PEER_WAIT));
     query.timeout_ms = wait.map(|wait| wait.as_millis() as u64);
-    let list = session.client()?.tools(&query).await?;
+    let mut list = session.client()?.tools(&query).await?;
+    if wait.is_none() && is_unanswered(&list) {
+        session
+            .out
+            .advise(&format!("waiting up to {} s for the servers to start", PEER_WAIT.as_secs()));
+        query.timeout_ms = Some(PEER_WAIT.as_millis() as u64);
+        list = session.client()?.tools(&query).await?;
+    }
     let mut failures: Vec<_> = list.servers.iter().filter_map(|it| it.error.as_ref()).collect();
     failures.sort_by_key(|error| error.code == Code::PeerOffline);
     if args.server.is_some()
@@ -74,12 +83,38 @@ pub(super) async fn run(session: &Session, args: &ListArgs) -> Outcome {
     if !list.complete {
         session.out.advise("note: no relay or member gave the whole list, so some may be missing");
     }
-    Ok(OK)
+    if args.server.is_none() && has_own_server(session).await {
+        session.out.advise(
+            "note: this agent's own MCP servers are not listed; on a peer: homing mcp tools",
+        );
+    }
+    Ok(if is_unanswered(&list) { Code::Timeout.exit() } else { OK })
+}
+
+/// Returns whether a server may still be starting.
+fn is_pending(list: &ToolList) -> bool {
+    list.servers.iter().filter_map(|it| it.error.as_ref()).any(|error| error.code == Code::Timeout)
+}
+
+fn is_unanswered(list: &ToolList) -> bool {
+    is_pending(list) && list.servers.iter().all(|server| server.error.is_some())
+}
+
+/// Looks at this agent's record as a peer would. The list of services does not say what they speak.
+async fn has_own_server(session: &Session) -> bool {
+    let record = async {
+        let ticket: Ticket = session.client().ok()?.info().await.ok()?.ticket?.parse().ok()?;
+        UnverifiedRecord::parse(&ticket.record).ok()?.verify_signature().ok()
+    };
+    record.await.is_some_and(|record| homing_tools::offers_mcp(&record))
 }
 
 fn text(list: &ToolList, is_explained: bool) -> String {
     let none = if list.servers.is_empty() && !is_explained {
         format!("no peer offers an MCP server to this agent; see: {HOMING} mcp expose --help\n")
+    } else if is_pending(list) {
+        "some servers have not answered yet; try again, or wait longer with --timeout 1m\n"
+            .to_owned()
     } else {
         "no tools found\n".to_owned()
     };

@@ -4,7 +4,7 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::fs::symlink;
-use std::process::{ChildStdout, Command};
+use std::process::{ChildStdout, Command, Stdio};
 
 use homing_testing::until;
 use serde_json::{Value, json};
@@ -211,6 +211,36 @@ fn an_empty_list_names_the_log_of_a_failed_server_or_the_removal() {
     fleet.admin.json(&["fleet", "remove", &worker.node_id(), "--yes"]);
     until_said(&worker, &["mcp", "tools"], "was removed");
     until_said(&worker, &["services"], "was removed");
+}
+
+#[test]
+fn the_list_waits_for_a_starting_server_and_mentions_an_own_one() {
+    let (_relay, url) = relay();
+    let planner = agent("planner", &url);
+    let worker = agent("worker", &url);
+    let gate = worker.path("gate");
+    let script = r#"until [ -e "$0" ]; do sleep 0.1; done; exec python3 -IS "$1" sessions read"#;
+    let server = ["timeout", "120", "sh", "-c", script, gate.to_str().unwrap(), SERVER];
+    let done = worker.run(&[&["mcp", "expose", "--name", "docs", "--"][..], &server].concat());
+    assert_eq!(done.code, 0, "{done:?}");
+    establish_trust(&planner, &worker, "worker");
+    until("a server that has not answered", || {
+        let done = planner.run(&["mcp", "tools", "--timeout", "1s"]);
+        let is_said = done.code == 6 && done.stdout.contains("try again");
+        if is_said { Ok(()) } else { Err(format!("{done:?}")) }
+    });
+    assert!(worker.run(&["mcp", "tools"]).stderr.contains("own MCP servers"));
+
+    let mut command = planner.command(&["mcp", "tools"]);
+    let mut listing =
+        Running(command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap());
+    let mut notes = BufReader::new(listing.0.stderr.take().unwrap()).lines().map(Result::unwrap);
+    assert!(notes.any(|note| note.starts_with("waiting")));
+    std::fs::write(gate, "").unwrap();
+    let listed = std::io::read_to_string(listing.0.stdout.take().unwrap()).unwrap();
+    assert!(listed.contains("worker/docs"), "{listed}");
+    assert!(!notes.any(|note| note.contains("own MCP servers")));
+    assert!(listing.0.wait().unwrap().success());
 }
 
 #[test]
