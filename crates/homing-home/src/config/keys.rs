@@ -97,7 +97,7 @@ keys! {
     "audit.enabled" Bool "true" "keep an audit log in the home directory";
     "audit.bytes_max" Number "1073741824" "maximum size of the audit log on disk, in bytes";
     "audit.keepers" List "" "up to four log keepers, each a name, an address or `relay`; unset: a trusted relay";
-    "audit.place" Text "" "what a new audit log calls this host; unset: the host name, if it has a log keeper";
+    "audit.place" Text "" "what a new audit log calls this host; unset: the host name, if audit.keepers is set";
     "audit.keep" Bool "false" "keep the audit logs of trusted peers and members; unset: only as a trusted relay";
     "audit.keep_bytes_per_agent" Number "67108864" "maximum size of the copies of one agent's logs, in bytes";
     "audit.keep_bytes_max" Number "1073741824" "maximum size of all copies of audit logs, in bytes";
@@ -136,7 +136,7 @@ keys! {
     "messages.file_bytes_max" Number "1073741824" "maximum size of a file accepted from a peer";
     "messages.unasked_bytes_max" Number "16777216" "larger files are not downloaded until you run `homing recv`";
     "references.lifetime" Text "7d" "how long a published reference is valid without a renewal, 30s to 366d";
-    "references.keep" List "" "other agents' references to keep alive, such as agent-b/planner/checkpoint or k51…";
+    "references.keep" List "" "other agents' references to keep alive, such as agent-b/planner/state or k51…";
     "references.keep_for_trusted" Bool "true" "keep references and their content when trusted peers request it";
     "content.serve" Bool "true" "serve stored content to peers that have access to it";
     "content.max_bytes" Number "10737418240" "storage limit for published and fetched content, in bytes";

@@ -41,7 +41,7 @@ pub struct Requirements {
     pub model: Model,
     /// Whether an audit trail is required.
     pub audit: bool,
-    /// Whether agents share content, such as checkpoints or artifacts.
+    /// Whether agents share content, such as saved state or artifacts.
     pub content: bool,
     /// Whether external services, such as a blockchain, are ruled out.
     pub self_contained: bool,
@@ -335,7 +335,7 @@ impl Requirements {
             "it scored higher with the given weights"
         };
         let content = if self.content {
-            "publish checkpoints and artifacts as references, and set references.keep on peers so \
+            "publish saved state and artifacts as references, and set references.keep on peers so \
              that they resolve while the owner is offline"
         } else {
             "not requested. References cost nothing until you publish one"

@@ -43,10 +43,10 @@ pub(crate) struct ServiceArgs {
 #[derive(Debug, Subcommand)]
 enum ServiceCommand {
     Install(Box<InstallArgs>),
-    /// Show whether the service is enabled and running; exit 4 if it is not running
+    /// Show whether the unit is enabled and running; exit 4 if it is not running
     #[command(after_help = help_text!("service-status"))]
     Status(RoleArg),
-    /// Stop the service and delete its unit, keeping the key and data
+    /// Stop and delete the unit, keeping the key and data
     #[command(alias = "uninstall", after_help = help_text!("service-remove"))]
     Remove(RoleArg),
     /// Print the units for a distribution package as a JSON object of paths and contents
@@ -56,7 +56,7 @@ enum ServiceCommand {
 
 #[derive(Debug, Args)]
 struct RoleArg {
-    /// What the service runs
+    /// What the unit runs
     #[arg(value_enum, default_value = "agent")]
     role: Role,
 }

@@ -41,15 +41,15 @@ pub(crate) struct PlanArgs {
     /// Require a verifiable audit trail
     #[arg(long)]
     audit: bool,
-    /// Plan for shared content, such as checkpoints and artifacts
+    /// Plan for shared content, such as saved state and artifacts
     #[arg(long)]
     content: bool,
     /// Avoid external services, such as a blockchain or timestamp authority
     #[arg(long)]
     self_contained: bool,
     /// Weights from 0 to 100 for churn, update, audit, crypto, overhead and versions
-    #[arg(long, value_name = "LIST", default_value = "", hide_default_value = true)]
-    weights: String,
+    #[arg(long, value_name = "LIST")]
+    weights: Option<String>,
     /// Start no new trials after this long
     #[arg(long, value_name = "TIME", default_value = "90s")]
     budget: Span,
@@ -80,7 +80,8 @@ impl PlanArgs {
                 "--lifetime must be between 1m and 10 years, got {lifetime}"
             )));
         }
-        let weights = Weights::defaults(self.audit).changed(&self.weights);
+        let weights =
+            Weights::defaults(self.audit).changed(self.weights.as_deref().unwrap_or_default());
         Ok(Requirements {
             agents: usize::try_from(self.agents.unwrap_or_default()).unwrap_or(usize::MAX),
             lifetime,

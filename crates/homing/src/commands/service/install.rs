@@ -28,27 +28,27 @@ use crate::session::{Session, api_error};
 /// Variables that affect the agent or its exposed commands, besides settings and proxy variables.
 const COPIED_VARIABLES: [&str; 2] = ["PATH", "HOMING_SOCKET"];
 
-/// Start this agent as a service, now and at every boot
+/// Start this agent from a unit, now and at every boot
 #[derive(Debug, Args)]
 #[command(
-    about = "Start this agent as a service, now and at every boot",
+    about = "Start this agent from a unit, now and at every boot",
     after_help = help_text!("service-install")
 )]
 pub(super) struct InstallArgs {
     /// Print the unit and change nothing
     #[arg(long, global = true)]
     print: bool,
-    /// Enable the service without starting it, for example in a machine image
+    /// Enable the unit without starting it, for example in a machine image
     #[arg(long, global = true)]
     no_start: bool,
     /// Have systemd supply the key (identity=FILE) or a fleet invitation (join=FILE); a FILE ending
     /// in .cred is decrypted
     #[arg(long, global = true, value_name = "NAME=FILE", value_parser = credential)]
     credential: Vec<(String, PathBuf)>,
-    /// Let the service and its exposed commands write to this directory; may be repeated
+    /// Let the unit and its exposed commands write to this directory; may be repeated
     #[arg(long, global = true, value_name = "DIR")]
     writable: Vec<PathBuf>,
-    /// Give the service and its exposed commands all the permissions of its account
+    /// Give the unit and its exposed commands all the permissions of its account
     #[arg(long, global = true)]
     no_sandbox: bool,
     /// Print the template homing@.service, which runs the agent in ~/.homing-NAME as homing@NAME

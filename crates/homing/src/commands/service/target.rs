@@ -16,13 +16,13 @@ use crate::session::Session;
 /// The flags that select a service.
 #[derive(Debug, Args)]
 pub(super) struct Selection {
-    /// Use a system service [default for root]
+    /// Use a system unit [default for root]
     #[arg(long, global = true, display_order = 100, conflicts_with = "user")]
     system: bool,
-    /// Use a user service [default for other users]
+    /// Use a user unit [default for other users]
     #[arg(long, global = true, display_order = 100)]
     user: bool,
-    /// The account that runs a system service [default: the owner of the agent's directory]
+    /// The account that runs a system unit [default: the owner of the agent's directory]
     #[arg(long, global = true, display_order = 100, value_name = "USER", conflicts_with = "user")]
     run_as: Option<String>,
     /// Use the unit homing@NAME, and ~/.homing-NAME unless --home is given
