@@ -8,6 +8,8 @@
 
 mod controller;
 mod full_packets;
+mod full_window;
+pub mod last_packets;
 mod meter;
 
 use std::fmt;

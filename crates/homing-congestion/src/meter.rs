@@ -12,6 +12,8 @@ use noq_proto::RttEstimator;
 use parking_lot::Mutex;
 
 use crate::full_packets::FullPackets;
+use crate::full_window::FullWindow;
+use crate::last_packets::LastPackets;
 
 /// How long a path may be busy before its meter rings.
 const BUSY_MAX: Duration = Duration::from_millis(150);
@@ -34,6 +36,9 @@ pub struct Traffic {
     /// The time between the first and the last packet since the latest acknowledgement. QUIC
     /// repeats an unanswered packet, so this grows on a dead path even if nothing new is written.
     pub unanswered: Duration,
+    /// For how long nothing has been acknowledged, if the window is full. QUIC then repeats nothing
+    /// until its timeout, which can take seconds on a new path.
+    pub stuck: Duration,
     /// Whether the latest full packets were lost although a smaller one passed, and more are waiting
     /// for an answer.
     pub loses_full_packets: bool,
@@ -47,6 +52,8 @@ pub struct Meter(Arc<Mutex<Readings>>);
 struct Readings {
     traffic: Traffic,
     full_packets: FullPackets,
+    last_packets: LastPackets,
+    full_window: FullWindow,
     is_being_left: bool,
     first_unanswered: Option<Instant>,
     busy_since: Option<Instant>,
@@ -71,11 +78,12 @@ impl Meter {
     /// Returns the traffic since the last call, and wakes `bell` once when the path is next silent,
     /// lossy or busy. A path has one reader.
     #[must_use]
-    pub fn read(&self, bell: &Waker) -> Traffic {
+    pub fn read(&self, now: Instant, bell: &Waker) -> Traffic {
         let mut readings = self.0.lock();
         readings.bell = Some(bell.clone());
         readings.traffic.loses_full_packets =
             readings.full_packets.are_lost() && readings.full_packets.are_in_flight();
+        readings.traffic.stuck = readings.full_window.stuck_for(now);
         let unanswered = readings.traffic.unanswered;
         std::mem::replace(&mut readings.traffic, Traffic { unanswered, ..Traffic::default() })
     }
@@ -84,6 +92,12 @@ impl Meter {
     #[must_use]
     pub fn is_unanswered(&self) -> bool {
         self.0.lock().first_unanswered.is_some()
+    }
+
+    /// Returns the path's last packets, unless nothing is in flight.
+    #[must_use]
+    pub fn take_last_packets(&self) -> Vec<Vec<u8>> {
+        self.0.lock().last_packets.take()
     }
 
     /// While this is set, a path that loses its full packets sends only probes. Otherwise the oldest
@@ -147,6 +161,8 @@ impl Controller for Metered {
     fn on_packet_sent(&mut self, now: Instant, bytes: u16, number: u64) {
         self.meter.update(|readings| {
             readings.full_packets.on_sent(bytes.into(), number);
+            readings.last_packets.on_sent(bytes.into(), number);
+            readings.full_window.on_sent(now);
             readings.in_flight += u64::from(bytes);
             let first = *readings.first_unanswered.get_or_insert(now);
             let unanswered = now.saturating_duration_since(first);
@@ -200,6 +216,7 @@ impl Controller for Metered {
     }
 
     fn on_cwnd_limited(&mut self) {
+        self.meter.0.lock().full_window.on_full();
         self.inner.on_cwnd_limited();
     }
 
@@ -210,7 +227,13 @@ impl Controller for Metered {
         app_limited: bool,
         largest: Option<u64>,
     ) {
-        self.meter.0.lock().in_flight = in_flight;
+        self.meter.update(|readings| {
+            readings.in_flight = in_flight;
+            readings.full_window.on_answer(now, readings.round_trip, in_flight > 0);
+            if in_flight == 0 {
+                readings.last_packets.clear();
+            }
+        });
         self.inner.on_end_acks(now, in_flight, app_limited, largest);
     }
 

@@ -3,7 +3,7 @@
 //! Deadlines use a clock that counts while the machine is suspended: an agent that slept for an
 //! hour must see the hour, or it would trust links that died long ago.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use homing_base::{Mono, Now, Wall};
 use nix::time::{ClockId, clock_gettime};
@@ -61,6 +61,12 @@ pub fn wall() -> Wall {
 #[must_use]
 pub fn since_boot() -> Mono {
     Mono::default().after(boot_time())
+}
+
+/// Returns the present on the clock that libraries use, for comparing with their times.
+#[must_use]
+pub fn instant() -> Instant {
+    Instant::now()
 }
 
 /// Returns the time since boot excluding suspend; its difference from [`since_boot`] reveals a

@@ -131,7 +131,9 @@ impl Choice {
             self.enter(now, route);
         }
         self.stay.take_if(|stay| now >= stay.until);
-        let fault = self.gauge.sample(now, traffic, rtt);
+        // A stuck window is reason to ask through the relay, but not to leave that unasked.
+        let stuck = if matches!(route, Route::Direct(_)) { traffic.stuck } else { Duration::ZERO };
+        let fault = self.gauge.sample(now, Traffic { stuck, ..traffic }, rtt);
         match route {
             Route::Direct(_) => self.review_direct(now, fault, rtt),
             Route::Detour | Route::Relay => self.review_relayed(now, fault),
@@ -207,7 +209,9 @@ impl Choice {
             Some(doubt) => self.gauge.due().max(Some(doubt.next_ask.min(doubt.next_search))),
             None => self.gauge.due(),
         };
-        next_step.into_iter().chain(sample).chain(self.saving_until).min()
+        let is_answered = self.doubt.as_ref().is_some_and(|it| it.answer.is_some());
+        let verdict = is_answered.then(|| self.gauge.sampled().after(LEAD_MIN));
+        next_step.into_iter().chain(sample).chain(verdict).chain(self.saving_until).min()
     }
 
     fn enter(&mut self, now: Mono, route: Route) {

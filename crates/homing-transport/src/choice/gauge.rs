@@ -56,6 +56,11 @@ impl Gauge {
             let first_packet = Mono(now.0.saturating_sub(traffic.unanswered.as_micros() as u64));
             self.silent_since.get_or_insert(first_packet.max(self.answered));
         }
+        // The small packets of another connection may still be acknowledged.
+        if traffic.stuck > rtt {
+            let since = Mono(now.0.saturating_sub(traffic.stuck.as_micros() as u64));
+            self.silent_since.get_or_insert(since);
+        }
         self.measure(now, traffic, rtt);
         self.sampled = now;
         self.loses_full_packets = traffic.loses_full_packets;
@@ -72,6 +77,11 @@ impl Gauge {
     /// Returns for how long nothing has been acknowledged, although something was sent.
     pub(crate) fn silence(&self, now: Mono) -> Duration {
         self.silent_since.map_or(Duration::ZERO, |since| now.since(since))
+    }
+
+    /// Returns the time of the latest sample.
+    pub(crate) fn sampled(&self) -> Mono {
+        self.sampled
     }
 
     /// Returns whether the latest sample found over a second of silence.

@@ -12,6 +12,7 @@
 //! [`crate::choice`] decides, and [`peer`] acts. See decision 012.
 
 pub(crate) mod entry;
+mod left_paths;
 mod peer;
 mod punches;
 pub(crate) mod selector;

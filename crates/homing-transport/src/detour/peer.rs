@@ -18,6 +18,7 @@ use tokio::time::{sleep, timeout};
 use tracing::{debug, info};
 
 use super::entry::{self, Entry, is_direct};
+use super::left_paths::LeftPaths;
 use super::selector::Rank;
 use super::send;
 use super::table::Peer;
@@ -54,6 +55,7 @@ struct Watcher {
     ranks: Vec<(SocketAddr, Rank)>,
     /// The meters of the paths from which data is kept back.
     being_left: Vec<Meter>,
+    left_paths: LeftPaths,
     /// The task behind the entry.
     forwarder: Option<Tasks>,
     /// When the entry closes, once it is unused.
@@ -72,6 +74,7 @@ pub(super) async fn run(shared: Arc<Shared>, endpoint: EndpointId, peer: Arc<Pee
         route: Route::Relay,
         ranks: Vec::new(),
         being_left: Vec::new(),
+        left_paths: LeftPaths::default(),
         forwarder: None,
         entry_until: None,
         recording: None,
@@ -125,6 +128,7 @@ impl Watcher {
         self.guard_return();
         self.arrange_paths(now, &open);
         self.save_data(&open);
+        self.free_stranded_data(now, &open);
         // A stranger's link carries no stream, and is simply dialled again.
         if self.shared.admission.holds(instance_of(self.endpoint)) {
             for action in actions {
@@ -139,10 +143,11 @@ impl Watcher {
         let mut sum = Traffic::default();
         let mut rtt = Duration::ZERO;
         for (meter, round_trip) in open.iter().filter_map(meter_of) {
-            let traffic = meter.read(&bell);
+            let traffic = meter.read(clock::instant(), &bell);
             sum.delivered += traffic.delivered;
             sum.lost += traffic.lost;
             sum.loses_full_packets |= traffic.loses_full_packets;
+            sum.stuck = sum.stuck.max(traffic.stuck);
             sum.busy = sum.busy.max(traffic.busy);
             sum.unanswered = sum.unanswered.max(traffic.unanswered);
             rtt = rtt.max(round_trip);
@@ -203,6 +208,16 @@ impl Watcher {
             for connection in open {
                 activity::wake(connection);
             }
+        }
+    }
+
+    fn free_stranded_data(&mut self, now: Mono, open: &[Connection]) {
+        if self.forwarder.is_none() {
+            self.left_paths = LeftPaths::default();
+            return;
+        }
+        for path in self.left_paths.take_closed(now, open) {
+            self.shared.detours.tasks.spawn(path.hand_over(self.shared.clone(), self.endpoint));
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, LazyLock};
 
+use homing_congestion::last_packets;
 use homing_system::clock;
 use rustls::crypto::cipher::{AeadKey, Iv};
 use rustls::crypto::{CipherSuiteCommon, CryptoProvider, ring};
@@ -9,6 +10,7 @@ use rustls::quic::{Algorithm, HeaderProtectionKey, PacketKey, Tag};
 use rustls::{Error, SupportedCipherSuite, Tls13CipherSuite};
 
 use super::backlog::{Activity, Backlog};
+use super::exemptions::EXEMPTIONS;
 
 /// A pause stops the whole process, so all its nodes share this.
 static ACTIVITY: Activity = Activity::new();
@@ -45,11 +47,39 @@ impl Algorithm for WrappedAlgorithm {
     }
 
     fn header_protection_key(&self, key: AeadKey) -> Box<dyn HeaderProtectionKey> {
-        self.0.header_protection_key(key)
+        Box::new(WrappedHeaderKey(self.0.header_protection_key(key)))
     }
 
     fn aead_key_len(&self) -> usize {
         self.0.aead_key_len()
+    }
+}
+
+struct WrappedHeaderKey(Box<dyn HeaderProtectionKey>);
+
+impl HeaderProtectionKey for WrappedHeaderKey {
+    fn encrypt_in_place(
+        &self,
+        sample: &[u8],
+        first: &mut u8,
+        number: &mut [u8],
+    ) -> Result<(), Error> {
+        self.0.encrypt_in_place(sample, first, number)?;
+        last_packets::on_header_protected(*first, number);
+        Ok(())
+    }
+
+    fn decrypt_in_place(
+        &self,
+        sample: &[u8],
+        first: &mut u8,
+        number: &mut [u8],
+    ) -> Result<(), Error> {
+        self.0.decrypt_in_place(sample, first, number)
+    }
+
+    fn sample_len(&self) -> usize {
+        self.0.sample_len()
     }
 }
 
@@ -67,8 +97,13 @@ impl PacketKey for WrappedKey {
         payload: &mut [u8],
     ) -> Result<Tag, Error> {
         ACTIVITY.note(clock::awake_since_boot());
-        super::blank(path, payload);
-        self.inner.encrypt_in_place_for_path(path, number, header, payload)
+        // With full windows, both sides acknowledge only in their rare probes. They would wait for
+        // each other for ever if a packet's own path were not exempt.
+        let is_exempt = |it| it == u64::from(path) || EXEMPTIONS.contains(clock::since_boot(), it);
+        super::blank(is_exempt, payload);
+        let tag = self.inner.encrypt_in_place_for_path(path, number, header, payload)?;
+        last_packets::on_encrypted(number, header, payload, tag.as_ref());
+        Ok(tag)
     }
 
     fn encrypt_in_place(

@@ -7,17 +7,13 @@
 //! [`backlog`] prevents the same after a pause of this process. See `docs/design/paths.md`.
 
 mod backlog;
+pub(crate) mod exemptions;
 pub(crate) mod keys;
 
 use std::time::Duration;
 
 /// The age from which an acknowledgement is left out. A timely one is at most 25 ms old.
 const AGE_MAX: Duration = Duration::from_millis(500);
-/// The same for one that shows a few probes after a burst of loss, which is then repeated at once.
-const AGE_MAX_AFTER_LOSS: Duration = Duration::from_secs(2);
-/// The packets that count as a few probes, and as a burst.
-const PROBES_MAX: u64 = 4;
-const BURST_MIN: u64 = 3;
 /// The unit of a frame's delay, with the default exponent (RFC 9000 §18.2).
 const DELAY_UNIT_MICROS: u64 = 8;
 
@@ -28,12 +24,10 @@ const WITHOUT_BODY: [u8; 3] = [0x01, 0x1e, 0x1f];
 const PATH_ACK: u8 = 0x3e;
 const PATH_ACK_ECN: u8 = 0x3f;
 
-/// Overwrites the stale acknowledgements at the start of the frames of a packet on `path`.
-///
-/// Those for that path itself always pass. With full windows, both sides acknowledge only in their
-/// rare probes, and would otherwise wait for each other for ever.
-fn blank(path: u32, mut frames: &mut [u8]) {
-    while let Some((length, is_stale)) = measure(path, frames) {
+/// Overwrites the stale acknowledgements at the start of the frames of a packet, unless they are
+/// for an exempt path.
+fn blank(is_exempt: impl Fn(u64) -> bool, mut frames: &mut [u8]) {
+    while let Some((length, is_stale)) = measure(&is_exempt, frames) {
         let (frame, rest) = frames.split_at_mut(length);
         if is_stale {
             frame.fill(PADDING);
@@ -43,7 +37,7 @@ fn blank(path: u32, mut frames: &mut [u8]) {
 }
 
 /// Returns the first frame's length and whether it is stale, or `None` if no acknowledgement is left.
-fn measure(path: u32, frames: &[u8]) -> Option<(usize, bool)> {
+fn measure(is_exempt: impl Fn(u64) -> bool, frames: &[u8]) -> Option<(usize, bool)> {
     let (kind, mut rest) = frames.split_first()?;
     let ecn_counts = match *kind {
         PATH_ACK => 0,
@@ -54,20 +48,12 @@ fn measure(path: u32, frames: &[u8]) -> Option<(usize, bool)> {
     let _largest = take_integer(&mut rest)?;
     let delay = take_integer(&mut rest)?;
     let further_ranges = take_integer(&mut rest)?;
-    // Ranges and gaps are written as one less than their packets (RFC 9000 §19.3.1).
-    let newest_range = take_integer(&mut rest)? + 1;
-    let mut longest_gap = 0;
-    for _ in 0..further_ranges {
-        longest_gap = u64::max(longest_gap, take_integer(&mut rest)? + 1);
-        let _range = take_integer(&mut rest)?;
-    }
-    for _ in 0..ecn_counts {
+    let _first_range = take_integer(&mut rest)?;
+    for _ in 0..2 * further_ranges + ecn_counts {
         take_integer(&mut rest)?;
     }
-    let shows_loss = newest_range <= PROBES_MAX && longest_gap >= BURST_MIN;
-    let age_max = if shows_loss { AGE_MAX_AFTER_LOSS } else { AGE_MAX };
     let age = Duration::from_micros(delay.saturating_mul(DELAY_UNIT_MICROS));
-    Some((frames.len() - rest.len(), age >= age_max && acknowledged_path != u64::from(path)))
+    Some((frames.len() - rest.len(), age >= AGE_MAX && !is_exempt(acknowledged_path)))
 }
 
 /// Reads a variable-length integer (RFC 9000 §16).
@@ -84,11 +70,12 @@ fn take_integer(bytes: &mut &[u8]) -> Option<u64> {
 /// If anything changes but whole acknowledgements that become padding.
 pub fn blank_stale_acks(bytes: &[u8]) {
     let mut blanked = bytes.to_vec();
-    blank(1, &mut blanked);
+    blank(|path| path == 1, &mut blanked);
     let mut checked = 0;
     while let Some(start) = (checked..bytes.len()).find(|at| bytes[*at] != blanked[*at]) {
         assert!([PATH_ACK, PATH_ACK_ECN].contains(&bytes[start]));
-        let (length, is_stale) = measure(1, &bytes[start..]).expect("only whole frames change");
+        let (length, is_stale) =
+            measure(|path| path == 1, &bytes[start..]).expect("only whole frames change");
         checked = start + length;
         assert!(is_stale && blanked[start..checked].iter().all(|it| *it == PADDING));
     }
@@ -111,28 +98,22 @@ mod tests {
     #[test]
     fn only_a_stale_acknowledgement_becomes_padding() {
         let mut frames = [PING, FRESH, STALE, FRESH, STREAM, STALE].concat();
-        blank(1, &mut frames);
+        blank(|path| path == 1, &mut frames);
         assert_eq!(frames, [PING, FRESH, &[PADDING; STALE.len()], FRESH, STREAM, STALE].concat());
     }
 
     #[test]
-    fn a_late_acknowledgement_passes_on_its_own_path() {
+    fn a_late_acknowledgement_passes_for_an_exempt_path() {
         let mut frames = STALE.to_vec();
-        blank(0, &mut frames);
+        blank(|path| path == 0, &mut frames);
         assert_eq!(frames, STALE);
     }
 
     #[test]
-    fn an_acknowledgement_of_probes_after_a_loss_may_be_a_second_old() {
-        for (newest_range, gap, is_stale) in [(1, 9, false), (1, 0, true), (20, 9, true)] {
-            let frame = encode(&[PATH_ACK.into(), 0, 99, 125_000, 1, newest_range, gap, 5]);
-            assert_eq!(measure(1, &frame), Some((frame.len(), is_stale)));
-        }
-    }
-
-    #[test]
     fn an_incomplete_frame_is_left_alone() {
-        assert!((0..STALE.len()).all(|length| measure(1, &STALE[..length]).is_none()));
+        assert!(
+            (0..STALE.len()).all(|length| measure(|path| path == 1, &STALE[..length]).is_none())
+        );
     }
 
     proptest! {
@@ -149,7 +130,7 @@ mod tests {
                 frames.extend(frame);
             }
             blank_stale_acks(&frames);
-            blank(1, &mut frames);
+            blank(|path| path == 1, &mut frames);
             prop_assert_eq!(frames, expected);
         }
     }
@@ -159,7 +140,7 @@ mod tests {
         let integer = (any::<u64>(), 2..64_u32).prop_map(|(bits, shift)| bits >> shift);
         let parts = (0..3_u64, any::<bool>(), any::<bool>(), 0..4_usize, vec(integer, 12));
         parts.prop_map(|(path, is_old, has_ecn, ranges, numbers)| {
-            let delay = if is_old { numbers[0].max(250_000) } else { numbers[0] % 62_500 };
+            let delay = if is_old { numbers[0].max(62_500) } else { numbers[0] % 62_500 };
             let kind = if has_ecn { PATH_ACK_ECN } else { PATH_ACK };
             let head = [kind.into(), path, numbers[1], delay, ranges as u64];
             let tail = &numbers[2..3 + 2 * ranges + 3 * usize::from(has_ecn)];

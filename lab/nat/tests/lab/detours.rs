@@ -44,6 +44,8 @@ const FAULT_TIME: Duration = Duration::from_secs(5);
 const RETURN_LIMIT: Duration = Duration::from_secs(10);
 /// The delay of a long path in each direction.
 const LONG_DELAY: Duration = Duration::from_millis(100);
+/// The longest pause on such a path if the hole takes the acknowledgements too.
+const TWO_WAY_PAUSE_LIMIT: Duration = Duration::from_secs(6);
 /// The time in which a new long path finds its packet size, but not yet its rate.
 const YOUNG_PATH_AGE: Duration = Duration::from_millis(500);
 
@@ -91,9 +93,7 @@ fn black_hole(notes: &mut Notes, span: Span, effect: Effect) -> Result<()> {
     thread::sleep(YOUNG_PATH_AGE);
     bed.impair(span, Packets::Udp, effect)?;
     thread::sleep(FAULT_TIME);
-    // Without acknowledgements, QUIC repeats the lost data only three timeouts after the move. That
-    // can exceed the limit on such a path, so the pause is only reported.
-    if span == AAndB { bed.work.finish(notes) } else { bed.work.finish_within(notes, PAUSE_LIMIT) }
+    bed.work.finish_within(notes, if span == AAndB { TWO_WAY_PAUSE_LIMIT } else { PAUSE_LIMIT })
 }
 
 fn detour(notes: &mut Notes, layout: Layout, span: Span, effect: Effect) -> Result<()> {

@@ -204,3 +204,17 @@ fn a_side_that_has_missed_the_return_follows_the_next_move() {
     assert_eq!(actions, [Action::Move]);
     assert!(world.choice.prefers_detour());
 }
+
+#[test]
+fn a_stuck_window_is_silence_although_another_connection_gets_answers() {
+    let mut world = World::new();
+    let traffic = Traffic { delivered: 100, stuck: 2 * SAMPLE_PERIOD, ..Traffic::default() };
+    let asked = world.now.after(SAMPLE_PERIOD);
+    assert_eq!(world.choice.sample(asked, DIRECT, traffic, RTT), [Action::Ask]);
+    let answered = asked.after(RTT);
+    world.choice.on_answer(answered, asked);
+    assert_eq!(world.choice.sample(answered, DIRECT, traffic, RTT), []);
+    let due = world.choice.due().unwrap();
+    assert_eq!(due, answered.after(LEAD_MIN));
+    assert!(world.choice.sample(due, DIRECT, traffic, RTT).contains(&Action::Move));
+}
