@@ -140,6 +140,8 @@ fn check(parser: &mut clap::Command, line: &str, is_hint: bool) -> Result<(), St
 fn commands(text: &str) -> Vec<String> {
     let parts = text.split('{').map(|part| part.split_once('}').map_or(part, |(_, rest)| rest));
     let text = parts.collect::<Vec<_>>().join("X");
+    // The shell makes one word of a file's contents.
+    let text = text.replace("'$(cat X)'", "X");
     let starts = text.match_indices("homing ").map(|(at, _)| at);
     let starts = starts.filter(|at| *at == 0 || text[..*at].ends_with([' ', '(', '`', '\n']));
     let command = |at: usize| {
