@@ -177,11 +177,15 @@ impl Admin<'_> {
     /// Lists the relays that have answered, or else those that are new to the fleet.
     async fn recipients(&self, ledger: &Ledger) -> Vec<Desk> {
         let Hearing { mut desks, silences, .. } = self.ask_relays(ledger).await;
+        let Ok(key) = self.keyring.key(ledger.name()) else { return desks };
+        // Once a relay has a rotation, it refuses the key with which it was first asked.
+        for desk in &mut desks {
+            desk.key = key.clone();
+        }
         // A relay that has lost its store could not tell what a rotation would undo.
-        let is_harmless = !ledger.notices().any(Notice::retires_key);
-        let Some(key) = self.keyring.key(ledger.name()).ok().filter(|_| is_harmless) else {
+        if ledger.notices().any(Notice::retires_key) {
             return desks;
-        };
+        }
         let new = silences.into_iter().filter(|(_, silence)| *silence == Silence::UnknownFleet);
         desks.extend(new.map(|(relay, _)| Desk::empty(relay, ledger, key.clone())));
         desks

@@ -42,7 +42,8 @@ pub(crate) struct Desk {
     pub spread: (u32, u32),
     /// How far this machine's clock is behind the relay's, if that is more than nodes tolerate.
     pub lag: Duration,
-    key: IdentityKey,
+    /// The key that signs the requests.
+    pub key: IdentityKey,
 }
 
 /// What the relays have told one command, by fleet.

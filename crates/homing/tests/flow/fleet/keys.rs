@@ -2,7 +2,9 @@
 
 use serde_json::json;
 
-use super::{invite, member, ping, set_policy, text, until_state, write};
+use super::{
+    Fleet, invite, member, ping, said, set_policy, text, until_members, until_state, write,
+};
 use crate::support::{Home, finished, relay};
 
 /// Carries everything that `from` knows about the fleet to `to`.
@@ -112,4 +114,13 @@ fn no_key_is_written_to_a_file_named_dash() {
         assert!(output.code != 0 && output.stderr.contains("name a file"), "{output:?}");
         assert!(!work.path("-").exists());
     }
+}
+
+#[test]
+fn a_rotation_is_reported_with_the_relay_that_has_it_from_the_daemon() {
+    let Fleet { admin, .. } = &Fleet::new();
+    let _worker = member("worker", &invite(admin, &[]));
+    until_members(admin, 2);
+    let report = said(admin, &["fleet", "rotate", "--yes"]);
+    assert!(report.contains("Received by relay 127.0.0.1"), "{report}");
 }
