@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use homing_api::fleet_upkeep::{FleetHistory, SignedChange};
-use homing_api::fleets::{FleetChange, SetPolicy};
 use homing_api::{ApiError, Code, HOMING, Stamp, words};
 use homing_base::fleet::limits::NOTICE_BYTES_MAX;
 use homing_base::fleet::{Body, Invitation, Ledger, NamePattern, Notice, RelayEntry, short_key};
@@ -94,18 +93,6 @@ impl Admin<'_> {
             .hint(format!("{HOMING} fleet log {fleet}"))
         })
     }
-
-    /// Signs an earlier policy as the next version, if its tests still hold.
-    #[boxed]
-    pub async fn revert_policy(
-        &self,
-        fleet: Option<&str>,
-        version: Option<u32>,
-    ) -> Result<(u32, FleetChange), ApiError> {
-        let (version, policy) = self.earlier_policy(fleet, version).await?;
-        let request = SetPolicy { fleet: fleet.map(str::to_owned), policy };
-        Ok((version, self.set_policy(&request).await?))
-    }
 }
 
 impl Keyring {
@@ -157,7 +144,7 @@ pub(crate) fn signer(ledger: &Ledger, key: PublicKey) -> String {
     }
 }
 
-fn delegate_name(ledger: &Ledger, wanted: PublicKey) -> Option<Name> {
+pub(crate) fn delegate_name(ledger: &Ledger, wanted: PublicKey) -> Option<Name> {
     ledger.authority().find_map(|notice| match notice.body() {
         Body::Delegation { key, name }
         | Body::Confirmer { key, name, .. }

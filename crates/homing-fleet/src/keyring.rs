@@ -129,6 +129,13 @@ impl Keyring {
         self.public_key(ledger).is_some_and(|key| ledger.accepts_signer(key))
     }
 
+    /// Returns the name of the delegate whose key is stored for a fleet, or `None` for any other key.
+    #[must_use]
+    pub fn delegate_name(&self, fleet: &Name) -> Option<Name> {
+        let ledger = self.ledger(fleet).ok()??;
+        crate::history::delegate_name(&ledger, self.public_key(&ledger)?)
+    }
+
     /// Returns the public half of the key that is stored under the fleet's name.
     pub(crate) fn public_key(&self, ledger: &Ledger) -> Option<PublicKey> {
         self.key(ledger.name()).ok().map(|key| key.public())

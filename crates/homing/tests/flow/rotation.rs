@@ -410,3 +410,21 @@ mod timed {
         }
     }
 }
+
+#[test]
+fn a_theft_has_one_remedy_for_a_fleet_key_and_another_for_a_delegate() {
+    let (mut agent, vault) = protected();
+    agent.start(&["--listen", "127.0.0.1:0"]);
+    agent.json(&["fleet", "create", "own"]);
+    let owner = Home::new();
+    let file = owner.path("ci.json").display().to_string();
+    owner.json(&["fleet", "create", "other", "--no-join"]);
+    owner.json(&["fleet", "delegate", "ci", "--to", &file]);
+    agent.json(&["fleet", "import", &file]);
+    agent.kill();
+
+    let exposed = agent.json(&vault.key(&["issue", "--stolen"]))["exposed"].to_string();
+    assert!(exposed.contains("fleet rotate own"), "{exposed}");
+    assert!(exposed.contains("fleet revoke ci --fleet other"), "{exposed}");
+    assert!(!exposed.contains("fleet rotate other"), "{exposed}");
+}

@@ -28,7 +28,10 @@ async fn assign(context: &Context<'_>, request: &AssignMember, what: &str) -> Ou
     let change = context.admin.assign(request).await?;
     report(context, &change, what);
     if change.changed && request.name.is_some() {
-        context.advise("Its old name no longer leads to it, so give its callers the new one.");
+        context.advise(
+            "Its old name no longer counts in the fleet, so give its callers the new one.\n\
+             The agent's own name, which it has from --hostname, stays the same.",
+        );
     }
     context.advise("This holds until the member joins with a newer token.");
     Ok(OK)

@@ -1,9 +1,8 @@
-//! `homing fleet log`, and the commands that use an earlier policy.
+//! `homing fleet log`, and the text of an earlier policy.
 
 use serde_json::json;
 
 use super::Context;
-use super::report::report;
 use crate::commands::{OK, Outcome};
 use crate::render::Table;
 
@@ -26,11 +25,5 @@ pub(super) async fn show_policy(context: &Context<'_>, version: u32) -> Outcome 
     let value =
         json!({"schema": "homing.fleet_earlier_policy/v1", "version": version, "text": text});
     context.session.out.value(&value, text.trim_end());
-    Ok(OK)
-}
-
-pub(super) async fn revert_policy(context: &Context<'_>, version: Option<u32>) -> Outcome {
-    let (version, change) = context.admin.revert_policy(context.fleet.as_deref(), version).await?;
-    report(context, &change, &format!("the rules of policy {version} apply"));
     Ok(OK)
 }

@@ -25,7 +25,7 @@ pub(super) async fn run(context: &Context<'_>, command: PolicyCommand) -> Outcom
         PolicyCommand::Show { at: Some(version), .. } => {
             history::show_policy(context, version).await
         }
-        PolicyCommand::Revert { number } => history::revert_policy(context, number).await,
+        PolicyCommand::Revert { number } => revert(context, number).await,
         PolicyCommand::Show { overridden: false, .. } => show(context).await,
         PolicyCommand::Show { overridden: true, .. } => show_overridden(context).await,
         PolicyCommand::Edit(_) => edit(context).await,
@@ -75,7 +75,7 @@ pub(super) async fn warn_of_conflict(context: &Context<'_>, fleet: Option<&str>)
     Ok(OK)
 }
 
-/// The result of `policy set`.
+/// The result of signing a policy.
 #[derive(Serialize)]
 struct PolicyChange<'a> {
     #[serde(flatten)]
@@ -85,7 +85,17 @@ struct PolicyChange<'a> {
 }
 
 async fn set(context: &Context<'_>, file: &Path) -> Outcome {
-    let request = SetPolicy { fleet: context.fleet.clone(), policy: read(file)? };
+    sign(context, read(file)?, None).await
+}
+
+/// An earlier policy is reviewed like a new one, because members have changed since it was written.
+async fn revert(context: &Context<'_>, version: Option<u32>) -> Outcome {
+    let (version, text) = context.admin.earlier_policy(context.fleet.as_deref(), version).await?;
+    sign(context, text, Some(version)).await
+}
+
+async fn sign(context: &Context<'_>, text: String, earlier_version: Option<u32>) -> Outcome {
+    let request = SetPolicy { fleet: context.fleet.clone(), policy: text };
     let ledger = context.admin.ledger(context.fleet.as_deref()).await?;
     let (policy, mut review) =
         context.admin.review_policy(Some(&ledger), &request.policy, true).await?;
@@ -95,7 +105,11 @@ async fn set(context: &Context<'_>, file: &Path) -> Outcome {
         context.session.out.value(&PolicyChange { change: &change, review: &review }, "");
         return Ok(OK);
     }
-    report(context, &change, &format!("the policy has {}", summary(&policy, &review)));
+    let what = match earlier_version {
+        Some(version) => format!("the rules of policy {version} apply"),
+        None => format!("the policy has {}", summary(&policy, &review)),
+    };
+    report(context, &change, &what);
     for remark in remarks(&review) {
         context.advise(&remark);
     }

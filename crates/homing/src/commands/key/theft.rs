@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use homing_api::HOMING;
-use homing_base::IdentityKey;
 use homing_base::fleet::{Membership, Notice, short_key};
+use homing_base::{IdentityKey, Name};
 use homing_core::fleets::stored_memberships;
 use homing_core::io::Stored;
+use homing_node::fleet::Keyring;
 use homing_node::store;
 use serde::Serialize;
 
@@ -147,14 +148,15 @@ fn secrets(session: &Session) -> Vec<Exposure> {
     let mut add = |kind, what: String, remedy: &str| {
         list.push(Exposure::new(kind, format!("if the host was read: {what}"), remedy))
     };
-    for entry in std::fs::read_dir(dir.join("fleets")).into_iter().flatten().flatten() {
-        if entry.path().join("key.json").exists() {
-            let fleet = entry.file_name().display().to_string();
-            let remedy = format!(
-                "{HOMING} fleet rotate {fleet}; for a delegate key, with the fleet key: homing fleet revoke DELEGATE"
-            );
-            add("fleet_key", format!("the signing key of fleet {fleet}"), &remedy);
-        }
+    let keyring = Keyring::of(&session.home);
+    let entries = std::fs::read_dir(dir.join("fleets")).into_iter().flatten().flatten();
+    let fleets = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<Name>().ok());
+    for fleet in fleets.filter(|fleet| keyring.key_file(fleet).exists()) {
+        let remedy = match keyring.delegate_name(&fleet) {
+            Some(name) => format!("with the fleet key: homing fleet revoke {name} --fleet {fleet}"),
+            None => format!("{HOMING} fleet rotate {fleet}"),
+        };
+        add("fleet_key", format!("the signing key of fleet {fleet}"), &remedy);
     }
     for (file, remedy) in FILES.iter().filter(|(file, _)| dir.join(file).exists()) {
         add("secret", format!("the secrets that {file} holds or names"), remedy);

@@ -1,5 +1,6 @@
 //! Names that change or are taken: what the policy, the log and the commands make of them.
 
+use homing_testing::until;
 use serde_json::json;
 
 use super::upkeep::{join, names, until_own};
@@ -62,4 +63,33 @@ fn a_join_does_not_report_a_name_that_another_member_holds() {
         // The rule has never applied to it, so it does not stand in the way.
         admin.json(&["fleet", "rename", &home.node_id(), &format!("helper-{number}")]);
     }
+}
+
+#[test]
+fn an_earlier_policy_is_reviewed_against_the_present_names() {
+    let Fleet { admin, .. } = &Fleet::new();
+    let _worker = join(Home::new(), "worker", &invite(admin, &[]));
+    set_policy(admin, &policy("deny", "'worker'", "'*'"));
+    set_policy(admin, &policy("deny", "['worker', 'builder']", "'*'"));
+    admin.json(&["fleet", "rename", "worker", "builder"]);
+    until("the new name is listed", || (names(admin) == ["builder", "laptop"]).then_some(()));
+
+    let reverted = admin.json(&["fleet", "policy", "revert"]);
+    let warnings = reverted["warnings"].to_string();
+    assert!(warnings.contains("worker, which matches no known member"), "{reverted}");
+}
+
+#[test]
+fn a_member_that_takes_a_freed_name_outranks_the_agent_that_still_calls_itself_so() {
+    let Fleet { admin, .. } = &Fleet::new();
+    let token = invite(admin, &[]);
+    let first = join(Home::new(), "worker", &token);
+    admin.json(&["fleet", "rename", "worker", "builder"]);
+    until_own(&first, "name", &json!("builder"));
+    admin.until_error(&["resolve", "worker.research"], "not_found");
+    admin.until_ok(&["ping", "worker", "-c", "1"]);
+
+    let second = join(Home::new(), "worker", &token);
+    let id = second.node_id();
+    admin.until_json(&["resolve", "worker"], |found| found["node_id"] == id);
 }
