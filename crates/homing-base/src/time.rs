@@ -29,6 +29,12 @@ impl Mono {
         Mono(self.0.saturating_add(micros(duration)))
     }
 
+    /// Subtracts a duration, stopping at zero.
+    #[must_use]
+    pub fn before(self, duration: Duration) -> Mono {
+        Mono(self.0.saturating_sub(micros(duration)))
+    }
+
     /// Returns the time elapsed since `earlier`, or zero if it is in the future.
     #[must_use]
     pub fn since(self, earlier: Mono) -> Duration {

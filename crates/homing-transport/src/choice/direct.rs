@@ -131,7 +131,8 @@ impl Choice {
             self.enter(now, route);
         }
         self.stay.take_if(|stay| now >= stay.until);
-        // A stuck window is reason to ask through the relay, but not to leave that unasked.
+        // A stuck window is weak evidence. It counts only on a direct path, which is not left until
+        // the peer has answered through the relay.
         let stuck = if matches!(route, Route::Direct(_)) { traffic.stuck } else { Duration::ZERO };
         let fault = self.gauge.sample(now, Traffic { stuck, ..traffic }, rtt);
         match route {

@@ -53,13 +53,12 @@ impl Gauge {
             self.silent_since = None;
         }
         if is_unanswered {
-            let first_packet = Mono(now.0.saturating_sub(traffic.unanswered.as_micros() as u64));
+            let first_packet = now.before(traffic.unanswered);
             self.silent_since.get_or_insert(first_packet.max(self.answered));
         }
         // The small packets of another connection may still be acknowledged.
         if traffic.stuck > rtt {
-            let since = Mono(now.0.saturating_sub(traffic.stuck.as_micros() as u64));
-            self.silent_since.get_or_insert(since);
+            self.silent_since.get_or_insert(now.before(traffic.stuck));
         }
         self.measure(now, traffic, rtt);
         self.sampled = now;

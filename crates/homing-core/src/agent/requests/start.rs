@@ -251,7 +251,7 @@ fn peer_of(command: &Command) -> &PeerRef {
 
 /// Returns when a command with this deadline was given.
 fn start_of(command: &Command, ends: Mono) -> Mono {
-    Mono(ends.0.saturating_sub(Mono(0).after(timeout_of(command)).0))
+    ends.before(timeout_of(command))
 }
 
 fn timeout_of(command: &Command) -> Duration {
