@@ -124,7 +124,7 @@ fn resolved(found: &ReferenceResolution) -> String {
         by.push(format!("{} of {} replicas agree", found.agreed, found.replicas));
     }
     if !peers.is_empty() {
-        by.push(format!("confirmed by {}", peers.join(", ")));
+        by.push(format!("held by {}", peers.join(", ")));
     }
     by.push(words::millis(found.elapsed_ms));
     fields(&[
