@@ -30,7 +30,10 @@ pub(crate) fn of_ledger(ledger: &Ledger, keyring: &Keyring) -> api::Fleet {
 /// Converts the core's view of a fleet to its API form.
 pub fn fleet(view: &FleetView, keyring: &Keyring, members: usize) -> api::Fleet {
     let state = match &view.validity {
-        None | Some(Err(FleetError::Left | FleetError::UsedUp { .. })) => "not_member",
+        None
+        | Some(Err(FleetError::Left | FleetError::UsedUp { .. } | FleetError::Closed { .. })) => {
+            "not_member"
+        }
         Some(Ok(())) if lost_name(view).is_some() => "replaced",
         Some(Ok(())) => "member",
         Some(Err(FleetError::Uncounted | FleetError::Reassigned { .. })) => "joining",

@@ -139,7 +139,7 @@ items! {
         "peers may be unreachable across NATs; run `homing relay serve` on a public host and pass its URL to --relay, \
          or try Homing out with --relay public";
     "fleet_membership_ended" Warning after 0, None,
-        "this agent is no longer a member of its fleet",
+        "this agent is not a member of its fleet",
         "unless it was removed, a new token works too: " HOMING " fleet join TOKEN; \
          or forget the fleet: " HOMING " fleet leave";
     "fleet_invitation_expiring" Warning after 0, None,

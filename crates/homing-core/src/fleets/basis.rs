@@ -12,7 +12,7 @@
 
 use std::time::Duration;
 
-use homing_base::fleet::{Invitation, Ledger, Membership, Notice, Token};
+use homing_base::fleet::{FleetError, Invitation, Ledger, Membership, Notice, Token};
 use homing_base::{NodeId, Wall};
 
 use super::limits::HANDBACK;
@@ -45,13 +45,18 @@ pub(super) fn choose<'a>(
         versions.chain(sources.confirmation).chain(sources.token.map(|it| offer(ledger, it)));
     let admitting = candidates.filter(|notice| {
         notice.invitation().is_some_and(|invitation| invitation.expires > now)
-            && ledger.check_standing(me, notice).is_ok()
-            && ledger.check_terms(me, notice).is_ok()
+            && check(ledger, me, notice).is_ok()
     });
     let has_confirmation = admitting.clone().any(is_confirmation);
     let staying =
         admitting.filter(|it| !has_confirmation || handback(it).is_none_or(|at| now < at));
     staying.max_by_key(|notice| rank(notice))
+}
+
+/// Checks that the fleet lets `me` use an invitation or a confirmation, whatever the time.
+pub(super) fn check(ledger: &Ledger, me: NodeId, notice: &Notice) -> Result<(), FleetError> {
+    ledger.check_standing(me, notice)?;
+    ledger.check_terms(me, notice)
 }
 
 /// Returns what a token offers: its confirmation, or the latest version of its invitation.

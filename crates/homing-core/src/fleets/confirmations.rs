@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use homing_base::fleet::{FleetId, Ledger, Membership, Notice};
+use homing_base::fleet::{FleetError, FleetId, Ledger, Membership, Notice};
 use homing_base::limits::CLOCK_SKEW_MAX;
 use homing_base::{Name, NodeId, Now, PublicKey, Wall};
 use minicbor::bytes::ByteVec;
@@ -97,12 +97,16 @@ impl Fleets {
         }
         let directory = &self.fleets[&id].directory;
         let Some(current) = directory.member(node).map(|member| &member.membership) else { return };
+        // A removed member may come with a new key. It needs its confirmation after a readmission.
+        let standing = directory.ledger.check_standing(node, current.notice());
+        let is_refused =
+            matches!(standing, Err(FleetError::Removed { .. })) && !current.is_confirmed();
         let is_awaited = |notice: &&Notice| {
             let is_same = notice.invitation().is_some_and(|it| it.key == current.invitation().key);
             let is_earlier = notice.issued() < current.notice().issued();
             let is_lost = !previous.left && self.hears_departure_of(node);
             (is_same || is_lost || (is_earlier && !previous.left))
-                && directory.awaits(now.wall, notice).is_some()
+                && (is_refused || directory.awaits(now.wall, notice).is_some())
         };
         let best = previous.confirmations().filter(is_awaited).max_by_key(|it| basis::rank(it));
         if let Some(notice) = best.cloned() {

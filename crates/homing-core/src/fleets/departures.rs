@@ -32,7 +32,10 @@ impl Fleets {
             peer.follows.remove(&id);
         }
         let Some(member) = self.fleets[&id].directory.member(from) else { return };
-        let proof = proof.filter(|proof| proves(&member.membership, proof));
+        // An agent that undoes a refused join does not give up the membership that it had before.
+        if proof.as_ref().is_some_and(|proof| !proves(&member.membership, proof)) {
+            return;
+        }
         self.mark_left(now, id, from, proof);
         self.report(from);
     }

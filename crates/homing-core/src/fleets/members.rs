@@ -156,7 +156,11 @@ impl Fleets {
                     let can_return = is_valid || directory.ledger.can_return(now.wall, it);
                     (it.generation(), is_valid, can_return, !is_provisional(it), it.from)
                 };
-                known != membership && rank(membership) > rank(known)
+                // A join that is refused must not replace what a readmission gives back.
+                let is_refused = matches!(validity, Err(FleetError::Removed { .. }))
+                    && !membership.is_confirmed()
+                    && membership.generation() == known.generation();
+                known != membership && !is_refused && rank(membership) > rank(known)
             }
             None => {
                 let contested = directory.holder_for(now.wall, membership).is_some();

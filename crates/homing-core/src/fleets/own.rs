@@ -210,11 +210,16 @@ impl Fleets {
         let is_earlier_key = membership.generation() < self.key.generation();
         let fleet = self.fleets.get(&id);
         let knows_its_past = fleet.is_some_and(|fleet| !fleet.may_have_lost_store);
+        let is_needed_by = |held: &Membership| {
+            membership.is_confirmed()
+                && self.ledger(id).is_some_and(|it| lacks_confirmation(it, held))
+        };
         match fleet.and_then(|fleet| self.latest(fleet)) {
             Some(held) if held == membership => {}
             // It has given that one up, for example by leaving and taking an older token.
             Some(held)
                 if knows_its_past
+                    && !is_needed_by(held)
                     && !is_provisional(held)
                     && held.from > membership.from
                     && !improves_on(membership, held) => {}
@@ -235,6 +240,19 @@ impl Fleets {
             }
             None if is_earlier_key => self.take_over_returned(now, membership),
             None => {}
+        }
+    }
+
+    /// Asks for the fleet's copy of this agent's membership again, if new notices have readmitted it
+    /// or show that its token is not enough. It had no use for that copy before.
+    pub(super) fn review_standing(&mut self, id: FleetId, before: &Ledger) {
+        let fleet = &self.fleets[&id];
+        let Some(held) = self.latest(fleet) else { return };
+        let ledger = &fleet.directory.ledger;
+        let is_readmitted = before.removal(self.me).is_some() && ledger.removal(self.me).is_none();
+        if is_readmitted || (lacks_confirmation(ledger, held) && !lacks_confirmation(before, held))
+        {
+            self.broadcast_hello();
         }
     }
 
@@ -364,6 +382,12 @@ impl Fleets {
 
 fn invitation_of(notice: &Notice) -> &Invitation {
     notice.invitation().expect("memberships, tokens and confirmations have an invitation")
+}
+
+/// Returns whether a membership is refused for a reason that the member's confirmation would lift.
+fn lacks_confirmation(ledger: &Ledger, held: &Membership) -> bool {
+    let standing = basis::check(ledger, held.node_id(), held.notice());
+    matches!(standing, Err(FleetError::Closed { .. } | FleetError::Reassigned { .. }))
 }
 
 /// Returns whether a membership has a later confirmation of the invitation that `held` uses.

@@ -458,6 +458,7 @@ impl Fleets {
         }
         if self.fleets[&id].involves(self.me) {
             self.renew(now, id);
+            self.review_standing(id, &before);
         }
         let opens_window = |notice: &Notice| match notice.body() {
             Body::Invitation(_) => notice.signed() > notice.issued(),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use homing_base::fleet::{FleetId, Ledger, Token};
 use homing_base::{IdentityKey, Mono, Name, NodeId, Now, Wall, cbor};
 use homing_core::fleets::wire::FleetMessage;
-use homing_core::fleets::{Fleets, FleetsOutput, PeerInfo};
+use homing_core::fleets::{Fleets, FleetsOutput, PeerInfo, is_provisional};
 use homing_core::io::FleetView;
 
 use crate::desk::server;
@@ -120,6 +120,15 @@ impl World {
         let now = self.now;
         let _ = self.fleets(host).join(now, token, None, false);
         self.settle();
+    }
+
+    /// Undoes a join with an expired token that the fleet has not taken up, as a daemon does.
+    pub(crate) fn undo_late_join(&mut self, host: u32) {
+        let Some(view) = self.view(host) else { return };
+        if view.synced > 0 && view.membership.as_ref().is_some_and(is_provisional) {
+            self.fleets(host).leave(view.ledger.id());
+            self.settle();
+        }
     }
 
     /// Lets time pass, and has every node do a round of its regular work.

@@ -162,6 +162,16 @@ impl Node {
                 }
             }
         };
+        if let Ok(held) = self.fleet(Some(&token.ledger().id().to_string())).await {
+            // The agent may have been readmitted while it was stopped.
+            let is_current = |f: &FleetView| match f.validity {
+                Some(Err(FleetError::Removed { .. } | FleetError::Reassigned { .. })) => {
+                    f.synced > 0
+                }
+                _ => true,
+            };
+            self.wait_for_fleet(held.ledger.id(), SYNC_TIMEOUT, &is_current).await?;
+        }
         startup::join(&self.shared.agent, self.home(), &token, ephemeral)
             .await
             .map(ControlFlow::Continue)

@@ -15,7 +15,9 @@ impl Ledger {
         self.check_terms(membership.node_id(), membership.notice())?;
         let expires = membership.invitation().expires;
         if expires <= now {
-            return Err(FleetError::InvitationExpired { at: expires });
+            // An extension that the member never used may have ended too.
+            let at = Some(self.expiry(membership)).filter(|at| *at <= now).unwrap_or(expires);
+            return Err(FleetError::InvitationExpired { at });
         }
         if membership.until <= now {
             return Err(FleetError::Expired { at: membership.until });

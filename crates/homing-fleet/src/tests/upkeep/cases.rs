@@ -1,5 +1,7 @@
 //! Short histories in which a host could be locked out, or a change lost.
 
+use homing_base::fleet::FleetError;
+
 use super::*;
 
 #[tokio::test]
@@ -175,4 +177,90 @@ async fn a_blind_rotation_keeps_the_second_removal_of_a_member() {
     world::with(|world| world.stop(RELAY));
     history.laptop().rotate(None).await.unwrap();
     history.audit().await;
+}
+
+#[tokio::test]
+async fn a_start_that_is_refused_during_a_removal_costs_a_readmitted_host_nothing() {
+    let mut failures = Vec::new();
+    for upkeep in ["rename", "retag", "close"] {
+        for (token, home) in [
+            ("own", "running"),
+            ("own", "same"),
+            ("own", "fresh"),
+            ("expired", "same"),
+            ("expired", "fresh"),
+            ("later", "fresh"),
+        ] {
+            if !returns_unchanged(upkeep, token, home).await {
+                failures.push((upkeep, token, home));
+            }
+        }
+    }
+    assert_eq!(failures, []);
+}
+
+/// Has a removed host try `token` on a fresh disk, and return in `home` after its readmission.
+async fn returns_unchanged(upkeep: &str, token: &str, home: &str) -> bool {
+    let mut history = History::begin(1).await;
+    let laptop = history.laptop();
+    laptop.trust_relays(None, None).await.unwrap();
+    history.audit().await;
+    let own = history.hosts[&1].clone();
+    if upkeep == "close" {
+        laptop.close(&CloseInvitation { fleet: None, invitation: own.to_string() }).await.unwrap();
+    } else {
+        let mut assignment = AssignMember::default();
+        assignment.member = id_of(1);
+        assignment.name = (upkeep == "rename").then(|| "other".to_owned());
+        assignment.tags = (upkeep == "retag").then(|| vec!["other".to_owned()]);
+        laptop.assign(&assignment).await.unwrap();
+    }
+    let terms = || {
+        let held = world::with(|world| world.view(1).filter(|_| world.is_member(1)))?.membership?;
+        Some((held.name.clone(), held.tags.clone()))
+    };
+    let before = terms().unwrap();
+    laptop.remove_all(None, &[id_of(1)]).await.unwrap();
+    if token != "own" {
+        let lifetime_s = (token == "expired").then_some(60);
+        let request = InviteRequest { lifetime_s, ..Default::default() };
+        history.hosts.insert(1, laptop.invite(&request).await.unwrap().token.parse().unwrap());
+    }
+    world::with(|world| world.wipe(1));
+    world::with(|world| world.pass(Duration::from_secs(120)));
+    history.boot(1);
+    assert_eq!(terms(), None);
+
+    // What the relay only has in memory does not count.
+    world::with(|world| world.start(RELAY, None));
+    match home {
+        "fresh" => world::with(|world| world.wipe(1)),
+        "same" => world::with(|world| world.stop(1)),
+        _ => {}
+    }
+    laptop.readmit(&ReadmitMember { fleet: None, member: id_of(1) }).await.unwrap();
+    if home != "running" {
+        history.hosts.insert(1, own);
+        history.boot(1);
+    }
+    terms() == Some(before)
+}
+
+#[tokio::test]
+async fn a_token_whose_extension_has_ended_is_refused_with_the_later_date() {
+    let history = History::begin(1).await;
+    let token = &history.hosts[&1];
+    let window_s = Some(500 * 86_400);
+    let request =
+        ExtendInvitation { invitation: token.to_string(), window_s, ..Default::default() };
+    history.laptop().extend(&request).await.unwrap();
+    world::with(|world| {
+        let at = world.now.wall.after(DAY * 500);
+        world.pass(DAY * 501);
+        world.start(2, Some((token, None)));
+        assert_eq!(
+            world.view(2).unwrap().validity,
+            Some(Err(FleetError::InvitationExpired { at }))
+        );
+    });
 }

@@ -134,6 +134,7 @@ impl History {
     fn boot(&self, host: u32) {
         let name = format!("host-{host}").parse().ok();
         world::with(|world| world.start(host, Some((&self.hosts[&host], name))));
+        world::with(|world| world.undo_late_join(host));
     }
 
     fn add_host(&mut self) {
@@ -178,9 +179,28 @@ impl History {
             }
             74..76 => self.restore(),
             76..80 => self.audit().await,
+            80 => self.suspend(host).await,
             _ => self.administer(host).await,
         }
         self.note_changes();
+    }
+
+    /// Removes a member, which moves and is refused, and readmits it. Its promises still hold.
+    async fn suspend(&mut self, host: u32) {
+        self.audit().await;
+        if !self.promises.members.contains_key(&host) {
+            return;
+        }
+        self.note(format!("host {host} is removed, moves and is readmitted"));
+        self.laptop().remove_all(None, &[id_of(host)]).await.unwrap();
+        world::with(|world| world.wipe(host));
+        self.boot(host);
+        self.check(!world::with(|world| world.is_member(host)), "a removed host is back");
+        self.laptop().readmit(&ReadmitMember { fleet: None, member: id_of(host) }).await.unwrap();
+        if world::with(|world| world.view(host)).is_none() {
+            self.boot(host);
+        }
+        self.audit().await;
     }
 
     /// Logs each host whose membership has changed, which explains a failure.

@@ -54,7 +54,8 @@ pub(super) async fn list(context: &Context<'_>) -> Outcome {
 
 /// Says how long this agent stays in a fleet, unless it is not a member.
 async fn own_duration(context: &Context<'_>, fleet: &Fleet) -> Option<String> {
-    let own = fleet.membership.as_ref().filter(|_| fleet.state != "removed")?;
+    let is_outside = matches!(fleet.state.as_str(), "removed" | "not_member");
+    let own = fleet.membership.as_ref().filter(|_| !is_outside)?;
     let mut confirmed = None;
     if let Some(client) = context.daemon.filter(|_| own.renewable_until.0 < NEVER) {
         let listed = client.full_fleet_members(Some(&fleet.id)).await.into_iter();

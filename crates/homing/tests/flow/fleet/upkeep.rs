@@ -407,3 +407,39 @@ fn a_compaction_adds_no_change_of_relays_to_the_log() {
     admin.json(&["fleet", "compact"]);
     assert!(!has_change());
 }
+
+#[test]
+fn a_renamed_host_that_moves_while_it_is_removed_boots_after_its_readmission() {
+    let Ward { admin, token, .. } = &Ward::new();
+    let mut host = join(Home::new(), "old", token);
+    let id = host.node_id();
+    admin.json(&["fleet", "rename", "old", "new"]);
+    until_own(&host, "name", &json!("new"));
+    for is_stopped in [false, true] {
+        admin.json(&["fleet", "remove", &id, "--yes"]);
+        host.json(&["down"]);
+        let next = Home::new();
+        std::fs::copy(host.path("identity.json"), next.path("identity.json")).unwrap();
+        host = next;
+        let up = [&["up", "--hostname", "old", "--join", token], &LOOPBACK[..]].concat();
+        host.until_error(&up, "not_a_member");
+        if is_stopped {
+            host.json(&["down"]);
+        }
+        admin.json(&["fleet", "readmit", &id]);
+        if !is_stopped {
+            until_state(&host, "member");
+        }
+        host.json(&up);
+        until_own(&host, "name", &json!("new"));
+    }
+}
+
+#[test]
+fn a_stranger_with_a_closed_token_is_not_shown_as_removed() {
+    let Ward { admin, token, .. } = &Ward::new();
+    admin.json(&["fleet", "close", token]);
+    let stranger = Home::new();
+    stranger.until_error(&[&["up", "--join", token], &LOOPBACK[..]].concat(), "invitation_invalid");
+    until_state(&stranger, "not_member");
+}

@@ -113,3 +113,28 @@ fn a_membership_reveals_a_missed_theft_without_its_record() {
     fleet.world.command(DB, Command::NetworkChanged).unwrap();
     assert_eq!(fleet.world.agent(DB).missed_epoch(), Some(epoch));
 }
+
+#[test]
+fn a_member_that_gets_a_new_key_and_disk_while_it_is_removed_returns_with_its_assigned_name() {
+    let (mut fleet, token, _) = Fleet::new(relayed);
+    let held = fleet.view(DB).membership.unwrap();
+    let name = "other".parse().ok();
+    let now = fleet.world.clock(ADMIN).wall;
+    let change =
+        fleet.ledger.assign(now, &fleet.signer, &held, held.notice(), name.as_ref(), None).unwrap();
+    fleet.ledger.insert(now, change.reassignment).unwrap();
+    fleet.command(DB, FleetCommand::Confirm(vec![change.confirmation])).unwrap();
+    fleet.world.run_for(secs(2));
+    fleet.publish(Body::Exclusion { members: vec![id(DB)] });
+
+    fleet.world.kill(DB);
+    fleet.world.disks.remove(&DB);
+    fleet.world.issue(DB, false);
+    fleet.add(DB, "postgres", &token);
+    assert!(matches!(fleet.validity(DB), Err(FleetError::Removed { .. })));
+    fleet.restart_relay();
+    fleet.world.run_for(secs(30));
+    fleet.publish(Body::Readmission { members: vec![id(DB)] });
+    fleet.world.run_for(secs(3));
+    assert_eq!(fleet.connect(WORKER, "other.research", "5432"), Ok(id(DB)));
+}
