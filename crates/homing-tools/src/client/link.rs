@@ -109,12 +109,17 @@ impl Link {
         };
         let code = facts["code"].as_str().and_then(Code::from_text).filter(is_remote);
         let name = self.name();
+        let explain = format!("{HOMING} explain self {} {}", self.peer, self.target.service);
         let hint = match code {
             Some(Code::StreamBroken) => return self.broken(&cut(why)),
             Some(Code::RateLimited) => "try again later".to_owned(),
             Some(Code::NotFound | Code::NoSuchService) => format!("{HOMING} mcp tools"),
-            None | Some(Code::PolicyDenied) => format!("{HOMING} mcp tools {name}"),
-            Some(_) => format!("{HOMING} explain self {} {}", self.peer, self.target.service),
+            // If the whole server is denied, asking it for its tools would fail too.
+            Some(Code::PolicyDenied) => {
+                format!("see what you may use: {HOMING} mcp tools; for the rule: {explain}")
+            }
+            Some(_) => explain,
+            None => format!("{HOMING} mcp tools {name}"),
         };
         let message = format!("the request to {name} failed");
         let mut error = ApiError::new(code.unwrap_or(Code::AgentFailed), message);

@@ -110,7 +110,9 @@ fn a_member_sees_and_finds_the_tools_that_it_may_call() {
     let rule = "[[rule]]\nfrom = '*'\nto = '*'\nservices = ['mcp']\ntools = ['add']";
     set_policy(admin, &format!("default = 'deny'\n{rule}"));
     until_tools(admin, &["one.research add"]);
-    assert_eq!(admin.failure(&["mcp", "call", "one", "erase"])["code"], "policy_denied");
+    let denied = admin.failure(&["mcp", "call", "one", "erase"]);
+    assert_eq!(denied["code"], "policy_denied");
+    assert!(denied["hint"].to_string().contains("explain self"), "{denied}");
     admin.json(&["fleet", "remove", "one", "--yes"]);
     until_tools(admin, &[]);
 }
