@@ -124,7 +124,7 @@ fn describe(ledger: &Ledger, names: &Names, notice: &Notice) -> Option<SignedCha
         signer(ledger, key),
         summary(ledger, names, notice)?,
     );
-    change.delegate = delegate_name(ledger, key);
+    change.delegate = keyring::delegate_name(ledger, key);
     if let Some((version, policy)) = notice.policy() {
         change.policy_version = Some(version);
         change.policy = Some(policy_file::print(policy));
@@ -135,7 +135,7 @@ fn describe(ledger: &Ledger, names: &Names, notice: &Notice) -> Option<SignedCha
 /// Names the holder of a key, for display.
 pub(crate) fn signer(ledger: &Ledger, key: PublicKey) -> String {
     let was_root = |it: &Notice| matches!(it.body(), Body::Rotation { .. }) && it.signer() == key;
-    match delegate_name(ledger, key) {
+    match keyring::delegate_name(ledger, key) {
         _ if key == ledger.root() => "fleet key".to_owned(),
         _ if ledger.authority().any(was_root) => "earlier fleet key".to_owned(),
         Some(name) if ledger.delegates().any(|(other, _)| *other == key) => name.to_string(),
@@ -144,25 +144,13 @@ pub(crate) fn signer(ledger: &Ledger, key: PublicKey) -> String {
     }
 }
 
-pub(crate) fn delegate_name(ledger: &Ledger, wanted: PublicKey) -> Option<Name> {
-    ledger.authority().find_map(|notice| match notice.body() {
-        Body::Delegation { key, name }
-        | Body::Confirmer { key, name, .. }
-        | Body::Inviter { key, name, .. }
-            if *key == wanted =>
-        {
-            Some(name.clone())
-        }
-        _ => None,
-    })
-}
-
 /// Says what a notice does. Returns `None` for one that only serves other notices.
 fn summary(ledger: &Ledger, names: &Names, notice: &Notice) -> Option<String> {
     Some(match notice.body() {
         Body::Rotation { key, .. } => format!("replaced the fleet key by {}", short_key(key)),
         Body::Dismissal { key, .. } => {
-            let name = delegate_name(ledger, *key).map_or(short_key(key), |name| name.to_string());
+            let name = keyring::delegate_name(ledger, *key)
+                .map_or(short_key(key), |name| name.to_string());
             format!("revoked delegate {name}")
         }
         Body::Delegation { name, .. } => format!("added delegate {name}"),

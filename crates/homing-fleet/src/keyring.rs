@@ -133,7 +133,7 @@ impl Keyring {
     #[must_use]
     pub fn delegate_name(&self, fleet: &Name) -> Option<Name> {
         let ledger = self.ledger(fleet).ok()??;
-        crate::history::delegate_name(&ledger, self.public_key(&ledger)?)
+        delegate_name(&ledger, self.public_key(&ledger)?)
     }
 
     /// Returns the public half of the key that is stored under the fleet's name.
@@ -304,6 +304,20 @@ impl Keyring {
 /// Replaces a private file atomically.
 pub(crate) fn write(path: &Path, text: &str) -> Result<(), ApiError> {
     disk::replace_file(path, text.as_bytes()).map_err(|e| problem::of_file(path, &e))
+}
+
+/// Returns the name of a present or revoked delegate.
+pub(crate) fn delegate_name(ledger: &Ledger, wanted: PublicKey) -> Option<Name> {
+    ledger.authority().find_map(|notice| match notice.body() {
+        Body::Delegation { key, name }
+        | Body::Confirmer { key, name, .. }
+        | Body::Inviter { key, name, .. }
+            if *key == wanted =>
+        {
+            Some(name.clone())
+        }
+        _ => None,
+    })
 }
 
 #[cfg(test)]

@@ -78,8 +78,10 @@ pub(super) async fn readmit(context: &Context<'_>, member: String) -> Outcome {
     let request = ReadmitMember { fleet: context.fleet.clone(), member };
     let change = context.admin.readmit(&request).await?;
     report(context, &change, &format!("readmitted {}", request.member));
-    context
-        .advise("It returns by itself, but may need a new token after a rotation or if its invitation has ended.");
+    context.advise(
+        "It returns by itself, but may need a new token after a rotation or if its \
+         invitation has ended.",
+    );
     Ok(OK)
 }
 
