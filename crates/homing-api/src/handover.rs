@@ -65,15 +65,26 @@ pub async fn give(daemon: &UnixStream, socket: BorrowedFd<'_>) -> io::Result<()>
 
 /// Sends a socket and, for a socket pair, its other end.
 pub(crate) async fn give_all(daemon: &UnixStream, sockets: &[BorrowedFd<'_>]) -> io::Result<()> {
+    give_with(daemon, sockets, &[BYTE]).await.map(drop)
+}
+
+/// Sends one or two sockets with the first of `bytes`, and returns how many bytes have gone.
+///
+/// # Errors
+/// Fails if the other side has disconnected.
+pub async fn give_with(
+    other: &UnixStream,
+    sockets: &[BorrowedFd<'_>],
+    bytes: &[u8],
+) -> io::Result<usize> {
     let send = || {
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
         let mut beside = SendAncillaryBuffer::new(&mut space);
         let fits = beside.push(SendAncillaryMessage::ScmRights(sockets));
         debug_assert!(fits, "the buffer holds two descriptors");
-        sendmsg(daemon, &[IoSlice::new(&[BYTE])], &mut beside, flags::for_sending(daemon)?)?;
-        Ok(())
+        Ok(sendmsg(other, &[IoSlice::new(bytes)], &mut beside, flags::for_sending(other)?)?)
     };
-    daemon.async_io(Interest::WRITABLE, send).await
+    other.async_io(Interest::WRITABLE, send).await
 }
 
 /// Receives the socket.

@@ -98,13 +98,14 @@ pub(super) async fn write(
     socket: Option<BorrowedFd<'_>>,
 ) -> io::Result<()> {
     let json = serde_json::to_vec(message)?;
-    // The kernel limits the sockets in transit. The message still counts without its socket.
-    let is_begun = match socket {
-        Some(socket) => handover::give((*to).as_ref(), socket).await.is_ok(),
-        None => false,
-    };
     let bytes = [&[0][..], &(json.len() as u32).to_be_bytes(), &json].concat();
-    to.write_all(&bytes[usize::from(is_begun)..]).await
+    // One call sends both, because a crash between them would leave a socket without its report.
+    // The kernel limits the sockets in transit. The message still counts without its socket.
+    let sent = match socket {
+        Some(socket) => handover::give_with((*to).as_ref(), &[socket], &bytes).await.unwrap_or(0),
+        None => 0,
+    };
+    to.write_all(&bytes[sent..]).await
 }
 
 pub(super) async fn read<T: DeserializeOwned>(
@@ -126,6 +127,19 @@ mod tests {
     use std::os::fd::AsFd;
 
     use super::*;
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn a_socket_and_its_report_are_sent_in_one_call() {
+        let (daemon, mut command) = UnixStream::pair().unwrap();
+        let (socket, _other) = UnixStream::pair().unwrap();
+        let (_from_command, mut to_command) = daemon.into_split();
+        write(&mut to_command, &7, Some(socket.as_fd())).await.unwrap();
+        // A read ends with the bytes that were sent together with a socket (unix(7)).
+        let mut bytes = [0; 16];
+        let count = command.read(&mut bytes).await.unwrap();
+        assert_eq!(bytes[..count], [0, 0, 0, 0, 1, b'7']);
+    }
 
     #[tokio::test]
     async fn each_socket_arrives_with_its_own_report() {
