@@ -42,7 +42,7 @@ impl LeftPaths {
                 let key = (connection.stable_id(), path.id());
                 let new = || LeftPath::of(connection, path.id()).filter(|_| path.is_selected());
                 if let Some(open) = closed.remove(&key).or_else(new) {
-                    EXEMPTIONS.add(now, path.id());
+                    EXEMPTIONS.add(now, path.id(), Duration::MAX);
                     self.0.insert(key, open);
                 }
             }

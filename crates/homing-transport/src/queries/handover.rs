@@ -2,15 +2,21 @@
 //!
 //! A peer gains nothing by this that it could not do through a relay.
 
-use iroh::endpoint::{Connection, RecvStream};
+use std::time::Duration;
+
+use homing_system::clock;
+use iroh::endpoint::{Connection, Path, RecvStream};
 use tokio::time::timeout;
 use tracing::debug;
 
 use super::wire::Query;
 use crate::limits::HANDSHAKE_TIMEOUT;
 use crate::shared::Shared;
+use crate::stale_acks::exemptions::EXEMPTIONS;
 
 const PACKET_BYTES_MAX: usize = 1_500;
+/// More than a handover takes, and less than the outage after which a direct path times out.
+const ACKNOWLEDGEMENT_AGE_MAX: Duration = Duration::from_secs(8);
 
 /// Sends each packet behind a query of its own.
 pub(crate) async fn send(connection: Connection, packets: Vec<Vec<u8>>) {
@@ -25,6 +31,11 @@ pub(crate) async fn send(connection: Connection, packets: Vec<Vec<u8>>) {
 
 pub(super) async fn receive(shared: &Shared, connection: &Connection, mut recv: RecvStream) {
     if let Ok(Ok(packet)) = timeout(HANDSHAKE_TIMEOUT, recv.read_to_end(PACKET_BYTES_MAX)).await {
+        // The probe that found the direct path counts as a later packet of the relayed one. The
+        // acknowledgement is dated by that probe, so it may look stale.
+        for path in connection.paths().iter().filter(Path::is_relay) {
+            EXEMPTIONS.add(clock::since_boot(), path.id(), ACKNOWLEDGEMENT_AGE_MAX);
+        }
         shared.relays.deliver_packet(connection.remote_id(), &packet);
     }
 }

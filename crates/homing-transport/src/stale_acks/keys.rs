@@ -99,7 +99,8 @@ impl PacketKey for WrappedKey {
         ACTIVITY.note(clock::awake_since_boot());
         // With full windows, both sides acknowledge only in their rare probes. They would wait for
         // each other for ever if a packet's own path were not exempt.
-        let is_exempt = |it| it == u64::from(path) || EXEMPTIONS.contains(clock::since_boot(), it);
+        let is_exempt =
+            |it, age| it == u64::from(path) || EXEMPTIONS.contains(clock::since_boot(), it, age);
         super::blank(is_exempt, payload);
         let tag = self.inner.encrypt_in_place_for_path(path, number, header, payload)?;
         last_packets::on_encrypted(number, header, payload, tag.as_ref());

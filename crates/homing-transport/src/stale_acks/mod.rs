@@ -25,8 +25,8 @@ const PATH_ACK: u8 = 0x3e;
 const PATH_ACK_ECN: u8 = 0x3f;
 
 /// Overwrites the stale acknowledgements at the start of the frames of a packet, unless they are
-/// for an exempt path.
-fn blank(is_exempt: impl Fn(u64) -> bool, mut frames: &mut [u8]) {
+/// exempt by their path and age.
+fn blank(is_exempt: impl Fn(u64, Duration) -> bool, mut frames: &mut [u8]) {
     while let Some((length, is_stale)) = measure(&is_exempt, frames) {
         let (frame, rest) = frames.split_at_mut(length);
         if is_stale {
@@ -37,7 +37,7 @@ fn blank(is_exempt: impl Fn(u64) -> bool, mut frames: &mut [u8]) {
 }
 
 /// Returns the first frame's length and whether it is stale, or `None` if no acknowledgement is left.
-fn measure(is_exempt: impl Fn(u64) -> bool, frames: &[u8]) -> Option<(usize, bool)> {
+fn measure(is_exempt: impl Fn(u64, Duration) -> bool, frames: &[u8]) -> Option<(usize, bool)> {
     let (kind, mut rest) = frames.split_first()?;
     let ecn_counts = match *kind {
         PATH_ACK => 0,
@@ -53,7 +53,7 @@ fn measure(is_exempt: impl Fn(u64) -> bool, frames: &[u8]) -> Option<(usize, boo
         take_integer(&mut rest)?;
     }
     let age = Duration::from_micros(delay.saturating_mul(DELAY_UNIT_MICROS));
-    Some((frames.len() - rest.len(), age >= AGE_MAX && !is_exempt(acknowledged_path)))
+    Some((frames.len() - rest.len(), age >= AGE_MAX && !is_exempt(acknowledged_path, age)))
 }
 
 /// Reads a variable-length integer (RFC 9000 §16).
@@ -70,12 +70,12 @@ fn take_integer(bytes: &mut &[u8]) -> Option<u64> {
 /// If anything changes but whole acknowledgements that become padding.
 pub fn blank_stale_acks(bytes: &[u8]) {
     let mut blanked = bytes.to_vec();
-    blank(|path| path == 1, &mut blanked);
+    blank(|path, _| path == 1, &mut blanked);
     let mut checked = 0;
     while let Some(start) = (checked..bytes.len()).find(|at| bytes[*at] != blanked[*at]) {
         assert!([PATH_ACK, PATH_ACK_ECN].contains(&bytes[start]));
         let (length, is_stale) =
-            measure(|path| path == 1, &bytes[start..]).expect("only whole frames change");
+            measure(|path, _| path == 1, &bytes[start..]).expect("only whole frames change");
         checked = start + length;
         assert!(is_stale && blanked[start..checked].iter().all(|it| *it == PADDING));
     }
@@ -98,21 +98,21 @@ mod tests {
     #[test]
     fn only_a_stale_acknowledgement_becomes_padding() {
         let mut frames = [PING, FRESH, STALE, FRESH, STREAM, STALE].concat();
-        blank(|path| path == 1, &mut frames);
+        blank(|path, _| path == 1, &mut frames);
         assert_eq!(frames, [PING, FRESH, &[PADDING; STALE.len()], FRESH, STREAM, STALE].concat());
     }
 
     #[test]
     fn a_late_acknowledgement_passes_for_an_exempt_path() {
         let mut frames = STALE.to_vec();
-        blank(|path| path == 0, &mut frames);
+        blank(|path, _| path == 0, &mut frames);
         assert_eq!(frames, STALE);
     }
 
     #[test]
     fn an_incomplete_frame_is_left_alone() {
         assert!(
-            (0..STALE.len()).all(|length| measure(|path| path == 1, &STALE[..length]).is_none())
+            (0..STALE.len()).all(|length| measure(|path, _| path == 1, &STALE[..length]).is_none())
         );
     }
 
@@ -130,7 +130,7 @@ mod tests {
                 frames.extend(frame);
             }
             blank_stale_acks(&frames);
-            blank(|path| path == 1, &mut frames);
+            blank(|path, _| path == 1, &mut frames);
             prop_assert_eq!(frames, expected);
         }
     }
