@@ -88,13 +88,13 @@ impl Meter {
         std::mem::replace(&mut readings.traffic, Traffic { unanswered, ..Traffic::default() })
     }
 
-    /// Returns whether a packet has been sent since the latest acknowledgement.
+    /// Returns the age of the first packet since the latest acknowledgement, if one has been sent.
     #[must_use]
-    pub fn is_unanswered(&self) -> bool {
-        self.0.lock().first_unanswered.is_some()
+    pub fn silent_for(&self, now: Instant) -> Option<Duration> {
+        Some(now.saturating_duration_since(self.0.lock().first_unanswered?))
     }
 
-    /// Returns the path's last packets, unless nothing is in flight.
+    /// Returns the path's last packets that need an acknowledgement, unless nothing is in flight.
     #[must_use]
     pub fn take_last_packets(&self) -> Vec<Vec<u8>> {
         self.0.lock().last_packets.take()

@@ -15,6 +15,7 @@ pub(crate) mod entry;
 mod left_paths;
 mod peer;
 mod punches;
+mod rescue;
 pub(crate) mod selector;
 pub(crate) mod table;
 pub(crate) mod wire;
@@ -48,6 +49,7 @@ pub(crate) fn spawn(shared: &Arc<Shared>, tasks: &Tasks) {
 
 /// Looks after the paths of a connection of the main door, until it closes.
 pub(crate) fn watch(shared: &Arc<Shared>, connection: &Connection) {
+    rescue::watch(shared, connection);
     let endpoint = connection.remote_id();
     let mut peers = shared.detours.peers.lock();
     let peer = peers.entry(endpoint).or_insert_with(|| {

@@ -25,9 +25,7 @@ use super::table::Peer;
 use super::wire::{Frame, Signal};
 use crate::choice::direct::{Action, Route};
 use crate::doors::instance_of;
-use crate::lifetime::rescue;
 use crate::pool::alive;
-use crate::relays::copies::Recording;
 use crate::shared::Shared;
 use crate::tasks::Tasks;
 use crate::{activity, in_use};
@@ -60,8 +58,6 @@ struct Watcher {
     forwarder: Option<Tasks>,
     /// When the entry closes, once it is unused.
     entry_until: Option<Mono>,
-    /// Runs during a detour.
-    recording: Option<Recording>,
 }
 
 /// Runs until the peer's last connection has closed.
@@ -77,7 +73,6 @@ pub(super) async fn run(shared: Arc<Shared>, endpoint: EndpointId, peer: Arc<Pee
         left_paths: LeftPaths::default(),
         forwarder: None,
         entry_until: None,
-        recording: None,
     };
     // Weak, because a connection closes when its users have dropped it.
     let mut connections: Vec<WeakConnectionHandle> = Vec::new();
@@ -125,7 +120,6 @@ impl Watcher {
         let (traffic, rtt) = self.read_meters(&open);
         let actions = self.peer.choice.lock().sample(now, route, traffic, rtt);
         self.log_change(route);
-        self.guard_return();
         self.arrange_paths(now, &open);
         self.save_data(&open);
         self.free_stranded_data(now, &open);
@@ -218,21 +212,6 @@ impl Watcher {
         }
         for path in self.left_paths.take_closed(now, open) {
             self.shared.detours.tasks.spawn(path.hand_over(self.shared.clone(), self.endpoint));
-        }
-    }
-
-    /// Makes sure that the end of a detour strands no data on iroh's relayed path.
-    fn guard_return(&mut self) {
-        if self.route != Route::Detour {
-            let Some(recording) = self.recording.take() else { return };
-            let endpoint = instance_of(self.endpoint);
-            self.shared.detours.tasks.spawn(rescue::after_detour(
-                self.shared.clone(),
-                endpoint,
-                recording,
-            ));
-        } else if self.recording.is_none() {
-            self.recording = Some(self.shared.relays.copy_packets(self.endpoint, 0));
         }
     }
 

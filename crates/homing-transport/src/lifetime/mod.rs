@@ -5,7 +5,6 @@
 //! See `docs/design/calls.md`.
 
 pub(crate) mod evidence;
-pub(crate) mod rescue;
 mod verdict;
 
 use std::net::SocketAddr;
@@ -20,7 +19,6 @@ use tokio::sync::Notify;
 use tokio::time::timeout;
 use tracing::info;
 
-use self::rescue::Rescue;
 use self::verdict::{Counts, Evidence, History, Verdict};
 use crate::detour::entry::is_direct;
 use crate::doors::remote_of;
@@ -39,7 +37,6 @@ pub(crate) fn watch(shared: &Arc<Shared>, connection: &Connection, retired: Arc<
         retired: Some(retired),
         address: None,
         history: History::default(),
-        rescue: Rescue::default(),
     };
     task::spawn(monitor.run());
 }
@@ -73,7 +70,6 @@ struct Monitor {
     /// The peer's end of the latest direct path.
     address: Option<SocketAddr>,
     history: History,
-    rescue: Rescue,
 }
 
 impl Monitor {
@@ -81,7 +77,7 @@ impl Monitor {
         let mut verdict = Verdict::Working;
         loop {
             // After an outage, a new link can be up before this connection has recovered.
-            if verdict != Verdict::Doubtful && !self.rescue.is_running() {
+            if verdict != Verdict::Doubtful {
                 self.sleep_while_linked().await;
             }
             self.sleep_until_check().await?;
@@ -124,7 +120,6 @@ impl Monitor {
             left_relay_at: shared.relays.departure_of(connection.remote_id()),
             is_superseded: shared.streams.draining().contains(&endpoint),
         });
-        self.rescue.check(&shared, &connection, verdict == Verdict::Doubtful);
         let expects_streams = self.retired.is_some() && shared.links.reaches(endpoint);
         let is_vouched_for = self.retired.is_some() && self.link(&shared).is_some();
         match verdict {

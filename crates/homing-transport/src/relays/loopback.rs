@@ -219,7 +219,6 @@ async fn carry(client: TcpStream, switch: &Switch) -> Result<(), StreamError> {
                 ClientToRelayMsg::Datagrams { dst_endpoint_id, .. }
                     if dst_endpoint_id == switch.key.nobody => {}
                 ClientToRelayMsg::Datagrams { dst_endpoint_id, datagrams } => {
-                    switch.copies.note(dst_endpoint_id, &datagrams);
                     switch.tally.note(dst_endpoint_id, &datagrams);
                     switch.send(dst_endpoint_id, datagrams);
                     tokio::task::consume_budget().await;

@@ -15,7 +15,6 @@ mod choice;
 pub(crate) mod client;
 mod connection;
 mod connector;
-pub(crate) mod copies;
 mod diagnosis;
 pub(crate) mod loopback;
 mod node;
@@ -246,11 +245,6 @@ impl Relays {
     /// Sends a packet from the main door that is not iroh's.
     pub(crate) fn send_packet(&self, to: EndpointId, contents: Bytes) {
         self.switch(Door::Main).send(to, Datagrams { ecn: None, segment_size: None, contents });
-    }
-
-    /// Starts to copy the main door's relayed packets to an endpoint, for one of its connections.
-    pub(crate) fn copy_packets(&self, to: EndpointId, connection: usize) -> copies::Recording {
-        self.switch(Door::Main).copies.start(to, connection)
     }
 
     /// Passes a packet to the main door as if a relay had brought it.

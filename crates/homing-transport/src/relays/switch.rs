@@ -10,7 +10,6 @@ use iroh_relay::protos::relay::{ClientToRelayMsg, Datagrams, RelayToClientMsg};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 
-use super::copies::Copies;
 use super::routes::{Arrival, Routes, Way};
 use super::tally::Tally;
 use super::uplink::Uplink;
@@ -37,7 +36,6 @@ pub(super) struct Switch {
     /// Counts iroh's connections.
     pub(super) attached: watch::Sender<u64>,
     pub(super) taker: OnceLock<PacketTaker>,
-    pub(super) copies: Arc<Copies>,
     pub(super) tally: Tally,
     uplinks: Mutex<Vec<Arc<Uplink>>>,
     routes: Mutex<Routes>,
@@ -53,7 +51,6 @@ impl Switch {
             to_iroh: to_iroh.into(),
             attached: watch::Sender::default(),
             taker: OnceLock::new(),
-            copies: Arc::default(),
             tally: Tally::default(),
             uplinks: Mutex::default(),
             routes: Mutex::default(),
