@@ -56,6 +56,7 @@ struct Readings {
     full_window: FullWindow,
     is_being_left: bool,
     first_unanswered: Option<Instant>,
+    answered: Option<Instant>,
     busy_since: Option<Instant>,
     shortest_round_trip: Option<Duration>,
     round_trip: Duration,
@@ -88,10 +89,18 @@ impl Meter {
         std::mem::replace(&mut readings.traffic, Traffic { unanswered, ..Traffic::default() })
     }
 
-    /// Returns the age of the first packet since the latest acknowledgement, if one has been sent.
+    /// Returns for how long the path has waited for an acknowledgement, if a packet is in flight.
     #[must_use]
     pub fn silent_for(&self, now: Instant) -> Option<Duration> {
-        Some(now.saturating_duration_since(self.0.lock().first_unanswered?))
+        let readings = self.0.lock();
+        let since = readings.first_unanswered.or(readings.answered)?;
+        (readings.in_flight > 0).then(|| now.saturating_duration_since(since))
+    }
+
+    /// Returns the shortest round trip, once a packet has been acknowledged.
+    #[must_use]
+    pub fn shortest_round_trip(&self) -> Option<Duration> {
+        self.0.lock().shortest_round_trip
     }
 
     /// Returns the path's last packets that need an acknowledgement, unless nothing is in flight.
@@ -137,7 +146,7 @@ impl Meter {
 /// Returns the shortest round trip of a path, once a packet has been acknowledged.
 #[must_use]
 pub fn shortest_round_trip(controller: Box<dyn Controller>) -> Option<Duration> {
-    Meter::of(controller)?.0.lock().shortest_round_trip
+    Meter::of(controller)?.shortest_round_trip()
 }
 
 /// Gives each controller of another factory a meter.
@@ -229,6 +238,7 @@ impl Controller for Metered {
     ) {
         self.meter.update(|readings| {
             readings.in_flight = in_flight;
+            readings.answered = Some(now);
             readings.full_window.on_answer(now, readings.round_trip, in_flight > 0);
             if in_flight == 0 {
                 readings.last_packets.clear();
@@ -302,6 +312,19 @@ mod tests {
         }
         Meter::of(controller.clone_box()).unwrap().allow_probe();
         assert_eq!(controller.window() / 1_200, 61);
+    }
+
+    #[test]
+    fn a_path_is_silent_only_while_a_packet_is_in_flight() {
+        let start = Instant::now();
+        let mut controller = Congestion::Auto.factory().build(start, 1_200);
+        let meter = Meter::of(controller.clone_box()).unwrap();
+        let silence = || meter.silent_for(start + RETRY_PAUSE);
+        assert_eq!(silence(), None);
+        controller.on_end_acks(start, 1_200, true, None);
+        assert_eq!(silence(), Some(RETRY_PAUSE), "an acknowledgement has left a packet in flight");
+        controller.on_end_acks(start, 0, true, None);
+        assert_eq!(silence(), None);
     }
 
     #[test]

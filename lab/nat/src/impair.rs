@@ -30,6 +30,8 @@ pub enum Packets {
     Udp,
     /// TCP, except from and to this port.
     TcpExcept(u16),
+    /// TCP and UDP over IPv4.
+    Ipv4,
     /// TCP and UDP over IPv6.
     Ipv6,
 }
@@ -88,7 +90,10 @@ impl Impairments {
         let mut chains = String::new();
         for (number, [from, to]) in routes.iter().enumerate() {
             let hook = format!("type filter hook ingress device {} priority {priority}", from.port);
-            let mut rules = format!("ip6 daddr {} {rule}\n", ipv6_of(to.address));
+            let mut rules = String::new();
+            if !matches!(packets, Packets::Ipv4) {
+                rules += &format!("ip6 daddr {} {rule}\n", ipv6_of(to.address));
+            }
             if !matches!(packets, Packets::Ipv6) {
                 rules += &format!("ip daddr {} {rule}\n", to.address);
             }
@@ -137,7 +142,7 @@ impl Impairments {
 impl Packets {
     fn expression(self) -> String {
         match self {
-            Self::All | Self::Ipv6 => "meta l4proto { tcp, udp }".to_owned(),
+            Self::All | Self::Ipv4 | Self::Ipv6 => "meta l4proto { tcp, udp }".to_owned(),
             Self::Udp => "meta l4proto udp".to_owned(),
             Self::TcpExcept(port) => format!("tcp sport != {port} tcp dport != {port}"),
         }

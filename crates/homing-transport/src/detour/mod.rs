@@ -15,6 +15,7 @@ pub(crate) mod entry;
 mod left_paths;
 mod peer;
 mod punches;
+mod readings;
 mod rescue;
 pub(crate) mod selector;
 pub(crate) mod table;

@@ -17,18 +17,20 @@ use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 use tracing::{debug, info};
 
-use super::entry::{self, Entry, is_direct};
+use super::entry::{self, Entry};
 use super::left_paths::LeftPaths;
+use super::readings::{meter_of, peers_path, route_of};
 use super::selector::Rank;
 use super::send;
 use super::table::Peer;
 use super::wire::{Frame, Signal};
+use crate::activity;
+use crate::choice::agreement::Agreement;
 use crate::choice::direct::{Action, Route};
 use crate::doors::instance_of;
 use crate::pool::alive;
 use crate::shared::Shared;
 use crate::tasks::Tasks;
-use crate::{activity, in_use};
 
 /// How long an entry outlasts its last path. QUIC would repeat the packets that are still on their way
 /// through the relay only after three timeouts.
@@ -50,6 +52,7 @@ struct Watcher {
     peer: Arc<Peer>,
     bell: Arc<Bell>,
     route: Route,
+    agreement: Agreement,
     ranks: Vec<(SocketAddr, Rank)>,
     /// The meters of the paths from which data is kept back.
     being_left: Vec<Meter>,
@@ -63,6 +66,7 @@ struct Watcher {
 /// Runs until the peer's last connection has closed.
 pub(super) async fn run(shared: Arc<Shared>, endpoint: EndpointId, peer: Arc<Peer>) {
     let mut watcher = Watcher {
+        agreement: Agreement::new(shared.doors.main_id < endpoint),
         shared,
         endpoint,
         peer: peer.clone(),
@@ -85,6 +89,7 @@ pub(super) async fn run(shared: Arc<Shared>, endpoint: EndpointId, peer: Arc<Pee
         connections.retain(|it| it.upgrade().is_some_and(|it| alive(&it)));
         if connections.is_empty() || path_changes.is_empty() {
             watcher.set_ranks(Vec::new());
+            watcher.share_meters(Route::Relay, &[]);
             if watcher.shared.detours.forget(endpoint) {
                 return;
             }
@@ -97,7 +102,8 @@ pub(super) async fn run(shared: Arc<Shared>, endpoint: EndpointId, peer: Arc<Pee
             continue;
         }
         watcher.review(&connections);
-        let due = peer.choice.lock().due().into_iter().chain(watcher.entry_until).min();
+        let dues = [peer.choice.lock().due(), watcher.entry_until, watcher.agreement.due()];
+        let due = dues.into_iter().flatten().min();
         let is_watching = peer.choice.lock().is_watching();
         let timer = OptionFuture::from(due.map(|due| sleep(due.since(clock::since_boot()))));
         tokio::select! {
@@ -113,12 +119,15 @@ impl Watcher {
     fn review(&mut self, connections: &[WeakConnectionHandle]) {
         let open: Vec<_> = connections.iter().filter_map(WeakConnectionHandle::upgrade).collect();
         let route = open.iter().find_map(route_of).unwrap_or(self.route);
+        let now = clock::since_boot();
+        let own = if let Route::Direct(address) = route { Some(address) } else { None };
+        let is_following = self.agreement.sample(now, own, peers_path(&open));
         if route == Route::Relay && !self.peer.choice.lock().has_alternative() {
             return;
         }
-        let now = clock::since_boot();
         let (traffic, rtt) = self.read_meters(&open);
         let actions = self.peer.choice.lock().sample(now, route, traffic, rtt);
+        self.share_meters(route, &open);
         self.log_change(route);
         self.arrange_paths(now, &open);
         self.save_data(&open);
@@ -127,6 +136,10 @@ impl Watcher {
         if self.shared.admission.holds(instance_of(self.endpoint)) {
             for action in actions {
                 self.perform(now, action, &open);
+            }
+            if is_following {
+                debug!(endpoint = %self.endpoint.fmt_short(), ?route, "following the peer to its path");
+                self.shared.detours.punches.moves.notify_one();
             }
         }
     }
@@ -147,6 +160,20 @@ impl Watcher {
             rtt = rtt.max(round_trip);
         }
         (sum, rtt)
+    }
+
+    /// Gives the selector the meters of a direct route, in place of those of the route so far.
+    fn share_meters(&self, route: Route, open: &[Connection]) {
+        let selector = &self.shared.detours.selector;
+        if let Route::Direct(left) = self.route
+            && route != self.route
+        {
+            selector.forget_meters(left);
+        }
+        if let Route::Direct(address) = route {
+            let meters = open.iter().filter_map(meter_of).map(|(meter, _)| meter);
+            selector.set_meters(address, meters.collect());
+        }
     }
 
     fn log_change(&mut self, route: Route) {
@@ -184,7 +211,10 @@ impl Watcher {
         let rank = if is_preferred { Rank::PreferredDetour } else { Rank::Detour };
         let detour = self.forwarder.is_some().then_some((address, rank));
         let doubted = self.peer.choice.lock().doubted().map(|it| (it, Rank::Doubted));
-        self.set_ranks(detour.into_iter().chain(doubted).collect());
+        let avoided = self.agreement.avoided().map(|it| (it, Rank::Avoided));
+        let followed = self.agreement.followed().map(|it| (it, Rank::Followed));
+        // Of two ranks for one address, the later counts.
+        self.set_ranks([detour, doubted, avoided, followed].into_iter().flatten().collect());
     }
 
     /// Begins or ends keeping data back, as the choice says.
@@ -262,22 +292,4 @@ impl Watcher {
             Action::Search => punches.searches.notify_one(),
         }
     }
-}
-
-/// Returns the route of a connection, unless it is between two.
-fn route_of(connection: &Connection) -> Option<Route> {
-    let paths = connection.paths();
-    let used = in_use::path(&paths).filter(Path::is_selected)?;
-    Some(match used.remote_addr() {
-        TransportAddr::Ip(address) if is_direct(connection, &used) => Route::Direct(*address),
-        TransportAddr::Ip(_) => Route::Detour,
-        _ => Route::Relay,
-    })
-}
-
-/// Returns the meter and the round trip of the path that a connection uses.
-fn meter_of(connection: &Connection) -> Option<(Meter, Duration)> {
-    let paths = connection.paths();
-    let used = in_use::path(&paths).filter(Path::is_selected)?;
-    Some((Meter::of(connection.congestion_state(used.id())?)?, used.rtt()))
 }

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use homing_congestion::Meter;
 use iroh::endpoint::transports::{
     FourTuple, PathSelection, PathSelectionContext, PathSelectionData, PathSelector,
 };
@@ -18,21 +19,29 @@ const IPV4_COST: Duration = Duration::from_millis(3);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Rank {
     PreferredDetour,
+    /// The direct path that the peer has selected.
+    Followed,
     Direct,
     Detour,
     Doubted,
+    /// A direct path that has just been left for another.
+    Avoided,
     /// It comes last, because iroh does not close a direct path in its favour.
     Relay,
 }
 
-/// The addresses whose rank is not [`Rank::Direct`].
 #[derive(Debug, Default)]
-pub(crate) struct Selector(Mutex<HashMap<SocketAddr, Rank>>);
+pub(crate) struct Selector {
+    /// The addresses whose rank is not [`Rank::Direct`].
+    ranks: Mutex<HashMap<SocketAddr, Rank>>,
+    /// The meters of the direct paths in use, one for each connection.
+    meters: Mutex<HashMap<SocketAddr, Vec<Meter>>>,
+}
 
 impl Selector {
     /// Replaces the ranks of one peer's addresses.
     pub(super) fn replace(&self, old: &[(SocketAddr, Rank)], new: &[(SocketAddr, Rank)]) {
-        let mut ranks = self.0.lock();
+        let mut ranks = self.ranks.lock();
         for (address, _) in old {
             ranks.remove(address);
         }
@@ -40,7 +49,15 @@ impl Selector {
     }
 
     pub(super) fn knows(&self, address: SocketAddr) -> bool {
-        self.0.lock().contains_key(&address)
+        self.ranks.lock().contains_key(&address)
+    }
+
+    pub(super) fn set_meters(&self, address: SocketAddr, meters: Vec<Meter>) {
+        self.meters.lock().insert(address, meters);
+    }
+
+    pub(super) fn forget_meters(&self, address: SocketAddr) {
+        self.meters.lock().remove(&address);
     }
 
     fn cost(
@@ -49,10 +66,17 @@ impl Selector {
         used: Option<&FourTuple>,
     ) -> Option<(Rank, Duration)> {
         let way = path.network_path();
-        let time = path.stats()?.rtt + CHANGE_COST * u32::from(Some(way) != used);
-        let FourTuple::Ip { remote, .. } = way else { return Some((Rank::Relay, time)) };
-        let rank = self.0.lock().get(remote).copied().unwrap_or(Rank::Direct);
-        Some((rank, time + IPV4_COST * u32::from(remote.is_ipv4())))
+        let rtt = path.stats()?.rtt;
+        let change = CHANGE_COST * u32::from(Some(way) != used);
+        let FourTuple::Ip { remote, .. } = way else { return Some((Rank::Relay, rtt + change)) };
+        let rank = self.ranks.lock().get(remote).copied().unwrap_or(Rank::Direct);
+        // A busy path's round trip includes its own queue, so any idle path would beat it.
+        let shortest = self.shortest_round_trip(*remote).filter(|_| Some(way) == used);
+        Some((rank, shortest.unwrap_or(rtt) + change + IPV4_COST * u32::from(remote.is_ipv4())))
+    }
+
+    fn shortest_round_trip(&self, address: SocketAddr) -> Option<Duration> {
+        self.meters.lock().get(&address)?.iter().filter_map(Meter::shortest_round_trip).min()
     }
 }
 

@@ -4,6 +4,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use homing_lab::agent::Lines;
 use homing_lab::impair::{Effect, Packets};
 
 use crate::detours::leave_and_return;
@@ -20,6 +21,11 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         name: "timed::streams_resume_if_only_the_direct_path_returns",
         needs_binary: true,
         run: direct_returns,
+    },
+    Scenario {
+        name: "timed::both_ends_move_to_the_other_ip_version_without_a_relay",
+        needs_binary: true,
+        run: one_sided_fault,
     },
 ];
 
@@ -115,6 +121,23 @@ fn direct_return(notes: &mut Notes, layout: Layout) -> Result<()> {
     thread::sleep(DIRECT_OUTAGE);
     bed.heal(outage)?;
     bed.work.finish_within(notes, began.elapsed() + PAUSE_LIMIT)
+}
+
+/// Only the caller sees the fault, and each end has dialled a connection.
+fn one_sided_fault(notes: &mut Notes) -> Result<()> {
+    let mut bed = Testbed::start(Layout::DualStack)?;
+    let _service = Lines::listen(&bed.a.agent, &["cat", "--exec", "cat"])?;
+    let call = bed.b.agent.run(&["connect", "agent-a", "cat"])?;
+    ensure!(call.ok(), "{}", call.stderr);
+    bed.world.relays[0].kill();
+    bed.impair(Span::AAndB, Packets::TcpExcept(bed.work.control_port()), Effect::Reset)?;
+    // Either version may be in use at first.
+    for version in [Packets::Ipv4, Packets::Ipv6, Packets::Ipv4] {
+        let fault = bed.impair(Span::AToB, version, Effect::Mtu(1_000))?;
+        thread::sleep(2 * PAUSE_LIMIT);
+        bed.heal(fault)?;
+    }
+    bed.work.finish_within(notes, PAUSE_LIMIT)
 }
 
 /// A relay that has been away for long must still be the fallback of connections that were open.

@@ -1,0 +1,48 @@
+//! Reads from iroh's connections what the choice of a path needs.
+
+use std::time::Duration;
+
+use homing_congestion::Meter;
+use iroh::TransportAddr;
+use iroh::endpoint::{Connection, Path};
+
+use super::entry::is_direct;
+use crate::choice::agreement::PeersPath;
+use crate::choice::direct::Route;
+use crate::in_use;
+
+/// Returns the route of a connection, unless it is between two.
+pub(super) fn route_of(connection: &Connection) -> Option<Route> {
+    let paths = connection.paths();
+    let used = in_use::path(&paths).filter(Path::is_selected)?;
+    Some(match used.remote_addr() {
+        TransportAddr::Ip(address) if is_direct(connection, &used) => Route::Direct(*address),
+        TransportAddr::Ip(_) => Route::Detour,
+        _ => Route::Relay,
+    })
+}
+
+/// Returns the direct path of the accepted connections that lack the selected one.
+pub(super) fn peers_path(open: &[Connection]) -> Option<PeersPath> {
+    let accepted = open.iter().filter(|it| it.side().is_server() && route_of(it).is_none());
+    let paths = accepted.filter_map(|connection| {
+        let paths = connection.paths();
+        let path = paths.iter().find(|it| is_direct(connection, it))?;
+        let TransportAddr::Ip(address) = *path.remote_addr() else { return None };
+        let stats = path.stats();
+        Some(PeersPath { address, packets_received: stats.udp_rx.datagrams, rtt: stats.rtt })
+    });
+    paths.reduce(|mut first, other| {
+        if other.address == first.address {
+            first.packets_received += other.packets_received;
+        }
+        first
+    })
+}
+
+/// Returns the meter and the round trip of the path that a connection uses.
+pub(super) fn meter_of(connection: &Connection) -> Option<(Meter, Duration)> {
+    let paths = connection.paths();
+    let used = in_use::path(&paths).filter(Path::is_selected)?;
+    Some((Meter::of(connection.congestion_state(used.id())?)?, used.rtt()))
+}
