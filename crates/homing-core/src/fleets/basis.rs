@@ -45,7 +45,7 @@ pub(super) fn choose<'a>(
         versions.chain(sources.confirmation).chain(sources.token.map(|it| offer(ledger, it)));
     let admitting = candidates.filter(|notice| {
         notice.invitation().is_some_and(|invitation| invitation.expires > now)
-            && check(ledger, me, notice).is_ok()
+            && ledger.check_basis(me, notice).is_ok()
     });
     let has_confirmation = admitting.clone().any(is_confirmation);
     let staying =
@@ -53,10 +53,10 @@ pub(super) fn choose<'a>(
     staying.max_by_key(|notice| rank(notice))
 }
 
-/// Checks that the fleet lets `me` use an invitation or a confirmation, whatever the time.
-pub(super) fn check(ledger: &Ledger, me: NodeId, notice: &Notice) -> Result<(), FleetError> {
-    ledger.check_standing(me, notice)?;
-    ledger.check_terms(me, notice)
+/// Returns whether a removed member has signed this membership with a token.
+pub(super) fn is_refused_join(ledger: &Ledger, membership: &Membership) -> bool {
+    let standing = || ledger.check_standing(membership.node_id(), membership.notice());
+    !membership.is_confirmed() && matches!(standing(), Err(FleetError::Removed { .. }))
 }
 
 /// Returns what a token offers: its confirmation, or the latest version of its invitation.

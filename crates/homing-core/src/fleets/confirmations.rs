@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use homing_base::fleet::{FleetError, FleetId, Ledger, Membership, Notice};
+use homing_base::fleet::{FleetId, Ledger, Membership, Notice};
 use homing_base::limits::CLOCK_SKEW_MAX;
 use homing_base::{Name, NodeId, Now, PublicKey, Wall};
 use minicbor::bytes::ByteVec;
@@ -98,9 +98,7 @@ impl Fleets {
         let directory = &self.fleets[&id].directory;
         let Some(current) = directory.member(node).map(|member| &member.membership) else { return };
         // A removed member may come with a new key. It needs its confirmation after a readmission.
-        let standing = directory.ledger.check_standing(node, current.notice());
-        let is_refused =
-            matches!(standing, Err(FleetError::Removed { .. })) && !current.is_confirmed();
+        let is_refused = basis::is_refused_join(&directory.ledger, current);
         let is_awaited = |notice: &&Notice| {
             let is_same = notice.invitation().is_some_and(|it| it.key == current.invitation().key);
             let is_earlier = notice.issued() < current.notice().issued();
@@ -276,8 +274,7 @@ impl Directory {
     fn is_usable(&self, now: Wall, node: NodeId, confirmation: &Notice) -> bool {
         confirmation.invitation().is_some_and(|invitation| invitation.expires > now)
             && confirmation.signed() <= now.after(CLOCK_SKEW_MAX)
-            && self.ledger.check_standing(node, confirmation).is_ok()
-            && self.ledger.check_terms(node, confirmation).is_ok()
+            && self.ledger.check_basis(node, confirmation).is_ok()
     }
 
     pub(super) fn usable_pending<'a>(&self, now: Wall, member: &'a Member) -> Option<&'a Notice> {

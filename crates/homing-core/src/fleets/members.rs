@@ -9,7 +9,7 @@ use homing_base::{NodeId, Now, Record};
 
 use super::directory::Member;
 use super::limits::{MEMBERS_CACHED_MAX, MEMBERS_MAX, TWINS_GONE_MAX};
-use super::{Fleets, Status, is_provisional};
+use super::{Fleets, Status, basis, is_provisional};
 use crate::io::FleetChange;
 
 /// Whether a membership is important enough to evict another.
@@ -157,8 +157,7 @@ impl Fleets {
                     (it.generation(), is_valid, can_return, !is_provisional(it), it.from)
                 };
                 // A join that is refused must not replace what a readmission gives back.
-                let is_refused = matches!(validity, Err(FleetError::Removed { .. }))
-                    && !membership.is_confirmed()
+                let is_refused = basis::is_refused_join(&directory.ledger, membership)
                     && membership.generation() == known.generation();
                 known != membership && !is_refused && rank(membership) > rank(known)
             }

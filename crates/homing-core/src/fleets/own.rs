@@ -386,7 +386,7 @@ fn invitation_of(notice: &Notice) -> &Invitation {
 
 /// Returns whether a membership is refused for a reason that the member's confirmation would lift.
 fn lacks_confirmation(ledger: &Ledger, held: &Membership) -> bool {
-    let standing = basis::check(ledger, held.node_id(), held.notice());
+    let standing = ledger.check_basis(held.node_id(), held.notice());
     matches!(standing, Err(FleetError::Closed { .. } | FleetError::Reassigned { .. }))
 }
 

@@ -11,8 +11,7 @@ impl Ledger {
     /// # Errors
     /// Returns the reason; [`FleetError::Uncounted`] means that every other check has passed.
     pub fn check(&self, now: Wall, membership: &Membership) -> Result<(), FleetError> {
-        self.check_standing(membership.node_id(), membership.notice())?;
-        self.check_terms(membership.node_id(), membership.notice())?;
+        self.check_basis(membership.node_id(), membership.notice())?;
         let expires = membership.invitation().expires;
         if expires <= now {
             // An extension that the member never used may have ended too.
@@ -32,6 +31,16 @@ impl Ledger {
         !membership.awaits_counter()
             && self.expiry(membership) > now
             && self.check_standing(membership.node_id(), membership.notice()).is_ok()
+    }
+
+    /// Checks both the [standing](Self::check_standing) and the [terms](Self::check_terms) of an
+    /// invitation or a confirmation.
+    ///
+    /// # Errors
+    /// Returns the reason.
+    pub fn check_basis(&self, member: NodeId, notice: &Notice) -> Result<(), FleetError> {
+        self.check_standing(member, notice)?;
+        self.check_terms(member, notice)
     }
 
     /// Checks that a member may use an invitation or a confirmation, whatever the time.
