@@ -65,6 +65,12 @@ impl Keyring {
         self.file(fleet, KEY)
     }
 
+    /// Lists the subdirectories that hold a signing key, whatever their names.
+    #[must_use]
+    pub fn key_folders(&self) -> Vec<PathBuf> {
+        self.folders_with(KEY).unwrap_or_default()
+    }
+
     pub(crate) fn file(&self, fleet: &Name, file: &str) -> PathBuf {
         self.dir.join(fleet.as_str()).join(file)
     }
@@ -104,13 +110,17 @@ impl Keyring {
         Ok(())
     }
 
-    fn ledgers_with(&self, file: &str) -> Result<Vec<Ledger>, ApiError> {
+    fn folders_with(&self, file: &str) -> Result<Vec<PathBuf>, ApiError> {
         let entries = match fs::read_dir(&self.dir) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
             entries => entries.map_err(|e| problem::of_file(&self.dir, &e))?,
         };
-        let names = entries.flatten().filter_map(|e| e.file_name().to_str()?.parse::<Name>().ok());
-        let names = names.filter(|name| self.file(name, file).exists());
+        Ok(entries.flatten().map(|it| it.path()).filter(|it| it.join(file).exists()).collect())
+    }
+
+    fn ledgers_with(&self, file: &str) -> Result<Vec<Ledger>, ApiError> {
+        let folders = self.folders_with(file)?;
+        let names = folders.iter().filter_map(|it| it.file_name()?.to_str()?.parse::<Name>().ok());
         names.filter_map(|name| self.ledger(&name).transpose()).collect()
     }
 

@@ -422,9 +422,11 @@ fn a_theft_has_one_remedy_for_a_fleet_key_and_another_for_a_delegate() {
     owner.json(&["fleet", "delegate", "ci", "--to", &file]);
     agent.json(&["fleet", "import", &file]);
     agent.kill();
+    std::fs::rename(owner.path("fleets/other"), agent.path("fleets/other (copy)")).unwrap();
 
     let exposed = agent.json(&vault.key(&["issue", "--stolen"]))["exposed"].to_string();
     assert!(exposed.contains("fleet rotate own"), "{exposed}");
     assert!(exposed.contains("fleet revoke ci --fleet other"), "{exposed}");
+    assert!(exposed.contains("other (copy)"), "{exposed}");
     assert!(!exposed.contains("fleet rotate other"), "{exposed}");
 }

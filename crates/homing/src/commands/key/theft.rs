@@ -16,6 +16,8 @@ use crate::session::Session;
 
 const REPLACE_ACCOUNT: &str = "move its funds to a new account, and anchor with that";
 const REPLACE_TLS: &str = "replace the certificate, and give its clients any new pin";
+const REPLACE_COPY: &str =
+    "if its fleet still accepts it, rotate the fleet key or revoke the delegate";
 const CLOSE_TOKEN: &str = "with the fleet key: homing fleet close INVITATION";
 /// The settings that hold or name a secret, with their remedies.
 const SETTINGS: [(&str, &str); 5] = [
@@ -149,9 +151,12 @@ fn secrets(session: &Session) -> Vec<Exposure> {
         list.push(Exposure::new(kind, format!("if the host was read: {what}"), remedy))
     };
     let keyring = Keyring::of(&session.home);
-    let entries = std::fs::read_dir(dir.join("fleets")).into_iter().flatten().flatten();
-    let fleets = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<Name>().ok());
-    for fleet in fleets.filter(|fleet| keyring.key_file(fleet).exists()) {
+    for folder in keyring.key_folders() {
+        let Some(fleet) = folder.file_name().and_then(|it| it.to_str()?.parse::<Name>().ok())
+        else {
+            add("fleet_key", format!("the signing key in {}", folder.display()), REPLACE_COPY);
+            continue;
+        };
         let remedy = match keyring.delegate_name(&fleet) {
             Some(name) => format!("with the fleet key: homing fleet revoke {name} --fleet {fleet}"),
             None => format!("{HOMING} fleet rotate {fleet}"),
