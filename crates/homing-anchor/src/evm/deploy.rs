@@ -58,7 +58,7 @@ pub async fn deploy(
     };
     let nonce = chain.nonce("pending").await?;
     let transaction = creation(&chain, nonce, terms).await?;
-    let (raw, hash) = account.sign(transaction)?;
+    let (raw, hash) = account.sign(transaction);
     chain.send(&raw).await?;
     for _ in 0..ASK_MAX {
         match chain.receipt(hash).await? {

@@ -173,7 +173,7 @@ impl EvmAnchor {
             access_list: Default::default(),
             input,
         };
-        let (raw, hash) = self.account.sign(transaction)?;
+        let (raw, hash) = self.account.sign(transaction);
         let mut hashes = before.map(|f| f.hashes).unwrap_or_default();
         hashes.push(hash.0);
         let sent = SentTransaction {

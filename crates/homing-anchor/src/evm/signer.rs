@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use alloy_consensus::{SignableTransaction, TxEip1559, TxEnvelope};
 use alloy_eips::eip2718::Encodable2718;
-use alloy_primitives::{Address, B256, hex};
+use alloy_primitives::{Address, B256, Signature, hex};
 use homing_base::with_causes;
 use k256::ecdsa::SigningKey;
 use zeroize::Zeroizing;
@@ -62,16 +62,18 @@ impl Account {
     /// Returns the account's address.
     #[must_use]
     pub fn address(&self) -> Address {
-        Address::from_private_key(&self.0)
+        // The first byte only says that the point is uncompressed.
+        Address::from_raw_public_key(&self.0.verifying_key().to_sec1_point(false).as_bytes()[1..])
     }
 
     /// Returns the signed transaction and its hash.
-    pub(crate) fn sign(&self, transaction: TxEip1559) -> Result<(Vec<u8>, B256), AnchorError> {
-        let signature = self.0.sign_prehash_recoverable(transaction.signature_hash().as_slice());
+    pub(crate) fn sign(&self, transaction: TxEip1559) -> (Vec<u8>, B256) {
+        let hash = transaction.signature_hash();
+        let (signature, recovery) = self.0.sign_prehash_recoverable(hash.as_slice());
         let signature =
-            signature.map_err(|e| AnchorError::Setting(format!("signing failed: {e}")))?;
-        let signed = TxEnvelope::from(transaction.into_signed(signature.into()));
-        Ok((signed.encoded_2718(), *signed.tx_hash()))
+            Signature::from_bytes_and_parity(&signature.to_bytes(), recovery.is_y_odd());
+        let signed = TxEnvelope::from(transaction.into_signed(signature));
+        (signed.encoded_2718(), *signed.tx_hash())
     }
 }
 
