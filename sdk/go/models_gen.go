@@ -374,6 +374,8 @@ type Call struct {
 	SpanID string `json:"span_id,omitzero"`
 	// The ID of the span that made the call.
 	ParentSpanID string `json:"parent_span_id,omitzero"`
+	// Whether a call of the kind http is part of MCP, such as a handshake or a list of tools.
+	Mcp bool `json:"mcp,omitzero"`
 }
 
 // CallEdge is the calls from one agent to one service of another.
@@ -898,10 +900,12 @@ type ExposeRequest struct {
 	AllowRoots bool `json:"allow_roots,omitzero"`
 	// Whether each caller stays with one member of a tag, and is told when its session is lost.
 	Sticky bool `json:"sticky,omitzero"`
-	// What the service speaks, mcp or a2a, so that a search by protocol finds it.
-	Protocol string `json:"protocol,omitzero"`
 	// The absolute path of a file with Name: value lines, which are added to each request.
 	HeaderFile string `json:"header_file,omitzero"`
+	// What the service speaks, mcp or a2a, so that a search by protocol finds it.
+	Protocol string `json:"protocol,omitzero"`
+	// The evidence that callers must present. unset keeps the requirement; none removes it.
+	Require string `json:"require,omitzero"`
 }
 
 // Exposed is the result of exposing a service.
@@ -1512,8 +1516,7 @@ type InboxMessage struct {
 	File *ReceivedFile `json:"file,omitzero"`
 }
 
-// IncomingStream is the stream event of POST /v1/listen: an incoming stream and its caller's
-// memberships.
+// IncomingStream is a stream that a peer has opened.
 type IncomingStream struct {
 	// The stream's ID.
 	ID uint64 `json:"id"`
@@ -2237,8 +2240,7 @@ type PolicyVerdict struct {
 	Service string `json:"service"`
 	// Whether access is allowed.
 	Allowed bool `json:"allowed"`
-	// The deciding rule, without also_services, and with its tools, methods, paths and rate only
-	// in reason; unset if the default or a limit outside the policy decided.
+	// The deciding rule; unset if the default or a limit outside the policy decided.
 	Rule *PolicyRule `json:"rule,omitzero"`
 	// A one-line explanation.
 	Reason string `json:"reason"`
@@ -2574,8 +2576,7 @@ type RequestTerms struct {
 	RequiredByPeer string `json:"required_by_peer,omitzero"`
 }
 
-// Resolution is the response to POST /v1/resolve, including its attestation and certificate
-// fields.
+// Resolution is an agent's current verified record, and how it was found.
 type Resolution struct {
 	// The peer's alias or, without one, the name it claims.
 	Name string `json:"name,omitzero"`
@@ -2751,10 +2752,18 @@ type ServiceView struct {
 	Target Target `json:"target"`
 	// How traffic to the target is handled.
 	Mode Mode `json:"mode"`
-	// The protocol announced to connecting peers.
-	Protocol Protocol `json:"protocol"`
 	// Whether Host and Origin are forwarded unchanged.
 	KeepHost bool `json:"keep_host"`
+	// Whether to omit the service from the agent record.
+	Unlisted bool `json:"unlisted,omitzero"`
+	// Whether an MCP server receives its callers' roots, which it takes for folders of this host.
+	AllowRoots bool `json:"allow_roots,omitzero"`
+	// Whether each caller stays with one member of a tag, and is told when its session is lost.
+	Sticky bool `json:"sticky,omitzero"`
+	// The absolute path of a file with Name: value lines, which are added to each request.
+	HeaderFile string `json:"header_file,omitzero"`
+	// The protocol announced to connecting peers.
+	Protocol Protocol `json:"protocol"`
 	// Whether the agent record lists the service; it lists at most 16.
 	Listed bool `json:"listed"`
 	// Whether the service persists across restarts.
@@ -2765,6 +2774,10 @@ type ServiceView struct {
 	Streams int `json:"streams"`
 	// Why the service is currently unavailable.
 	Error *Error `json:"error,omitzero"`
+	// The protocol that it was exposed with, mcp or a2a.
+	Speaks string `json:"speaks,omitzero"`
+	// The evidence that callers must present.
+	Require string `json:"require,omitzero"`
 }
 
 // Services is the response to GET /v1/services.
@@ -2845,7 +2858,7 @@ type Status struct {
 	Tun *TunFacts `json:"tun,omitzero"`
 }
 
-// StreamOutcome is the response to GET /v1/streams/{id}.
+// StreamOutcome is the state of a stream, and how it ended.
 type StreamOutcome struct {
 	// The stream's ID.
 	ID uint64 `json:"id"`

@@ -6,8 +6,12 @@ use homing_base::attestation::{Claims, EvidenceKind, Requirement};
 use homing_base::{InstanceId, NodeId, Service};
 use serde::{Deserialize, Serialize};
 
+use crate::agent::Done;
+#[allow(deprecated)]
 pub use crate::compat::peers::AttestedResolution;
+#[allow(deprecated)]
 pub use crate::compat::trust::ConditionalApproval;
+use crate::error::{ApiError, Code};
 use crate::peers::PeerSummary;
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
@@ -191,6 +195,33 @@ pub struct AttestedPeer {
     pub verdict: PeerAttestation,
     /// The bundle for `homing verify`, as the text of a file; `null` if the peer sent none.
     pub bundle: Option<String>,
+}
+
+/// Parses the `require` field of a request, in which [`NO_REQUIREMENT`] stands for `None`.
+#[doc(hidden)]
+pub fn parse_requirement(text: &str) -> Result<Option<Requirement>, ApiError> {
+    let parsed = (text != NO_REQUIREMENT).then(|| text.parse::<Requirement>());
+    parsed.transpose().map_err(|e| ApiError::new(Code::Usage, e.to_string()))
+}
+
+/// Sets a requirement before `expose` makes its service reachable, and restores the one in `status`
+/// if that fails.
+#[doc(hidden)]
+pub async fn expose_requiring<T, Set: Future<Output = Result<Done, ApiError>>>(
+    wanted: Option<ServiceRequirement>,
+    status: impl Future<Output = Result<AttestationStatus, ApiError>>,
+    set: impl Fn(ServiceRequirement) -> Set,
+    expose: impl Future<Output = Result<T, ApiError>>,
+) -> Result<T, ApiError> {
+    let Some(wanted) = wanted else { return expose.await };
+    let service = wanted.service.clone();
+    let previous = status.await?.requirement_of(&service).cloned();
+    set(wanted).await?;
+    let exposed = expose.await;
+    if exposed.is_err() {
+        set(ServiceRequirement { service, require: previous }).await?;
+    }
+    exposed
 }
 
 described! {

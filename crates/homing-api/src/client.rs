@@ -9,7 +9,9 @@ mod rows;
 mod tools;
 mod upgrade;
 
-pub use content::{FetchEvent, Fetching};
+#[allow(deprecated)]
+pub use crate::compat::content::{FetchEvent, Fetching};
+pub(crate) use content::next_update;
 pub(crate) use rows::method;
 pub use upgrade::{RawStream, SocketStream};
 

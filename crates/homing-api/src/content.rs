@@ -5,7 +5,8 @@ use std::ops::Not;
 use homing_base::ContentId;
 use serde::{Deserialize, Serialize};
 
-pub use crate::compat::content::{FullFetchRequest, FullFetched};
+#[allow(deprecated)]
+pub use crate::compat::content::{FetchRequest, Fetched, FullFetchRequest, FullFetched};
 use crate::peers::PeerSummary;
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
@@ -73,22 +74,6 @@ pub struct RemoveContentRequest {
     pub cid: ContentId,
 }
 
-/// The request body of `POST /v1/content/fetch`, which responds with progress events and a final
-/// result.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(deny_unknown_fields)]
-pub struct FetchRequest {
-    /// A CID, or a reference that points to one.
-    pub what: String,
-    /// The peers to try first, by name, address or node ID; at most 32 peers are tried in total.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub from: Vec<String>,
-    /// The largest size to accept.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub max_size_bytes: Option<u64>,
-}
-
 /// The `progress` event of a fetch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -105,32 +90,6 @@ pub struct FetchProgress {
     /// The peer that is currently sending.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<PeerSummary>,
-}
-
-/// The `done` event of a fetch: the content is complete and verified.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct Fetched {
-    /// The schema tag, `homing.fetched/v1`.
-    pub schema: Schema<Fetched>,
-    /// The content identifier.
-    #[cfg_attr(test, schemars(with = "String"))]
-    pub cid: ContentId,
-    /// The size of the file.
-    pub size_bytes: u64,
-    /// The local path of the file, which must not be modified because it is served to peers.
-    pub path: String,
-    /// The bytes downloaded by this fetch, excluding those already stored.
-    pub fetched_bytes: u64,
-    /// The peers that supplied data, in order.
-    pub from: Vec<PeerSummary>,
-    /// The peers that were skipped because their data did not match the CID.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub blamed: Vec<PeerSummary>,
-    /// How long it took, in milliseconds.
-    pub elapsed_ms: u64,
-    /// Whether the content was new to this agent.
-    pub changed: bool,
 }
 
 /// The request body of `POST /v1/content/publish`, which needs either a path or a value.
@@ -187,5 +146,4 @@ described! {
     AddedContent => "homing.content_added/v1",
     ContentList => "homing.content/v1",
     FetchProgress => "homing.fetch_progress/v1",
-    Fetched => "homing.fetched/v1",
 }

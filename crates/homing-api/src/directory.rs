@@ -3,10 +3,10 @@
 use homing_base::{Name, Service};
 use serde::{Deserialize, Serialize};
 
-pub use crate::compat::peers::FullAgentDetails;
+#[allow(deprecated)]
+pub use crate::compat::peers::{AgentDetails, FullAgentDetails};
 use crate::events::Event;
-use crate::network::NetworkFacts;
-use crate::peers::{Path, PeerStatus, PeerSummary};
+use crate::peers::{Path, PeerSummary};
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
 use crate::trust::TrustState;
@@ -106,32 +106,6 @@ pub fn is_trusted(trust: TrustState, is_member: bool) -> bool {
     trust == TrustState::Mutual || (is_member && is_open)
 }
 
-/// The response to `GET /v1/agents/{peer}`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "AgentDetails"))]
-pub struct AgentDetails<P = PeerStatus> {
-    /// The schema tag, `homing.agent/v1`.
-    pub schema: Schema<AgentDetails>,
-    /// The path, trust and traffic.
-    pub status: P,
-    /// The fleets that it shares with this agent.
-    #[cfg_attr(test, schemars(with = "Vec<String>"))]
-    pub fleets: Vec<Name>,
-    /// The network properties that the peer reported.
-    pub their_network: Option<NetworkFacts>,
-    /// Why the path is relayed from the peer's point of view, derived from what it reported.
-    pub their_why: Option<String>,
-    /// The services in its record.
-    #[cfg_attr(test, schemars(with = "Vec<String>"))]
-    pub services: Vec<Service>,
-    /// Its signed record, in base64.
-    pub record: Option<String>,
-    /// Its agent card, if the peer is connected and the card matches the digest in its record.
-    pub card: Option<serde_json::Value>,
-    /// Its recent connections, paths and moves, oldest first.
-    pub history: Vec<Event>,
-}
-
 /// The response to `GET /v1/history`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -144,6 +118,5 @@ pub struct History {
 
 described! {
     AgentList => "homing.agents/v1",
-    AgentDetails => "homing.agent/v1",
     History => "homing.history/v1",
 }

@@ -7,10 +7,13 @@
 use std::fmt;
 use std::str::FromStr;
 
-use serde::de::{self, DeserializeOwned, MapAccess, Visitor};
+use serde::de::{self, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, ser};
 use serde_json::Value;
 use serde_json::value::RawValue;
+
+#[allow(deprecated)]
+pub use crate::compat::messages::WithExactJson;
 
 /// A JSON value that serialises like a [`Value`], except that numbers stay as they were written.
 #[derive(Clone, Debug)]
@@ -24,7 +27,7 @@ impl ExactJson {
     }
 
     /// Refuses what a reader of [`Value`]s could not parse, which also limits the nesting.
-    fn new(text: Box<RawValue>) -> serde_json::Result<Self> {
+    pub(crate) fn new(text: Box<RawValue>) -> serde_json::Result<Self> {
         serde_json::from_str::<Value>(text.get())?;
         Ok(Self(text))
     }
@@ -53,33 +56,9 @@ impl Serialize for ExactJson {
     }
 }
 
-/// An object whose `json` member is kept exact, such as a request to send or a received message.
-#[derive(Clone, Debug, Serialize)]
-pub struct WithExactJson<T> {
-    /// The other members. Its own `json` field is unset.
-    #[serde(flatten)]
-    pub rest: T,
-    /// The `json` member, which may be `null`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub json: Option<ExactJson>,
-}
-
-impl<'de, T: DeserializeOwned> Deserialize<'de> for WithExactJson<T> {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let Members(members) = Members::deserialize(deserializer)?;
-        let split = || {
-            let (mut rest, mut json) = (serde_json::Map::new(), None);
-            for (name, text) in members {
-                if name == "json" {
-                    json = Some(ExactJson::new(text)?);
-                } else {
-                    rest.insert(name, serde_json::from_str(text.get())?);
-                }
-            }
-            serde_json::from_value(rest.into()).map(|rest| Self { rest, json })
-        };
-        split().map_err(de::Error::custom)
-    }
+/// Reads an optional member, in which `null` is a value like any other.
+pub(crate) fn member<'de, D: Deserializer<'de>>(json: D) -> Result<Option<ExactJson>, D::Error> {
+    ExactJson::new(Deserialize::deserialize(json)?).map(Some).map_err(de::Error::custom)
 }
 
 /// A value within an [`ExactJson`].
@@ -108,7 +87,7 @@ impl Serialize for Part<'_> {
 }
 
 /// The members of an object, in their order.
-struct Members(Vec<(String, Box<RawValue>)>);
+pub(crate) struct Members(pub(crate) Vec<(String, Box<RawValue>)>);
 
 impl<'de> Deserialize<'de> for Members {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
@@ -137,7 +116,7 @@ mod tests {
     use proptest::test_runner::RngSeed;
 
     use super::*;
-    use crate::messages::SendRequest;
+    use crate::documents::SendRequest;
 
     #[test]
     fn only_spacing_and_escapes_change() {
@@ -157,7 +136,7 @@ mod tests {
 
     #[test]
     fn null_is_a_body_and_other_members_are_checked_as_usual() {
-        let read = serde_json::from_str::<WithExactJson<SendRequest>>;
+        let read = serde_json::from_str::<SendRequest>;
         let request = r#"{"peer":"b","json":null}"#;
         assert_eq!(serde_json::to_string(&read(request).unwrap()).unwrap(), request);
         assert!(read(r#"{"peer":"b"}"#).unwrap().json.is_none());

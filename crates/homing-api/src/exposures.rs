@@ -17,11 +17,11 @@ use serde::{Deserialize, Serialize};
 use url::Url;
 
 use crate::error::{ApiError, Code};
-use crate::schema::{Schema, described};
-use crate::stamp::Stamp;
-use crate::streams::Protocol;
 
-pub use crate::compat::exposures::{FullExposeRequest, FullServices};
+#[allow(deprecated)]
+pub use crate::compat::exposures::{
+    ExposeRequest, Exposed, FullExposeRequest, FullServices, ServiceView, Services,
+};
 
 /// The maximum number of arguments of a command, including the program.
 pub const ARGUMENTS_MAX: usize = 256;
@@ -88,70 +88,6 @@ pub enum Mode {
     Tcp,
 }
 
-/// The request body of `POST /v1/services`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(deny_unknown_fields)]
-pub struct ExposeRequest {
-    /// The local resource behind a service.
-    pub target: Target,
-    /// The service name; defaults to the target's port or file name.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(test, schemars(with = "Option<String>"))]
-    pub name: Option<Service>,
-    /// How traffic to the target is handled.
-    #[serde(default)]
-    pub mode: Mode,
-    /// Whether `Host` and `Origin` are forwarded unchanged.
-    #[serde(default)]
-    pub keep_host: bool,
-    /// Whether to omit the service from the agent record.
-    #[serde(default)]
-    pub unlisted: bool,
-}
-
-impl ExposeRequest {
-    /// Creates a request with the default name and options.
-    #[must_use]
-    pub fn new(target: Target) -> Self {
-        Self { target, name: None, mode: Mode::Auto, keep_host: false, unlisted: false }
-    }
-
-    /// Sets the service name.
-    #[must_use]
-    pub fn named(self, name: Service) -> Self {
-        Self { name: Some(name), ..self }
-    }
-}
-
-/// One exposed service.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct ServiceView {
-    /// The name that peers and `--allow` use.
-    #[cfg_attr(test, schemars(with = "String"))]
-    pub name: Service,
-    /// The local resource behind a service.
-    pub target: Target,
-    /// How traffic to the target is handled.
-    pub mode: Mode,
-    /// The protocol announced to connecting peers.
-    pub protocol: Protocol,
-    /// Whether `Host` and `Origin` are forwarded unchanged.
-    pub keep_host: bool,
-    /// Whether the agent record lists the service; it lists at most 16.
-    pub listed: bool,
-    /// Whether the service persists across restarts.
-    pub kept: bool,
-    /// When the service was exposed.
-    pub since: Stamp,
-    /// Streams open now.
-    pub streams: usize,
-    /// Why the service is currently unavailable.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub error: Option<ApiError>,
-}
-
 /// The file whose headers a service adds to requests. Its content is never shown.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -199,28 +135,6 @@ impl Spender {
     }
 }
 
-/// The result of exposing a service.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct Exposed {
-    /// The schema tag, `homing.exposed/v1`.
-    pub schema: Schema<Exposed>,
-    /// Whether anything changed.
-    pub changed: bool,
-    /// The service.
-    pub service: ServiceView,
-}
-
-/// The response to `GET /v1/services`.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct Services {
-    /// The schema tag, `homing.services/v1`.
-    pub schema: Schema<Services>,
-    /// The services, sorted by name.
-    pub services: Vec<ServiceView>,
-}
-
 /// The request body of `POST /v1/services/rm`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -229,11 +143,6 @@ pub struct UnexposeRequest {
     /// The service to remove.
     #[cfg_attr(test, schemars(with = "String"))]
     pub name: Service,
-}
-
-described! {
-    Exposed => "homing.exposed/v1",
-    Services => "homing.services/v1",
 }
 
 impl Target {

@@ -1,13 +1,11 @@
 //! Administering a fleet over the years: join windows, closures, readmissions and compaction.
-//!
-//! A `Full…` type adds fields to the type of the same name in [`crate::fleets`], and is published
-//! under that name.
 
 use std::time::Duration;
 
 use homing_base::NodeId;
 use serde::{Deserialize, Serialize};
 
+#[allow(deprecated)]
 pub use crate::compat::fleets::{
     FullApplyUpdate, FullFleetDelegate, FullFleetDetails, FullFleetMember, FullFleetMembers,
     FullInvitationStatus, FullInviteRequest, FullInvited,
@@ -158,21 +156,3 @@ described! {
 /// The join window of the invitation that `fleet create` signs for its own agent.
 #[doc(hidden)]
 pub const CREATOR_LIFETIME: Duration = Duration::from_secs(3_650 * 86_400);
-
-impl FullInvitationStatus {
-    /// Returns the fleet's creator if this is the invitation that it joined with. The ledger does
-    /// not mark that one, so it is known by its terms and by having admitted only the first member.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn creator<'m>(&self, members: &'m [FullFleetMember]) -> Option<&'m FullFleetMember> {
-        const DAY: Duration = Duration::from_secs(86_400);
-        let invitation = &self.status.invitation;
-        let first = members.iter().min_by_key(|member| member.membership.since)?;
-        let left = invitation.expires.0.since(first.membership.since.0);
-        let is_own = first.membership.invitation.as_ref() == Some(&invitation.id)
-            && self.members == Some(1)
-            && invitation.tags == ["admin"]
-            && (CREATOR_LIFETIME.saturating_sub(DAY * 30)..CREATOR_LIFETIME + DAY).contains(&left);
-        is_own.then_some(first)
-    }
-}

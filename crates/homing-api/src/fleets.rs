@@ -3,21 +3,25 @@
 //! In requests, `fleet` is a fleet's name or ID and can be omitted if the agent knows only one.
 //! Operations that sign need the fleet key or a delegate key in the daemon's home directory.
 
-mod policy;
-
 use std::collections::BTreeMap;
 
-use homing_base::{Address, Name, NodeId, PublicKey, RelayRef, Service};
+use homing_base::{Name, NodeId, Service};
 use serde::{Deserialize, Serialize};
 
-pub use crate::compat::policy::{
-    ExplainedVerdict, FullFleetPolicy, FullPolicyRule, FullTestPolicy,
+#[allow(deprecated)]
+pub use crate::compat::fleets::{
+    ApplyUpdate, FleetDelegate, FleetDetails, FleetMember, FleetMembers, InvitationStatus,
+    InviteRequest, Invited,
 };
+#[allow(deprecated)]
+pub use crate::compat::policy::{
+    ExplainedVerdict, FleetPolicy, FullFleetPolicy, FullPolicyRule, FullTestPolicy, PolicyRule,
+    PolicyVerdict, TestPolicy,
+};
+#[allow(deprecated)]
 pub use crate::compat::streams::StreamArrival;
-use crate::peers::Path;
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
-pub use policy::{FleetPolicy, PolicyRule, PolicyVerdict, SetPolicy, TestPolicy};
 
 /// The response to `GET /v1/fleets`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -147,102 +151,6 @@ pub struct LeaveFleet {
     pub fleet: Option<String>,
 }
 
-/// The response to `GET /v1/fleets/members`.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct FleetMembers {
-    /// The schema tag, `homing.fleet_members/v1`.
-    pub schema: Schema<FleetMembers>,
-    /// The fleet's name.
-    #[cfg_attr(test, schemars(with = "String"))]
-    pub fleet: Name,
-    /// The members that this agent knows, ordered by name.
-    pub members: Vec<FleetMember>,
-}
-
-/// A member of a fleet, from this agent's view.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct FleetMember {
-    /// Its node ID.
-    #[cfg_attr(test, schemars(with = "String"))]
-    pub node_id: NodeId,
-    /// Its address.
-    #[cfg_attr(test, schemars(with = "String"))]
-    pub address: Address,
-    /// Its membership.
-    #[serde(flatten)]
-    pub membership: Membership,
-    /// Whether it is this agent.
-    pub is_self: bool,
-    /// Whether it is connected to this agent or to one of its neighbours.
-    pub online: bool,
-    /// When it was last connected, if known.
-    pub last_seen: Option<Stamp>,
-    /// The current path; `null` without a link, because members connect only on demand.
-    pub path: Option<Path>,
-    /// The locations in its record, each as `ip:port` or `relay host:port`.
-    pub locations: Vec<String>,
-    /// Its program version, if known.
-    pub software: Option<String>,
-    /// When it last started or changed its location, if known.
-    pub moved: Option<Stamp>,
-}
-
-/// The request body of `POST /v1/fleets/invite`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(default, deny_unknown_fields)]
-pub struct InviteRequest {
-    /// The fleet's name or ID.
-    pub fleet: Option<String>,
-    /// The tags that new members get.
-    pub tags: Vec<String>,
-    /// Ends the invitation and its memberships after this time; by default members stay.
-    pub lifetime_s: Option<u64>,
-    /// How many agents can join; `null` means any number.
-    pub uses: Option<u32>,
-    /// Whether all new members are ephemeral.
-    pub ephemeral: bool,
-    /// The name, or a pattern such as `db-*`, that is reserved for new members.
-    pub name: Option<String>,
-    /// The only services that new members may use; `null` leaves that to the policy.
-    #[cfg_attr(test, schemars(with = "Option<Vec<String>>"))]
-    pub may_use: Option<Vec<Service>>,
-    /// The only services that new members may offer; `null` leaves that to the policy.
-    #[cfg_attr(test, schemars(with = "Option<Vec<String>>"))]
-    pub may_offer: Option<Vec<Service>>,
-    /// How long a membership lasts between renewals.
-    pub membership_lifetime_s: Option<u64>,
-    /// The public key of the member that counts the uses; defaults to this agent.
-    #[cfg_attr(test, schemars(with = "Option<String>"))]
-    pub counter: Option<PublicKey>,
-    /// The relays for new members; defaults to this agent's.
-    #[cfg_attr(test, schemars(with = "Vec<String>"))]
-    pub relays: Vec<RelayRef>,
-    /// Tickets of agents to join through; defaults to this agent's if there is no relay.
-    pub peers: Vec<String>,
-}
-
-/// A new invitation and its token.
-#[derive(Clone, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct Invited {
-    /// The schema tag, `homing.fleet_invitation/v1`.
-    pub schema: Schema<Invited>,
-    /// The secret to pass to `homing up --join`. It is not stored.
-    pub token: String,
-    /// The invitation's limits.
-    #[serde(flatten)]
-    pub invitation: Invitation,
-}
-
-impl std::fmt::Debug for Invited {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Invited").field("invitation", &self.invitation).finish_non_exhaustive()
-    }
-}
-
 /// The public part of an invitation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -324,53 +232,6 @@ pub struct FleetLedgers {
     pub uses: BTreeMap<String, u32>,
 }
 
-/// The response to `GET /v1/fleets/details`.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct FleetDetails {
-    /// The schema tag, `homing.fleet_details/v1`.
-    pub schema: Schema<FleetDetails>,
-    /// The fleet's name.
-    #[cfg_attr(test, schemars(with = "String"))]
-    pub name: Name,
-    /// The fleet's permanent ID.
-    pub id: String,
-    /// The current fleet key, which differs from the ID after a rotation.
-    #[cfg_attr(test, schemars(with = "String"))]
-    pub key: PublicKey,
-    /// The other keys that can sign.
-    pub delegates: Vec<FleetDelegate>,
-    /// The known invitations.
-    pub invitations: Vec<InvitationStatus>,
-    /// The removed members.
-    pub removals: Vec<FleetRemoval>,
-}
-
-/// A key that can invite and remove members and set the policy.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct FleetDelegate {
-    /// The name by which it can be revoked.
-    #[cfg_attr(test, schemars(with = "String"))]
-    pub name: Name,
-    /// Its public key.
-    #[cfg_attr(test, schemars(with = "String"))]
-    pub key: PublicKey,
-}
-
-/// An invitation and its current state.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct InvitationStatus {
-    /// The invitation's limits.
-    #[serde(flatten)]
-    pub invitation: Invitation,
-    /// Whether it was revoked.
-    pub revoked: bool,
-    /// How many agents have used it; `null` unless this agent has counted any.
-    pub used: Option<u32>,
-}
-
 /// The removal of a member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -382,21 +243,21 @@ pub struct FleetRemoval {
     pub at: Stamp,
 }
 
-/// The request body of `POST /v1/fleets/apply`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The request body of `POST /v1/fleets/policy`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-pub struct ApplyUpdate {
-    /// Changes that were signed elsewhere.
-    pub update: String,
+pub struct SetPolicy {
+    /// The fleet's name or ID.
+    #[serde(default)]
+    pub fleet: Option<String>,
+    /// The new policy, as TOML.
+    pub policy: String,
 }
 
 described! {
     FleetList => "homing.fleets/v1",
     Fleet => "homing.fleet/v1",
-    FleetMembers => "homing.fleet_members/v1",
-    Invited => "homing.fleet_invitation/v1",
     FleetChange => "homing.fleet_change/v1",
     FleetLedgers => "homing.fleet_ledgers/v1",
-    FleetDetails => "homing.fleet_details/v1",
 }

@@ -5,6 +5,7 @@ use homing_base::statement::SignedStatement;
 use homing_base::{Certificate, Name, NodeId};
 use serde::{Deserialize, Serialize};
 
+#[allow(deprecated)]
 pub use crate::compat::peers::FullResolution;
 use crate::peers::PeerSummary;
 use crate::schema::{Schema, described};

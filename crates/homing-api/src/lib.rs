@@ -21,11 +21,15 @@ pub mod call_map;
 pub mod calls;
 pub mod cards;
 pub mod client;
-mod compat;
+#[doc(hidden)]
+#[cfg_attr(clippy, deprecated = "this is a view for embedders; use `documents`")]
+pub mod compat;
 pub mod console;
 pub mod content;
 pub mod dht;
 pub mod directory;
+#[doc(hidden)]
+pub mod documents;
 pub mod drain;
 pub mod error;
 pub mod events;

@@ -1,12 +1,9 @@
 //! Types for the diagnostics of `netcheck` and `doctor`.
 
-use std::net::SocketAddr;
-
 use serde::{Deserialize, Serialize};
 
-use crate::agent::RelayLink;
-pub use crate::compat::peers::{FullNetcheck, NetworkReport};
-use crate::peers::{Path, PeerSummary};
+#[allow(deprecated)]
+pub use crate::compat::peers::{FullNetcheck, Netcheck, NetworkReport, PeerDiagnosis};
 use crate::schema::{Schema, described};
 
 /// Measured properties of a node's network; `null` means unknown.
@@ -19,49 +16,6 @@ pub struct NetworkFacts {
     pub udp_v6: Option<bool>,
     /// Whether the NAT is symmetric, using a different public port for each destination.
     pub mapping_varies: Option<bool>,
-}
-
-/// The response to `GET /v1/netcheck[?peer=]`.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Netcheck"))]
-pub struct Netcheck<P = PeerDiagnosis> {
-    /// The schema tag, `homing.netcheck/v1`.
-    pub schema: Schema<Netcheck>,
-    /// This node's network.
-    pub network: NetworkFacts,
-    /// Public IPv4 address and port as seen from outside.
-    pub global_v4: Option<SocketAddr>,
-    /// Public IPv6 address and port as seen from outside.
-    pub global_v6: Option<SocketAddr>,
-    /// The NAT type: `none`, `cone`, `symmetric`, `udp blocked` or `unknown`.
-    pub nat: String,
-    /// Local and learnt UDP addresses.
-    pub direct: Vec<SocketAddr>,
-    /// Relays, nearest first.
-    pub relays: Vec<RelayLink>,
-    /// The diagnosis of the path to one peer.
-    pub peer: Option<P>,
-}
-
-/// The diagnosis of the path to one peer.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct PeerDiagnosis {
-    /// The identity of the peer.
-    pub peer: PeerSummary,
-    /// The path in use.
-    pub path: Path,
-    /// Why the path is not direct.
-    pub why: Option<String>,
-    /// The machine-readable form of `why`.
-    #[serde(default)]
-    pub why_code: Option<String>,
-    /// A suggested next step.
-    pub hint: Option<String>,
-    /// The network properties that the peer reported.
-    pub their_network: Option<NetworkFacts>,
-    /// The peer's direct addresses, which only trusted peers report.
-    pub candidates: Vec<SocketAddr>,
 }
 
 /// The TCP connections that carry the busy streams with one peer.
@@ -139,6 +93,5 @@ pub struct Doctor {
 }
 
 described! {
-    Netcheck => "homing.netcheck/v1",
     Doctor => "homing.doctor/v1",
 }

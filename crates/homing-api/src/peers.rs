@@ -1,16 +1,12 @@
 //! Peers: `status`, `ping`, `resolve`, `peers`, aliases.
 
-use std::net::SocketAddr;
-
-use homing_base::{Address, InstanceId, Name, NodeId, PublicKey, RelayRef, Service};
+use homing_base::{Address, Name, NodeId, Service};
 use serde::{Deserialize, Serialize};
 
-use crate::agent::{HealthItem, TunFacts};
-use crate::cards::CardFacts;
-pub use crate::compat::peers::{FullStatus, WithPresence};
+#[allow(deprecated)]
+pub use crate::compat::peers::{FullStatus, PeerStatus, Resolution, Status, WithPresence};
 use crate::schema::{Schema, described};
-use crate::stamp::Stamp;
-use crate::trust::{TrustFacts, TrustState};
+use crate::trust::TrustState;
 
 /// The identity of a peer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -141,70 +137,6 @@ impl From<PathKind> for Presence {
     }
 }
 
-/// The response to `GET /v1/status[?peer=]`.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Status"))]
-pub struct Status<P = PeerStatus> {
-    /// The schema tag, `homing.status/v1`.
-    pub schema: Schema<Status>,
-    /// This agent.
-    pub agent: PeerSummary,
-    /// Whether this agent is reachable.
-    pub online: bool,
-    /// Peers with a link or a trust relationship; only the requested one if `peer` was given.
-    pub peers: Vec<P>,
-    /// The current health conditions.
-    pub health: Vec<HealthItem>,
-    /// The network interface, when there is one.
-    #[serde(default)]
-    pub tun: Option<TunFacts>,
-}
-
-/// One peer, from this agent's view.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct PeerStatus {
-    /// The identity of the peer.
-    #[serde(flatten)]
-    pub peer: PeerSummary,
-    /// How packets reach it.
-    pub path: Path,
-    /// The measured round-trip time.
-    pub rtt_ms: Option<f64>,
-    /// When the peer was last heard from, if ever.
-    pub last_seen: Option<Stamp>,
-    /// The state of trust between this agent and a peer.
-    pub trust: TrustFacts,
-    /// Bytes received from it in this run.
-    pub received_bytes: u64,
-    /// Bytes sent to it in this run.
-    pub sent_bytes: u64,
-    /// Application streams open now.
-    pub streams: u32,
-    /// Why the path is not direct.
-    pub why: Option<String>,
-    /// The same as `path.reason`, but absent for a direct path.
-    #[serde(default)]
-    pub why_code: Option<String>,
-    /// A suggested next step.
-    pub hint: Option<String>,
-    /// The endpoint key of its current run.
-    #[cfg_attr(test, schemars(with = "Option<String>"))]
-    pub instance: Option<InstanceId>,
-    /// The sequence of its newest known record.
-    pub sequence: Option<u64>,
-    /// When the record expires.
-    pub record_expires: Option<Stamp>,
-    /// The relays listed in the peer's record.
-    #[cfg_attr(test, schemars(with = "Vec<String>"))]
-    pub relays: Vec<RelayRef>,
-    /// The program version that the peer reported; `None` without a link.
-    pub software: Option<String>,
-    /// Whether the peer is in the DHT routing table.
-    #[serde(default)]
-    pub dht: bool,
-}
-
 /// The request body of `POST /v1/ping`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -241,51 +173,6 @@ pub struct ResolveRequest {
     /// The timeout, at most 60,000 ms; defaults to 10,000.
     #[serde(default = "crate::default_timeout_ms")]
     pub timeout_ms: u64,
-}
-
-/// An agent's current verified record, and how it was found.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct Resolution {
-    /// The schema tag, `homing.resolution/v1`.
-    pub schema: Schema<Resolution>,
-    /// The identity of the peer.
-    #[serde(flatten)]
-    pub peer: PeerSummary,
-    /// The key that signed the record.
-    #[cfg_attr(test, schemars(with = "String"))]
-    pub public_key: PublicKey,
-    /// The endpoint key of its current run.
-    #[cfg_attr(test, schemars(with = "String"))]
-    pub instance: InstanceId,
-    /// The record's sequence.
-    pub sequence: u64,
-    /// When the record was signed.
-    pub issued: Stamp,
-    /// When the record expires.
-    pub expires: Stamp,
-    /// The relays listed in the peer's record.
-    #[cfg_attr(test, schemars(with = "Vec<String>"))]
-    pub relays: Vec<RelayRef>,
-    /// Direct addresses that it publishes; usually none.
-    pub direct: Vec<SocketAddr>,
-    /// Services it advertises.
-    #[cfg_attr(test, schemars(with = "Vec<String>"))]
-    pub services: Vec<Service>,
-    /// The source of the record: `local`, `neighbours`, `gossip` or `dht`.
-    pub layer: String,
-    /// The neighbour that answered.
-    pub answered_by: Option<PeerSummary>,
-    /// How long ago the record was issued.
-    pub age_ms: u64,
-    /// The time spent in each lookup layer, in the order queried.
-    pub spent: Vec<LayerTime>,
-    /// Its agent card.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub card: Option<CardFacts>,
-    /// The number of DHT nodes that had returned the record; set only if `layer` is `dht`.
-    #[serde(default)]
-    pub replicas: Option<u32>,
 }
 
 /// Time spent in one layer.
@@ -356,8 +243,6 @@ pub struct AliasRequest {
 }
 
 described! {
-    Status => "homing.status/v1",
     Pong => "homing.pong/v1",
-    Resolution => "homing.resolution/v1",
     Aliases => "homing.aliases/v1",
 }

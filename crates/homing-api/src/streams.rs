@@ -15,9 +15,8 @@
 use homing_base::Service;
 use serde::{Deserialize, Serialize};
 
-pub use crate::compat::streams::{FullStreamOutcome, StreamReport};
-use crate::error::ApiError;
-use crate::peers::PeerSummary;
+#[allow(deprecated)]
+pub use crate::compat::streams::{FullStreamOutcome, IncomingStream, StreamOutcome, StreamReport};
 use crate::schema::{Schema, described};
 
 /// The protocol of a service, which its host announces when it accepts a stream.
@@ -107,21 +106,6 @@ pub struct ListenReady {
     pub service: Service,
 }
 
-/// A stream that a peer has opened.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct IncomingStream {
-    /// The schema tag, `homing.incoming_stream/v1`.
-    pub schema: Schema<IncomingStream>,
-    /// The stream's ID.
-    pub id: u64,
-    /// The service it was opened for.
-    #[cfg_attr(test, schemars(with = "String"))]
-    pub service: Service,
-    /// The authenticated peer that opened the stream.
-    pub peer: PeerSummary,
-}
-
 /// The state of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -135,31 +119,6 @@ pub enum StreamState {
     Broken,
 }
 
-/// The state of a stream, and how it ended.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct StreamOutcome {
-    /// The schema tag, `homing.stream/v1`.
-    pub schema: Schema<StreamOutcome>,
-    /// The stream's ID.
-    pub id: u64,
-    /// The identity of the peer.
-    pub peer: PeerSummary,
-    /// The service that the stream was opened for.
-    #[cfg_attr(test, schemars(with = "String"))]
-    pub service: Service,
-    /// The state of a stream.
-    pub state: StreamState,
-    /// Why it broke.
-    pub error: Option<ApiError>,
-    /// Bytes received from the peer.
-    pub received_bytes: u64,
-    /// Bytes sent to the peer.
-    pub sent_bytes: u64,
-}
-
 described! {
     ListenReady => "homing.listen_ready/v1",
-    IncomingStream => "homing.incoming_stream/v1",
-    StreamOutcome => "homing.stream/v1",
 }

@@ -2,7 +2,7 @@
 
 use homing_api::agent::Info;
 use homing_api::attestation::AttestationStatus;
-use homing_api::trust::{FullPending, PendingRequest, WithFleet};
+use homing_api::documents::{Pending, PendingRequest};
 use homing_api::{ApiError, operations as op};
 use homing_base::NodeId;
 use maud::Markup;
@@ -44,7 +44,7 @@ pub(crate) struct Visit {
     pub(crate) path: String,
     pub(crate) query: Fields,
     pub(crate) info: Info,
-    pub(crate) pending: Vec<WithFleet<PendingRequest>>,
+    pub(crate) pending: Vec<PendingRequest>,
     /// The verdicts on peers, which are part of every agent's state.
     pub(crate) attestation: AttestationStatus,
 }
@@ -56,7 +56,7 @@ impl Visit {
         query: Fields,
     ) -> Result<Self, ApiError> {
         let info = session.backend.fetch(op::INFO).await?;
-        let pending = session.backend.fetch::<FullPending>(op::PENDING).await?.requests;
+        let pending = session.backend.fetch::<Pending>(op::PENDING).await?.requests;
         let attestation = session.backend.fetch(op::ATTESTATION).await.unwrap_or_default();
         Ok(Self { session, path: path.to_owned(), query, info, pending, attestation })
     }

@@ -1,7 +1,8 @@
 //! Creates fleets, finds their ledgers and members, and publishes signed changes.
 
-use homing_api::fleet_admin::{CREATOR_LIFETIME, FullFleetMembers};
-use homing_api::fleets::{CreateFleet, Fleet, FleetList, FleetMember, FleetMembers, JoinFleet};
+use homing_api::documents::{FleetMember, FleetMembers};
+use homing_api::fleet_admin::CREATOR_LIFETIME;
+use homing_api::fleets::{CreateFleet, Fleet, FleetList, JoinFleet};
 use homing_api::peers::AliasKind;
 use homing_api::{ApiError, Code, HOMING, Schema};
 use homing_base::fleet::{Body, FleetId, Invitation, Ledger, Token};
@@ -15,7 +16,7 @@ use homing_home::identity_file;
 use homing_system::boxed;
 use parking_lot::Mutex;
 
-use crate::connection::Daemon;
+use crate::Daemon;
 use crate::delivery::Delivery;
 use crate::desk::client::Hearings;
 use crate::keyring::{self, FIRST_TOKEN, Keyring, POLICY};
@@ -263,33 +264,35 @@ impl<'a> Admin<'a> {
         Ok(ledgers)
     }
 
-    /// Lists the members according to the daemon, or else the relays.
+    /// Lists the members, as a running daemon or a relay knows them.
     #[boxed]
-    pub async fn list_members(&self, fleet: Option<&str>) -> Result<FullFleetMembers, ApiError> {
+    #[doc(hidden)]
+    pub async fn member_list(&self, fleet: Option<&str>) -> Result<FleetMembers, ApiError> {
         let ledger = self.ledger(fleet).await?;
         self.known_roster(&ledger).await?.ok_or_else(|| self.members_unknown(&ledger))
     }
 
     /// Lists the members. The list is empty unless a daemon or a relay knows them.
     pub(crate) async fn members(&self, ledger: &Ledger) -> Result<Vec<FleetMember>, ApiError> {
-        Ok(FleetMembers::from(self.roster(ledger).await?).members)
+        Ok(self.roster(ledger).await?.members)
     }
 
-    /// Works like [`Admin::members`], and adds their confirmations.
-    pub(crate) async fn roster(&self, ledger: &Ledger) -> Result<FullFleetMembers, ApiError> {
+    /// Works like [`Admin::members`], and says whether the list is complete.
+    pub(crate) async fn roster(&self, ledger: &Ledger) -> Result<FleetMembers, ApiError> {
         let fleet = ledger.name().clone();
-        let empty = FleetMembers { schema: Schema::new(), fleet, members: Vec::new() };
-        Ok(self.known_roster(ledger).await?.unwrap_or(empty.into()))
+        let empty =
+            FleetMembers { schema: Schema::new(), fleet, members: Vec::new(), complete: false };
+        Ok(self.known_roster(ledger).await?.unwrap_or(empty))
     }
 
     /// Lists the members if a running daemon follows the fleet, or a relay has answered.
     pub(crate) async fn known_roster(
         &self,
         ledger: &Ledger,
-    ) -> Result<Option<FullFleetMembers>, ApiError> {
+    ) -> Result<Option<FleetMembers>, ApiError> {
         let mut listed = None;
         if let Some(daemon) = self.daemon {
-            listed = match daemon.roster(&ledger.id().to_string()).await {
+            listed = match daemon.member_list(&ledger.id().to_string()).await {
                 Err(error) if error.code == Code::NotFound => None,
                 listed => Some(listed?),
             };

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use homing_api::fleet_admin::{
-    FullFleetDelegate, FullFleetDetails, FullFleetMember, FullInvitationStatus, LedgerUsage,
-};
-use homing_api::fleets::{FleetDelegate, FleetDetails, FleetRemoval, InvitationStatus};
+use homing_api::documents::{FleetDelegate, FleetDetails, FleetMember, InvitationStatus};
+use homing_api::fleet_admin::LedgerUsage;
+use homing_api::fleets::FleetRemoval;
 use homing_api::{ApiError, Schema, Stamp};
 use homing_base::fleet::{Invitation, Ledger};
 use homing_base::{Name, PublicKey};
@@ -17,24 +16,19 @@ use crate::view;
 impl Admin<'_> {
     /// Lists a fleet's keys, invitations and removals.
     #[boxed]
-    pub async fn details(&self, fleet: Option<&str>) -> Result<FleetDetails, ApiError> {
-        self.full_details(fleet).await.map(Into::into)
-    }
-
-    /// Works like [`Admin::details`], and adds the members of each invitation and the ledger's size.
-    #[boxed]
-    pub async fn full_details(&self, fleet: Option<&str>) -> Result<FullFleetDetails, ApiError> {
+    #[doc(hidden)]
+    pub async fn show_fleet(&self, fleet: Option<&str>) -> Result<FleetDetails, ApiError> {
         let ledger = self.ledger(fleet).await?;
         Ok(self.details_and_members(&ledger).await?.0)
     }
 
-    /// Works like [`Admin::full_details`], and also returns the members that it has counted.
+    /// Works like [`Admin::show_fleet`], and also returns the members that it has counted.
     #[doc(hidden)]
     #[boxed]
     pub async fn details_and_members(
         &self,
         ledger: &Ledger,
-    ) -> Result<(FullFleetDetails, Vec<FullFleetMember>), ApiError> {
+    ) -> Result<(FleetDetails, Vec<FleetMember>), ApiError> {
         let uses = match self.daemon {
             Some(daemon) => daemon.ledgers().await?.uses,
             None => BTreeMap::new(),
@@ -50,12 +44,11 @@ impl Admin<'_> {
         let mut status = |invitation: &Invitation| {
             let id = invitation.key.to_string();
             let count = roster.is_some().then(|| counts.remove(&id).unwrap_or_default());
-            FullInvitationStatus {
-                status: InvitationStatus {
-                    invitation: view::invitation(ledger, invitation),
-                    revoked: ledger.is_revoked(&invitation.key),
-                    used: uses.get(&id).copied(),
-                },
+            InvitationStatus {
+                invitation: view::invitation(ledger, invitation),
+                revoked: ledger.is_revoked(&invitation.key),
+                used: uses.get(&id).copied(),
+
                 lasting: invitation.is_lasting(),
                 closed: ledger.is_closed(&invitation.key),
                 members: count.map(|(members, _)| members),
@@ -65,7 +58,7 @@ impl Admin<'_> {
         let invitations = ledger.invitations().map(|(_, invitation)| status(invitation)).collect();
         let removals =
             ledger.removals().map(|(node_id, at)| FleetRemoval { node_id, at: Stamp(at) });
-        let details = FullFleetDetails {
+        let details = FleetDetails {
             schema: Schema::new(),
             name: ledger.name().clone(),
             id: ledger.id().to_string(),
@@ -81,11 +74,12 @@ impl Admin<'_> {
     }
 }
 
-fn delegate(ledger: &Ledger, key: PublicKey, name: &Name) -> FullFleetDelegate {
+fn delegate(ledger: &Ledger, key: PublicKey, name: &Name) -> FleetDelegate {
     let confirmed = ledger.confirmer_tags(&key);
     let tags = confirmed.or(ledger.invite_limits(&key).map(|limits| &limits.tags[..]));
-    FullFleetDelegate {
-        delegate: FleetDelegate { key, name: name.clone() },
+    FleetDelegate {
+        key,
+        name: name.clone(),
         confirm_only: confirmed.is_some(),
         tags: if ledger.is_trusted_relay(&key) {
             vec!["*".to_owned()]

@@ -4,11 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use homing_api::agent::Info;
-use homing_api::fleet_admin::{
-    CloseInvitation, ExtendInvitation, ExtendedInvitation, FullFleetMember, FullFleetMembers,
-    FullInviteRequest, FullInvited,
-};
-use homing_api::fleets::{FleetChange, InviteRequest, Invited};
+use homing_api::documents::{FleetMember, FleetMembers, InviteRequest, Invited};
+use homing_api::fleet_admin::{CloseInvitation, ExtendInvitation, ExtendedInvitation};
+use homing_api::fleets::FleetChange;
 use homing_api::{ApiError, Code, HOMING, Schema};
 use homing_base::fleet::limits::{NEVER, TOKEN_PEERS_MAX};
 use homing_base::fleet::{
@@ -32,7 +30,7 @@ pub(crate) const LIFETIME_MAX_S: u64 = 3_650 * 86_400;
 /// The invitation or delegate that a user has named, with the state of its fleet.
 pub(crate) struct Named {
     pub(crate) ledger: Ledger,
-    pub(crate) roster: FullFleetMembers,
+    pub(crate) roster: FleetMembers,
     pub(crate) key: PublicKey,
     token: Option<Token>,
     /// The invitation as one of its members has it, if the ledger does not.
@@ -51,38 +49,32 @@ struct Period {
 impl Admin<'_> {
     /// Signs an invitation and returns its token, which is not stored anywhere.
     #[boxed]
-    pub async fn invite(&self, request: &InviteRequest) -> Result<Invited, ApiError> {
-        Ok(self.full_invite(&request.clone().into()).await?.invited)
+    #[doc(hidden)]
+    pub async fn create_invitation(&self, request: &InviteRequest) -> Result<Invited, ApiError> {
+        Ok(self.invite_with_ledger(request).await?.0)
     }
 
-    /// Works like [`Admin::invite`], with a choice of the join window.
-    #[boxed]
-    pub async fn full_invite(&self, full: &FullInviteRequest) -> Result<FullInvited, ApiError> {
-        Ok(self.invite_with_ledger(full).await?.0)
-    }
-
-    /// Works like [`Admin::full_invite`], and also returns the ledger, of which a token has only part.
+    /// Works like [`Admin::create_invitation`], and also returns the ledger, of which a token has only part.
     #[doc(hidden)]
     #[boxed]
     pub async fn invite_with_ledger(
         &self,
-        full: &FullInviteRequest,
-    ) -> Result<(FullInvited, Ledger), ApiError> {
-        let mut ledger = self.ledger(full.limits.fleet.as_deref()).await?;
+        request: &InviteRequest,
+    ) -> Result<(Invited, Ledger), ApiError> {
+        let mut ledger = self.ledger(request.fleet.as_deref()).await?;
         let key_limits = self.keyring.invite_limits(&ledger);
-        let mut full = full.clone();
+        let mut request = request.clone();
         if let Some(limits) = &key_limits {
-            inviters::fill_in(&mut full, limits);
+            inviters::fill_in(&mut request, limits);
         }
-        let request = &full.limits;
-        let period = Period::new(request.lifetime_s, full.window_s, full.never_expires)?;
+        let period = Period::new(request.lifetime_s, request.window_s, request.never_expires)?;
         self.hear(&mut ledger).await?;
         let agent = match self.daemon {
             Some(daemon) => Some(daemon.describe().await?),
             None => None,
         };
         let secret = identity_file::generate();
-        let invitation = invitation(request, &period, secret.public(), agent.as_ref())?;
+        let invitation = invitation(&request, &period, secret.public(), agent.as_ref())?;
         if let Some(limits) = &key_limits {
             inviters::check(&invitation, limits)?;
         } else {
@@ -140,8 +132,14 @@ impl Admin<'_> {
             token.shorten();
         }
         let token = self.text_of(token);
-        let invited = Invited { schema: Schema::new(), token, invitation: described };
-        Ok((FullInvited { invited, lasting: period.lasting, added_relays }, ledger))
+        let invited = Invited {
+            schema: Schema::new(),
+            token,
+            invitation: described,
+            lasting: period.lasting,
+            added_relays,
+        };
+        Ok((invited, ledger))
     }
 
     /// Writes a token whose invitation has just been published. A relay that has missed that may not
@@ -282,7 +280,7 @@ impl Named {
     }
 }
 
-fn find(ledger: &Ledger, roster: &FullFleetMembers, text: &str) -> Result<PublicKey, ApiError> {
+fn find(ledger: &Ledger, roster: &FleetMembers, text: &str) -> Result<PublicKey, ApiError> {
     let used = roster.members.iter().filter_map(|m| m.membership.invitation.as_ref()?.parse().ok());
     let keys = (ledger.invitations().map(|(_, invitation)| invitation.key))
         .chain(used)
@@ -305,15 +303,15 @@ fn find(ledger: &Ledger, roster: &FullFleetMembers, text: &str) -> Result<Public
 
 /// Lists the members that joined with an invitation.
 pub(crate) fn members_of<'r>(
-    roster: &'r FullFleetMembers,
+    roster: &'r FleetMembers,
     invitation: &PublicKey,
-) -> impl Iterator<Item = &'r FullFleetMember> + use<'r> {
+) -> impl Iterator<Item = &'r FleetMember> + use<'r> {
     let id = Some(invitation.to_string());
     roster.members.iter().filter(move |member| member.membership.invitation == id)
 }
 
 /// Prepares the notices that close an invitation and keep its members, except the `leaving` ones.
-pub(crate) fn closure(notice: &Notice, roster: &FullFleetMembers, leaving: &[NodeId]) -> Vec<Body> {
+pub(crate) fn closure(notice: &Notice, roster: &FleetMembers, leaving: &[NodeId]) -> Vec<Body> {
     let members = notice.invitation().into_iter().flat_map(|it| members_of(roster, &it.key));
     // A confirmed member is listed too, because it uses its token again when it has lost its store.
     let staying = members.filter(|member| !leaving.contains(&member.node_id));

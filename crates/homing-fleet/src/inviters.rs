@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use homing_api::fleet_admin::FullInviteRequest;
+use homing_api::documents::InviteRequest;
 use homing_api::fleets::FleetChange;
 use homing_api::{ApiError, Code};
 use homing_base::Name;
@@ -47,12 +47,12 @@ impl Keyring {
 }
 
 /// Gives a request the key's lifetime and its only tag, unless it names others.
-pub(crate) fn fill_in(request: &mut FullInviteRequest, limits: &InviteLimits) {
+pub(crate) fn fill_in(request: &mut InviteRequest, limits: &InviteLimits) {
     if request.window_s.is_none() && !request.never_expires {
-        request.limits.lifetime_s.get_or_insert(limits.lifetime_max().as_secs());
+        request.lifetime_s.get_or_insert(limits.lifetime_max().as_secs());
     }
-    if let ([], [only]) = (&request.limits.tags[..], &limits.tags[..]) {
-        request.limits.tags.push(only.to_string());
+    if let ([], [only]) = (&request.tags[..], &limits.tags[..]) {
+        request.tags.push(only.to_string());
     }
 }
 

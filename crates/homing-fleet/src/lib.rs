@@ -17,7 +17,6 @@ mod clock;
 mod compaction;
 pub mod compat;
 mod confirmations;
-mod connection;
 mod credential;
 mod delivery;
 pub mod desk;
@@ -66,7 +65,7 @@ mod warnings;
 
 pub use admin::select;
 pub use admin::{Admin, expect_fleet};
-pub use connection::Daemon;
+pub use compat::daemon::Daemon;
 pub use delivery::{Delivery, Receipt};
 pub use imports::Import;
 pub use keyring::Keyring;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use homing_api::fleets::FleetMember;
+use homing_api::documents::FleetMember;
 use homing_base::Record;
 use homing_control::agent::AgentHandle;
 use parking_lot::Mutex;

@@ -1,9 +1,7 @@
 //! Shows, signs and tests a fleet's policy.
 
-use homing_api::fleets::{
-    ExplainedVerdict, FleetChange, FleetMember, FleetMembers, FleetPolicy, FullFleetPolicy,
-    FullPolicyRule, FullTestPolicy, PolicyRule, PolicyVerdict, SetPolicy, TestPolicy,
-};
+use homing_api::documents::{FleetMember, FleetPolicy, PolicyRule, PolicyVerdict, TestPolicy};
+use homing_api::fleets::{FleetChange, SetPolicy};
 use homing_api::{ApiError, Code, HOMING, Schema};
 use homing_base::fleet::{Action, Ledger, Policy, Rule, Selector};
 use homing_base::permit::ExampleRequest;
@@ -21,13 +19,8 @@ use crate::{policy_conflict, policy_file};
 impl Admin<'_> {
     /// Returns the current policy. Its text keeps the comments if it was written here.
     #[boxed]
-    pub async fn policy(&self, fleet: Option<&str>) -> Result<FleetPolicy, ApiError> {
-        Ok(self.full_policy(fleet).await?.into())
-    }
-
-    /// Works like [`Admin::policy`], and adds the limits of each rule.
-    #[boxed]
-    pub async fn full_policy(&self, fleet: Option<&str>) -> Result<FullFleetPolicy, ApiError> {
+    #[doc(hidden)]
+    pub async fn show_policy(&self, fleet: Option<&str>) -> Result<FleetPolicy, ApiError> {
         let ledger = self.ledger(fleet).await?;
         let (version, policy) = current(&ledger)?;
         Ok(self.document(ledger.name(), version, policy))
@@ -35,35 +28,23 @@ impl Admin<'_> {
 
     /// Lists the policies that lost a conflict with the current one, oldest first.
     #[boxed]
-    pub async fn overridden_policies(
-        &self,
-        fleet: Option<&str>,
-    ) -> Result<Vec<FleetPolicy>, ApiError> {
+    #[doc(hidden)]
+    pub async fn list_overridden(&self, fleet: Option<&str>) -> Result<Vec<FleetPolicy>, ApiError> {
         let ledger = self.ledger(fleet).await?;
         let lost = ledger.overridden_policies().filter_map(|notice| notice.policy());
-        Ok(lost
-            .map(|(version, policy)| self.document(ledger.name(), version, policy).into())
-            .collect())
+        Ok(lost.map(|(version, policy)| self.document(ledger.name(), version, policy)).collect())
     }
 
-    fn document(&self, fleet: &Name, version: u32, policy: &Policy) -> FullFleetPolicy {
+    fn document(&self, fleet: &Name, version: u32, policy: &Policy) -> FleetPolicy {
         let path = self.keyring.file(fleet, POLICY);
         let source = homing_system::text_file::read(&path, policy_file::BYTES_MAX).ok();
         let source = source.filter(|text| policy_file::parse(text).is_ok_and(|p| p == *policy));
-        let full = |(number, rule): (usize, &Rule)| {
-            let mut full = FullPolicyRule::new(describe(policy, number), rule.limits().into());
-            if full.services.is_none() {
-                let named = rule.services.iter().filter(|service| !is_wildcard(service));
-                full.also_services = named.cloned().collect();
-            }
-            full
-        };
         FleetPolicy {
             schema: Schema::new(),
             fleet: fleet.clone(),
             version: version.into(),
             default: policy.default.to_string(),
-            rules: (1..).zip(&policy.rules).map(full).collect(),
+            rules: (1..=policy.rules.len()).map(|number| describe(policy, number)).collect(),
             text: source.unwrap_or_else(|| policy_file::print(policy)),
         }
     }
@@ -104,7 +85,7 @@ impl Admin<'_> {
         let Some(roster) = self.known_roster(ledger).await? else { return Ok((Vec::new(), known)) };
         // Without a relay, nobody has a better list.
         known.is_complete = roster.complete || ledger.relays().is_empty();
-        let members = FleetMembers::from(roster).members;
+        let members = roster.members;
         known.members = members.iter().map(Subject::of_member).collect();
         Ok((members, known))
     }
@@ -125,26 +106,17 @@ impl Admin<'_> {
         Ok(FleetChange { changed, ..self.publish(&ledger).await? })
     }
 
-    /// Works like [`Admin::test_policy`], and says what decided. `exposed` names one agent and the
-    /// ports that it exposes as the service; those of any other target are unknown.
+    /// Explains the policy's verdict, assuming that any required attestation succeeds. `exposed`
+    /// names one agent and the ports that it exposes as the service.
     #[boxed]
-    pub async fn explain_policy(
+    #[doc(hidden)]
+    pub async fn test_access(
         &self,
         request: &TestPolicy,
         exposed: Option<(NodeId, &[u16])>,
-    ) -> Result<ExplainedVerdict, ApiError> {
-        self.explain_request(&request.clone().into(), exposed).await
-    }
-
-    /// Works like [`Admin::explain_policy`], and can test one tool, method or path.
-    #[boxed]
-    pub async fn explain_request(
-        &self,
-        request: &FullTestPolicy,
-        exposed: Option<(NodeId, &[u16])>,
-    ) -> Result<ExplainedVerdict, ApiError> {
+    ) -> Result<PolicyVerdict, ApiError> {
         let example = example_of(request)?;
-        let TestPolicy { fleet, from, to, service, policy } = &request.test;
+        let TestPolicy { fleet, from, to, service, policy, .. } = request;
         let ledger = self.ledger_for(fleet.as_deref(), &[from.clone(), to.clone()]).await?;
         let policy = match policy {
             Some(text) => policy_file::parse_for(text, Some(ledger.name()))?,
@@ -175,7 +147,7 @@ impl Admin<'_> {
         };
         let doubt = port_doubt(&policy, &caller, &target, service);
         let doubt = doubt.filter(|_| ports.is_none() && decided.allowed).unwrap_or_default();
-        let verdict = PolicyVerdict {
+        Ok(PolicyVerdict {
             schema: Schema::new(),
             fleet: ledger.name().clone(),
             from: from.clone(),
@@ -184,8 +156,8 @@ impl Admin<'_> {
             allowed: decided.allowed,
             rule: decided.reason.rule().map(|number| describe(&policy, number)),
             reason: format!("{}{}{doubt}", decided.reason, partly.unwrap_or_default()),
-        };
-        Ok(ExplainedVerdict::new(verdict, decided.reason.label()))
+            decided_by: Some(decided.reason.label().to_owned()),
+        })
     }
 
     async fn subject(
@@ -209,7 +181,7 @@ impl Admin<'_> {
 }
 
 /// Returns the request that a test names, if it names one.
-pub fn example_of(test: &FullTestPolicy) -> Result<Option<ExampleRequest>, ApiError> {
+pub fn example_of(test: &TestPolicy) -> Result<Option<ExampleRequest>, ApiError> {
     ExampleRequest::new(test.tool.as_deref(), test.method.as_deref(), test.path.as_deref())
         .map_err(|problem| ApiError::new(Code::Usage, problem))
 }
@@ -254,6 +226,7 @@ fn describe(policy: &Policy, number: usize) -> PolicyRule {
     let rule = &policy.rules[number - 1];
     let items = |set: &Selector| policy.expand(set).map(Selector::to_string).collect();
     let covers_all = rule.services.iter().any(is_wildcard);
+    let also_named = rule.services.iter().filter(|service| covers_all && !is_wildcard(service));
     PolicyRule {
         number: number as u32,
         action: rule.action.unwrap_or(Action::Allow).to_string(),
@@ -261,5 +234,7 @@ fn describe(policy: &Policy, number: usize) -> PolicyRule {
         to: items(&rule.to),
         services: (!covers_all).then(|| rule.services.clone()),
         require: rule.require.clone(),
+        limits: rule.limits().into(),
+        also_services: also_named.cloned().collect(),
     }
 }

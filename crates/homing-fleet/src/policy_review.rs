@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use homing_api::documents::FleetMember;
 use homing_api::fleet_services::FleetService;
-use homing_api::fleets::FleetMember;
 use homing_api::words::abridged;
 use homing_base::fleet::{Ledger, Policy, PolicyPart, Reason, Rule, Selector};
 use homing_base::{NodeId, Service};

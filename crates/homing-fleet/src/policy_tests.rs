@@ -1,7 +1,7 @@
 //! Runs the `[[test]]` cases of a policy. A test that cannot be judged has not passed.
 
 use homing_api::HOMING;
-use homing_api::fleets::FleetMember;
+use homing_api::documents::FleetMember;
 use homing_base::fleet::{Ledger, Party, Policy, PolicyTest, Selector};
 use homing_base::{Name, NodeId, Service};
 

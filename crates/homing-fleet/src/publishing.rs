@@ -4,8 +4,9 @@
 //! until the fleet has been heard, and then goes out together with the repairs.
 
 use futures_util::future::join_all;
+use homing_api::documents::ApplyUpdate;
 use homing_api::fleet_admin::CheckUpdate;
-use homing_api::fleets::{ApplyUpdate, FleetChange};
+use homing_api::fleets::FleetChange;
 use homing_api::{ApiError, Code};
 use homing_base::RelayRef;
 use homing_base::fleet::{Ledger, Notice};
@@ -131,14 +132,8 @@ impl Admin<'_> {
         if let Some(daemon) = self.daemon {
             // The daemon would refuse the whole update for a notice with a wrong date.
             let timely = ledger.notices().filter(|it| !is_early(it));
-            let request = ApplyUpdate { update: update::encode(timely.chain(confirmations)) };
-            // A daemon that never refuses does not know the field either.
-            change = match daemon.apply(&request).await {
-                Err(error) if force && error.code == Code::WouldUndo => {
-                    daemon.force(&request).await
-                }
-                applied => applied,
-            }?;
+            let update = update::encode(timely.chain(confirmations));
+            change = daemon.publish_update(update, force).await?;
         }
         let receipts = self.send_to_relays(ledger, confirmations).await;
         if change.confirmed_by == 0 {

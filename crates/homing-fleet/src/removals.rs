@@ -5,7 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use homing_api::fleet_admin::{FullFleetMember, FullFleetMembers, ReadmitMember};
+use homing_api::documents::{FleetMember, FleetMembers};
+use homing_api::fleet_admin::ReadmitMember;
 use homing_api::fleets::{FleetChange, RemoveMember, RevokeInvitation};
 use homing_api::{ApiError, Code, HOMING, words};
 use homing_base::fleet::limits::REMOVAL_MEMBERS_MAX;
@@ -74,25 +75,25 @@ impl Admin<'_> {
         let mut ledger = self.ledger_for(fleet, agents).await?;
         self.hear(&mut ledger).await?;
         let roster = self.roster(&ledger).await?;
-        let members: Vec<_> = roster.members.iter().map(|full| full.member.clone()).collect();
         let (mut plan, mut seen) = (Plan::new(ledger, &roster), BTreeSet::new());
         for agent in agents {
             let id = match peer_ref(agent)? {
                 PeerRef::NodeId(id) => id,
-                _ => self.find(plan.ledger.name(), &members, agent).await?.node_id,
+                _ => self.find(plan.ledger.name(), &roster.members, agent).await?.node_id,
             };
             plan.removed.extend(seen.insert(id).then_some(id));
         }
         // An earlier removal may have been cancelled elsewhere, so this one is always signed.
         let exclusion = |chunk: &[NodeId]| Body::Exclusion { members: chunk.to_vec() };
         plan.bodies = plan.removed.chunks(REMOVAL_MEMBERS_MAX).map(exclusion).collect();
-        let unknown = seen.len() - members.iter().filter(|m| seen.contains(&m.node_id)).count();
+        let unknown =
+            seen.len() - roster.members.iter().filter(|m| seen.contains(&m.node_id)).count();
         if roster.complete && unknown > 0 {
             let count = words::count(unknown, "node ID");
             plan.warnings.push(format!("this bars {count} that no current member has"));
         }
-        let first = members.into_iter().find(|member| seen.contains(&member.node_id));
-        let key = first.and_then(|member| member.membership.invitation?.parse().ok());
+        let first = roster.members.iter().find(|member| seen.contains(&member.node_id));
+        let key = first.and_then(|member| member.membership.invitation.as_ref()?.parse().ok());
         let open = key.filter(|key| admits(&plan.ledger, key));
         plan.invitation = open.map(|key| key.to_string());
         plan.end_counted_members(&roster);
@@ -241,7 +242,7 @@ impl Admin<'_> {
 }
 
 impl Plan {
-    pub(crate) fn new(ledger: Ledger, roster: &FullFleetMembers) -> Self {
+    pub(crate) fn new(ledger: Ledger, roster: &FleetMembers) -> Self {
         Self {
             removed: Vec::new(),
             closed: Vec::new(),
@@ -272,7 +273,7 @@ impl Plan {
     /// relay has named is never kept, because it could be that of any notice.
     pub(crate) fn retain(
         &mut self,
-        roster: &FullFleetMembers,
+        roster: &FleetMembers,
         entries: &[RosterEntry],
         signer: PublicKey,
     ) {
@@ -288,10 +289,10 @@ impl Plan {
         self.retained.extend(kept.map(|(_, id)| id));
     }
 
-    fn dismiss(&mut self, roster: &FullFleetMembers, entries: &[RosterEntry], key: PublicKey) {
+    fn dismiss(&mut self, roster: &FleetMembers, entries: &[RosterEntry], key: PublicKey) {
         let invitations = self.ledger.invitations().filter(|(n, _)| n.inviter() == Some(key));
         let ids: BTreeSet<_> = invitations.map(|(_, it)| it.key.to_string()).collect();
-        let is_its = |member: &&FullFleetMember| {
+        let is_its = |member: &&FleetMember| {
             member.inviter == Some(key)
                 || member.membership.invitation.as_ref().is_some_and(|id| ids.contains(id))
         };
@@ -329,7 +330,7 @@ impl Plan {
     }
 
     /// Adds the unconfirmed members whose counter is removed, because they end with it.
-    fn end_counted_members(&mut self, roster: &FullFleetMembers) {
+    fn end_counted_members(&mut self, roster: &FleetMembers) {
         let mut removed: BTreeSet<_> = self.removed.iter().copied().collect();
         for (_, invitation) in self.ledger.invitations() {
             if !is_counted_by(invitation, &self.removed) {
@@ -348,7 +349,7 @@ impl Plan {
     }
 
     /// Closes the invitations that a leaving host counts, so that it can admit nobody.
-    fn end_roles(&mut self, roster: &FullFleetMembers, revoked: Option<PublicKey>) {
+    fn end_roles(&mut self, roster: &FleetMembers, revoked: Option<PublicKey>) {
         for (notice, invitation) in self.ledger.invitations() {
             let key = invitation.key;
             if is_counted_by(invitation, &self.removed)

@@ -1,6 +1,6 @@
 //! Converts the core's view of fleets to API types.
 
-use homing_api::fleet_admin::{FullFleetMember, FullFleetMembers};
+use homing_api::documents::{FleetMember, FleetMembers};
 use homing_api::{ApiError, Schema, Stamp, fleets as api};
 use homing_base::fleet::{FleetError, FleetId, Invitation, Ledger};
 use homing_base::{Address, NodeId};
@@ -57,28 +57,30 @@ pub(crate) fn lost_name(view: &FleetView) -> Option<NodeId> {
 }
 
 /// Describes the members that a relay has listed.
-pub(crate) fn members(ledger: &Ledger, entries: &[RosterEntry]) -> FullFleetMembers {
-    let describe = |entry| full_member(ledger, entry, member(entry));
+pub(crate) fn members(ledger: &Ledger, entries: &[RosterEntry]) -> FleetMembers {
+    let describe = |entry| member(ledger, entry);
     let mut members: Vec<_> = entries.iter().map(describe).collect();
     members.sort_by(|a, b| a.membership.name.cmp(&b.membership.name));
-    FullFleetMembers {
-        schema: Schema::new(),
-        fleet: ledger.name().clone(),
-        members,
-        complete: true,
-    }
+    FleetMembers { schema: Schema::new(), fleet: ledger.name().clone(), members, complete: true }
 }
 
 /// Describes a member that is neither this agent nor linked to it.
 #[must_use]
-pub fn member(entry: &RosterEntry) -> api::FleetMember {
+pub fn member(ledger: &Ledger, entry: &RosterEntry) -> FleetMember {
     let RosterEntry { membership: signed, record, presence, holds_name, .. } = entry;
     let relays = record.iter().flat_map(|r| &r.relays).map(|r| format!("relay {}", r.authority()));
     let direct = record.iter().flat_map(|r| &r.direct).map(ToString::to_string);
-    api::FleetMember {
+    let notice = signed.notice();
+    let stands = ledger.check_standing(signed.node_id(), notice).is_ok();
+    let held = (signed.is_confirmed() && stands).then(|| notice.id());
+    let confirmation = entry.confirmation.or(held);
+    let latest = ledger.latest_invitation(signed).unwrap_or(notice);
+    // A member that is away has not heard of an extension.
+    let renewable_until = Stamp(ledger.expiry(signed));
+    FleetMember {
         node_id: signed.node_id(),
         address: Address::of(&signed.node_id()),
-        membership: membership(signed, *holds_name),
+        membership: api::Membership { renewable_until, ..membership(signed, *holds_name) },
         is_self: false,
         online: presence.online,
         last_seen: presence.last_seen.map(Stamp),
@@ -86,30 +88,11 @@ pub fn member(entry: &RosterEntry) -> api::FleetMember {
         locations: direct.chain(relays).collect(),
         software: presence.software.as_ref().map(|text| text.replace(char::is_control, " ")),
         moved: presence.moved.map(Stamp),
-    }
-}
-
-/// Adds the state of its confirmation to the description of a member.
-#[must_use]
-pub fn full_member(
-    ledger: &Ledger,
-    entry: &RosterEntry,
-    mut member: api::FleetMember,
-) -> FullFleetMember {
-    let notice = entry.membership.notice();
-    let stands = ledger.check_standing(member.node_id, notice).is_ok();
-    let held = (entry.membership.is_confirmed() && stands).then(|| notice.id());
-    let confirmation = entry.confirmation.or(held);
-    let latest = ledger.latest_invitation(&entry.membership).unwrap_or(notice);
-    // A member that is away has not heard of an extension.
-    member.membership.renewable_until = Stamp(ledger.expiry(&entry.membership));
-    FullFleetMember {
-        member,
         confirmed: latest.invitation().filter(|it| it.is_lasting()).map(|_| confirmation.is_some()),
         confirmation: held.or(confirmation).map(roster::encode_id),
         confirmer: held.map(|_| notice.signer()),
         inviter: notice.inviter(),
-        draining: entry.presence.online && entry.presence.draining == Some(true),
+        draining: presence.online && presence.draining == Some(true),
     }
 }
 

@@ -8,6 +8,7 @@ pub mod backup;
 pub mod config;
 pub mod database_watch;
 pub mod descriptors;
+pub mod flags;
 pub mod health;
 pub mod home;
 pub mod identity_file;

@@ -2,29 +2,16 @@
 
 pub(crate) mod observe;
 pub(crate) mod outline;
+mod views;
 pub(crate) mod wire;
 
 use std::time::Duration;
 
-use homing_api::ApiError;
-use homing_api::directory::AgentDetails;
 use homing_transport::limits::{
     NETLINK_RETRY_DELAY, NETWORK_DEBOUNCE, OPENING_PERIOD, PROXY_ACCEPT_BACKOFF,
     PROXY_CONNECTIONS_MAX, PROXY_HEAD_BYTES_MAX, REBIND_DELAY, SUPERSEDED_GRACE,
     SUSPEND_CHECK_PERIOD,
 };
-
-use crate::node::Node;
-
-impl Node {
-    /// Describes one known agent: its path from both ends, record, card and history.
-    ///
-    /// # Errors
-    /// `not_found`, `ambiguous_name`.
-    pub async fn agent_details(&self, peer: &str) -> Result<AgentDetails, ApiError> {
-        self.agent_details_as(peer, |status| status.rest).await
-    }
-}
 
 macro_rules! former_names {
     ($($old:ident: $type:ty = $new:ident;)*) => {$(

@@ -50,9 +50,10 @@ impl Declared {
             card.text = registry::sign_card(&card.text, key).map_err(|e| layers.refuse(CARD, e))?;
         }
         let mut required = Vec::new();
-        for service in self.services.all.iter().filter(|service| service.sets_requirement()) {
-            let requirement = service.requirement().map_err(|why| layers.refuse(EXPOSE, why))?;
-            required.push((service.name.clone(), requirement));
+        for service in &self.services.all {
+            let stated =
+                service.request.requirement().map_err(|e| layers.refuse(EXPOSE, reason(e)))?;
+            required.extend(stated.map(|it| (it.service, it.require)));
         }
         attestation_file::declare(home, required).map_err(|e| layers.refuse(EXPOSE, reason(e)))
     }

@@ -14,7 +14,7 @@ use homing_home::config::keys::nearest;
 use homing_home::health::Health;
 use homing_retry::{Attempt, Call, CallLimit, FirstBytes, Recipient, Setback};
 use homing_system::{boxed, clock, task};
-use homing_transport::stream::FullHeader;
+use homing_transport::stream::Header;
 use homing_transport::{StreamError, Transport};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, Semaphore, watch};
@@ -247,7 +247,7 @@ impl Dialer {
         patience: Duration,
     ) -> Result<Result<Stream, StreamError>, ApiError> {
         self.targets.lock().note(target);
-        let header = FullHeader::new(service.clone(), attempt.continues());
+        let header = Header::new(service.clone(), attempt.continues());
         let first = attempt.first_bytes();
         let (opened, party) = tokio::join!(
             self.transport.open_stream_within(target, header, first, patience),

@@ -1,5 +1,7 @@
 //! Released names that Homing itself does not use.
 
+pub(crate) mod stream;
+
 use homing_http::{Proxies, Variables};
 
 use crate::error::TransportError;

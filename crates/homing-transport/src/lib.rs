@@ -342,7 +342,7 @@ impl Transport {
     pub async fn open_stream_within(
         &self,
         target: &DialTarget,
-        header: stream::FullHeader,
+        header: stream::Header,
         first: Option<&FirstBytes>,
         patience: Duration,
     ) -> Result<(OpenedStream, stream::Acceptance), StreamError> {

@@ -27,7 +27,7 @@ use crate::pool::{Slot, alive};
 use crate::reset::ResetCause;
 use crate::shared::Shared;
 use crate::stream::{
-    Acceptance, FullHeader, OpenedStream, StreamError, read_frame, read_reply, write_frame,
+    Acceptance, Header, OpenedStream, StreamError, read_frame, read_reply, write_frame,
 };
 use crate::types::ALPN_STREAM;
 use crate::{dial, in_use, limits, path, sharing, spans, streams};
@@ -36,7 +36,7 @@ use crate::{dial, in_use, limits, path, sharing, spans, streams};
 pub(crate) async fn open(
     shared: &Arc<Shared>,
     target: &DialTarget,
-    header: &FullHeader,
+    header: &Header,
     first: Option<&FirstBytes>,
     patience: Duration,
 ) -> Result<(OpenedStream, Acceptance), StreamError> {
@@ -59,7 +59,7 @@ struct Opening<'a> {
     shared: &'a Arc<Shared>,
     target: &'a DialTarget,
     endpoint: InstanceId,
-    header: &'a FullHeader,
+    header: &'a Header,
     first: Option<&'a FirstBytes>,
     began: Mono,
     patience: Duration,

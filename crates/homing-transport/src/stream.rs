@@ -22,6 +22,7 @@ use iroh::endpoint::{Connection, ReadError, ReadExactError, RecvStream, SendStre
 use minicbor::{Decode, Encode};
 use tracing::Span;
 
+pub use crate::compat::stream::{StreamHeader, StreamReply};
 use crate::early::Promises;
 use crate::in_use;
 use crate::reset::ResetCause;
@@ -34,25 +35,16 @@ pub(crate) const RESET_REFUSED: VarInt = VarInt::from_u32(1);
 pub(crate) const CLOSE_SEVERED: VarInt = VarInt::from_u32(0x100);
 
 /// The request that opens a stream.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-#[cbor(map)]
-pub struct StreamHeader {
-    /// The requested service or port.
-    #[n(1)]
-    pub service: Service,
-}
-
-/// The whole of a header, of which [`StreamHeader`] is what every version reads.
 #[derive(Clone, Debug, Encode, Decode)]
 #[cbor(map)]
-pub struct FullHeader {
+pub struct Header {
     #[n(1)]
     pub(crate) service: Service,
     #[n(2)]
     continues: Option<bool>,
 }
 
-impl FullHeader {
+impl Header {
     /// Creates a header. A draining host may accept a stream that `continues` its work.
     pub fn new(service: Service, continues: bool) -> Self {
         Self { service, continues: continues.then_some(true) }
@@ -63,28 +55,10 @@ impl FullHeader {
     }
 }
 
-impl From<StreamHeader> for FullHeader {
-    fn from(header: StreamHeader) -> Self {
-        Self::new(header.service, false)
-    }
-}
-
 /// The host's answer to a header.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
-#[cbor(map)]
-pub struct StreamReply {
-    /// The reason for a refusal. Absent if the stream is accepted.
-    #[n(1)]
-    pub refused: Option<Refusal>,
-    /// The service's protocol number. Absent or unknown values mean raw bytes.
-    #[n(2)]
-    pub protocol: Option<u32>,
-}
-
-/// The whole of an answer, of which [`StreamReply`] is what every version reads.
 #[derive(Clone, Copy, Debug, Default, Encode, Decode)]
 #[cbor(map)]
-struct FullReply {
+struct Reply {
     #[n(1)]
     refused: Option<Refusal>,
     #[n(2)]
@@ -101,7 +75,7 @@ struct FullReply {
     reads: Option<u32>,
 }
 
-impl FullReply {
+impl Reply {
     /// Older callers read this as a reason to try again shortly.
     const DRAINING: Self = Self { draining: Some(true), ..Self::refusal(Refusal::RateLimited) };
 
@@ -115,6 +89,17 @@ impl FullReply {
             sticky: None,
             reads: None,
         }
+    }
+
+    fn speaking(self, protocol: Protocol) -> Self {
+        let known = PROTOCOLS.iter().find(|(_, p)| *p == protocol);
+        Self { protocol: known.map(|(number, _)| *number), ..self }
+    }
+
+    /// Returns the announced protocol, or raw bytes if it is unknown.
+    fn speaks(self) -> Protocol {
+        let known = PROTOCOLS.iter().find(|(number, _)| Some(*number) == self.protocol);
+        known.map(|(_, protocol)| *protocol).unwrap_or_default()
     }
 
     fn handling(self, protocol: Protocol) -> Handling {
@@ -144,10 +129,10 @@ pub struct Acceptance {
 pub(crate) fn read_reply(bytes: &[u8]) -> Result<Acceptance, StreamError> {
     let reply = cbor::decode(bytes, HEADER_BYTES_MAX);
     match reply.map_err(|e| StreamError::Broken(e.to_string()))? {
-        FullReply { refused: Some(_), draining: Some(true), .. } => Err(StreamError::Draining),
-        FullReply { refused: Some(why), .. } => Err(StreamError::Refused(why)),
-        reply @ FullReply { refused, protocol, promise_ms, shareable, .. } => {
-            let protocol = StreamReply { refused, protocol }.speaks();
+        Reply { refused: Some(_), draining: Some(true), .. } => Err(StreamError::Draining),
+        Reply { refused: Some(why), .. } => Err(StreamError::Refused(why)),
+        reply @ Reply { promise_ms, shareable, .. } => {
+            let protocol = reply.speaks();
             Ok(Acceptance {
                 protocol,
                 promise: Duration::from_millis(promise_ms.unwrap_or(0).into()),
@@ -175,37 +160,6 @@ pub struct OpenedStream {
     pub protocol: Protocol,
     /// The underlying connection, for datagrams.
     pub connection: Connection,
-}
-
-impl StreamHeader {
-    /// Decodes a header.
-    ///
-    /// # Errors
-    /// If the input is too long, is not deterministic CBOR, or has the wrong shape.
-    pub fn decode(bytes: &[u8]) -> Result<Self, CborError> {
-        cbor::decode(bytes, HEADER_BYTES_MAX)
-    }
-}
-
-impl StreamReply {
-    /// Decodes a reply.
-    ///
-    /// # Errors
-    /// If the input is too long, is not deterministic CBOR, or has the wrong shape.
-    pub fn decode(bytes: &[u8]) -> Result<Self, CborError> {
-        cbor::decode(bytes, HEADER_BYTES_MAX)
-    }
-
-    fn yes(protocol: Protocol) -> Self {
-        let known = PROTOCOLS.iter().find(|(_, p)| *p == protocol);
-        Self { refused: None, protocol: known.map(|(number, _)| *number) }
-    }
-
-    /// Returns the announced protocol, or raw bytes if it is unknown.
-    fn speaks(self) -> Protocol {
-        let known = PROTOCOLS.iter().find(|(number, _)| Some(*number) == self.protocol);
-        known.map(|(_, protocol)| *protocol).unwrap_or_default()
-    }
 }
 
 /// The reason a stream failed to open.
@@ -256,14 +210,14 @@ pub struct IncomingStream {
     connection: Connection,
     promises: Promises,
     /// The answer, if the stream is accepted.
-    reply: FullReply,
+    reply: Reply,
     span: Span,
 }
 
 impl IncomingStream {
     pub(crate) fn new(
         endpoint: InstanceId,
-        header: FullHeader,
+        header: Header,
         connection: Connection,
         (send, recv): (SendStream, RecvStream),
         promises: Promises,
@@ -279,7 +233,7 @@ impl IncomingStream {
             halves,
             connection,
             promises,
-            reply: FullReply::default(),
+            reply: Reply::default(),
             span,
         }
     }
@@ -330,22 +284,22 @@ impl IncomingStream {
     /// [`StreamError::Broken`] if the peer has disconnected.
     pub async fn accept(mut self, protocol: Protocol) -> Result<OpenedStream, StreamError> {
         let (mut send, recv) = self.halves.take().expect("taken only here and on drop");
-        let reply = FullReply { protocol: StreamReply::yes(protocol).protocol, ..self.reply };
+        let reply = self.reply.speaking(protocol);
         write_frame(&mut send, &cbor::encode(&reply)).await?;
         Ok(OpenedStream { send, recv, protocol, connection: self.connection.clone() })
     }
 
     /// Refuses the stream with a reason.
     pub fn refuse(mut self, why: Refusal) {
-        self.send_refusal(FullReply::refusal(why));
+        self.send_refusal(Reply::refusal(why));
     }
 
     /// Refuses the stream because this agent is draining, so that the caller goes elsewhere.
     pub fn refuse_draining(mut self) {
-        self.send_refusal(FullReply::DRAINING);
+        self.send_refusal(Reply::DRAINING);
     }
 
-    fn send_refusal(&mut self, reply: FullReply) {
+    fn send_refusal(&mut self, reply: Reply) {
         let Some((mut send, mut recv)) = self.halves.take() else { return };
         recv.stop(RESET_REFUSED).ok();
         task::spawn(async move {
@@ -361,7 +315,7 @@ impl IncomingStream {
 impl Drop for IncomingStream {
     fn drop(&mut self) {
         if self.halves.is_some() && tokio::runtime::Handle::try_current().is_ok() {
-            self.send_refusal(FullReply::refusal(Refusal::NoSuchService));
+            self.send_refusal(Reply::refusal(Refusal::NoSuchService));
         }
     }
 }
@@ -407,30 +361,30 @@ mod tests {
         let header = StreamHeader { service: "mcp".parse().unwrap() };
         assert_eq!(cbor::encode(&header), [0xa1, 0x01, 0x63, b'm', b'c', b'p']);
         assert_eq!(StreamHeader::decode(&cbor::encode(&header)).unwrap(), header);
-        assert_eq!(cbor::encode(&FullHeader::from(header.clone())), cbor::encode(&header));
-        let continuing = cbor::encode(&FullHeader::new(header.service.clone(), true));
+        assert_eq!(cbor::encode(&Header::from(header.clone())), cbor::encode(&header));
+        let continuing = cbor::encode(&Header::new(header.service.clone(), true));
         assert_eq!(continuing, [0xa2, 0x01, 0x63, b'm', b'c', b'p', 0x02, 0xf5]);
         assert_eq!(StreamHeader::decode(&continuing).unwrap(), header);
-        assert_eq!(cbor::encode(&StreamReply::yes(Protocol::Bytes)), [0xa0]);
-        assert_eq!(cbor::encode(&StreamReply::yes(Protocol::Http)), [0xa1, 0x02, 0x01]);
-        assert_eq!(StreamReply::decode(&[0xa1, 0x02, 0x01]).unwrap().speaks(), Protocol::Http);
-        assert_eq!(StreamReply::decode(&[0xa1, 0x02, 0x02]).unwrap().speaks(), Protocol::Sessions);
-        assert_eq!(StreamReply::decode(&[0xa1, 0x02, 0x03]).unwrap().speaks(), Protocol::Datagrams);
+        assert_eq!(cbor::encode(&Reply::default().speaking(Protocol::Bytes)), [0xa0]);
+        assert_eq!(cbor::encode(&Reply::default().speaking(Protocol::Http)), [0xa1, 0x02, 0x01]);
+        assert_eq!(read_reply(&[0xa1, 0x02, 0x01]).unwrap().protocol, Protocol::Http);
+        assert_eq!(read_reply(&[0xa1, 0x02, 0x02]).unwrap().protocol, Protocol::Sessions);
+        assert_eq!(read_reply(&[0xa1, 0x02, 0x03]).unwrap().protocol, Protocol::Datagrams);
         // A protocol from a later version.
-        assert_eq!(StreamReply::decode(&[0xa1, 0x02, 0x07]).unwrap().speaks(), Protocol::Bytes);
+        assert_eq!(read_reply(&[0xa1, 0x02, 0x07]).unwrap().protocol, Protocol::Bytes);
         let promising = [0xa1, 0x04, 0x18, 100];
         assert_eq!(read_reply(&promising).unwrap().promise, Duration::from_millis(100));
         assert!(read_reply(&[0xa1, 0x05, 0xf5]).unwrap().is_shareable);
         let handling = read_reply(&[0xa2, 0x07, 0xf5, 0x08, 0x02]).unwrap().handling;
         assert_eq!(handling, Handling { is_sticky: true, reads: Reads::Mcp });
         assert_eq!(StreamReply::decode(&promising).unwrap(), StreamReply::default());
-        let no = FullReply::refusal(Refusal::ScopeDenied);
+        let no = Reply::refusal(Refusal::ScopeDenied);
         assert_eq!(cbor::encode(&no), [0xa1, 0x01, 0x02]);
         assert_eq!(
             read_reply(&[0xa1, 0x01, 0x02]),
             Err(StreamError::Refused(Refusal::ScopeDenied))
         );
-        let draining = cbor::encode(&FullReply::DRAINING);
+        let draining = cbor::encode(&Reply::DRAINING);
         assert_eq!(draining, [0xa2, 0x01, 0x04, 0x03, 0xf5]);
         assert_eq!(read_reply(&draining), Err(StreamError::Draining));
         assert_eq!(StreamReply::decode(&draining).unwrap().refused, Some(Refusal::RateLimited));
@@ -444,7 +398,7 @@ mod tests {
                 let mut bad = good.clone();
                 bad[at] = byte;
                 StreamHeader::decode(&bad).ok();
-                FullHeader::decode(&bad).ok();
+                Header::decode(&bad).ok();
                 StreamReply::decode(&bad[..at]).ok();
             }
         }

@@ -12,7 +12,7 @@ use tracing::debug;
 use crate::doors::remote_of;
 use crate::queries::wire::Query;
 use crate::shared::Shared;
-use crate::stream::{CLOSE_SEVERED, FullHeader, IncomingStream, RESET_REFUSED, read_frame};
+use crate::stream::{CLOSE_SEVERED, Header, IncomingStream, RESET_REFUSED, read_frame};
 use crate::types::TransportEvent;
 use crate::{lanes, lifetime, limits, queries, sharing, spans, windows};
 
@@ -52,7 +52,7 @@ async fn read_header(
 ) {
     let header = timeout(limits::HANDSHAKE_TIMEOUT, read_frame(&mut recv)).await;
     let bytes = header.ok().and_then(Result::ok).unwrap_or_default();
-    if let Ok(header) = FullHeader::decode(&bytes) {
+    if let Ok(header) = Header::decode(&bytes) {
         sharing::on_stream(shared, &connection, &send, &header.service);
         let peer = || shared.admission.peer_of(endpoint);
         let span = spans::stream(&connection, &send, peer, &header.service);

@@ -377,6 +377,8 @@ export interface Call {
   span_id?: string | null;
   /** The ID of the span that made the call. */
   parent_span_id?: string | null;
+  /** Whether a call of the kind `http` is part of MCP, such as a handshake or a list of tools. */
+  mcp?: boolean;
 }
 
 /** The calls from one agent to one service of another. */
@@ -909,10 +911,12 @@ export interface ExposeRequest {
   allow_roots?: boolean;
   /** Whether each caller stays with one member of a tag, and is told when its session is lost. */
   sticky?: boolean;
-  /** What the service speaks, `mcp` or `a2a`, so that a search by protocol finds it. */
-  protocol?: string | null;
   /** The absolute path of a file with `Name: value` lines, which are added to each request. */
   header_file?: string | null;
+  /** What the service speaks, `mcp` or `a2a`, so that a search by protocol finds it. */
+  protocol?: string | null;
+  /** The evidence that callers must present. `null` keeps the requirement; `none` removes it. */
+  require?: string | null;
 }
 
 /** The result of exposing a service. */
@@ -1538,7 +1542,7 @@ export interface InboxMessage {
   file?: ReceivedFile | null;
 }
 
-/** The `stream` event of `POST /v1/listen`: an incoming stream and its caller's memberships. */
+/** A stream that a peer has opened. */
 export interface IncomingStream {
   schema: "homing.incoming_stream/v1";
   /** The stream's ID. */
@@ -2271,8 +2275,7 @@ export interface PolicyVerdict {
   service: string;
   /** Whether access is allowed. */
   allowed: boolean;
-  /** The deciding rule, without `also_services`, and with its tools, methods, paths and rate only in
-   * `reason`; `null` if the default or a limit outside the policy decided. */
+  /** The deciding rule; `null` if the default or a limit outside the policy decided. */
   rule: PolicyRule | null;
   /** A one-line explanation. */
   reason: string;
@@ -2616,7 +2619,7 @@ export interface RequestTerms {
   required_by_peer?: string | null;
 }
 
-/** The response to `POST /v1/resolve`, including its attestation and certificate fields. */
+/** An agent's current verified record, and how it was found. */
 export interface Resolution {
   schema: "homing.resolution/v1";
   /** The peer's alias or, without one, the name it claims. */
@@ -2793,10 +2796,18 @@ export interface ServiceView {
   target: Target;
   /** How traffic to the target is handled. */
   mode: Mode;
-  /** The protocol announced to connecting peers. */
-  protocol: Protocol;
   /** Whether `Host` and `Origin` are forwarded unchanged. */
   keep_host: boolean;
+  /** Whether to omit the service from the agent record. */
+  unlisted?: boolean;
+  /** Whether an MCP server receives its callers' roots, which it takes for folders of this host. */
+  allow_roots?: boolean;
+  /** Whether each caller stays with one member of a tag, and is told when its session is lost. */
+  sticky?: boolean;
+  /** The absolute path of a file with `Name: value` lines, which are added to each request. */
+  header_file?: string | null;
+  /** The protocol announced to connecting peers. */
+  protocol: Protocol;
   /** Whether the agent record lists the service; it lists at most 16. */
   listed: boolean;
   /** Whether the service persists across restarts. */
@@ -2807,6 +2818,10 @@ export interface ServiceView {
   streams: number;
   /** Why the service is currently unavailable. */
   error?: ApiError | null;
+  /** The `protocol` that it was exposed with, `mcp` or `a2a`. */
+  speaks?: string | null;
+  /** The evidence that callers must present. */
+  require?: string | null;
 }
 
 /** The response to `GET /v1/services`. */
@@ -2889,7 +2904,7 @@ export interface Status {
   tun: TunFacts | null;
 }
 
-/** The response to `GET /v1/streams/{id}`. */
+/** The state of a stream, and how it ended. */
 export interface StreamOutcome {
   schema: "homing.stream/v1";
   /** The stream's ID. */

@@ -110,8 +110,11 @@ impl VisitMut for Printer<'_> {
             if let Some(name) = name {
                 last.ident = format_ident!("{name}");
             }
+            // A document has the name of its released view, and must not pass for it.
+            let is_document = matches!(target, Some(Target::Definition(index))
+                if self.source.definitions[index].module.contains("::documents::"));
             self.mentioned.extend(target);
-            *path = last.into();
+            *path = if is_document { syn::parse_quote!(documents::#last) } else { last.into() };
         }
         visit_mut::visit_path_mut(self, path);
     }

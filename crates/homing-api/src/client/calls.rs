@@ -8,13 +8,10 @@ use serde_json::json;
 use super::rows::target;
 use super::{Client, RawStream, SocketStream, internal, read_body, read_error};
 use crate::dht::{DhtLookup, DhtLookupRequest};
+use crate::documents::{ApproveRequest, FindRequest, Found, Resolution, TrustChange};
 use crate::error::ApiError;
-use crate::exact_json::WithExactJson;
-use crate::find::{FindRequest, Found, FullFindRequest, FullFound};
-use crate::messages::{ExactInboxList, SendRequest, Sent};
 use crate::operations as op;
 use crate::peers::{PingRequest, Pong, ResolveRequest};
-use crate::trust::{FullApproval, FullTrustChange};
 
 impl Client {
     /// Measures the round-trip time to a peer.
@@ -23,7 +20,8 @@ impl Client {
     }
 
     /// Approves a trust request, with a condition or beyond a fleet's policy if it says so.
-    pub async fn full_approve(&self, request: &FullApproval) -> Result<FullTrustChange, ApiError> {
+    #[doc(hidden)]
+    pub async fn approve_trust(&self, request: &ApproveRequest) -> Result<TrustChange, ApiError> {
         // An older daemon would ignore the condition, so check for attestation support first.
         if request.require.is_some() {
             self.attestation().await?;
@@ -31,34 +29,22 @@ impl Client {
         self.post(op::APPROVE, request).await
     }
 
-    /// Works like [`Client::resolve_with_evidence`], and adds the certificate of a working key.
-    pub async fn full_resolve(
+    /// Looks up an agent's current verified record.
+    #[doc(hidden)]
+    pub async fn resolve_agent(
         &self,
         what: &str,
         timeout: Duration,
-    ) -> Result<crate::keys::FullResolution, ApiError> {
+    ) -> Result<Resolution, ApiError> {
         let timeout_ms = millis(timeout);
         self.post(op::RESOLVE, &ResolveRequest { what: what.into(), timeout_ms }).await
     }
 
-    /// Searches for agents in this agent's fleets and registries.
-    pub async fn find(&self, request: &FindRequest) -> Result<Found, ApiError> {
-        self.post(op::FIND, request).await
-    }
-
-    /// Works like [`Client::find`] or [`Client::find_in_fleet`], and knows services.
-    pub async fn full_find(
+    /// Searches for agents in one fleet, or in all of this agent's fleets and registries.
+    #[doc(hidden)]
+    pub async fn find_agents(
         &self,
         fleet: Option<&str>,
-        request: &FullFindRequest,
-    ) -> Result<FullFound, ApiError> {
-        self.post(&target(op::FIND, &json!({"fleet": fleet})), request).await
-    }
-
-    /// Searches among the members of a fleet.
-    pub async fn find_in_fleet(
-        &self,
-        fleet: &str,
         request: &FindRequest,
     ) -> Result<Found, ApiError> {
         self.post(&target(op::FIND, &json!({"fleet": fleet})), request).await
@@ -121,16 +107,6 @@ impl Client {
     /// `not_found` if the stream is no longer waiting.
     pub async fn take_stream_socket(&self, id: u64) -> Result<SocketStream, ApiError> {
         self.upgrade_socket(&target(op::STREAM_TAKE, &json!({"id": id}))).await
-    }
-
-    /// Sends a message whose JSON body keeps its numbers exact.
-    pub async fn send_exact(&self, request: &WithExactJson<SendRequest>) -> Result<Sent, ApiError> {
-        self.post(op::MESSAGES, request).await
-    }
-
-    /// Lists unacknowledged messages without rounding the numbers in their JSON bodies.
-    pub async fn exact_inbox(&self, from: Option<&str>) -> Result<ExactInboxList, ApiError> {
-        self.ask(Method::GET, op::INBOX, json!({"from": from})).await
     }
 
     /// Traces a DHT lookup, or fails with `dht_disabled`.

@@ -75,14 +75,6 @@ impl SocketStream {
 }
 
 impl Client {
-    /// Returns the state of a stream, and how it ended.
-    ///
-    /// # Errors
-    /// `not_found` if the daemon does not remember the stream.
-    pub async fn stream_outcome(&self, id: u64) -> Result<crate::streams::StreamOutcome, ApiError> {
-        Ok(self.full_stream_outcome(id).await?.outcome)
-    }
-
     /// Upgrades a request to a raw byte stream.
     pub async fn upgrade(&self, path: &str) -> Result<RawStream, ApiError> {
         self.switch(path, UPGRADE_PROTOCOL, None).await

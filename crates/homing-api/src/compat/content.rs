@@ -1,16 +1,58 @@
-//! The twins of a fetch's request and result.
+//! The released views of `documents/content.rs`.
 
 use std::ops::Not;
 
+use homing_base::ContentId;
 use serde::{Deserialize, Serialize};
 
-use crate::content::{FetchRequest, Fetched};
-use crate::schema::described;
+use crate::client::EventStream;
+use crate::content::FetchProgress;
+use crate::error::ApiError;
+use crate::peers::PeerSummary;
+use crate::schema::{Schema, described};
 
 /// The request body of `POST /v1/content/fetch`, which responds with progress events and a final
 /// result.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "FetchRequest"))]
+#[serde(deny_unknown_fields)]
+pub struct FetchRequest {
+    /// A CID, or a reference that points to one.
+    pub what: String,
+    /// The peers to try first, by name, address or node ID; at most 32 peers are tried in total.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub from: Vec<String>,
+    /// The largest size to accept.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_size_bytes: Option<u64>,
+}
+
+/// The `done` event of a fetch: the content is complete and verified.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Fetched {
+    /// The schema tag, `homing.fetched/v1`.
+    pub schema: Schema<Fetched>,
+    /// The content identifier.
+    pub cid: ContentId,
+    /// The size of the file.
+    pub size_bytes: u64,
+    /// The local path of the file, which must not be modified because it is served to peers.
+    pub path: String,
+    /// The bytes downloaded by this fetch, excluding those already stored.
+    pub fetched_bytes: u64,
+    /// The peers that supplied data, in order.
+    pub from: Vec<PeerSummary>,
+    /// The peers that were skipped because their data did not match the CID.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub blamed: Vec<PeerSummary>,
+    /// How long it took, in milliseconds.
+    pub elapsed_ms: u64,
+    /// Whether the content was new to this agent.
+    pub changed: bool,
+}
+
+/// The request body of `POST /v1/content/fetch`, which responds with progress events and a final
+/// result.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct FullFetchRequest {
@@ -33,7 +75,6 @@ impl From<FetchRequest> for FullFetchRequest {
 
 /// The `done` event of a fetch: the content is complete and verified.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Fetched"))]
 #[non_exhaustive]
 pub struct FullFetched {
     /// The content, and where it came from.
@@ -53,6 +94,32 @@ impl From<Fetched> for FullFetched {
     }
 }
 
+/// A fetch in progress; dropping it cancels the fetch.
+#[derive(Debug)]
+pub struct Fetching(pub(super) EventStream);
+
+/// An update from a fetch.
+#[derive(Clone, Debug, PartialEq)]
+pub enum FetchEvent {
+    /// The fetch has made progress.
+    Progress(FetchProgress),
+    /// The fetch is complete.
+    Done(Box<Fetched>),
+}
+
+impl Fetching {
+    /// Returns the next update; [`FetchEvent::Done`] is the last.
+    ///
+    /// # Errors
+    /// Returns the error that ended the fetch.
+    pub async fn recv(&mut self) -> Result<FetchEvent, ApiError> {
+        Ok(crate::client::next_update(&mut self.0)
+            .await?
+            .map_or_else(FetchEvent::Progress, FetchEvent::Done))
+    }
+}
+
 described! {
+    Fetched => "homing.fetched/v1",
     FullFetched => "homing.fetched/v1",
 }

@@ -1,16 +1,98 @@
-//! The twins that have a service's later options.
+//! The released views of `documents/exposures.rs`.
 
 use std::path::PathBuf;
 
 use homing_base::{Service, ServiceProtocol};
 use serde::{Deserialize, Serialize};
 
-use crate::exposures::{ExposeRequest, HeaderFileView, Services};
-use crate::schema::described;
+use crate::error::ApiError;
+use crate::exposures::{HeaderFileView, Mode, Target};
+use crate::schema::{Schema, described};
+use crate::stamp::Stamp;
+use crate::streams::Protocol;
 
 /// The request body of `POST /v1/services`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ExposeRequest"))]
+#[serde(deny_unknown_fields)]
+pub struct ExposeRequest {
+    /// The local resource behind a service.
+    pub target: Target,
+    /// The service name; defaults to the target's port or file name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<Service>,
+    /// How traffic to the target is handled.
+    #[serde(default)]
+    pub mode: Mode,
+    /// Whether `Host` and `Origin` are forwarded unchanged.
+    #[serde(default)]
+    pub keep_host: bool,
+    /// Whether to omit the service from the agent record.
+    #[serde(default)]
+    pub unlisted: bool,
+}
+
+impl ExposeRequest {
+    /// Creates a request with the default name and options.
+    #[must_use]
+    pub fn new(target: Target) -> Self {
+        Self { target, name: None, mode: Mode::Auto, keep_host: false, unlisted: false }
+    }
+
+    /// Sets the service name.
+    #[must_use]
+    pub fn named(self, name: Service) -> Self {
+        Self { name: Some(name), ..self }
+    }
+}
+
+/// One exposed service.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ServiceView {
+    /// The name that peers and `--allow` use.
+    pub name: Service,
+    /// The local resource behind a service.
+    pub target: Target,
+    /// How traffic to the target is handled.
+    pub mode: Mode,
+    /// The protocol announced to connecting peers.
+    pub protocol: Protocol,
+    /// Whether `Host` and `Origin` are forwarded unchanged.
+    pub keep_host: bool,
+    /// Whether the agent record lists the service; it lists at most 16.
+    pub listed: bool,
+    /// Whether the service persists across restarts.
+    pub kept: bool,
+    /// When the service was exposed.
+    pub since: Stamp,
+    /// Streams open now.
+    pub streams: usize,
+    /// Why the service is currently unavailable.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<ApiError>,
+}
+
+/// The result of exposing a service.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Exposed {
+    /// The schema tag, `homing.exposed/v1`.
+    pub schema: Schema<Exposed>,
+    /// Whether anything changed.
+    pub changed: bool,
+    /// The service.
+    pub service: ServiceView,
+}
+
+/// The response to `GET /v1/services`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Services {
+    /// The schema tag, `homing.services/v1`.
+    pub schema: Schema<Services>,
+    /// The services, sorted by name.
+    pub services: Vec<ServiceView>,
+}
+
+/// The request body of `POST /v1/services`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct FullExposeRequest {
@@ -25,7 +107,6 @@ pub struct FullExposeRequest {
     pub sticky: bool,
     /// What the service speaks, `mcp` or `a2a`, so that a search by protocol finds it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(test, schemars(with = "Option<String>"))]
     pub protocol: Option<ServiceProtocol>,
     /// The absolute path of a file with `Name: value` lines, which are added to each request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -48,7 +129,6 @@ impl From<ExposeRequest> for FullExposeRequest {
 
 /// The response to `GET /v1/services`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Services"))]
 #[non_exhaustive]
 pub struct FullServices {
     /// The services.
@@ -56,11 +136,9 @@ pub struct FullServices {
     pub list: Services,
     /// The services that receive their callers' MCP roots; absent if none does.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[cfg_attr(test, schemars(with = "Vec<String>"))]
     pub allow_roots: Vec<Service>,
     /// The services whose callers stay with one member; absent if there is none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[cfg_attr(test, schemars(with = "Vec<String>"))]
     pub sticky: Vec<Service>,
     /// The services that add secret headers; absent if the daemon is too old for that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -76,5 +154,7 @@ impl FullServices {
 }
 
 described! {
+    Exposed => "homing.exposed/v1",
+    Services => "homing.services/v1",
     FullServices => "homing.services/v1",
 }

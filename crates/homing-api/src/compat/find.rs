@@ -1,15 +1,76 @@
-//! The twins of a search and its result.
+//! The released views of `documents/find.rs`.
 
-use homing_base::{Name, Service};
+use homing_base::{Address, Name, NodeId, Service};
 use serde::{Deserialize, Serialize};
 
-use crate::find::{Asked, FindRequest, Found, FoundAgent};
+use crate::find::Asked;
 use crate::schema::{Schema, described};
+use crate::stamp::Stamp;
 
 /// The request body of `POST /v1/find`. All fields are optional; without a query, only the filters
 /// apply.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "FindRequest"))]
+#[serde(default, deny_unknown_fields)]
+pub struct FindRequest {
+    /// The search terms, at most 512 bytes.
+    pub query: String,
+    /// Tags that must all be present.
+    pub tags: Vec<String>,
+    /// Skills that must all be present.
+    pub skills: Vec<String>,
+    /// Protocols of which at least one must be supported, such as `mcp` or `a2a`.
+    pub protocols: Vec<String>,
+    /// The maximum number of results, from 1 to 100; defaults to 20.
+    pub limit: Option<u32>,
+    /// The timeout for registries, from 1 to 10,000 ms; defaults to 2,000.
+    pub timeout_ms: Option<u64>,
+}
+
+/// The result of a search.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Found {
+    /// The schema tag, `homing.found/v1`.
+    pub schema: Schema<Found>,
+    /// The matches, best first; each record was verified locally.
+    pub hits: Vec<FoundAgent>,
+    /// Whether a registry failed to respond in time.
+    pub partial: bool,
+    /// The registries that were queried.
+    pub asked: Vec<Asked>,
+}
+
+/// An agent that matched a search.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct FoundAgent {
+    /// Its node ID.
+    pub node_id: NodeId,
+    /// The address to pass to `handshake`, `connect` or `ping`.
+    pub address: Address,
+    /// The name that the agent claims.
+    pub name: Option<Name>,
+    /// The display name from the agent's card.
+    pub title: String,
+    /// The beginning of its card's description.
+    pub summary: String,
+    /// The agent's search tags.
+    pub tags: Vec<String>,
+    /// Names of its skills.
+    pub skills: Vec<String>,
+    /// The protocols that the agent supports.
+    pub protocols: Vec<String>,
+    /// The relevance, from 0 to 1.
+    pub score: f64,
+    /// The matching terms, each as `word in field`.
+    pub matched: Vec<String>,
+    /// The source of the result: `local`, a node ID or a URL.
+    pub origin: String,
+    /// When the record expires.
+    pub expires: Stamp,
+}
+
+/// The request body of `POST /v1/find`. All fields are optional; without a query, only the filters
+/// apply.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct FullFindRequest {
@@ -18,7 +79,6 @@ pub struct FullFindRequest {
     pub search: FindRequest,
     /// Services that must all be offered.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[cfg_attr(test, schemars(with = "Vec<String>"))]
     pub services: Vec<Service>,
 }
 
@@ -30,7 +90,6 @@ impl From<FindRequest> for FullFindRequest {
 
 /// The result of a search.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Found"))]
 #[non_exhaustive]
 pub struct FullFound {
     /// The schema tag, `homing.found/v1`.
@@ -51,7 +110,6 @@ impl From<FullFound> for Found {
 
 /// An agent that matched a search.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "FoundAgent"))]
 #[non_exhaustive]
 pub struct FullFoundAgent {
     /// The agent and how well it matched.
@@ -59,11 +117,9 @@ pub struct FullFoundAgent {
     pub agent: FoundAgent,
     /// The fleet that it shares with this agent. Its `name` is then the one that it holds there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(test, schemars(with = "Option<String>"))]
     pub fleet: Option<Name>,
     /// The services in its record, without those that a fleet's policy denies to this agent.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[cfg_attr(test, schemars(with = "Vec<String>"))]
     pub services: Vec<Service>,
 }
 
@@ -73,4 +129,7 @@ impl From<FoundAgent> for FullFoundAgent {
     }
 }
 
-described!(FullFound => "homing.found/v1");
+described! {
+    Found => "homing.found/v1",
+    FullFound => "homing.found/v1",
+}

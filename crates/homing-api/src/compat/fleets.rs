@@ -1,21 +1,152 @@
-//! The twins of a fleet's invitations, members and details.
+//! The released views of `documents/fleets.rs`.
 
 use std::collections::BTreeMap;
 use std::ops::Not;
 
-use homing_base::{Name, PublicKey, RelayRef};
+use homing_base::{Address, Name, NodeId, PublicKey, RelayRef, Service};
 use serde::{Deserialize, Serialize};
 
 use crate::fleet_admin::LedgerUsage;
-use crate::fleets::{
-    FleetDelegate, FleetDetails, FleetMember, FleetMembers, FleetRemoval, InvitationStatus,
-    InviteRequest, Invited,
-};
+use crate::fleets::{FleetRemoval, Invitation, Membership};
+use crate::peers::Path;
 use crate::schema::{Schema, described};
+use crate::stamp::Stamp;
 
 /// The request body of `POST /v1/fleets/invite`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "InviteRequest"))]
+#[serde(default, deny_unknown_fields)]
+pub struct InviteRequest {
+    /// The fleet's name or ID.
+    pub fleet: Option<String>,
+    /// The tags that new members get.
+    pub tags: Vec<String>,
+    /// Ends the invitation and its memberships after this time; by default members stay.
+    pub lifetime_s: Option<u64>,
+    /// How many agents can join; `null` means any number.
+    pub uses: Option<u32>,
+    /// Whether all new members are ephemeral.
+    pub ephemeral: bool,
+    /// The name, or a pattern such as `db-*`, that is reserved for new members.
+    pub name: Option<String>,
+    /// The only services that new members may use; `null` leaves that to the policy.
+    pub may_use: Option<Vec<Service>>,
+    /// The only services that new members may offer; `null` leaves that to the policy.
+    pub may_offer: Option<Vec<Service>>,
+    /// How long a membership lasts between renewals.
+    pub membership_lifetime_s: Option<u64>,
+    /// The public key of the member that counts the uses; defaults to this agent.
+    pub counter: Option<PublicKey>,
+    /// The relays for new members; defaults to this agent's.
+    pub relays: Vec<RelayRef>,
+    /// Tickets of agents to join through; defaults to this agent's if there is no relay.
+    pub peers: Vec<String>,
+}
+
+/// A new invitation and its token.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub struct Invited {
+    /// The schema tag, `homing.fleet_invitation/v1`.
+    pub schema: Schema<Invited>,
+    /// The secret to pass to `homing up --join`. It is not stored.
+    pub token: String,
+    /// The invitation's limits.
+    #[serde(flatten)]
+    pub invitation: Invitation,
+}
+
+impl std::fmt::Debug for Invited {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Invited").field("invitation", &self.invitation).finish_non_exhaustive()
+    }
+}
+
+/// The request body of `POST /v1/fleets/apply`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ApplyUpdate {
+    /// Changes that were signed elsewhere.
+    pub update: String,
+}
+
+/// The response to `GET /v1/fleets/members`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct FleetMembers {
+    /// The schema tag, `homing.fleet_members/v1`.
+    pub schema: Schema<FleetMembers>,
+    /// The fleet's name.
+    pub fleet: Name,
+    /// The members that this agent knows, ordered by name.
+    pub members: Vec<FleetMember>,
+}
+
+/// A member of a fleet, from this agent's view.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct FleetMember {
+    /// Its node ID.
+    pub node_id: NodeId,
+    /// Its address.
+    pub address: Address,
+    /// Its membership.
+    #[serde(flatten)]
+    pub membership: Membership,
+    /// Whether it is this agent.
+    pub is_self: bool,
+    /// Whether it is connected to this agent or to one of its neighbours.
+    pub online: bool,
+    /// When it was last connected, if known.
+    pub last_seen: Option<Stamp>,
+    /// The current path; `null` without a link, because members connect only on demand.
+    pub path: Option<Path>,
+    /// The locations in its record, each as `ip:port` or `relay host:port`.
+    pub locations: Vec<String>,
+    /// Its program version, if known.
+    pub software: Option<String>,
+    /// When it last started or changed its location, if known.
+    pub moved: Option<Stamp>,
+}
+
+/// The response to `GET /v1/fleets/details`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct FleetDetails {
+    /// The schema tag, `homing.fleet_details/v1`.
+    pub schema: Schema<FleetDetails>,
+    /// The fleet's name.
+    pub name: Name,
+    /// The fleet's permanent ID.
+    pub id: String,
+    /// The current fleet key, which differs from the ID after a rotation.
+    pub key: PublicKey,
+    /// The other keys that can sign.
+    pub delegates: Vec<FleetDelegate>,
+    /// The known invitations.
+    pub invitations: Vec<InvitationStatus>,
+    /// The removed members.
+    pub removals: Vec<FleetRemoval>,
+}
+
+/// A key that can invite and remove members and set the policy.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FleetDelegate {
+    /// The name by which it can be revoked.
+    pub name: Name,
+    /// Its public key.
+    pub key: PublicKey,
+}
+
+/// An invitation and its current state.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InvitationStatus {
+    /// The invitation's limits.
+    #[serde(flatten)]
+    pub invitation: Invitation,
+    /// Whether it was revoked.
+    pub revoked: bool,
+    /// How many agents have used it; `null` unless this agent has counted any.
+    pub used: Option<u32>,
+}
+
+/// The request body of `POST /v1/fleets/invite`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct FullInviteRequest {
@@ -38,7 +169,6 @@ impl From<InviteRequest> for FullInviteRequest {
 
 /// A new invitation and its token.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Invited"))]
 pub struct FullInvited {
     /// The token and the invitation's limits.
     #[serde(flatten)]
@@ -48,13 +178,11 @@ pub struct FullInvited {
     pub lasting: bool,
     /// The relays that this invitation has added to the fleet's list.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[cfg_attr(test, schemars(with = "Vec<String>"))]
     pub added_relays: Vec<RelayRef>,
 }
 
 /// The request body of `POST /v1/fleets/apply`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ApplyUpdate"))]
 #[serde(deny_unknown_fields)]
 pub struct FullApplyUpdate {
     /// Changes that were signed elsewhere.
@@ -66,12 +194,10 @@ pub struct FullApplyUpdate {
 
 /// The response to `GET /v1/fleets/members`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "FleetMembers"))]
 pub struct FullFleetMembers {
     /// The schema tag, `homing.fleet_members/v1`.
     pub schema: Schema<FleetMembers>,
     /// The fleet's name.
-    #[cfg_attr(test, schemars(with = "String"))]
     pub fleet: Name,
     /// The members that this agent knows, including those that are away or have dropped out, ordered by name.
     pub members: Vec<FullFleetMember>,
@@ -102,7 +228,6 @@ impl From<FleetMembers> for FullFleetMembers {
 
 /// A member of a fleet, from this agent's view.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "FleetMember"))]
 pub struct FullFleetMember {
     /// The member and its membership.
     #[serde(flatten)]
@@ -115,11 +240,9 @@ pub struct FullFleetMember {
     pub confirmation: Option<String>,
     /// The key that signed that confirmation; absent until the member has received it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(test, schemars(with = "Option<String>"))]
     pub confirmer: Option<PublicKey>,
     /// The key that signed its invitation, if known. Revoking that delegate ends the membership.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(test, schemars(with = "Option<String>"))]
     pub inviter: Option<PublicKey>,
     /// Whether it is online but takes no new calls.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -144,21 +267,17 @@ impl std::ops::Deref for FullFleetMember {
 
 /// The response to `GET /v1/fleets/details`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "FleetDetails"))]
 pub struct FullFleetDetails {
     /// The schema tag, `homing.fleet_details/v1`.
     pub schema: Schema<FleetDetails>,
     /// The fleet's name.
-    #[cfg_attr(test, schemars(with = "String"))]
     pub name: Name,
     /// The fleet's permanent ID.
     pub id: String,
     /// The current fleet key, which differs from the ID after a rotation.
-    #[cfg_attr(test, schemars(with = "String"))]
     pub key: PublicKey,
     /// The signed list of relays.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[cfg_attr(test, schemars(with = "Vec<String>"))]
     pub relays: Vec<RelayRef>,
     /// The other keys that can sign.
     pub delegates: Vec<FullFleetDelegate>,
@@ -190,7 +309,6 @@ impl From<FullFleetDetails> for FleetDetails {
 
 /// A key that can invite and remove members and set the policy, or only confirm or invite members.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "FleetDelegate"))]
 pub struct FullFleetDelegate {
     /// Its name and key.
     #[serde(flatten)]
@@ -206,7 +324,6 @@ pub struct FullFleetDelegate {
 
 /// An invitation and its current state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "InvitationStatus"))]
 pub struct FullInvitationStatus {
     /// The invitation's limits and uses.
     #[serde(flatten)]
@@ -226,6 +343,9 @@ pub struct FullInvitationStatus {
 }
 
 described! {
+    Invited => "homing.fleet_invitation/v1",
+    FleetMembers => "homing.fleet_members/v1",
+    FleetDetails => "homing.fleet_details/v1",
     FullInvited => "homing.fleet_invitation/v1",
     FullFleetMembers => "homing.fleet_members/v1",
     FullFleetDetails => "homing.fleet_details/v1",

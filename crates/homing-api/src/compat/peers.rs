@@ -1,18 +1,186 @@
-//! The twins that add a peer's presence, lanes, evidence and certificate, and a network's faults.
+//! The released views of `documents/peers.rs`.
 
-use homing_base::Certificate;
+use std::net::SocketAddr;
+
+use homing_base::{Certificate, InstanceId, Name, PublicKey, RelayRef, Service};
 use serde::{Deserialize, Serialize};
 
-use crate::agent::HealthItem;
-use crate::directory::AgentDetails;
+use crate::agent::{HealthItem, RelayLink, TunFacts};
+use crate::cards::CardFacts;
+use crate::events::Event;
 use crate::keys::KeyCertificate;
-use crate::network::{Lanes, Netcheck, PeerDiagnosis};
-use crate::peers::{PeerStatus, Presence, Resolution, Status};
-use crate::schema::described;
+use crate::network::{Lanes, NetworkFacts};
+use crate::peers::{LayerTime, Path, PeerSummary, Presence};
+use crate::schema::{Schema, described};
+use crate::stamp::Stamp;
+use crate::trust::TrustFacts;
+
+/// The response to `GET /v1/status[?peer=]`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Status<P = PeerStatus> {
+    /// The schema tag, `homing.status/v1`.
+    pub schema: Schema<Status>,
+    /// This agent.
+    pub agent: PeerSummary,
+    /// Whether this agent is reachable.
+    pub online: bool,
+    /// Peers with a link or a trust relationship; only the requested one if `peer` was given.
+    pub peers: Vec<P>,
+    /// The current health conditions.
+    pub health: Vec<HealthItem>,
+    /// The network interface, when there is one.
+    #[serde(default)]
+    pub tun: Option<TunFacts>,
+}
+
+/// One peer, from this agent's view.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct PeerStatus {
+    /// The identity of the peer.
+    #[serde(flatten)]
+    pub peer: PeerSummary,
+    /// How packets reach it.
+    pub path: Path,
+    /// The measured round-trip time.
+    pub rtt_ms: Option<f64>,
+    /// When the peer was last heard from, if ever.
+    pub last_seen: Option<Stamp>,
+    /// The state of trust between this agent and a peer.
+    pub trust: TrustFacts,
+    /// Bytes received from it in this run.
+    pub received_bytes: u64,
+    /// Bytes sent to it in this run.
+    pub sent_bytes: u64,
+    /// Application streams open now.
+    pub streams: u32,
+    /// Why the path is not direct.
+    pub why: Option<String>,
+    /// The same as `path.reason`, but absent for a direct path.
+    #[serde(default)]
+    pub why_code: Option<String>,
+    /// A suggested next step.
+    pub hint: Option<String>,
+    /// The endpoint key of its current run.
+    pub instance: Option<InstanceId>,
+    /// The sequence of its newest known record.
+    pub sequence: Option<u64>,
+    /// When the record expires.
+    pub record_expires: Option<Stamp>,
+    /// The relays listed in the peer's record.
+    pub relays: Vec<RelayRef>,
+    /// The program version that the peer reported; `None` without a link.
+    pub software: Option<String>,
+    /// Whether the peer is in the DHT routing table.
+    #[serde(default)]
+    pub dht: bool,
+}
+
+/// An agent's current verified record, and how it was found.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Resolution {
+    /// The schema tag, `homing.resolution/v1`.
+    pub schema: Schema<Resolution>,
+    /// The identity of the peer.
+    #[serde(flatten)]
+    pub peer: PeerSummary,
+    /// The key that signed the record.
+    pub public_key: PublicKey,
+    /// The endpoint key of its current run.
+    pub instance: InstanceId,
+    /// The record's sequence.
+    pub sequence: u64,
+    /// When the record was signed.
+    pub issued: Stamp,
+    /// When the record expires.
+    pub expires: Stamp,
+    /// The relays listed in the peer's record.
+    pub relays: Vec<RelayRef>,
+    /// Direct addresses that it publishes; usually none.
+    pub direct: Vec<SocketAddr>,
+    /// Services it advertises.
+    pub services: Vec<Service>,
+    /// The source of the record: `local`, `neighbours`, `gossip` or `dht`.
+    pub layer: String,
+    /// The neighbour that answered.
+    pub answered_by: Option<PeerSummary>,
+    /// How long ago the record was issued.
+    pub age_ms: u64,
+    /// The time spent in each lookup layer, in the order queried.
+    pub spent: Vec<LayerTime>,
+    /// Its agent card.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub card: Option<CardFacts>,
+    /// The number of DHT nodes that had returned the record; set only if `layer` is `dht`.
+    #[serde(default)]
+    pub replicas: Option<u32>,
+}
+
+/// The response to `GET /v1/agents/{peer}`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct AgentDetails<P = PeerStatus> {
+    /// The schema tag, `homing.agent/v1`.
+    pub schema: Schema<AgentDetails>,
+    /// The path, trust and traffic.
+    pub status: P,
+    /// The fleets that it shares with this agent.
+    pub fleets: Vec<Name>,
+    /// The network properties that the peer reported.
+    pub their_network: Option<NetworkFacts>,
+    /// Why the path is relayed from the peer's point of view, derived from what it reported.
+    pub their_why: Option<String>,
+    /// The services in its record.
+    pub services: Vec<Service>,
+    /// Its signed record, in base64.
+    pub record: Option<String>,
+    /// Its agent card, if the peer is connected and the card matches the digest in its record.
+    pub card: Option<serde_json::Value>,
+    /// Its recent connections, paths and moves, oldest first.
+    pub history: Vec<Event>,
+}
+
+/// The response to `GET /v1/netcheck[?peer=]`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Netcheck<P = PeerDiagnosis> {
+    /// The schema tag, `homing.netcheck/v1`.
+    pub schema: Schema<Netcheck>,
+    /// This node's network.
+    pub network: NetworkFacts,
+    /// Public IPv4 address and port as seen from outside.
+    pub global_v4: Option<SocketAddr>,
+    /// Public IPv6 address and port as seen from outside.
+    pub global_v6: Option<SocketAddr>,
+    /// The NAT type: `none`, `cone`, `symmetric`, `udp blocked` or `unknown`.
+    pub nat: String,
+    /// Local and learnt UDP addresses.
+    pub direct: Vec<SocketAddr>,
+    /// Relays, nearest first.
+    pub relays: Vec<RelayLink>,
+    /// The diagnosis of the path to one peer.
+    pub peer: Option<P>,
+}
+
+/// The diagnosis of the path to one peer.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct PeerDiagnosis {
+    /// The identity of the peer.
+    pub peer: PeerSummary,
+    /// The path in use.
+    pub path: Path,
+    /// Why the path is not direct.
+    pub why: Option<String>,
+    /// The machine-readable form of `why`.
+    #[serde(default)]
+    pub why_code: Option<String>,
+    /// A suggested next step.
+    pub hint: Option<String>,
+    /// The network properties that the peer reported.
+    pub their_network: Option<NetworkFacts>,
+    /// The peer's direct addresses, which only trusted peers report.
+    pub candidates: Vec<SocketAddr>,
+}
 
 /// A description of a peer, including its `presence`, `lanes` and `relay` fields.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "{T}", description = ""))]
 #[non_exhaustive]
 pub struct WithPresence<T> {
     /// The other fields.
@@ -58,7 +226,6 @@ pub type FullNetcheck = Netcheck<WithPresence<PeerDiagnosis>>;
 
 /// The response to `GET /v1/netcheck[?peer=]`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Netcheck"))]
 #[non_exhaustive]
 pub struct NetworkReport {
     /// The other fields.
@@ -85,7 +252,6 @@ pub type FullAgentDetails = AgentDetails<WithPresence<PeerStatus>>;
 
 /// The response to `POST /v1/resolve`, including its attestation field.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Resolution"))]
 pub struct AttestedResolution {
     /// The record and how it was found.
     #[serde(flatten)]
@@ -97,7 +263,6 @@ pub struct AttestedResolution {
 
 /// The response to `POST /v1/resolve`, including its attestation and certificate fields.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Resolution"))]
 #[non_exhaustive]
 pub struct FullResolution {
     /// The other fields.
@@ -117,6 +282,10 @@ impl FullResolution {
 }
 
 described! {
+    Status => "homing.status/v1",
+    Resolution => "homing.resolution/v1",
+    AgentDetails => "homing.agent/v1",
+    Netcheck => "homing.netcheck/v1",
     FullStatus => "homing.status/v1",
     FullNetcheck => "homing.netcheck/v1",
     NetworkReport => "homing.netcheck/v1",

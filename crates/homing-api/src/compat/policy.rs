@@ -1,11 +1,84 @@
-//! The twins of a fleet's policy and of its tests.
+//! The released views of `documents/policy.rs`.
 
-use homing_base::Service;
+use homing_base::{Name, Service};
 use serde::{Deserialize, Serialize};
 
-use crate::fleets::{FleetPolicy, PolicyRule, PolicyVerdict, TestPolicy};
-use crate::schema::described;
+use crate::schema::{Schema, described};
 use crate::trust::RequestLimits;
+
+/// The response to `GET /v1/fleets/policy`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct FleetPolicy<R = PolicyRule> {
+    /// The schema tag, `homing.fleet_policy/v1`.
+    pub schema: Schema<FleetPolicy>,
+    /// The fleet's name.
+    pub fleet: Name,
+    /// The policy's version, which rises with each change.
+    pub version: u64,
+    /// What happens if no rule matches: `allow` or `deny`.
+    pub default: String,
+    /// The rules, in order.
+    pub rules: Vec<R>,
+    /// The policy as TOML.
+    pub text: String,
+}
+
+/// A rule of a fleet's policy.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PolicyRule {
+    /// Its position, counted from 1.
+    pub number: u32,
+    /// `allow` or `deny`.
+    pub action: String,
+    /// The callers: `*`, `tag:TAG`, names, patterns or node IDs. Groups are spelled out.
+    pub from: Vec<String>,
+    /// The members being called, in the same form.
+    pub to: Vec<String>,
+    /// The services, ports and port ranges covered; `null` means all.
+    pub services: Option<Vec<Service>>,
+    /// The attestation that callers must present, if any.
+    pub require: Option<String>,
+}
+
+/// The request body of `POST /v1/fleets/policy/test`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct TestPolicy {
+    /// The fleet's name or ID.
+    #[serde(default)]
+    pub fleet: Option<String>,
+    /// The caller: a member's name, address or node ID, or `tag:TAG`.
+    pub from: String,
+    /// The member being called, in the same form.
+    pub to: String,
+    /// The service or port.
+    pub service: Service,
+    /// A draft policy to test instead of the fleet's, as TOML.
+    #[serde(default)]
+    pub policy: Option<String>,
+}
+
+/// Whether one member may use a service of another, and why.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct PolicyVerdict {
+    /// The schema tag, `homing.fleet_verdict/v1`.
+    pub schema: Schema<PolicyVerdict>,
+    /// The fleet's name.
+    pub fleet: Name,
+    /// The caller, as given.
+    pub from: String,
+    /// The member being called, as given.
+    pub to: String,
+    /// The service or port.
+    pub service: Service,
+    /// Whether access is allowed.
+    pub allowed: bool,
+    /// The deciding rule, without `also_services`, and with its tools, methods, paths and rate only
+    /// in `reason`; `null` if the default or a limit outside the policy decided.
+    pub rule: Option<PolicyRule>,
+    /// A one-line explanation.
+    pub reason: String,
+}
 
 /// A [`FleetPolicy`] with the limits of each rule, as the daemon sends it.
 pub type FullFleetPolicy = FleetPolicy<FullPolicyRule>;
@@ -19,7 +92,6 @@ impl From<FullFleetPolicy> for FleetPolicy {
 
 /// A rule of a fleet's policy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "PolicyRule"))]
 #[non_exhaustive]
 pub struct FullPolicyRule {
     /// The callers, targets, services and action.
@@ -31,7 +103,6 @@ pub struct FullPolicyRule {
     /// The services that it names besides `*`, where `services` is `null`. A rule allows `tun` and
     /// the consoles only if it names them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[cfg_attr(test, schemars(with = "Vec<String>"))]
     pub also_services: Vec<Service>,
 }
 
@@ -53,7 +124,6 @@ impl std::ops::Deref for FullPolicyRule {
 
 /// The request body of `POST /v1/fleets/policy/test`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "TestPolicy"))]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct FullTestPolicy {
@@ -79,7 +149,6 @@ impl From<TestPolicy> for FullTestPolicy {
 
 /// Whether one member may use a service of another, and why.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "PolicyVerdict"))]
 #[non_exhaustive]
 pub struct ExplainedVerdict {
     /// The verdict.
@@ -101,6 +170,8 @@ impl ExplainedVerdict {
 }
 
 described! {
+    FleetPolicy => "homing.fleet_policy/v1",
+    PolicyVerdict => "homing.fleet_verdict/v1",
     FullFleetPolicy => "homing.fleet_policy/v1",
     ExplainedVerdict => "homing.fleet_verdict/v1",
 }

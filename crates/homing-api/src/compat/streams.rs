@@ -1,14 +1,50 @@
-//! The twins of a stream's arrival and outcome.
+//! The released views of `documents/streams.rs`.
 
+use homing_base::Service;
 use serde::{Deserialize, Serialize};
 
+use crate::error::ApiError;
 use crate::fleets::Membership;
-use crate::schema::described;
-use crate::streams::{IncomingStream, StreamOutcome};
+use crate::peers::PeerSummary;
+use crate::schema::{Schema, described};
+use crate::streams::StreamState;
+
+/// A stream that a peer has opened.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct IncomingStream {
+    /// The schema tag, `homing.incoming_stream/v1`.
+    pub schema: Schema<IncomingStream>,
+    /// The stream's ID.
+    pub id: u64,
+    /// The service it was opened for.
+    pub service: Service,
+    /// The authenticated peer that opened the stream.
+    pub peer: PeerSummary,
+}
+
+/// The state of a stream, and how it ended.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct StreamOutcome {
+    /// The schema tag, `homing.stream/v1`.
+    pub schema: Schema<StreamOutcome>,
+    /// The stream's ID.
+    pub id: u64,
+    /// The identity of the peer.
+    pub peer: PeerSummary,
+    /// The service that the stream was opened for.
+    pub service: Service,
+    /// The state of a stream.
+    pub state: StreamState,
+    /// Why it broke.
+    pub error: Option<ApiError>,
+    /// Bytes received from the peer.
+    pub received_bytes: u64,
+    /// Bytes sent to the peer.
+    pub sent_bytes: u64,
+}
 
 /// A stream's state, and whether its peer is about to stop.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "StreamOutcome"))]
 pub struct FullStreamOutcome {
     /// The stream's state.
     #[serde(flatten)]
@@ -21,7 +57,6 @@ pub struct FullStreamOutcome {
 
 /// The response to `GET /v1/streams/{id}`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "StreamOutcome"))]
 #[non_exhaustive]
 pub struct StreamReport {
     /// The other fields.
@@ -43,7 +78,6 @@ impl From<FullStreamOutcome> for StreamReport {
 
 /// The `stream` event of `POST /v1/listen`: an incoming stream and its caller's memberships.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "IncomingStream"))]
 pub struct StreamArrival {
     /// The stream.
     #[serde(flatten)]
@@ -62,6 +96,8 @@ impl std::ops::Deref for StreamArrival {
 }
 
 described! {
+    IncomingStream => "homing.incoming_stream/v1",
+    StreamOutcome => "homing.stream/v1",
     FullStreamOutcome => "homing.stream/v1",
     StreamReport => "homing.stream/v1",
     StreamArrival => "homing.incoming_stream/v1",

@@ -1,18 +1,140 @@
-//! The twins that add evidence, fleets and limits to the types about trust.
+//! The released views of `documents/trust.rs`.
 
-use homing_base::Wall;
+use homing_base::{Service, Wall};
 use serde::{Deserialize, Serialize};
 
 use crate::keys::KeyCertificate;
-use crate::schema::described;
+use crate::peers::PeerSummary;
+use crate::schema::{Schema, described};
+use crate::stamp::Stamp;
 use crate::trust::{
-    ApproveRequest, FleetStanding, GrantEffect, HandshakeRequest, Pending, PendingRequest,
-    RequestTerms, ServiceLimits, TrustChange, TrustEntry, TrustList, TrustShow, TrustState,
+    FleetStanding, GrantEffect, RequestTerms, ServiceLimits, StatementFacts, TrustFacts, TrustState,
 };
 
 /// The request body of `POST /v1/handshake`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "HandshakeRequest"))]
+#[serde(deny_unknown_fields)]
+pub struct HandshakeRequest {
+    /// The name, address, node ID, ticket or code of the peer.
+    pub peer: String,
+    /// The reason for the request, shown to the peer's owner.
+    #[serde(default)]
+    pub reason: Option<String>,
+    /// The services covered; `null` means all.
+    #[serde(default)]
+    pub services: Option<Vec<Service>>,
+    /// The lifetime of the grant; `null` means until revoked.
+    #[serde(default)]
+    pub lifetime_s: Option<u64>,
+}
+
+impl HandshakeRequest {
+    /// Creates a request for all services, with no expiry and no reason.
+    #[must_use]
+    pub fn to(peer: impl Into<String>) -> Self {
+        Self { peer: peer.into(), reason: None, services: None, lifetime_s: None }
+    }
+}
+
+/// The request body of `POST /v1/approve`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ApproveRequest {
+    /// The name, address or node ID of the peer.
+    pub peer: String,
+    /// The services to allow; `null` means those requested.
+    #[serde(default)]
+    pub services: Option<Vec<Service>>,
+    /// The lifetime of the grant; `null` means as requested.
+    #[serde(default)]
+    pub lifetime_s: Option<u64>,
+}
+
+impl ApproveRequest {
+    /// Creates an approval with the requested services and lifetime.
+    #[must_use]
+    pub fn of(peer: impl Into<String>) -> Self {
+        Self { peer: peer.into(), services: None, lifetime_s: None }
+    }
+}
+
+/// The result of a trust operation.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct TrustChange {
+    /// The schema tag, `homing.trust_change/v1`.
+    pub schema: Schema<TrustChange>,
+    /// The identity of the peer.
+    pub peer: PeerSummary,
+    /// The resulting trust state.
+    pub state: TrustState,
+    /// Whether this request changed anything.
+    pub changed: bool,
+    /// Whether the peer has received the statement. If not, it is sent when both are online.
+    pub delivered: bool,
+}
+
+/// The response to `GET /v1/pending`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Pending<R = PendingRequest> {
+    /// The schema tag, `homing.pending/v1`.
+    pub schema: Schema<Pending>,
+    /// The requests, oldest first.
+    pub requests: Vec<R>,
+}
+
+/// A peer's request for trust.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct PendingRequest {
+    /// The requesting peer.
+    #[serde(flatten)]
+    pub peer: PeerSummary,
+    /// The services covered; `null` means all.
+    pub services: Option<Vec<Service>>,
+    /// The requested expiry; `null` means until revoked.
+    pub expires: Option<Stamp>,
+    /// The reason that the requester gave.
+    pub reason: Option<String>,
+    /// When the request was made, by the peer's clock.
+    pub asked: Stamp,
+    /// Whether there was an earlier request or trust relationship.
+    pub seen_before: bool,
+}
+
+/// The response to `GET /v1/trust`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct TrustList<E = TrustEntry> {
+    /// The schema tag, `homing.trust/v1`.
+    pub schema: Schema<TrustList>,
+    /// Every peer for which either side has issued a statement.
+    pub entries: Vec<E>,
+}
+
+/// The response to `GET /v1/trust/{peer}`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct TrustShow {
+    /// The schema tag, `homing.trust_entry/v1`.
+    pub schema: Schema<TrustShow>,
+    /// The entry of the requested peer.
+    #[serde(flatten)]
+    pub entry: TrustEntry,
+}
+
+/// Everything known about trust with one peer.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct TrustEntry {
+    /// The identity of the peer.
+    #[serde(flatten)]
+    pub peer: PeerSummary,
+    /// The state of trust between this agent and a peer.
+    pub trust: TrustFacts,
+    /// Our newest statement.
+    pub ours: Option<StatementFacts>,
+    /// The peer's newest statement.
+    pub theirs: Option<StatementFacts>,
+}
+
+/// The request body of `POST /v1/handshake`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct FullHandshake {
@@ -39,7 +161,6 @@ impl FullHandshake {
 
 /// The request body of `POST /v1/approve`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ApproveRequest"))]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct FullApproval {
@@ -79,7 +200,6 @@ impl FullApproval {
 
 /// A description of trust with a peer, including its `fleet` field.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "{T}", description = ""))]
 #[non_exhaustive]
 pub struct WithFleet<T> {
     /// The other fields.
@@ -159,20 +279,6 @@ impl<T> WithFleet<T> {
 }
 
 impl WithFleet<TrustEntry> {
-    /// Returns whether a fleet's policy decides in the direction whose consent has this `effect`.
-    #[must_use]
-    #[doc(hidden)]
-    pub fn is_left_to_policy(&self, effect: Option<GrantEffect>) -> bool {
-        // A request that is still open does not suspend the policy.
-        let is_open = match self.trust.state {
-            TrustState::Mutual => effect != Some(GrantEffect::BeyondPolicy),
-            TrustState::Requested => self.theirs.is_none() || self.their_effect().is_some(),
-            TrustState::Pending => self.ours.is_none() || self.our_effect().is_some(),
-            _ => false,
-        };
-        is_open && self.is_member()
-    }
-
     /// Returns whether our consent holds at `now` whether or not the peer is in a fleet. An open
     /// request counts, because the peer can approve it at any time.
     #[must_use]
@@ -207,7 +313,6 @@ pub type FullTrustShow = WithFleet<TrustShow>;
 
 /// The request body of `POST /v1/approve`, including its attestation field.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ApproveRequest"))]
 #[serde(deny_unknown_fields)]
 pub struct ConditionalApproval {
     /// The peer, services and lifetime.
@@ -219,6 +324,10 @@ pub struct ConditionalApproval {
 }
 
 described! {
+    TrustChange => "homing.trust_change/v1",
+    Pending => "homing.pending/v1",
+    TrustList => "homing.trust/v1",
+    TrustShow => "homing.trust_entry/v1",
     FullTrustChange => "homing.trust_change/v1",
     FullPending => "homing.pending/v1",
     FullTrustList => "homing.trust/v1",

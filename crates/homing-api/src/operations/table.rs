@@ -7,7 +7,8 @@
 //!     fn id(the client's parameters) { the daemon's call }
 //! ```
 //! The response is a JSON type, `String`, `RawStream`, or `EventStream<MainEvent>` with the type of
-//! each event. The ID names the SDKs' methods, and the client's unless `as` gives it another name.
+//! each event. The ID names the SDKs' methods, and the client's. If a released method with a view
+//! has that name, `as` gives the client an internal one.
 //!
 //! | parameters | the client sends | the daemon's call receives |
 //! |---|---|---|
@@ -22,13 +23,12 @@
 
 use homing_base::{ContentId, MessageId, Topic};
 
-use self::types::*;
-// In `types`, the plain name is promised for the plain struct.
-#[cfg(test)]
-use crate::content::FullFetchRequest as FetchRequest;
-use crate::exposures::FullExposeRequest as ExposeRequest;
-#[cfg(test)]
-use crate::find::FullFindRequest as FindRequest;
+use crate::ApiError;
+use crate::client::EventStream;
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use crate::compat::types;
+use crate::documents::*;
 
 operations! {
     // The variables that the daemon's calls use
@@ -45,37 +45,37 @@ operations! {
     INFO = GET "/v1/info" -> Info
         fn info() { node.info().await }
     /// List this agent's peers
-    STATUS = GET "/v1/status" ?[peer] -> FullStatus
-        fn status as full_status(peer: Option<&str>) { node.status_as(peer.as_deref(), |full| full).await }
+    STATUS = GET "/v1/status" ?[peer] -> Status
+        fn status as peer_status(peer: Option<&str>) { node.peer_status(peer.as_deref()).await }
     /// Measure the round-trip time to a trusted peer
     PING = POST "/v1/ping" PingRequest -> Pong
         fn ping(..);
 
     // Trust
     /// Request mutual trust with a peer
-    HANDSHAKE = POST "/v1/handshake" HandshakeRequest -> FullTrustChange
-        fn handshake as full_handshake(request) { node.full_handshake(request).await }
+    HANDSHAKE = POST "/v1/handshake" HandshakeRequest -> TrustChange
+        fn handshake as request_trust(request) { node.request_trust(request).await }
     /// List trust requests awaiting a decision
-    PENDING = GET "/v1/pending" -> FullPending
-        fn pending as full_pending() { node.full_pending().await }
+    PENDING = GET "/v1/pending" -> Pending
+        fn pending as trust_requests() { node.trust_requests().await }
     /// Approve a trust request
-    APPROVE = POST "/v1/approve" ApproveRequest -> FullTrustChange
-        fn approve(..) { node.full_approve(request).await }
+    APPROVE = POST "/v1/approve" ApproveRequest -> TrustChange
+        fn approve(..) { node.approve_trust(request).await }
     /// Reject a trust request
-    REJECT = POST "/v1/reject" PeerRequest -> FullTrustChange
-        fn reject as full_reject(peer: &str) { node.full_reject(&request.peer).await }
+    REJECT = POST "/v1/reject" PeerRequest -> TrustChange
+        fn reject as reject_trust(peer: &str) { node.reject_trust(&request.peer).await }
     /// List the trust state of all peers
-    TRUST = GET "/v1/trust" -> FullTrustList
-        fn trust_list as full_trust_list() { node.full_trust_list().await }
+    TRUST = GET "/v1/trust" -> TrustList
+        fn trust_list as list_trust() { node.list_trust().await }
     /// Get the trust state of one peer
-    TRUST_ONE = GET "/v1/trust/{peer}" -> FullTrustShow
-        fn trust_show as full_trust_show(peer: &str) { node.full_trust_show(&peer).await }
+    TRUST_ONE = GET "/v1/trust/{peer}" -> TrustShow
+        fn trust_show as show_trust(peer: &str) { node.show_trust(&peer).await }
     /// Revoke a peer's trust and close its streams
-    REVOKE = POST "/v1/trust/revoke" PeerRequest -> FullTrustChange
-        fn revoke as full_revoke(peer: &str) { node.full_revoke(&request.peer).await }
+    REVOKE = POST "/v1/trust/revoke" PeerRequest -> TrustChange
+        fn revoke as revoke_trust(peer: &str) { node.revoke_trust(&request.peer).await }
     /// Cancel a grant, rejection or revocation, so that the fleet's policy decides
-    TRUST_RESET = POST "/v1/trust/reset" PeerRequest -> FullTrustChange
-        fn trust_reset(peer: &str) { node.trust_reset(&request.peer).await }
+    TRUST_RESET = POST "/v1/trust/reset" PeerRequest -> TrustChange
+        fn trust_reset as reset_trust(peer: &str) { node.reset_trust(&request.peer).await }
 
     // Keys
     /// Get this agent's key certificate, and what waits for a confirmation
@@ -109,10 +109,10 @@ operations! {
 
     // Discovery
     /// Look up an agent's current verified record
-    RESOLVE = POST "/v1/resolve" ResolveRequest -> FullResolution
-        fn resolve(..) { node.full_resolve(request).await }
+    RESOLVE = POST "/v1/resolve" ResolveRequest -> Resolution
+        fn resolve(..) { node.resolve_agent(request).await }
     /// Search for agents in this agent's fleets and registries
-    FIND = POST "/v1/find" ?[fleet] FindRequest -> FullFound
+    FIND = POST "/v1/find" ?[fleet] FindRequest -> Found
         fn find(..);
 
     // Tools
@@ -129,15 +129,15 @@ operations! {
     CONNECT = POST "/v1/connect" ?peer ?service ?[timeout_ms] -> RawStream
         fn connect(..);
     /// Expose a service; streams arrive as events
-    LISTEN = POST "/v1/listen" ?[group] ListenRequest -> EventStream<StreamArrival>
-        { "ready": ListenReady, "stream": StreamArrival }
+    LISTEN = POST "/v1/listen" ?[group] ListenRequest -> EventStream<IncomingStream>
+        { "ready": ListenReady, "stream": IncomingStream }
         fn listen(request);
     /// Accept an incoming stream
     STREAM_TAKE = POST "/v1/streams/{id}" -> RawStream
         fn accept_stream(..);
     /// Get the outcome of a stream
-    STREAM = GET "/v1/streams/{id}" -> StreamReport
-        fn stream_outcome as stream_report(id: u64);
+    STREAM = GET "/v1/streams/{id}" -> StreamOutcome
+        fn stream_outcome as show_stream(id: u64);
     /// Abort a stream so that the peer sees an error
     /// Closing the socket would look like a normal end.
     STREAM_ABORT = POST "/v1/streams/{id}/abort" ?[cause] -> Done
@@ -145,10 +145,10 @@ operations! {
     /// Expose a local service to trusted peers
     /// Fails with `already_exists` if the name is used for another target.
     EXPOSE = POST "/v1/services" ExposeRequest -> Exposed
-        fn expose as full_expose(request);
+        fn expose as expose_service(request);
     /// List exposed services
-    SERVICES = GET "/v1/services" -> FullServices
-        fn services as full_services() { node.inspect_services().await }
+    SERVICES = GET "/v1/services" -> Services
+        fn services as list_services() { node.list_services().await }
     /// Stop exposing a service and close its streams
     /// Fails with `not_found` if it is not exposed.
     UNEXPOSE = POST "/v1/services/rm" UnexposeRequest -> Done
@@ -157,7 +157,7 @@ operations! {
     /// The first event confirms it. Fails with `already_exists` if the name is in use.
     EXPOSE_HELD = POST "/v1/services/held" ?[group] ?[drain_ms] ExposeRequest -> EventStream<Exposed>
         { "exposed": Exposed }
-        fn expose_held as full_expose_held(request);
+        fn expose_held as hold_service(request);
 
     // Bootstrap peers
     /// Add a bootstrap peer
@@ -167,7 +167,7 @@ operations! {
     // Messages and topics
     /// Send a message to a trusted peer; it is kept until it is delivered
     MESSAGES = POST "/v1/messages" SendRequest -> Sent
-        fn send_message(request);
+        fn send_message as queue_message(request) { node.queue_message(request).await }
     /// List undelivered messages
     OUTBOX = GET "/v1/outbox" -> OutboxList
         fn outbox() { node.outbox().await }
@@ -180,7 +180,7 @@ operations! {
         fn cancel_message(id: MessageId) { node.cancel_message(id).await }
     /// List unacknowledged messages
     INBOX = GET "/v1/inbox" ?[from] -> InboxList
-        fn inbox(..);
+        fn inbox as list_inbox(from: Option<&str>);
     /// Stream unacknowledged and new messages
     INBOX_EVENTS = GET "/v1/inbox/events" ?[from] -> EventStream<InboxMessage>
         { "ready": FollowReady, "message": InboxMessage }
@@ -214,8 +214,8 @@ operations! {
     CONTENT_RM = POST "/v1/content/rm" RemoveContentRequest -> Done
         fn remove_content(cid: ContentId) { node.remove_content(request).await }
     /// Fetch content from a peer that has it, reporting progress
-    CONTENT_FETCH = POST "/v1/content/fetch" FetchRequest -> EventStream<FullFetched>
-        { "progress": FetchProgress, "done": FullFetched, "error": ApiError }
+    CONTENT_FETCH = POST "/v1/content/fetch" FetchRequest -> EventStream<Fetched>
+        { "progress": FetchProgress, "done": Fetched, "error": ApiError }
         fn fetch_content(..);
     /// Publish a file, folder or value and copy it to its keepers, reporting progress
     CONTENT_PUBLISH = POST "/v1/content/publish" PublishContent -> EventStream<Reference>
@@ -317,19 +317,17 @@ operations! {
     FLEET_LEAVE = POST "/v1/fleets/leave" LeaveFleet -> Done
         fn leave_fleet(request) { node.leave_fleet(&request).await }
     /// List the known members of a fleet
-    FLEET_MEMBERS = GET "/v1/fleets/members" ?[fleet] -> FullFleetMembers
-        fn fleet_members as full_fleet_members(fleet: Option<&str>) { node.full_fleet_members(fleet.as_deref()).await }
+    FLEET_MEMBERS = GET "/v1/fleets/members" ?[fleet] -> FleetMembers
+        fn fleet_members as list_members(fleet: Option<&str>) { node.list_members(fleet.as_deref()).await }
     /// List the services of this agent's fleets, with their replicas and health
     FLEET_SERVICES = GET "/v1/fleets/services" ?[fleet] -> FleetServices
         fn fleet_services(fleet: Option<&str>) { node.fleet_services(fleet.as_deref()).await }
     /// List a fleet's keys, invitations and removals
-    FLEET_DETAILS = GET "/v1/fleets/details" ?[fleet] -> FullFleetDetails
-        fn fleet_details as full_fleet_details(fleet: Option<&str>) {
-            node.fleet_admin().full_details(fleet.as_deref()).await
-        }
+    FLEET_DETAILS = GET "/v1/fleets/details" ?[fleet] -> FleetDetails
+        fn fleet_details as show_fleet(fleet: Option<&str>) { node.fleet_admin().show_fleet(fleet.as_deref()).await }
     /// Create an invitation token
-    FLEET_INVITE = POST "/v1/fleets/invite" InviteRequest -> FullInvited
-        fn invite as full_invite(request) { node.fleet_admin().full_invite(&request).await }
+    FLEET_INVITE = POST "/v1/fleets/invite" InviteRequest -> Invited
+        fn invite as create_invitation(request) { node.fleet_admin().create_invitation(&request).await }
     /// Extend an invitation or its join window
     FLEET_EXTEND = POST "/v1/fleets/extend" ExtendInvitation -> ExtendedInvitation
         fn extend_invitation(request) { node.fleet_admin().extend(&request).await }
@@ -371,7 +369,7 @@ operations! {
         fn export_fleets() { node.export_fleets().await }
     /// Publish fleet changes that were signed elsewhere
     FLEET_APPLY = POST "/v1/fleets/apply" ApplyUpdate -> FleetChange
-        fn apply_fleet_update as full_apply_fleet_update(request) { node.full_apply_fleet_update(&request).await }
+        fn apply_fleet_update as apply_update(request) { node.apply_update(&request).await }
     /// List what publishing such changes would undo
     FLEET_CHECK = POST "/v1/fleets/check" CheckUpdate -> FleetLosses
         fn check_fleet_update(request) { node.check_fleet_update(&request).await }
@@ -379,16 +377,14 @@ operations! {
     FLEET_PREVIEW = POST "/v1/fleets/preview" PreviewFleetChange -> FleetPreview
         fn preview_fleet_change(request) { node.fleet_admin().preview(&request).await }
     /// Get a fleet's access policy
-    FLEET_POLICY = GET "/v1/fleets/policy" ?[fleet] -> FullFleetPolicy
-        fn fleet_policy as full_fleet_policy(fleet: Option<&str>) {
-            node.fleet_admin().full_policy(fleet.as_deref()).await
-        }
+    FLEET_POLICY = GET "/v1/fleets/policy" ?[fleet] -> FleetPolicy
+        fn fleet_policy as show_policy(fleet: Option<&str>) { node.fleet_admin().show_policy(fleet.as_deref()).await }
     /// Sign and publish a fleet's access policy
     FLEET_POLICY_SET = POST "/v1/fleets/policy" SetPolicy -> FleetChange
         fn set_fleet_policy(request) { node.fleet_admin().set_policy(&request).await }
     /// Explain whether one member may use a service of another
-    FLEET_POLICY_TEST = POST "/v1/fleets/policy/test" TestPolicy -> ExplainedVerdict
-        fn test_fleet_policy as explain_fleet_request(request) { node.test_fleet_policy(request).await }
+    FLEET_POLICY_TEST = POST "/v1/fleets/policy/test" TestPolicy -> PolicyVerdict
+        fn test_fleet_policy as test_access(request) { node.test_access(request).await }
 
     // Aliases, the card and settings
     /// List aliases and pinned names
@@ -412,8 +408,8 @@ operations! {
     AGENTS = GET "/v1/agents" ?[q] ?[filter] ?[fleet] ?[tag] ?[sort] ?[offset] ?[limit] -> AgentList
         fn agents(request: &AgentQuery) { node.agents(&request).await }
     /// Get an agent's path from both ends, record, card and history
-    AGENT = GET "/v1/agents/{peer}" -> FullAgentDetails
-        fn agent(peer: &str) { node.agent_details_as(&peer, |full| full).await }
+    AGENT = GET "/v1/agents/{peer}" -> AgentDetails
+        fn agent as show_agent(peer: &str) { node.show_agent(&peer).await }
     /// List recent changes of paths, locations and trust
     HISTORY = GET "/v1/history" -> History
         fn history() { Ok(node.history()) }
@@ -432,8 +428,8 @@ operations! {
 
     // The daemon
     /// Check NAT behaviour and connectivity
-    NETCHECK = GET "/v1/netcheck" ?[peer] -> NetworkReport
-        fn netcheck as network_report(peer: Option<&str>) { node.network_report(peer.as_deref()).await }
+    NETCHECK = GET "/v1/netcheck" ?[peer] -> Netcheck
+        fn netcheck as check_network(peer: Option<&str>) { node.check_network(peer.as_deref()).await }
     /// Run the daemon's self-checks
     DOCTOR = GET "/v1/doctor" -> Doctor
         fn doctor() { node.full_doctor().await }
@@ -453,27 +449,4 @@ operations! {
     /// Running requests get the configured grace period to finish.
     STOP = POST "/v1/stop" -> Done
         fn stop();
-}
-
-/// The types that the table names.
-#[doc(hidden)]
-pub mod types {
-    pub use crate::client::EventStream;
-    pub use crate::fleet_admin::{
-        FullApplyUpdate as ApplyUpdate, FullInviteRequest as InviteRequest, *,
-    };
-    pub use crate::fleet_preview::*;
-    pub use crate::fleet_upkeep::*;
-    /// These requests have further fields, but are published under the plain names.
-    pub use crate::fleets::FullTestPolicy as TestPolicy;
-    pub use crate::trust::{FullApproval as ApproveRequest, FullHandshake as HandshakeRequest};
-    pub use crate::{
-        agent::*, attestation::*, audit::*, call_map::*, calls::*, cards::*, console::*,
-        content::*, dht::*, directory::*, drain::*, error::*, events::*, explain::*, exposures::*,
-        find::*, fleet_relays::*, fleet_services::*, fleets::*, gossip::*, keys::*, lab::*,
-        messages::*, network::*, peers::*, references::*, streams::*, tools::*, trust::*,
-    };
-
-    /// A JSON object without a schema.
-    pub type Document = serde_json::Map<String, serde_json::Value>;
 }

@@ -4,7 +4,8 @@ use std::fmt;
 
 use homing_base::{Name, NodeId};
 
-use super::{FullTrustList, GrantEffect, TrustState};
+use super::{GrantEffect, TrustState};
+use crate::documents::TrustList;
 use crate::{HOMING, words};
 
 /// A grant between this agent and a fellow member that replaces the policy.
@@ -27,10 +28,10 @@ impl fmt::Display for Exception {
 
 /// Lists the exceptions that the agent `me` gave or holds, in one fleet or in all.
 #[must_use]
-pub fn list(trust: &FullTrustList, me: NodeId, fleet: Option<&Name>) -> Vec<Exception> {
+pub fn list(trust: &TrustList, me: NodeId, fleet: Option<&Name>) -> Vec<Exception> {
     let mut found = Vec::new();
     for entry in &trust.entries {
-        let Some(standing) = &entry.fleet else { continue };
+        let Some(standing) = &entry.standing.fleet else { continue };
         let mut shared = standing.member_of.iter();
         let Some(fleet) = shared.find(|name| fleet.is_none_or(|wanted| wanted == *name)) else {
             continue;

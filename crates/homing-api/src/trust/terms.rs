@@ -3,7 +3,7 @@
 use homing_base::Service;
 use serde::{Deserialize, Serialize};
 
-use super::{PendingRequest, ServiceLimits, WithFleet};
+use super::ServiceLimits;
 
 /// What an approval without options would grant to a peer that has asked.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,33 +24,4 @@ pub struct RequestTerms {
     /// The evidence that the peer requires of this agent; absent without any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub required_by_peer: Option<String>,
-}
-
-impl WithFleet<PendingRequest> {
-    /// Returns the limits that an approval would place on the peer's calls.
-    #[must_use]
-    #[doc(hidden)]
-    pub fn requested_limits(&self) -> &[ServiceLimits] {
-        // An older daemon sends no terms.
-        self.terms.as_ref().map_or(&self.limits_by_peer, |terms| &terms.limits)
-    }
-
-    /// Describes the terms beyond the requested services, their limits and the expiry.
-    #[must_use]
-    #[doc(hidden)]
-    pub fn further_terms(&self) -> Vec<String> {
-        let Some(terms) = &self.terms else { return Vec::new() };
-        let mut lines = Vec::new();
-        if self.services.is_none() != terms.services.is_none() {
-            let services = crate::words::scope(terms.services.as_deref());
-            lines.push(format!("an approval allows: {services}"));
-        }
-        if let Some(evidence) = &terms.require {
-            lines.push(format!("it must present evidence: {evidence}"));
-        }
-        if let Some(evidence) = &terms.required_by_peer {
-            lines.push(format!("it requires evidence of this agent: {evidence}"));
-        }
-        lines
-    }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use homing_api::client::with_query;
-use homing_api::fleet_admin::FullFleetMembers;
+use homing_api::documents::FleetMembers;
 use homing_api::fleets::{FleetChange, Membership};
 use homing_api::{ApiError, Code, operations as op};
 use maud::html;
@@ -47,7 +47,7 @@ async fn assign(
     let change: FleetChange = parse(&backend.post(op::FLEET_ASSIGN, request).await?)?;
     let path = with_query(op::FLEET_MEMBERS, &[("fleet", Some(fleet))]);
     // The change is signed, so a list that cannot be read must not make it look like a failure.
-    let roster = backend.fetch::<FullFleetMembers>(&path).await;
+    let roster = backend.fetch::<FleetMembers>(&path).await;
     let members = roster.map(|roster| roster.members).unwrap_or_default();
     let member = members.iter().find(|member| member.node_id.to_string() == id);
     if member.is_some_and(|member| is_taken(&member.membership)) {

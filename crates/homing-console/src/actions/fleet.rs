@@ -1,7 +1,8 @@
 //! The actions that sign changes to a fleet's members and invitations.
 
 use homing_api::client::with_query;
-use homing_api::fleet_admin::{ExtendedInvitation, FullInvited};
+use homing_api::documents::Invited;
+use homing_api::fleet_admin::ExtendedInvitation;
 use homing_api::fleets::{FleetChange, Invitation};
 use homing_api::words::count;
 use homing_api::{ApiError, operations as op};
@@ -21,8 +22,8 @@ pub(super) async fn invite(backend: &Backend, form: &Fields) -> Result<Notice, A
     request["tags"] = json!(tags(form));
     request["name"] = json!(form.optional("name"));
     request["uses"] = json!(uses.map_err(|error| invalid("number of uses", &error))?);
-    let full: FullInvited = parse(&backend.post(op::FLEET_INVITE, request).await?)?;
-    let (invitation, token) = (&full.invited.invitation, &full.invited.token);
+    let invited: Invited = parse(&backend.post(op::FLEET_INVITE, request).await?)?;
+    let (invitation, token) = (&invited.invitation, &invited.token);
     // Without a reserved name, the agent takes its machine's. A placeholder would be pasted as is.
     let command = match invitation.name.as_deref() {
         None => format!("homing up --join {token}"),
@@ -31,7 +32,7 @@ pub(super) async fn invite(backend: &Backend, form: &Fields) -> Result<Notice, A
         }
     };
     let details = html! {
-        p { "It " (terms(invitation, full.lasting)) ". Run this on each new agent:" }
+        p { "It " (terms(invitation, invited.lasting)) ". Run this on each new agent:" }
         pre #token tabindex="0" { (command) }
         p.buttons {
             button.scripted type="button" data-copy=(command) { "Copy the command" }

@@ -4,7 +4,8 @@ mod absent;
 mod assignment;
 mod fleet;
 
-use homing_api::trust::{FullPending, PendingRequest, TrustFacts, TrustList, WithFleet};
+use homing_api::documents::{Pending, PendingRequest, TrustList};
+use homing_api::trust::TrustFacts;
 use homing_api::{ApiError, Code, operations as op};
 use homing_base::Service;
 use homing_base::time::parse_duration;
@@ -42,9 +43,14 @@ fn done(message: &str) -> Markup {
 }
 
 /// Identifies a request together with its terms, so that a peer cannot widen them unseen.
-pub(crate) fn request_id(request: &WithFleet<PendingRequest>) -> String {
+pub(crate) fn request_id(request: &PendingRequest) -> String {
     // A peer's daemon may be too old to send `terms`.
-    let terms = json!([request.terms, request.services, request.expires, request.limits_by_peer]);
+    let terms = json!([
+        request.standing.terms,
+        request.services,
+        request.expires,
+        request.standing.limits_by_peer
+    ]);
     let terms = hash(&terms.to_string());
     format!("{}-{terms}", request.peer.node_id)
 }
@@ -64,7 +70,7 @@ async fn decide(backend: &Backend, form: &Fields, approve: bool) -> Result<Notic
     let (mut results, mut names) = (Notice::new(), Vec::new());
     for id in selected {
         // Fetched each time, because a request can change while earlier ones are being decided.
-        let pending = backend.fetch::<FullPending>(op::PENDING).await?.requests;
+        let pending = backend.fetch::<Pending>(op::PENDING).await?.requests;
         let Some(request) = pending.iter().find(|request| request_id(request) == id) else {
             let message = format!("the request from {id:.10} has changed or was already decided");
             results.push(Err(ApiError::new(Code::NotFound, message)));
@@ -72,7 +78,7 @@ async fn decide(backend: &Backend, form: &Fields, approve: bool) -> Result<Notic
         };
         let mut body = terms.clone();
         body["peer"] = request.peer.node_id.to_string().into();
-        if approve && let Some(shown) = &request.terms {
+        if approve && let Some(shown) = &request.standing.terms {
             // The daemon compares them as it signs, so a change after the check above fails too.
             body["terms"] = shown.id.as_str().into();
         }

@@ -1,6 +1,6 @@
 //! The direct and relayed paths between two agents, with each side's network in between.
 
-use homing_api::directory::FullAgentDetails;
+use homing_api::documents::AgentDetails;
 use homing_api::network::NetworkFacts;
 use homing_api::peers::Presence;
 use homing_api::words;
@@ -16,7 +16,7 @@ const RELAYED: &str = "M-220 0H-140C-70 0-80-80 0-80S70 0 140 0H220";
 pub(crate) fn draw(
     me: &str,
     ours: &NetworkFacts,
-    agent: &FullAgentDetails,
+    agent: &AgentDetails,
     presence: Presence,
 ) -> Markup {
     let status = &agent.status;

@@ -2,7 +2,7 @@
 //!
 //! The daemon decides who counts as away, as it does for `homing fleet remove --away`.
 
-use homing_api::fleet_admin::{FullFleetMember, FullFleetMembers};
+use homing_api::documents::{FleetMember, FleetMembers};
 use homing_api::fleets::Fleet;
 use homing_api::words::count;
 use homing_api::{ApiError, operations as op};
@@ -47,7 +47,7 @@ async fn review(visit: &Visit, fleet: &Fleet) -> Result<Markup, ApiError> {
     if plan.removed.is_empty() {
         return Ok(ui::empty(&format!("No member has been away for {}.", count(days, "day")), ""));
     }
-    let roster: FullFleetMembers = visit.fetch(&source(op::FLEET_MEMBERS, fleet)).await?;
+    let roster: FleetMembers = visit.fetch(&source(op::FLEET_MEMBERS, fleet)).await?;
     let find = |id| roster.members.iter().find(|member| member.node_id == id);
     let listed: Vec<_> = plan.removed.iter().copied().filter_map(find).take(REMOVALS_MAX).collect();
     let rest = plan.removed.len() - listed.len();
@@ -74,7 +74,7 @@ async fn review(visit: &Visit, fleet: &Fleet) -> Result<Markup, ApiError> {
     Ok(forms::action(visit, PATH, &values, controls))
 }
 
-fn row(visit: &Visit, member: &FullFleetMember) -> Markup {
+fn row(visit: &Visit, member: &FleetMember) -> Markup {
     cells(&[
         &html! { span.name { (fleets::summary(member).label()) } },
         &State::of_member(visit, member),

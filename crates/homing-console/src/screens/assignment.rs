@@ -1,12 +1,12 @@
 //! The fields and explanations with which a member is renamed or retagged.
 
-use homing_api::fleet_admin::FullFleetMember;
+use homing_api::documents::FleetMember;
 use maud::{Markup, html};
 
 use super::fleets;
 use crate::ui::{self, forms};
 
-pub(super) fn renaming(member: &FullFleetMember) -> Markup {
+pub(super) fn renaming(member: &FleetMember) -> Markup {
     let membership = &member.membership;
     let name = membership.name.as_ref().map_or("", |name| name.as_str());
     html! {
@@ -21,7 +21,7 @@ pub(super) fn renaming(member: &FullFleetMember) -> Markup {
     }
 }
 
-pub(super) fn retagging(member: &FullFleetMember) -> Markup {
+pub(super) fn retagging(member: &FleetMember) -> Markup {
     html! {
         p { "These tags replace its present ones, which changes the rules that apply to it. It keeps its name." }
         @if member.is_self { p { b { "This is the agent whose console you are using." } } }
@@ -30,6 +30,6 @@ pub(super) fn retagging(member: &FullFleetMember) -> Markup {
     }
 }
 
-fn timing(member: &FullFleetMember) -> Markup {
+fn timing(member: &FleetMember) -> Markup {
     html! { @if !fleets::is_online(member) { p { "It is away, and takes the change when it returns." } } }
 }

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use homing_api::audit::{AuditEntry, AuditLog};
 use homing_api::client::with_query;
+use homing_api::documents::TrustList;
 use homing_api::references::ReferenceList;
-use homing_api::trust::TrustList;
 use homing_api::words::count;
 use homing_api::{ApiError, Stamp, operations as op};
 use homing_base::Wall;

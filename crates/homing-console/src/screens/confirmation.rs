@@ -1,8 +1,6 @@
 //! The screens that say what a change to a fleet will do, before it is signed.
 
-use homing_api::fleet_admin::{
-    FullFleetDetails, FullFleetMember, FullFleetMembers, FullInvitationStatus,
-};
+use homing_api::documents::{FleetDetails, FleetMember, FleetMembers, InvitationStatus};
 use homing_api::fleet_preview::FleetPreview;
 use homing_api::fleets::Fleet;
 use homing_api::words::count;
@@ -89,15 +87,15 @@ async fn assigning(
     visit: &Visit,
     fleet: &Fleet,
     id: &str,
-    fields: fn(&FullFleetMember) -> Markup,
+    fields: fn(&FleetMember) -> Markup,
 ) -> Result<(String, Markup), ApiError> {
-    let roster: FullFleetMembers = visit.fetch(&source(op::FLEET_MEMBERS, fleet)).await?;
+    let roster: FleetMembers = visit.fetch(&source(op::FLEET_MEMBERS, fleet)).await?;
     let member = member(&roster, fleet, id)?;
     Ok((fleets::summary(member).label(), fields(member)))
 }
 
 async fn removal(visit: &Visit, fleet: &Fleet, id: &str) -> Result<(String, Markup), ApiError> {
-    let roster: FullFleetMembers = visit.fetch(&source(op::FLEET_MEMBERS, fleet)).await?;
+    let roster: FleetMembers = visit.fetch(&source(op::FLEET_MEMBERS, fleet)).await?;
     let label = fleets::summary(member(&roster, fleet, id)?).label();
     let is_local = visit.session.backend.is_local();
     let plan =
@@ -123,46 +121,46 @@ async fn removal(visit: &Visit, fleet: &Fleet, id: &str) -> Result<(String, Mark
 }
 
 async fn revocation(visit: &Visit, fleet: &Fleet, id: &str) -> Result<(String, Markup), ApiError> {
-    let full = invitation(visit, fleet, id).await?;
-    let roster: FullFleetMembers = visit.fetch(&source(op::FLEET_MEMBERS, fleet)).await?;
+    let status = invitation(visit, fleet, id).await?;
+    let roster: FleetMembers = visit.fetch(&source(op::FLEET_MEMBERS, fleet)).await?;
     let plan = preview(visit, fleet, "revoke", id).await?;
     let effects = html! {
-        (terms(&full))
+        (terms(&status))
         p { "Its token stops working, and everyone who joined with it is removed. This cannot be undone." }
         (losses(&plan, &roster))
         (remarks(&plan))
         p.muted { "To stop the token and keep its members, close the invitation instead." }
     };
-    Ok((label(&full), effects))
+    Ok((label(&status), effects))
 }
 
-fn closure(full: &FullInvitationStatus) -> (String, Markup) {
+fn closure(status: &InvitationStatus) -> (String, Markup) {
     let effects = html! {
-        (terms(full))
+        (terms(status))
         p { "Its token admits nobody else. This cannot be undone." }
         p { "Its members stay as long as they would have. Unconfirmed ones end when it expires." }
     };
-    (label(full), effects)
+    (label(status), effects)
 }
 
-fn extension(full: &FullInvitationStatus) -> (String, Markup) {
+fn extension(status: &InvitationStatus) -> (String, Markup) {
     let effects = html! {
-        (terms(full))
+        (terms(status))
         p {
-            "It expires " (time(full.status.invitation.expires))
+            "It expires " (time(status.invitation.expires))
             ". The new period starts now, and never shortens the invitation. Its members need to do nothing."
         }
-        @if full.closed { p { "It stays closed to new members." } } @else { p {
+        @if status.closed { p { "It stays closed to new members." } } @else { p {
             "A host that has not joined yet needs a token with the new date. To print one, pass the old token to "
             (ui::code("homing fleet extend")) ", or create another invitation."
         } }
-        div.toolbar { (invitations::period(!full.lasting)) }
+        div.toolbar { (invitations::period(!status.lasting)) }
     };
-    (label(full), effects)
+    (label(status), effects)
 }
 
 /// Names the members that a change removes.
-fn losses(plan: &FleetPreview, roster: &FullFleetMembers) -> Markup {
+fn losses(plan: &FleetPreview, roster: &FleetMembers) -> Markup {
     let lost: Vec<_> =
         roster.members.iter().filter(|m| plan.removed.contains(&m.node_id)).collect();
     if lost.is_empty() {
@@ -177,30 +175,26 @@ fn losses(plan: &FleetPreview, roster: &FullFleetMembers) -> Markup {
 }
 
 fn member<'r>(
-    roster: &'r FullFleetMembers,
+    roster: &'r FleetMembers,
     fleet: &Fleet,
     id: &str,
-) -> Result<&'r FullFleetMember, ApiError> {
+) -> Result<&'r FleetMember, ApiError> {
     let found = roster.members.iter().find(|member| member.node_id.to_string() == id);
     found.ok_or_else(|| unknown("member", fleet))
 }
 
-async fn invitation(
-    visit: &Visit,
-    fleet: &Fleet,
-    id: &str,
-) -> Result<FullInvitationStatus, ApiError> {
-    let details: FullFleetDetails = visit.fetch(&source(op::FLEET_DETAILS, fleet)).await?;
-    let found = details.invitations.into_iter().find(|full| full.status.invitation.id == id);
+async fn invitation(visit: &Visit, fleet: &Fleet, id: &str) -> Result<InvitationStatus, ApiError> {
+    let details: FleetDetails = visit.fetch(&source(op::FLEET_DETAILS, fleet)).await?;
+    let found = details.invitations.into_iter().find(|status| status.invitation.id == id);
     found.ok_or_else(|| unknown("invitation", fleet))
 }
 
-fn label(full: &FullInvitationStatus) -> String {
-    format!("invitation {:.10}", full.status.invitation.id)
+fn label(status: &InvitationStatus) -> String {
+    format!("invitation {:.10}", status.invitation.id)
 }
 
-fn terms(full: &FullInvitationStatus) -> Markup {
-    let tags = &full.status.invitation.tags;
+fn terms(status: &InvitationStatus) -> Markup {
+    let tags = &status.invitation.tags;
     html! { p { "This invitation gives " @if tags.is_empty() { "no tags." } @else { (ui::tags(tags)) } } }
 }
 

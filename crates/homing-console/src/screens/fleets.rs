@@ -1,8 +1,8 @@
 //! A fleet's members and invitations, and what all screens about one fleet share.
 
 use homing_api::client::with_query;
-use homing_api::fleet_admin::{FullFleetDetails, FullFleetMember, FullFleetMembers};
-use homing_api::fleets::{Fleet, FleetList, FleetMember};
+use homing_api::documents::{FleetDetails, FleetMember, FleetMembers};
+use homing_api::fleets::{Fleet, FleetList};
 use homing_api::peers::PeerSummary;
 use homing_api::words::{self, count, number};
 use homing_api::{ApiError, Code, operations as op};
@@ -80,8 +80,8 @@ pub(super) fn summary(member: &FleetMember) -> PeerSummary {
 
 pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
     let Some((fleet, switcher)) = choose(visit).await? else { return Ok(without_fleet("Members")) };
-    let roster = visit.fetch::<FullFleetMembers>(&source(op::FLEET_MEMBERS, &fleet)).await;
-    let details = visit.fetch::<FullFleetDetails>(&source(op::FLEET_DETAILS, &fleet)).await;
+    let roster = visit.fetch::<FleetMembers>(&source(op::FLEET_MEMBERS, &fleet)).await;
+    let details = visit.fetch::<FleetDetails>(&source(op::FLEET_DETAILS, &fleet)).await;
     let members = html! { @match &roster {
         Ok(roster) => (member_list(visit, &fleet, roster)),
         Err(error) => (ui::problem(error)),
@@ -121,7 +121,7 @@ pub(super) fn is_online(member: &FleetMember) -> bool {
 }
 
 /// Returns whether a filter of the list keeps the member.
-fn passes(member: &FullFleetMember, filter: &str) -> bool {
+fn passes(member: &FleetMember, filter: &str) -> bool {
     match filter {
         "online" => !member.has_dropped_out() && is_online(member),
         "offline" => !member.has_dropped_out() && !is_online(member),
@@ -130,7 +130,7 @@ fn passes(member: &FullFleetMember, filter: &str) -> bool {
     }
 }
 
-fn total<'m>(members: impl Iterator<Item = &'m FullFleetMember>, filter: &str) -> usize {
+fn total<'m>(members: impl Iterator<Item = &'m FleetMember>, filter: &str) -> usize {
     members.filter(|member| passes(member, filter)).count()
 }
 
@@ -153,7 +153,7 @@ fn is_found(member: &FleetMember, search: &str) -> bool {
     })
 }
 
-fn member_list(visit: &Visit, fleet: &Fleet, roster: &FullFleetMembers) -> Markup {
+fn member_list(visit: &Visit, fleet: &Fleet, roster: &FleetMembers) -> Markup {
     let search = visit.query.text("q").to_lowercase();
     let mut found: Vec<_> = roster.members.iter().filter(|m| is_found(m, &search)).collect();
     let filters =
@@ -189,7 +189,7 @@ fn member_list(visit: &Visit, fleet: &Fleet, roster: &FullFleetMembers) -> Marku
     }
 }
 
-fn row(visit: &Visit, member: &FullFleetMember) -> Markup {
+fn row(visit: &Visit, member: &FleetMember) -> Markup {
     let (peer, membership) = (summary(member), &member.membership);
     let state = State::of_member(visit, member);
     let stays = member.confirmed == Some(true) || membership.renewable_until.0 >= NEVER;
@@ -207,7 +207,7 @@ fn row(visit: &Visit, member: &FullFleetMember) -> Markup {
     ])
 }
 
-fn changes(visit: &Visit, fleet: &Fleet, member: &FullFleetMember) -> Markup {
+fn changes(visit: &Visit, fleet: &Fleet, member: &FleetMember) -> Markup {
     let label = summary(member).label();
     let link = |verb: &str| change_link(fleet, verb, &member.node_id.to_string(), &label);
     let may_assign = check_signer(visit, fleet).is_ok() && !member.has_dropped_out();

@@ -1,8 +1,9 @@
 //! Who signed which change to a fleet, with a way back to each earlier policy.
 
 use homing_api::client::with_query;
+use homing_api::documents::FleetPolicy;
 use homing_api::fleet_upkeep::{FleetHistory, SignedChange};
-use homing_api::fleets::{Fleet, FleetPolicy};
+use homing_api::fleets::Fleet;
 use homing_api::words::count;
 use homing_api::{ApiError, Code, operations as op};
 use maud::{Markup, html};

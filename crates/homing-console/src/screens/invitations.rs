@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use homing_api::Stamp;
 use homing_api::client::with_query;
-use homing_api::fleet_admin::{FullFleetMember, FullInvitationStatus};
+use homing_api::documents::{FleetMember, InvitationStatus};
 use homing_api::fleets::Fleet;
 use homing_api::words::number;
 use homing_base::fleet::limits::NEVER;
@@ -39,15 +39,15 @@ pub(super) fn period(members_end: bool) -> Markup {
 }
 
 /// Returns whether a new agent can still join with the invitation, as far as this agent knows.
-fn admits(full: &FullInvitationStatus) -> bool {
-    state(full).0 == Tone::Good
+fn admits(status: &InvitationStatus) -> bool {
+    state(status).0 == Tone::Good
 }
 
-fn state(full: &FullInvitationStatus) -> (Tone, &'static str) {
-    let (status, invitation) = (&full.status, &full.status.invitation);
+fn state(status: &InvitationStatus) -> (Tone, &'static str) {
+    let invitation = &status.invitation;
     if status.revoked {
         (Tone::Quiet, "Revoked")
-    } else if full.closed {
+    } else if status.closed {
         (Tone::Quiet, "Closed")
     } else if invitation.expires <= Stamp::now() {
         (Tone::Quiet, "Expired")
@@ -61,20 +61,20 @@ fn state(full: &FullInvitationStatus) -> (Tone, &'static str) {
 pub(super) fn table(
     visit: &Visit,
     fleet: &Fleet,
-    invitations: &[FullInvitationStatus],
-    members: &[FullFleetMember],
+    invitations: &[InvitationStatus],
+    members: &[FleetMember],
 ) -> Markup {
-    let own = invitations.iter().find_map(|full| Some((full, full.creator(members)?)));
+    let own = invitations.iter().find_map(|status| Some((status, status.creator(members)?)));
     let mut sorted: Vec<_> = invitations.iter().collect();
-    sorted.retain(|full| own.is_none_or(|(own, _)| own != *full));
-    sorted.sort_by_key(|full| {
-        (full.status.revoked, !admits(full), Reverse(full.status.invitation.expires))
+    sorted.retain(|status| own.is_none_or(|(own, _)| own != *status));
+    sorted.sort_by_key(|status| {
+        (status.revoked, !admits(status), Reverse(status.invitation.expires))
     });
     let may_sign = check_signer(visit, fleet).is_ok();
-    let rows = html! { @for full in sorted.iter().skip(visit.offset("start")).take(PAGE_ROWS) {
-        tr id={ "invitation-" (full.status.invitation.id) } {
-            (row(fleet, full))
-            @if may_sign { td { (changes(fleet, full)) } }
+    let rows = html! { @for status in sorted.iter().skip(visit.offset("start")).take(PAGE_ROWS) {
+        tr id={ "invitation-" (status.invitation.id) } {
+            (row(fleet, status))
+            @if may_sign { td { (changes(fleet, status)) } }
         }
     } };
     let mut columns =
@@ -83,16 +83,16 @@ pub(super) fn table(
     html! {
         div.long { (ui::table("Invitations", &columns, rows, ui::empty("Nobody is invited yet.", ""))) }
         (ui::pager(visit, "start", sorted.len()))
-        @if let Some((full, creator)) = own { p.muted {
+        @if let Some((status, creator)) = own { p.muted {
             (summary(creator).label()) " created the fleet, and joined it with an invitation of its own, "
-            (ui::code(&format!("{:.10}", full.status.invitation.id))) "."
+            (ui::code(&format!("{:.10}", status.invitation.id))) "."
         } }
     }
 }
 
-fn row(fleet: &Fleet, full: &FullInvitationStatus) -> Markup {
-    let (invitation, (tone, word)) = (&full.status.invitation, state(full));
-    let uses = match (full.status.used, invitation.uses) {
+fn row(fleet: &Fleet, status: &InvitationStatus) -> Markup {
+    let (invitation, (tone, word)) = (&status.invitation, state(status));
+    let uses = match (status.used, invitation.uses) {
         (_, None) => "unlimited".to_owned(),
         (None, Some(limit)) => format!("up to {limit}"),
         (Some(used), Some(limit)) => format!("{used} of {limit}"),
@@ -107,28 +107,28 @@ fn row(fleet: &Fleet, full: &FullInvitationStatus) -> Markup {
         &uses,
         &html! { @if is_endless { "never" } @else { (time(invitation.expires)) } },
         &html! {
-            @if let Some(members) = full.members {
+            @if let Some(members) = status.members {
                 a.button href=(with_query("/fleet", &query)) { (number(members)) }
             } @else { (NONE) }
-            @if let Some(waiting) = full.unconfirmed.filter(|waiting| *waiting > 0) {
+            @if let Some(waiting) = status.unconfirmed.filter(|waiting| *waiting > 0) {
                 " " (ui::badge(Tone::Warn, &format!("{waiting} unconfirmed")))
             }
         },
         &html! {
-            @if full.status.revoked { (NONE) }
-            @else if full.lasting || is_endless { "until removed" }
+            @if status.revoked { (NONE) }
+            @else if status.lasting || is_endless { "until removed" }
             @else { "until it expires" }
         },
     ])
 }
 
-fn changes(fleet: &Fleet, full: &FullInvitationStatus) -> Markup {
-    let invitation = &full.status.invitation;
+fn changes(fleet: &Fleet, status: &InvitationStatus) -> Markup {
+    let invitation = &status.invitation;
     let object = format!("invitation {:.10}", invitation.id);
     let link = |verb: &str| change_link(fleet, verb, &invitation.id, &object);
-    html! { @if !full.status.revoked { div.buttons {
+    html! { @if !status.revoked { div.buttons {
         @if invitation.expires.0 < NEVER { (link("Extend")) }
-        @if admits(full) { (link("Close")) }
+        @if admits(status) { (link("Close")) }
         (link("Revoke"))
     } } }
 }

@@ -2,8 +2,8 @@
 
 use homing_api::agent::RelayLink;
 use homing_api::directory::AgentList;
-use homing_api::network::Netcheck;
-use homing_api::peers::{PathKind, PeerStatus, Status};
+use homing_api::documents::{Netcheck, PeerStatus, Status};
+use homing_api::peers::PathKind;
 use homing_api::trust::TrustState;
 use homing_api::{ApiError, operations as op};
 use maud::{Markup, html};

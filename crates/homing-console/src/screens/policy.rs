@@ -1,6 +1,6 @@
 //! A fleet's policy: its rules with their comments and limits, and its text.
 
-use homing_api::fleets::{FullFleetPolicy, FullPolicyRule};
+use homing_api::documents::{FleetPolicy, PolicyRule};
 use homing_api::words::count;
 use homing_api::{ApiError, operations as op};
 use maud::{Markup, html};
@@ -27,7 +27,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
         return Ok(fleets::without_fleet("Policy"));
     };
     let (path, name) = (source(op::FLEET_POLICY, &fleet), &fleet.name);
-    let policy: FullFleetPolicy = visit.fetch(&path).await?;
+    let policy: FleetPolicy = visit.fetch(&path).await?;
     let edit = html! { div.buttons {
         a.button.primary href=(source(policy_editor::PATH, &fleet)) { "Edit the policy" }
         a.button href=(source(history::PATH, &fleet)) { "Earlier versions" }
@@ -46,7 +46,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
         .source(&format!("homing fleet policy edit {name}"), ""))
 }
 
-fn table(policy: &FullFleetPolicy) -> Markup {
+fn table(policy: &FleetPolicy) -> Markup {
     let (details, none) = (details(&policy.text), Details::default());
     let rows = html! {
         @for (index, rule) in policy.rules.iter().enumerate() {
@@ -59,7 +59,7 @@ fn table(policy: &FullFleetPolicy) -> Markup {
     ui::table("Policy", &["Rule", "Action", "From", "To", "Services", "Comment"], rows, html! {})
 }
 
-fn row(rule: &FullPolicyRule, details: &Details) -> Markup {
+fn row(rule: &PolicyRule, details: &Details) -> Markup {
     let services = html! {
         (peers::scope(rule.services.as_deref()))
         @if !rule.also_services.is_empty() {

@@ -3,8 +3,9 @@
 //! The form carries all state. It names the policy that the draft started from and the text that
 //! was previewed, and a draft is signed only if neither has changed. The screen is never refreshed.
 
+use homing_api::documents::FleetPolicy;
 use homing_api::fleet_preview::FleetPreview;
-use homing_api::fleets::{Fleet, FleetChange, FleetList, FleetPolicy};
+use homing_api::fleets::{Fleet, FleetChange, FleetList};
 use homing_api::words::count;
 use homing_api::{ApiError, operations as op};
 use maud::{Markup, html};

@@ -1,6 +1,6 @@
 //! The form for deciding on pending trust requests.
 
-use homing_api::trust::{PendingRequest, WithFleet};
+use homing_api::documents::PendingRequest;
 use homing_base::Service;
 use maud::{Markup, html};
 
@@ -39,8 +39,9 @@ pub(super) fn render(visit: &Visit) -> Markup {
 }
 
 /// Returns whether a fleet's policy bears on the request. Claiming a member's name does not count.
-fn has_policy(request: &WithFleet<PendingRequest>) -> bool {
-    request.is_member() || request.fleet.as_ref().is_some_and(|fleet| fleet.name_holder.is_none())
+fn has_policy(request: &PendingRequest) -> bool {
+    request.standing.is_member()
+        || request.standing.fleet.as_ref().is_some_and(|fleet| fleet.name_holder.is_none())
 }
 
 /// The choice to let a fellow member use what the fleet's policy denies.
@@ -52,10 +53,11 @@ pub(super) fn beyond_policy() -> Markup {
 }
 
 /// Says why a request must be approved alone and with a second click, if it must.
-fn risk(request: &WithFleet<PendingRequest>) -> Option<&'static str> {
-    let granted = request.terms.as_ref().map_or(&request.services, |terms| &terms.services);
+fn risk(request: &PendingRequest) -> Option<&'static str> {
+    let granted =
+        request.standing.terms.as_ref().map_or(&request.services, |terms| &terms.services);
     let mut services = granted.iter().flatten();
-    if request.fleet.as_ref().is_some_and(|fleet| fleet.name_holder.is_some()) {
+    if request.standing.fleet.as_ref().is_some_and(|fleet| fleet.name_holder.is_some()) {
         Some("This is not the member with that name. Check its address with its owner first.")
     } else if services.any(|service| service.as_str() == Service::CONSOLE_ADMIN) {
         Some("With console-admin, it can grant any service of this agent to anyone.")
@@ -64,7 +66,7 @@ fn risk(request: &WithFleet<PendingRequest>) -> Option<&'static str> {
     }
 }
 
-fn item(request: &WithFleet<PendingRequest>, is_admin: bool) -> Markup {
+fn item(request: &PendingRequest, is_admin: bool) -> Markup {
     let (id, name) = (request_id(request), request.peer.label());
     let risk = risk(request);
     html! { li id={ "request-" (id) } {
@@ -80,12 +82,12 @@ fn item(request: &WithFleet<PendingRequest>, is_admin: bool) -> Markup {
                 @if request.services.iter().flatten().any(Service::is_console) {
                     (ui::badge(Tone::Warn, "Asks for the console"))
                 }
-                @if request.fleet.as_ref().is_some_and(|fleet| fleet.name_holder.is_some()) {
+                @if request.standing.fleet.as_ref().is_some_and(|fleet| fleet.name_holder.is_some()) {
                     (ui::badge(Tone::Bad, "Claims a member's name"))
                 }
             }
-            @for warning in request.warnings() { p { "Warning: " (warning) "." } }
-            @if request.is_member() {
+            @for warning in request.standing.warnings() { p { "Warning: " (warning) "." } }
+            @if request.standing.is_member() {
                 p.muted { "It is a fellow member, so an approval only narrows the fleet's policy." }
             }
             p.muted {

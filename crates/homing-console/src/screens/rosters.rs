@@ -1,7 +1,7 @@
 //! Loads this agent's fleets with their members.
 
 use homing_api::client::with_query;
-use homing_api::fleet_admin::{FullFleetMember, FullFleetMembers};
+use homing_api::documents::{FleetMember, FleetMembers};
 use homing_api::fleets::{Fleet, FleetList};
 use homing_api::{ApiError, operations as op};
 
@@ -11,7 +11,7 @@ use crate::visit::Visit;
 pub(super) struct Roster {
     pub(super) fleet: Fleet,
     /// The members; empty if this agent has lost its place in the fleet.
-    pub(super) members: Vec<FullFleetMember>,
+    pub(super) members: Vec<FleetMember>,
     /// Why the members could not be listed.
     pub(super) error: Option<ApiError>,
 }
@@ -23,7 +23,7 @@ impl Roster {
     }
 
     /// Lists the members that have not dropped out.
-    pub(super) fn present(&self) -> impl Iterator<Item = &FullFleetMember> {
+    pub(super) fn present(&self) -> impl Iterator<Item = &FleetMember> {
         self.members.iter().filter(|member| !member.has_dropped_out())
     }
 }
@@ -33,7 +33,7 @@ pub(super) async fn load(visit: &Visit) -> Result<Vec<Roster>, ApiError> {
     for fleet in visit.fetch::<FleetList>(op::FLEETS).await?.fleets {
         let mut roster = Roster { fleet, members: Vec::new(), error: None };
         if roster.is_current() {
-            match visit.fetch::<FullFleetMembers>(&source(op::FLEET_MEMBERS, &roster.fleet)).await {
+            match visit.fetch::<FleetMembers>(&source(op::FLEET_MEMBERS, &roster.fleet)).await {
                 Ok(list) => roster.members = list.members,
                 Err(error) => roster.error = Some(error),
             }

@@ -1,7 +1,8 @@
 //! The services of this agent's fleets with their replicas, and this agent's own services.
 
 use homing_api::client::with_query;
-use homing_api::exposures::{ServiceView, Services, Target};
+use homing_api::documents::{ServiceView, Services};
+use homing_api::exposures::Target;
 use homing_api::fleet_services::{FleetService, FleetServices};
 use homing_api::words::{count, count_as};
 use homing_api::{ApiError, Code, operations as op};

@@ -1,8 +1,7 @@
 //! Who can reach this agent, why, and until when.
 
-use homing_api::trust::{
-    FullTrustList, GrantEffect, ServiceLimits, TrustEntry, TrustState, WithFleet,
-};
+use homing_api::documents::{TrustEntry, TrustList};
+use homing_api::trust::{GrantEffect, ServiceLimits, TrustState};
 use homing_api::words::{count, grant_effect};
 use homing_api::{ApiError, operations as op};
 use homing_base::Service;
@@ -16,7 +15,7 @@ use crate::ui::{self, Tone, card, empty, peers};
 use crate::visit::{Screen, Visit};
 
 pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
-    let mut entries = visit.fetch::<FullTrustList>(op::TRUST).await?.entries;
+    let mut entries = visit.fetch::<TrustList>(op::TRUST).await?.entries;
     entries.retain(|entry| entry.trust.state != TrustState::Pending);
     entries.sort_by_cached_key(|entry| (!is_trusted(entry), entry.peer.label()));
     let body = html! {
@@ -45,18 +44,23 @@ fn is_trusted(entry: &TrustEntry) -> bool {
     entry.trust.state == TrustState::Mutual
 }
 
-pub(super) fn may_use_here(entry: &WithFleet<TrustEntry>) -> Markup {
-    access(entry, entry.trust.allowed.as_deref(), entry.our_effect(), &entry.limits)
+pub(super) fn may_use_here(entry: &TrustEntry) -> Markup {
+    access(
+        entry,
+        entry.trust.allowed.as_deref(),
+        entry.standing.our_effect(),
+        &entry.standing.limits,
+    )
 }
 
-pub(super) fn may_use_there(entry: &WithFleet<TrustEntry>) -> Markup {
+pub(super) fn may_use_there(entry: &TrustEntry) -> Markup {
     let services = entry.trust.allowed_by_peer.as_deref();
-    access(entry, services, entry.their_effect(), &entry.limits_by_peer)
+    access(entry, services, entry.standing.their_effect(), &entry.standing.limits_by_peer)
 }
 
 /// Shows what one side may use, and how that relates to a fleet's policy.
 fn access(
-    entry: &WithFleet<TrustEntry>,
+    entry: &TrustEntry,
     services: Option<&[Service]>,
     effect: Option<GrantEffect>,
     limits: &[ServiceLimits],
@@ -73,13 +77,13 @@ fn access(
     }
 }
 
-fn table(visit: &Visit, entries: &[WithFleet<TrustEntry>]) -> Markup {
+fn table(visit: &Visit, entries: &[TrustEntry]) -> Markup {
     let rows = html! { @for entry in entries.iter().skip(visit.offset("offset")).take(PAGE_ROWS) {
         @let reason = entry.theirs.iter().chain(&entry.ours).find_map(|s| s.reason.as_deref());
         tr { (ui::cells(&[
             &html! {
                 (peers::link(&entry.peer))
-                @for warning in entry.warnings() { p.muted { "Warning: " (warning) "." } }
+                @for warning in entry.standing.warnings() { p.muted { "Warning: " (warning) "." } }
             },
             &html! { p.inline {
                 (peers::trust(entry.trust.state))

@@ -5,10 +5,9 @@
 
 use homing_api::attestation::VerdictState;
 use homing_api::directory::{KnownAgent, is_trusted};
-use homing_api::fleet_admin::FullFleetMember;
+use homing_api::documents::{FleetMember, PeerStatus};
 use homing_api::fleet_services::ServiceReplica;
-use homing_api::fleets::FleetMember;
-use homing_api::peers::{PathKind, PeerStatus, Presence, WithPresence};
+use homing_api::peers::{PathKind, Presence};
 use homing_api::trust::TrustState;
 use homing_base::NodeId;
 use maud::{Markup, Render};
@@ -42,7 +41,7 @@ impl State {
         state.attested(visit, agent.peer.node_id)
     }
 
-    pub(crate) fn of_member(visit: &Visit, member: &FullFleetMember) -> Self {
+    pub(crate) fn of_member(visit: &Visit, member: &FleetMember) -> Self {
         if member.has_dropped_out() {
             return Self::DroppedOut;
         }
@@ -52,7 +51,7 @@ impl State {
     /// Decides the state of a peer, which `member` describes too if it is in a shared fleet.
     pub(crate) fn of_peer(
         visit: &Visit,
-        status: &WithPresence<PeerStatus>,
+        status: &PeerStatus,
         member: Option<&FleetMember>,
     ) -> Self {
         let online = matches!(status.path.kind, PathKind::Direct | PathKind::Relay)

@@ -9,17 +9,21 @@
 //! Paths become absolute as soon as a value is read, so it means the same to every later process.
 //! Not here: whether the target exists, which the exposure role checks.
 
+use std::any::TypeId;
 use std::fmt;
 use std::mem::take;
 use std::path::{Path, PathBuf};
 
+use clap::error::ErrorKind;
+use clap::{Arg, Args, Command, FromArgMatches};
 use homing_api::ApiError;
-use homing_api::attestation::NO_REQUIREMENT;
-use homing_api::exposures::{ExposeRequest, FullExposeRequest, Mode, Target};
+use homing_api::documents::ExposeRequest;
+use homing_api::exposures::Target;
 use homing_api::hint::shell_quote;
-use homing_base::attestation::Requirement;
-use homing_base::{Service, ServiceProtocol};
+use homing_base::Service;
 use nix::unistd::{AccessFlags, access};
+
+use crate::flags::{ServiceArgs, absolute};
 
 /// The key under which the settings declare services.
 pub const EXPOSE: &str = "expose";
@@ -27,9 +31,6 @@ pub const EXPOSE: &str = "expose";
 pub const CARD: &str = "card";
 
 const FORM: &str = "expected NAME=TARGET, such as web=8080, or NAME=-- CMD ARGS for a command";
-const OPTIONS: &str = "--http, --tcp, --keep-host, --allow-roots, --sticky, --unlisted, --cwd, \
-                       --header-file, --protocol, --require, --measurement, --max-age and \
-                       --allow-advisories";
 
 /// One declared service.
 #[derive(Clone, Debug)]
@@ -37,12 +38,8 @@ pub struct Declaration {
     /// The name under which peers reach the service.
     pub name: Service,
     /// The declaration as a request to expose the service.
-    pub request: FullExposeRequest,
-    /// The values of `--require`.
-    kinds: Vec<String>,
-    /// The other conditions on evidence, as a [`Requirement`] spells them.
-    conditions: Vec<String>,
-    /// The options as they were written, except `--cwd` and `--header-file`.
+    pub request: ExposeRequest,
+    /// The options as they were written but with absolute paths, except `--cwd`.
     options: Vec<String>,
 }
 
@@ -68,7 +65,7 @@ pub(super) fn resolve_services(text: &str, base: &Path, finds_programs: bool) ->
         let text = piece.text.trim();
         let Ok(mut declaration) = Declaration::parse(text, base) else { return text.to_owned() };
         if finds_programs
-            && let Target::Command { argv, .. } = &mut declaration.request.exposure.target
+            && let Target::Command { argv, .. } = &mut declaration.request.target
             && let Some(program) = find_program(&argv[0])
         {
             argv[0] = absolute(base, &program).display().to_string();
@@ -76,10 +73,6 @@ pub(super) fn resolve_services(text: &str, base: &Path, finds_programs: bool) ->
         declaration.to_string()
     };
     scan(text).into_iter().map(resolve).collect()
-}
-
-fn absolute(base: &Path, path: &Path) -> PathBuf {
-    base.join(path).components().collect()
 }
 
 /// Looks for a program without a directory on this process's `PATH`.
@@ -110,47 +103,21 @@ impl Declaration {
             return Err(format!("the name {name} is reserved"));
         }
         let rest = Some(rest.to_owned()).filter(|rest| !rest.is_empty());
-        let mut arguments = Arguments::parse(rest.into_iter().chain(words))?;
-        let (target, mode) = (arguments.target(base)?, arguments.mode()?);
-        let (keep_host, unlisted) = (arguments.has("--keep-host"), arguments.has("--unlisted"));
-        let request = ExposeRequest { target, name: Some(name.clone()), mode, keep_host, unlisted };
-        let mut request = FullExposeRequest::new(request, arguments.has("--allow-roots"));
-        request.sticky = arguments.has("--sticky");
-        request.protocol = arguments.protocol()?;
-        request.header_file = arguments.header_file.take().map(|it| absolute(base, Path::new(&it)));
-        let Arguments { kinds, conditions, options, .. } = arguments;
-        let declaration = Self { name, request, kinds, conditions, options };
-        declaration.requirement()?;
+        let mut arguments = Arguments::split(rest.into_iter().chain(words), base)?;
+        let target = arguments.target(base)?;
+        let request =
+            arguments.flags()?.request(target, Some(name.clone()), base).map_err(reason)?;
         // This comes last, because any other fault also leaves the paths relative.
-        declaration.request.exposure.target.check().map_err(reason)?;
-        Ok(declaration)
-    }
-
-    /// Returns whether the declaration says which evidence callers need, even if that is none.
-    pub fn sets_requirement(&self) -> bool {
-        !self.kinds.is_empty()
-    }
-
-    /// Returns the evidence that callers need.
-    pub fn requirement(&self) -> Result<Option<Requirement>, String> {
-        let items = [&self.kinds[..], &self.conditions].concat();
-        if items.is_empty() || items == [NO_REQUIREMENT] {
-            return Ok(None);
-        }
-        if self.kinds.is_empty() {
-            return Err("--measurement, --max-age and --allow-advisories need --require".into());
-        }
-        items.join(",").parse::<Requirement>().map(Some).map_err(|e| e.to_string())
+        request.target.check().map_err(reason)?;
+        let options = arguments.options.into_iter().filter(|option| option[0] != "--cwd");
+        Ok(Self { name, request, options: options.flatten().collect() })
     }
 }
 
 impl fmt::Display for Declaration {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut words = self.options.clone();
-        if let Some(file) = &self.request.header_file {
-            words.extend(["--header-file".into(), file.display().to_string()]);
-        }
-        match &self.request.exposure.target {
+        match &self.request.target {
             Target::Command { argv, cwd } => {
                 words
                     .extend(cwd.iter().flat_map(|dir| ["--cwd".into(), dir.display().to_string()]));
@@ -170,92 +137,47 @@ impl fmt::Display for Declaration {
 struct Arguments {
     target: Option<String>,
     command: Option<Vec<String>>,
-    cwd: Option<String>,
-    header_file: Option<String>,
-    protocol: Option<String>,
-    kinds: Vec<String>,
-    conditions: Vec<String>,
-    options: Vec<String>,
+    /// Each flag, followed by its value if it takes one.
+    options: Vec<Vec<String>>,
+}
+
+/// Defines the flags. As in earlier releases, a repeated one replaces itself.
+fn syntax() -> Command {
+    ServiceArgs::augment_args(Command::new(EXPOSE).no_binary_name(true).args_override_self(true))
 }
 
 impl Arguments {
-    fn parse(mut words: impl Iterator<Item = String>) -> Result<Self, String> {
+    fn split(mut words: impl Iterator<Item = String>, base: &Path) -> Result<Self, String> {
         let mut found = Self::default();
         while let Some(word) = words.next() {
-            let (option, value) = match word.split_once('=') {
-                Some((option, value)) => (option, Some(value.to_owned())),
-                None => (word.as_str(), None),
-            };
-            match option {
-                "--" if value.is_none() => found.command = Some(words.by_ref().collect()),
-                "--http" | "--tcp" | "--keep-host" | "--allow-roots" | "--sticky"
-                | "--unlisted"
-                    if value.is_none() =>
-                {
-                    found.options.push(word.clone());
-                }
-                "--allow-advisories" if value.is_none() => {
-                    found.conditions.push("allow-advisories".into());
-                    found.options.push(word.clone());
-                }
-                "--header-file" if found.header_file.is_some() => {
-                    return Err("a service has only one --header-file".into());
-                }
-                "--cwd" | "--header-file" | "--protocol" | "--require" | "--measurement"
-                | "--max-age" => {
-                    // An unset shell variable must not weaken a requirement.
-                    let value = value.or_else(|| words.next());
-                    let value = value.filter(|v| !v.trim().is_empty() && !v.starts_with("--"));
-                    found.set(option, value.ok_or_else(|| format!("{option} needs a value"))?);
-                }
-                _ if word.starts_with('-') => {
-                    return Err(format!("unknown option {word}; the options are {OPTIONS}"));
-                }
-                _ if found.target.is_some() => {
-                    return Err(format!(
-                        "unexpected {word}; put a semicolon between services, and -- before a command"
-                    ));
-                }
-                _ => found.target = Some(word.clone()),
+            if word == "--" {
+                found.command = Some(words.by_ref().collect());
+            } else if word.starts_with('-') {
+                found.options.push(option(&word, &mut words, base)?);
+            } else if found.target.is_some() {
+                return Err(format!(
+                    "unexpected {word}; put a semicolon between services, and -- before a command"
+                ));
+            } else {
+                found.target = Some(word);
             }
         }
         Ok(found)
     }
 
-    fn set(&mut self, option: &str, value: String) {
-        match option {
-            "--cwd" => {
-                self.cwd = Some(value);
-                return;
-            }
-            "--header-file" => {
-                self.header_file = Some(value);
-                return;
-            }
-            "--protocol" => self.protocol = Some(value.clone()),
-            "--require" => self.kinds.push(value.clone()),
-            "--max-age" => self.conditions.push(format!("max-age={value}")),
-            _ => self.conditions.push(value.clone()),
+    fn flags(&self) -> Result<ServiceArgs, String> {
+        if self.options.iter().filter(|option| option[0] == "--header-file").count() > 1 {
+            return Err("a service has only one --header-file".into());
         }
-        self.options.extend([option.to_owned(), value]);
-    }
-
-    fn has(&self, option: &str) -> bool {
-        self.options.iter().any(|given| given == option)
-    }
-
-    fn protocol(&self) -> Result<Option<ServiceProtocol>, String> {
-        let parsed = self.protocol.as_deref().map(str::parse::<ServiceProtocol>);
-        parsed.transpose().map_err(|e| e.to_string())
-    }
-
-    fn mode(&self) -> Result<Mode, String> {
-        match (self.has("--http"), self.has("--tcp")) {
-            (true, true) => Err("--http cannot be used with --tcp".into()),
-            (true, false) => Ok(Mode::Http),
-            (false, true) => Ok(Mode::Tcp),
-            (false, false) => Ok(Mode::Auto),
-        }
+        let matches = syntax().try_get_matches_from(self.options.iter().map(|it| it.join("=")));
+        matches.and_then(|matches| ServiceArgs::from_arg_matches(&matches)).map_err(|error| {
+            if error.kind() == ErrorKind::MissingRequiredArgument {
+                return "--measurement, --max-age and --allow-advisories need --require".into();
+            }
+            // The other lines show the usage of a command that does not exist.
+            let text = error.to_string();
+            text.lines().next().unwrap_or_default().trim_start_matches("error: ").into()
+        })
     }
 
     fn target(&mut self, base: &Path) -> Result<Target, String> {
@@ -263,11 +185,7 @@ impl Arguments {
             (None, None) => Err(FORM.into()),
             (Some(_), Some(_)) => Err("a service has either a target or a command".into()),
             (None, Some(argv)) if argv.is_empty() => Err("the command must not be empty".into()),
-            (None, Some(argv)) => {
-                let cwd = absolute(base, Path::new(self.cwd.as_deref().unwrap_or_default()));
-                Ok(Target::Command { argv, cwd: Some(cwd) })
-            }
-            (Some(_), None) if self.cwd.is_some() => Err("--cwd needs a command".into()),
+            (None, Some(argv)) => Ok(Target::Command { argv, cwd: None }),
             (Some(text), None) => match Target::parse(&text, base) {
                 Ok(Target::Directory { path }) => {
                     Ok(Target::Directory { path: path.components().collect() })
@@ -280,6 +198,33 @@ impl Arguments {
             },
         }
     }
+}
+
+/// Reads a flag and its value, which follows `=` or is the next word. A path becomes absolute.
+fn option(
+    word: &str,
+    rest: &mut impl Iterator<Item = String>,
+    base: &Path,
+) -> Result<Vec<String>, String> {
+    let (flag, value) =
+        word.split_once('=').map_or((word, None), |(flag, value)| (flag, Some(value)));
+    let syntax = syntax();
+    let spelling = |known: &Arg| format!("--{}", known.get_long().unwrap_or_default());
+    let Some(known) = syntax.get_arguments().find(|known| spelling(known) == flag) else {
+        let all: Vec<_> = syntax.get_arguments().map(spelling).collect();
+        return Err(format!("unknown option {word}; the options are {}", all.join(", ")));
+    };
+    if !known.get_action().takes_values() {
+        return Ok(vec![word.to_owned()]);
+    }
+    // An unset shell variable must not weaken a requirement.
+    let value = value.map(str::to_owned).or_else(|| rest.next());
+    let value = value.filter(|value| !value.trim().is_empty() && !value.starts_with("--"));
+    let mut value = value.ok_or_else(|| format!("{flag} needs a value"))?;
+    if known.get_value_parser().type_id() == TypeId::of::<PathBuf>() {
+        value = absolute(base, Path::new(&value)).display().to_string();
+    }
+    Ok(vec![flag.to_owned(), value])
 }
 
 /// The text of one declaration, and its words without their quotation marks.

@@ -7,7 +7,8 @@ use axum::extract::State;
 use axum::response::Response;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, stream};
-use homing_api::content::{FullFetchRequest, PublishContent};
+use homing_api::content::PublishContent;
+use homing_api::documents::FetchRequest;
 use homing_api::{ApiError, HomeFlag};
 use homing_control::problem::stopping;
 use serde::Serialize;
@@ -26,7 +27,7 @@ pub(super) async fn fetch_content(
     State(s): AppState,
     bytes: Body,
 ) -> Result<Response, ErrorResponse> {
-    let request: FullFetchRequest = body(bytes)?;
+    let request: FetchRequest = body(bytes)?;
     let wanted = s.node.plan_fetch(request).await?;
     let cid = wanted.spec.cid;
     let node = s.node.clone();

@@ -4,7 +4,8 @@ use axum::extract::State;
 use axum::response::Response;
 use futures_util::{StreamExt, stream};
 use homing_api::agent::Done;
-use homing_api::exposures::{Exposed, UnexposeRequest};
+use homing_api::documents::Exposed;
+use homing_api::exposures::UnexposeRequest;
 use homing_control::own_record;
 use homing_proxy::exposure::HoldOptions;
 
@@ -13,7 +14,7 @@ use super::sse::{event, respond_after};
 use super::state::{AppState, Body, Parameters};
 
 pub(super) async fn expose(State(s): AppState, bytes: Body) -> Answer<Exposed> {
-    let exposed = s.node.full_expose(body(bytes)?).await?;
+    let exposed = s.node.expose_service(body(bytes)?).await?;
     if exposed.service.listed {
         let name = exposed.service.name.clone();
         own_record::wait_until(&s.node.shared.agent, move |record| record.services.contains(&name))
@@ -38,8 +39,7 @@ pub(super) async fn expose_held(
     query: Parameters<HoldOptions>,
     bytes: Body,
 ) -> Result<Response, ErrorResponse> {
-    let exposures = &s.node.shared.exposures;
-    let (exposed, held) = exposures.expose_held(body(bytes)?, parameters(query)?).await?;
+    let (exposed, held) = s.node.hold_service(body(bytes)?, parameters(query)?).await?;
     let hold = async move {
         s.node.shared.agent.ended().await;
         drop(held);

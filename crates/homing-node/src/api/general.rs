@@ -5,8 +5,8 @@ use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use homing_api::Schema;
 use homing_api::agent::Done;
+use homing_api::documents::Found;
 use homing_api::drain::DrainRequest;
-use homing_api::find::FullFound;
 use homing_api::peers::Pong;
 use serde::Deserialize;
 
@@ -33,9 +33,9 @@ pub(super) async fn find(
     State(s): AppState,
     query: Parameters<FindQuery>,
     bytes: Body,
-) -> Answer<FullFound> {
+) -> Answer<Found> {
     let FindQuery { fleet } = parameters(query)?;
-    json(s.node.full_find(fleet.as_deref(), &body(bytes)?).await)
+    json(s.node.find_agents(fleet.as_deref(), &body(bytes)?).await)
 }
 
 pub(super) async fn metrics(State(s): AppState) -> Result<Response, ErrorResponse> {

@@ -3,14 +3,15 @@
 use axum::extract::State;
 use axum::response::Response;
 use futures_util::stream;
-use homing_api::messages::{ExactInboxList, FollowReady, Sent};
+use homing_api::documents::InboxList;
+use homing_api::messages::FollowReady;
 use homing_api::{ApiError, Code, Schema};
 use homing_base::Topic;
 use serde::Deserialize;
 
-use super::answer::{Answer, ErrorResponse, body, json, parameters};
+use super::answer::{Answer, ErrorResponse, json, parameters};
 use super::sse::{event, respond_after};
-use super::state::{ApiState, AppState, Body, Parameters};
+use super::state::{ApiState, AppState, Parameters};
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -21,12 +22,8 @@ pub(super) struct MessageQuery {
 
 type Selection = Parameters<MessageQuery>;
 
-pub(super) async fn send_message(State(s): AppState, bytes: Body) -> Answer<Sent> {
-    json(s.node.send_exact(body(bytes)?).await)
-}
-
-pub(super) async fn inbox(State(s): AppState, query: Selection) -> Answer<ExactInboxList> {
-    json(s.node.exact_inbox(parameters(query)?.from.as_deref()).await)
+pub(super) async fn inbox(State(s): AppState, query: Selection) -> Answer<InboxList> {
+    json(s.node.list_inbox(parameters(query)?.from.as_deref()).await)
 }
 
 pub(super) async fn follow_inbox(

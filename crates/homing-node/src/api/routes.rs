@@ -6,7 +6,7 @@ use axum::http::Uri;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, MethodRouter, on};
 use futures_util::future::BoxFuture;
-use homing_api::operations::types;
+use homing_api::documents;
 use homing_api::{ApiError, Code};
 use homing_base::MessageId;
 use serde::Deserialize;
@@ -16,7 +16,7 @@ use super::calls::follow_calls;
 use super::content::{fetch_content, publish_content};
 use super::exposures::{expose, expose_held, unexpose};
 use super::general::{find, metrics, openapi, ping, stop};
-use super::messages::{follow_inbox, follow_topic, inbox, send_message};
+use super::messages::{follow_inbox, follow_topic, inbox};
 use super::sse::{events, listen};
 use super::state::{ApiState, AppState, Body};
 use super::tools::call_tool;
@@ -35,7 +35,7 @@ macro_rules! route {
         $method:ident $id:ident $call:block $node:ident $request:ident
         $parameters:tt $query:tt $($Body:ident)? -> $Response:ident
     ) => {{
-        async fn $id($node: Node, input: Input) -> Answer<types::$Response> {
+        async fn $id($node: Node, input: Input) -> Answer<documents::$Response> {
             bind!(input $request $parameters $query $($Body)?);
             json($call)
         }
@@ -52,7 +52,7 @@ macro_rules! bind {
     };
     ($input:ident $request:ident $parameters:tt [] $Body:ident) => {
         let (_, _, bytes) = $input;
-        let $request: types::$Body = body(bytes)?;
+        let $request: documents::$Body = body(bytes)?;
     };
     ($input:ident $request:ident ($name:ident: $($Type:tt)+) []) => {
         let (segment, _, _) = $input;
@@ -61,7 +61,7 @@ macro_rules! bind {
     };
     ($input:ident $request:ident (request: &$Query:ident) $query:tt) => {
         let (_, uri, _) = $input;
-        let $request: types::$Query = parameters(Query::try_from_uri(&uri))?;
+        let $request: documents::$Query = parameters(Query::try_from_uri(&uri))?;
     };
     ($input:ident $request:ident ($name:ident: $($Type:tt)+) $query:tt) => {
         #[derive(Deserialize)]

@@ -7,8 +7,8 @@ use axum::extract::State;
 use axum::response::sse::{Event as SseEvent, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use futures_util::stream::{self, Stream as Events, StreamExt};
-use homing_api::fleets::StreamArrival;
-use homing_api::streams::{IncomingStream, ListenReady, ListenRequest};
+use homing_api::documents::IncomingStream;
+use homing_api::streams::{ListenReady, ListenRequest};
 use homing_api::{ApiError, Schema, events};
 use homing_control::events::lagged;
 use homing_proxy::exposure::{Arrival, ProgramListener};
@@ -114,6 +114,6 @@ async fn arrival(listener: &mut ProgramListener, state: &ApiState) -> Result<Sse
         }
     });
     let (peer, fleets) = state.node.shared.agent.caller(peer).await?;
-    let incoming = IncomingStream { schema: Schema::new(), id, service, peer };
-    Ok(event("stream", &StreamArrival { stream: incoming, fleets }))
+    let incoming = IncomingStream { schema: Schema::new(), id, service, peer, fleets };
+    Ok(event("stream", &incoming))
 }

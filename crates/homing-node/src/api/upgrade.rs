@@ -14,7 +14,8 @@ use axum::extract::{Path, Query, Request, State};
 use axum::http::{StatusCode, Uri, header};
 use axum::response::Response;
 use homing_api::agent::Done;
-use homing_api::streams::{FullStreamOutcome, Protocol, StreamOutcome, StreamReport};
+use homing_api::documents::StreamOutcome;
+use homing_api::streams::Protocol;
 use homing_api::{
     ApiError, Code, HEADER_PEER, HEADER_PEER_ADDRESS, HEADER_PEER_NAME, HEADER_PROTOCOL,
     HEADER_STREAM, HomeFlag, Schema, UPGRADE_LISTENER, UPGRADE_PROTOCOL, UPGRADE_SOCKET, handover,
@@ -183,7 +184,7 @@ pub(super) async fn abort_stream(
 pub(super) async fn stream_outcome(
     State(state): AppState,
     Path(id): Path<String>,
-) -> Answer<StreamReport> {
+) -> Answer<StreamOutcome> {
     let id = number(&id)?;
     let outcome = state.node.shared.streams.find(id).ok_or_else(|| {
         ApiError::new(Code::NotFound, format!("unknown stream {id}"))
@@ -193,10 +194,9 @@ pub(super) async fn stream_outcome(
     let is_leaving =
         state.node.query(move |agent| endpoint.is_some_and(|at| agent.is_leaving(peer, at)));
     let peer_is_leaving = is_leaving.await?;
-    let is_sticky = outcome.facts.is_sticky;
     let has_exited = outcome.facts.peer_cause == Some(ResetCause::Exited);
     let peer_exited = outcome.facts.error.is_some().then_some(has_exited);
-    let outcome = StreamOutcome {
+    Ok(Json(StreamOutcome {
         schema: Schema::new(),
         id,
         peer: state.node.summary(peer).await?,
@@ -205,11 +205,10 @@ pub(super) async fn stream_outcome(
         error: outcome.facts.error.clone(),
         received_bytes: outcome.received,
         sent_bytes: outcome.sent,
-    };
-    let mut report = StreamReport::from(FullStreamOutcome { outcome, peer_is_leaving });
-    report.peer_exited = peer_exited;
-    report.sticky = is_sticky;
-    Ok(Json(report))
+        peer_is_leaving,
+        peer_exited,
+        sticky: outcome.facts.is_sticky,
+    }))
 }
 
 /// A pending connection upgrade.

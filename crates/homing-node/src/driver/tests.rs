@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use futures_util::FutureExt;
-use homing_api::trust::{ApproveRequest, HandshakeRequest};
+use homing_api::documents::{ApproveRequest, HandshakeRequest};
 use homing_core::io::PeerRef;
 use homing_core::{Answer, Command};
 use homing_testing::{WAIT_LIMIT, until_async};
@@ -17,10 +17,10 @@ async fn friends(homes: &Path) -> (Node, Node) {
     };
     let host = builder("host").start().await.unwrap();
     let caller = builder("caller").peer(host.ticket().await.unwrap()).start().await.unwrap();
-    caller.handshake(HandshakeRequest::to(host.node_id().to_string())).await.unwrap();
-    let is_asked = || async { !host.pending().await.unwrap().requests.is_empty() };
+    caller.request_trust(HandshakeRequest::to(host.node_id().to_string())).await.unwrap();
+    let is_asked = || async { !host.trust_requests().await.unwrap().requests.is_empty() };
     until_async("the request arrives", is_asked).await;
-    host.approve(ApproveRequest::of(caller.node_id().to_string())).await.unwrap();
+    host.approve_trust(ApproveRequest::of(caller.node_id().to_string())).await.unwrap();
     caller.trusted(&host.node_id().to_string(), WAIT_LIMIT).await.unwrap();
     (host, caller)
 }

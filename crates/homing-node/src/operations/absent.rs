@@ -26,7 +26,5 @@ refuse! { "console":
 }
 
 refuse! { "registry":
-    find(&homing_api::find::FindRequest) -> homing_api::find::Found;
-    full_find(Option<&str>, &homing_api::find::FullFindRequest) -> homing_api::find::FullFound;
-    find_in_fleet(&str, &homing_api::find::FindRequest) -> homing_api::find::Found;
+    find_agents(Option<&str>, &homing_api::documents::FindRequest) -> homing_api::documents::Found;
 }

@@ -111,7 +111,7 @@ impl Node {
 
     /// Replaces the name of an agent or reference with the ID that the log contains.
     async fn subject_prefix(&self, subject: &str) -> Result<String, ApiError> {
-        let peers = self.trust_list().await?.entries.into_iter().map(|entry| entry.peer);
+        let peers = self.list_trust().await?.entries.into_iter().map(|entry| entry.peer);
         let own = self.info().await?;
         let agents = peers.map(|peer| (peer.name, peer.node_id)).chain([(own.name, own.node_id)]);
         let agents = agents.filter_map(|(name, id)| Some((name?.to_string(), id.to_string())));

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use homing_api::agent::Done;
 use homing_api::content::{
-    AddContentRequest, AddedContent, ContentList, FetchProgress, FetchRequest, Fetched,
-    FullFetchRequest, FullFetched, RemoveContentRequest,
+    AddContentRequest, AddedContent, ContentList, FetchProgress, RemoveContentRequest,
 };
+use homing_api::documents::{FetchRequest, Fetched};
 use homing_api::references::{ReferenceResolution, ResolveReference};
 use homing_api::{ApiError, Code, HOMING, Schema};
 use homing_base::{Cid, ContentId, Mono, NodeId, Service};
@@ -63,31 +63,11 @@ impl Node {
         Ok(Done { schema: Schema::new(), changed })
     }
 
-    /// Downloads and verifies content. Dropping the future keeps the partial download.
-    ///
-    /// # Errors
-    /// `not_found` if no peer has it, `content_invalid` if only invalid data arrived,
-    /// `limit_reached`, `disk_full`, `peer_offline`, or a peer's refusal.
-    pub async fn fetch(&self, request: FetchRequest) -> Result<Fetched, ApiError> {
-        Ok(self.full_fetch(request.into()).await?.fetched)
-    }
-
-    /// Works like [`Self::fetch`], and can write a folder to a directory.
-    ///
-    /// # Errors
-    /// Those of [`Self::fetch`]; `already_exists` if a file in the directory is in the way.
-    pub async fn full_fetch(&self, request: FullFetchRequest) -> Result<FullFetched, ApiError> {
-        self.run_fetch(self.plan_fetch(request).await?).await
-    }
-
     /// Resolves a CID or reference to content and its likely holders.
     #[homing_system::boxed]
-    pub(crate) async fn plan_fetch(
-        &self,
-        request: FullFetchRequest,
-    ) -> Result<PlannedFetch, ApiError> {
+    pub(crate) async fn plan_fetch(&self, request: FetchRequest) -> Result<PlannedFetch, ApiError> {
         let began = self.shared.clock.mono();
-        let what = request.content.what.trim();
+        let what = request.what.trim();
         let mut plan =
             match cid_in(what).filter(|_| what.starts_with('b') || what.starts_with("/ipfs/")) {
                 Some(cid) => {
@@ -100,7 +80,7 @@ impl Node {
                     self.plan_version(what, self.resolve_reference(lookup).await?, began)?
                 }
             };
-        for holder in request.content.from {
+        for holder in request.from {
             // Any one member of a tag may be the only one that has the content.
             match self.tagged(&holder, Service::CONTENT).await? {
                 Some(members) => {
@@ -109,26 +89,9 @@ impl Node {
                 None => plan.spec.from.push(holder),
             }
         }
-        plan.spec.likely = self.untracked_members().await?;
-        plan.spec.size_max = request.content.max_size_bytes;
+        plan.spec.size_max = request.max_size_bytes;
         plan.spec.folder_to = request.folder_to.map(|path| (path.into(), request.force));
         Ok(plan)
-    }
-
-    /// Lists the running members if no relay says who holds what, so that a keeper is still found.
-    async fn untracked_members(&self) -> Result<Vec<NodeId>, ApiError> {
-        let content = &self.shared.content;
-        if !content.has_fleet().await || content.has_tracker().await {
-            return Ok(Vec::new());
-        }
-        let mut running = Vec::new();
-        for fleet in self.fleet_monitor().refresh().await?.iter().filter(|it| it.synced > 0) {
-            let Ok(page) = self.roster_page(fleet.ledger.id(), None).await else { continue };
-            let entries = page.entries.iter().filter(|entry| entry.presence.online);
-            running.extend(entries.map(|entry| entry.membership.node_id()));
-        }
-        running.retain(|member| *member != self.node_id());
-        Ok(running)
     }
 
     /// Fetches content. A member waits for the keepers of its own reference, which may be reconnecting.
@@ -189,7 +152,7 @@ impl Node {
     }
 
     #[homing_system::boxed]
-    pub(crate) async fn run_fetch(&self, plan: PlannedFetch) -> Result<FullFetched, ApiError> {
+    pub(crate) async fn run_fetch(&self, plan: PlannedFetch) -> Result<Fetched, ApiError> {
         let cid = plan.spec.cid;
         let done = match self.download(&plan).await {
             Ok(done) => done,
@@ -198,7 +161,7 @@ impl Node {
         let folder = plan.spec.folder_to.filter(|_| done.files.is_some());
         let path = folder.map_or_else(|| self.shared.content.content_path(cid), |(path, _)| path);
         let elapsed = self.shared.clock.mono().since(plan.began);
-        let mut full = FullFetched::from(Fetched {
+        Ok(Fetched {
             schema: Schema::new(),
             cid,
             size_bytes: done.size,
@@ -208,10 +171,9 @@ impl Node {
             blamed: self.summaries(&done.blamed).await?,
             elapsed_ms: u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX),
             changed: done.fetched > 0,
-        });
-        full.files = done.files;
-        full.unconfirmed = plan.is_unconfirmed;
-        Ok(full)
+            files: done.files,
+            unconfirmed: plan.is_unconfirmed,
+        })
     }
 
     /// A publisher that has not waited for its keepers can die with the only copy of a version.

@@ -7,11 +7,9 @@ use std::time::Duration;
 
 use data_encoding::BASE64;
 use homing_api::cards::CARD_BYTES_MAX;
-use homing_api::directory::{
-    AgentCounts, AgentDetails, AgentList, AgentQuery, History, KnownAgent, is_trusted,
-};
-use homing_api::fleets::FleetMember;
-use homing_api::peers::{PathKind, PeerStatus, PeerSummary, WithPresence};
+use homing_api::directory::{AgentCounts, AgentList, AgentQuery, History, KnownAgent, is_trusted};
+use homing_api::documents::{AgentDetails, FleetMember};
+use homing_api::peers::{PathKind, PeerSummary};
 use homing_api::trust::TrustState;
 use homing_api::{ApiError, Code, Schema, Stamp};
 use homing_base::{Address, NodeId, Record, Service};
@@ -108,7 +106,7 @@ impl Node {
             members.iter().filter(|(m, _)| m.online).map(|(m, _)| m.node_id).collect();
         for view in self.views().await? {
             let idle = online.contains(&view.node_id);
-            let status = status_of(&self.shared, &view, self.now(), idle).rest;
+            let status = status_of(&self.shared, &view, self.now(), idle);
             // A relay's node would look like a stranger here. `netcheck` lists the relays.
             if view.relay.is_some()
                 && status.peer.name.is_none()
@@ -146,7 +144,11 @@ impl Node {
             for fleet in node.query(move |agent| agent.fleets(now)).await.ok()? {
                 let roster = node.roster(&fleet).await.unwrap_or_default();
                 if roster.iter().any(|entry| entry.membership.node_id() == node.node_id()) {
-                    members.extend(roster.into_iter().map(|e| (node.member(&e, None), e.record)));
+                    members.extend(
+                        roster
+                            .into_iter()
+                            .map(|e| (node.member(&fleet.ledger, &e, None), e.record)),
+                    );
                 }
             }
             Some(members)
@@ -154,12 +156,8 @@ impl Node {
         self.shared.members.read(&self.shared.agent, load).await
     }
 
-    /// Works like [`Node::agent_details`], and lets `select` keep or drop the agent's presence.
-    pub(crate) async fn agent_details_as<P>(
-        &self,
-        peer: &str,
-        select: fn(WithPresence<PeerStatus>) -> P,
-    ) -> Result<AgentDetails<P>, ApiError> {
+    /// Describes one known agent: its path from both ends, record, card and history.
+    pub(crate) async fn show_agent(&self, peer: &str) -> Result<AgentDetails, ApiError> {
         let members = self.cached_members().await;
         let view = self.known_agent(peer, &members).await?;
         let idle = self.idle(std::slice::from_ref(&view)).await?.contains(&view.node_id);
@@ -170,7 +168,7 @@ impl Node {
         Ok(AgentDetails {
             schema: Schema::new(),
             their_why: self.their_why(&view).filter(|_| status.path.kind == PathKind::Relay),
-            status: select(status),
+            status,
             fleets,
             their_network: view.network.map(paths::facts_of),
             services: view.record.iter().flat_map(|record| record.services.clone()).collect(),

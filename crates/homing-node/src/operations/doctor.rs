@@ -42,7 +42,7 @@ impl Node {
     /// Works like [`Node::doctor`], and adds the checks that have to ask the agent.
     pub(crate) async fn full_doctor(&self) -> Result<Doctor, ApiError> {
         self.check_key().await?;
-        let found = exceptions::list(&self.full_trust_list().await?, self.node_id(), None);
+        let found = exceptions::list(&self.list_trust().await?, self.node_id(), None);
         let peers = self.views().await?;
         let mut doctor = self.health_checks(Some(&peers));
         let left = peers.iter().filter_map(|peer| self.left_path_check(peer));

@@ -14,9 +14,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use homing_api::find::{
-    Asked, FindRequest, Found, FoundAgent, FullFindRequest, FullFound, FullFoundAgent,
-};
+use homing_api::documents::{FindRequest, Found, FoundAgent};
+use homing_api::find::Asked;
 use homing_api::{ApiError, Code, Stamp};
 use homing_base::fleet::Membership;
 use homing_base::{NodeId, Record, Service, Wall};
@@ -51,36 +50,13 @@ struct Rosters {
 }
 
 impl Node {
-    /// Searches this agent's fleets and registries by keyword, tag, skill and protocol.
-    ///
-    /// # Errors
-    /// `usage` if the query exceeds a limit; `internal` if the index fails.
-    pub async fn find(&self, request: &FindRequest) -> Result<Found, ApiError> {
-        self.full_find(None, &request.clone().into()).await.map(Into::into)
-    }
-
-    /// Searches among the present members of a fleet.
-    ///
-    /// # Errors
-    /// `not_found` if this agent is not in that fleet; otherwise as [`Node::find`].
-    pub async fn find_in_fleet(
-        &self,
-        fleet: &str,
-        request: &FindRequest,
-    ) -> Result<Found, ApiError> {
-        self.full_find(Some(fleet), &request.clone().into()).await.map(Into::into)
-    }
-
-    /// Works like [`Node::find`] or [`Node::find_in_fleet`], and knows services.
-    ///
-    /// # Errors
-    /// As [`Node::find_in_fleet`].
-    pub async fn full_find(
+    /// Searches among the present members of one fleet, or in all fleets and registries.
+    pub(crate) async fn find_agents(
         &self,
         fleet: Option<&str>,
-        request: &FullFindRequest,
-    ) -> Result<FullFound, ApiError> {
-        let FullFindRequest { search, services, .. } = request;
+        search: &FindRequest,
+    ) -> Result<Found, ApiError> {
+        let services = &search.services;
         let limit = search.limit.unwrap_or(HITS_DEFAULT);
         let timeout_ms = search.timeout_ms.unwrap_or(TIMEOUT_DEFAULT_MS);
         let mut tags = search.tags.clone();
@@ -212,19 +188,19 @@ impl Node {
     /// Drops the members that are not present and the former ones, and describes the others.
     async fn present(
         &self,
-        mut hits: Vec<FullFoundAgent>,
+        mut hits: Vec<FoundAgent>,
         all: Arc<Members>,
-    ) -> Result<Vec<FullFoundAgent>, ApiError> {
+    ) -> Result<Vec<FoundAgent>, ApiError> {
         let now = self.now();
         let review = move |agent: &homing_core::Agent| {
             hits.retain_mut(|hit| {
-                let memberships = all.of(&hit.agent.node_id);
+                let memberships = all.of(&hit.node_id);
                 let Some(member) = memberships.iter().find(|it| it.is_present) else {
                     return memberships.is_empty()
-                        && !members::is_former_member(agent, now, hit.agent.node_id);
+                        && !members::is_former_member(agent, now, hit.node_id);
                 };
                 hit.fleet = Some(member.fleet_name.clone());
-                hit.agent.name.clone_from(&member.name);
+                hit.name.clone_from(&member.name);
                 true
             });
             hits
@@ -262,19 +238,20 @@ fn failed(error: &dyn std::fmt::Display) -> ApiError {
     ApiError::new(Code::Internal, "the search index failed").why(error.to_string())
 }
 
-fn found(answer: &Value) -> Option<FullFound> {
-    let mut found = FullFound::default();
-    found.hits = answer["hits"].as_array()?.iter().map(hit).collect::<Option<_>>()?;
-    found.asked = answer["peers"].as_array()?.iter().map(asked).collect::<Option<_>>()?;
-    Some(found)
+fn found(answer: &Value) -> Option<Found> {
+    Some(Found {
+        hits: answer["hits"].as_array()?.iter().map(hit).collect::<Option<_>>()?,
+        asked: answer["peers"].as_array()?.iter().map(asked).collect::<Option<_>>()?,
+        ..Found::default()
+    })
 }
 
-fn hit(hit: &Value) -> Option<FullFoundAgent> {
+fn hit(hit: &Value) -> Option<FoundAgent> {
     let entity = &hit["entity"];
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let words = |value: &Value| -> Vec<String> { items(value).map(text).collect() };
     let place = |m: &Value| format!("{} in {}", text(&m["word"]), text(&m["field"]));
-    let mut found = FullFoundAgent::from(FoundAgent {
+    Some(FoundAgent {
         node_id: entity["node_id"].as_str()?.parse().ok()?,
         address: entity["address"].as_str()?.parse().ok()?,
         name: entity["name"].as_str().and_then(|name| name.parse().ok()),
@@ -287,9 +264,9 @@ fn hit(hit: &Value) -> Option<FullFoundAgent> {
         matched: items(&hit["score"]["matched"]).map(place).collect(),
         origin: text(&hit["origin"]),
         expires: Stamp(entity["expires"].as_str()?.parse::<Wall>().ok()?),
-    });
-    found.services = items(&entity["services"]).filter_map(|it| text(it).parse().ok()).collect();
-    Some(found)
+        fleet: None,
+        services: items(&entity["services"]).filter_map(|it| text(it).parse().ok()).collect(),
+    })
 }
 
 fn items(value: &Value) -> impl Iterator<Item = &Value> {

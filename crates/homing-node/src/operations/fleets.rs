@@ -4,20 +4,15 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use homing_api::agent::{Done, Info};
-use homing_api::fleet_admin::{
-    CheckUpdate, FleetLosses, FullApplyUpdate, FullFleetMember, FullFleetMembers,
-};
+use homing_api::documents::{ApplyUpdate, FleetMember, FleetMembers};
+use homing_api::fleet_admin::{CheckUpdate, FleetLosses};
 use homing_api::fleet_services::FleetServices;
 use homing_api::fleet_upkeep::FleetMemberships;
-use homing_api::fleets::{
-    ApplyUpdate, Fleet, FleetChange, FleetLedgers, FleetList, FleetMember, FleetMembers, JoinFleet,
-    LeaveFleet,
-};
+use homing_api::fleets::{Fleet, FleetChange, FleetLedgers, FleetList, JoinFleet, LeaveFleet};
 use homing_api::peers::Path;
 use homing_api::{ApiError, Schema};
-use homing_base::fleet::{FleetError, FleetId, Invitation, short_key};
+use homing_base::fleet::{FleetError, FleetId, Invitation, Ledger, short_key};
 use homing_base::{NodeId, RelayRef};
 use homing_control::problem::fleet as problem;
 use homing_core::Command;
@@ -27,10 +22,7 @@ use homing_fleet::monitor::Monitor;
 use homing_fleet::oidc::limits::SHORT_WAIT;
 use homing_fleet::oidc::workload::Workload;
 use homing_fleet::startup::{Credential, Join};
-use homing_fleet::{
-    Admin, Daemon, Keyring, implement_daemon, losses, roster, select, services, startup, update,
-    view,
-};
+use homing_fleet::{Admin, Keyring, losses, roster, select, services, startup, update, view};
 use homing_home::config::Value;
 use homing_home::identity_file;
 use homing_transport::paths;
@@ -48,8 +40,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The shortest and the longest time between two looks for changes that are held back.
 const HELD_BACK_PAUSE: Duration = Duration::from_secs(1);
 const HELD_BACK_RETRY: Duration = Duration::from_secs(30);
-
-implement_daemon!(Node);
 
 impl Node {
     /// Returns the operations that sign with the fleet keys in this node's home.
@@ -193,21 +183,7 @@ impl Node {
     }
 
     /// Lists the members that this agent and its neighbours know.
-    ///
-    /// # Errors
-    /// `not_found` if this agent is not in that fleet.
-    pub async fn fleet_members(&self, fleet: Option<&str>) -> Result<FleetMembers, ApiError> {
-        self.full_fleet_members(fleet).await.map(Into::into)
-    }
-
-    /// Works like [`Node::fleet_members`], and adds their confirmations.
-    ///
-    /// # Errors
-    /// `not_found` if this agent is not in that fleet.
-    pub async fn full_fleet_members(
-        &self,
-        fleet: Option<&str>,
-    ) -> Result<FullFleetMembers, ApiError> {
+    pub(crate) async fn list_members(&self, fleet: Option<&str>) -> Result<FleetMembers, ApiError> {
         let FleetView { ledger, .. } = self.fleet(fleet).await?;
         let (roster, complete) = roster::all(&self.shared.agent, ledger.id()).await?;
         let mut paths = BTreeMap::new();
@@ -216,17 +192,11 @@ impl Node {
             paths.extend(best.link.map(|_| (peer.node_id, best.path)));
         }
         let describe = |entry: &RosterEntry| {
-            let member = self.member(entry, paths.remove(&entry.membership.node_id()));
-            view::full_member(&ledger, entry, member)
+            self.member(&ledger, entry, paths.remove(&entry.membership.node_id()))
         };
-        let mut members: Vec<FullFleetMember> = roster.iter().map(describe).collect();
+        let mut members: Vec<FleetMember> = roster.iter().map(describe).collect();
         members.sort_by(|a, b| a.membership.name.cmp(&b.membership.name));
-        Ok(FullFleetMembers {
-            schema: Schema::new(),
-            fleet: ledger.name().clone(),
-            members,
-            complete,
-        })
+        Ok(FleetMembers { schema: Schema::new(), fleet: ledger.name().clone(), members, complete })
     }
 
     /// Lists the members' signed memberships, and the confirmations that they do not use yet.
@@ -293,16 +263,6 @@ impl Node {
         })
     }
 
-    /// Publishes signed changes, and waits briefly for another node to confirm them.
-    ///
-    /// # Errors
-    /// `usage` or `signature_invalid` for a damaged update, `limit_reached` if the ledger has no
-    /// room for it, or `would_undo` if [`Node::check_fleet_update`] finds anything.
-    pub async fn apply_fleet_update(&self, request: &ApplyUpdate) -> Result<FleetChange, ApiError> {
-        let request = FullApplyUpdate { update: request.update.clone(), force: false };
-        self.full_apply_fleet_update(&request).await
-    }
-
     /// Lists the removals, policy and members that publishing an update would undo.
     ///
     /// # Errors
@@ -311,13 +271,10 @@ impl Node {
         losses::of_update(&self.shared.agent, &update::ledger(&request.update)?).await
     }
 
-    /// Works like [`Node::apply_fleet_update`], but can be forced to undo something.
-    ///
-    /// # Errors
-    /// As [`Node::apply_fleet_update`].
-    pub async fn full_apply_fleet_update(
+    /// Publishes signed changes, and waits briefly for another node to confirm them.
+    pub(crate) async fn apply_update(
         &self,
-        request: &FullApplyUpdate,
+        request: &ApplyUpdate,
     ) -> Result<FleetChange, ApiError> {
         let ledger = update::ledger(&request.update)?;
         let losses = losses::of_update(&self.shared.agent, &ledger).await?;
@@ -390,8 +347,13 @@ impl Node {
         roster::page(&self.shared.agent, fleet, after).await
     }
 
-    pub(super) fn member(&self, entry: &RosterEntry, path: Option<Path>) -> FleetMember {
+    pub(super) fn member(
+        &self,
+        ledger: &Ledger,
+        entry: &RosterEntry,
+        path: Option<Path>,
+    ) -> FleetMember {
         let is_self = entry.membership.node_id() == self.node_id();
-        FleetMember { is_self, path, ..view::member(entry) }
+        FleetMember { is_self, path, ..view::member(ledger, entry) }
     }
 }

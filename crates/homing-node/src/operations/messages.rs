@@ -5,11 +5,10 @@ use std::time::Duration;
 use data_encoding::HEXLOWER;
 use homing_api::agent::Done;
 use homing_api::calls::CallKind;
-use homing_api::exact_json::WithExactJson;
+use homing_api::documents::{InboxList, InboxMessage, SendRequest};
 use homing_api::messages::{
-    AckRequest, BodyKind, DeliveryState, ExactInboxList, InboxList, InboxMessage, KeepRequest,
-    OutboxList, OutboxMessage, PublishRequest, Published, ReceivedFile, SendRequest, Sent,
-    TopicList, TopicSubscription,
+    AckRequest, BodyKind, DeliveryState, KeepRequest, OutboxList, OutboxMessage, PublishRequest,
+    Published, ReceivedFile, Sent, TopicList, TopicSubscription,
 };
 use homing_api::{ApiError, Code, HOMING, Schema, Stamp};
 use homing_base::{MessageId, NodeId, Topic};
@@ -32,29 +31,12 @@ use crate::node::Node;
 const ACK_MAX: usize = 1_024;
 
 impl Node {
-    /// Queues a message for a trusted peer, or for one member with a tag, and returns once it is on
-    /// disk.
-    ///
-    /// # Errors
-    /// `usage` for an oversized body or unreadable file, `peer_not_trusted`, `scope_denied`,
-    /// `disk_full`, or `limit_reached` if the outbox is full. A tag fails if no member has it.
-    pub async fn send_message(&self, mut request: SendRequest) -> Result<Sent, ApiError> {
-        let json = request.json.take().map(|json| json.to_string().parse()).transpose();
-        let json = json.map_err(|error: serde_json::Error| {
-            ApiError::new(Code::Usage, "the JSON body cannot be sent").why(error.to_string())
-        })?;
-        self.send_exact(WithExactJson { rest: request, json }).await
-    }
-
-    /// Works like [`Node::send_message`], and keeps the numbers in a JSON body exact.
-    ///
-    /// # Errors
-    /// Those of [`Node::send_message`].
-    pub async fn send_exact(&self, request: WithExactJson<SendRequest>) -> Result<Sent, ApiError> {
-        let SendRequest { peer, text, file, lifetime_ms, .. } = request.rest;
+    /// Queues a message for a peer or for one member with a tag, and returns once it is on disk.
+    pub(crate) async fn queue_message(&self, request: SendRequest) -> Result<Sent, ApiError> {
+        let SendRequest { peer, text, json, file, lifetime_ms } = request;
         // Some clients write `null` for the members that they do not use.
         let has_other_body = text.is_some() || file.is_some();
-        let json = request.json.filter(|json| !(has_other_body && json.to_value().is_null()));
+        let json = json.filter(|json| !(has_other_body && json.to_value().is_null()));
         let lifetime = lifetime_ms.map_or(LIFETIME, Duration::from_millis);
         if lifetime.is_zero() || lifetime > LIFETIME_MAX {
             let message = "the expiry must be greater than zero and at most 30 days";
@@ -201,18 +183,7 @@ impl Node {
     }
 
     /// Lists unread messages except events, oldest first, and starts downloading any offered files.
-    ///
-    /// # Errors
-    /// If `from` is not a known peer.
-    pub async fn inbox(&self, from: Option<&str>) -> Result<InboxList, ApiError> {
-        self.exact_inbox(from).await.map(Into::into)
-    }
-
-    /// Works like [`Node::inbox`], and keeps the numbers in JSON bodies exact.
-    ///
-    /// # Errors
-    /// Those of [`Node::inbox`].
-    pub async fn exact_inbox(&self, from: Option<&str>) -> Result<ExactInboxList, ApiError> {
+    pub(crate) async fn list_inbox(&self, from: Option<&str>) -> Result<InboxList, ApiError> {
         let filter = InboxFilter { from: self.sender(from).await?, topic: None };
         let select = move |agent: &Agent| (filter.unread(agent), filter.offered(agent));
         let (unread, offered) = self.query(select).await?;
@@ -223,7 +194,7 @@ impl Node {
         for message in unread {
             messages.push(self.inbox_message(message).await?);
         }
-        Ok(ExactInboxList { schema: Schema::new(), messages, fetching })
+        Ok(InboxList { schema: Schema::new(), messages, fetching })
     }
 
     /// Removes read messages from the inbox.
@@ -305,17 +276,14 @@ impl Node {
         Ok(TopicList { schema: Schema::new(), subscriptions, subscribers })
     }
 
-    pub(crate) async fn inbox_message(
-        &self,
-        message: Incoming,
-    ) -> Result<WithExactJson<InboxMessage>, ApiError> {
+    pub(crate) async fn inbox_message(&self, message: Incoming) -> Result<InboxMessage, ApiError> {
         let Incoming { from, parcel, received, file, .. } = message;
         let text = String::from_utf8(parcel.body.clone()).ok();
         let json = text.as_deref().filter(|_| parcel.kind == MessageKind::Json);
         let json = json.and_then(|text| text.parse().ok());
         let is_file = parcel.kind == MessageKind::File;
         let offer = file_offer(&parcel.body).filter(|_| is_file);
-        let rest = InboxMessage {
+        Ok(InboxMessage {
             schema: Schema::new(),
             id: parcel.id,
             from: self.summary(from).await?,
@@ -324,15 +292,14 @@ impl Node {
             created: Stamp(parcel.created),
             received: Stamp(received),
             text: text.filter(|_| json.is_none() && !is_file),
-            json: None,
+            json,
             file: offer.zip(file).map(|(offer, path)| ReceivedFile {
                 name: offer.name,
                 size_bytes: offer.size,
                 sha256: HEXLOWER.encode(&offer.sha256),
                 path: homing_transfer::files::current_path(self.home().dir(), &path),
             }),
-        };
-        Ok(WithExactJson { rest, json })
+        })
     }
 
     /// Resolves `--from`.

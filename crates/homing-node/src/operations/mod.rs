@@ -36,8 +36,9 @@ mod standing;
 mod tools;
 mod trust;
 
+use homing_api::documents::PeerStatus;
 use homing_api::network::NetworkFacts;
-use homing_api::peers::{Path, PathKind, PeerStatus, PeerSummary, Presence, WithPresence};
+use homing_api::peers::{Path, PathKind, PeerSummary, Presence};
 use homing_api::trust::TrustFacts;
 use homing_api::{ApiError, HOMING, Stamp};
 use homing_base::statement::SignedStatement;
@@ -88,7 +89,7 @@ fn trust_facts(trust: &TrustView) -> TrustFacts {
 }
 
 /// Returns a peer's full status, with the reason for its path. `idle` comes from [`Node::idle`].
-fn status_of(shared: &Shared, peer: &PeerView, now: Now, idle: bool) -> WithPresence<PeerStatus> {
+fn status_of(shared: &Shared, peer: &PeerView, now: Now, idle: bool) -> PeerStatus {
     let best = paths::best(peer, &shared.transport);
     let reason = reason(shared, peer, now, idle);
     let path = explained(best.path, reason.clone());
@@ -96,7 +97,7 @@ fn status_of(shared: &Shared, peer: &PeerView, now: Now, idle: bool) -> WithPres
     let (streams, received_bytes, sent_bytes) = shared.streams.traffic(peer.node_id);
     let record = peer.record.as_ref();
     let heard = best.link.map(|_| now.wall);
-    let status = PeerStatus {
+    PeerStatus {
         peer: summary_of(peer),
         path,
         rtt_ms: best.rtt.map(millis),
@@ -114,11 +115,10 @@ fn status_of(shared: &Shared, peer: &PeerView, now: Now, idle: bool) -> WithPres
         relays: record.map(|r| r.relays.clone()).unwrap_or_default(),
         software: peer.software.clone(),
         dht: false,
-    };
-    let mut status = WithPresence::new(status, presence);
-    status.lanes = paths::lanes(peer, &shared.transport);
-    status.relay = peer.relay.as_ref().map(|relay| relay.authority().to_owned());
-    status
+        presence: Some(presence),
+        lanes: paths::lanes(peer, &shared.transport),
+        relay: peer.relay.as_ref().map(|relay| relay.authority().to_owned()),
+    }
 }
 
 /// Adds the reason to a path.

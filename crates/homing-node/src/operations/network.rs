@@ -3,8 +3,8 @@
 use std::net::{IpAddr, SocketAddr};
 
 use homing_api::agent::HealthItem;
-use homing_api::network::{Netcheck, NetworkReport, PeerDiagnosis};
-use homing_api::peers::{PathKind, WithPresence};
+use homing_api::documents::{Netcheck, PeerDiagnosis};
+use homing_api::peers::PathKind;
 use homing_api::{ApiError, Schema};
 use homing_base::Service;
 use homing_control::network_health::{RELAY_FAULTS, UDP_FAULTS};
@@ -23,32 +23,9 @@ pub(super) const NO_RELAY_LINK: &str =
 
 impl Node {
     /// Reports network conditions and, optionally, the path to one peer.
-    ///
-    /// # Errors
-    /// `not_found`, `ambiguous_name`.
-    pub async fn netcheck(&self, peer: Option<&str>) -> Result<Netcheck, ApiError> {
-        self.netcheck_as(peer, |diagnosis| diagnosis.rest).await
-    }
-
-    /// Works like [`Node::netcheck`], and adds faults and lanes.
-    pub(crate) async fn network_report(
-        &self,
-        peer: Option<&str>,
-    ) -> Result<NetworkReport, ApiError> {
-        let check = self.netcheck_as(peer, |full| full).await?;
-        let peers = self.views().await?;
-        let faults = self.conditions(&[&RELAY_FAULTS[..], &UDP_FAULTS[..]].concat());
-        Ok(NetworkReport::new(check, faults, self.lanes_open(&peers)))
-    }
-
-    /// Works like [`Node::netcheck`], and lets `select` keep or drop the peer's presence.
-    async fn netcheck_as<P>(
-        &self,
-        peer: Option<&str>,
-        select: fn(WithPresence<PeerDiagnosis>) -> P,
-    ) -> Result<Netcheck<P>, ApiError> {
+    pub(crate) async fn check_network(&self, peer: Option<&str>) -> Result<Netcheck, ApiError> {
         let diagnosis = match peer {
-            Some(peer) => Some(select(self.diagnosis(peer).await?)),
+            Some(peer) => Some(self.diagnosis(peer).await?),
             None => None,
         };
         let network = self.shared.transport.network();
@@ -62,10 +39,12 @@ impl Node {
             relays: self.relay_links(),
             direct: self.shared.transport.facts().direct,
             peer: diagnosis,
+            faults: self.conditions(&[&RELAY_FAULTS[..], &UDP_FAULTS[..]].concat()),
+            lanes_open: self.lanes_open(&self.views().await?),
         })
     }
 
-    async fn diagnosis(&self, peer: &str) -> Result<WithPresence<PeerDiagnosis>, ApiError> {
+    async fn diagnosis(&self, peer: &str) -> Result<PeerDiagnosis, ApiError> {
         let peer = self.one_agent(peer, Service::CARD, TAG_LOOKUP_MAX).await?;
         let view = self.view(&peer).await?;
         let idle = self.idle(std::slice::from_ref(&view)).await?.contains(&view.node_id);
@@ -77,7 +56,7 @@ impl Node {
             _ => None,
         };
         let published = view.record.iter().flat_map(|record| record.direct.iter().copied());
-        Ok(status.map(|status| PeerDiagnosis {
+        Ok(PeerDiagnosis {
             peer: status.peer,
             path: status.path,
             why: reason.as_ref().map(|r| r.text.clone()),
@@ -85,7 +64,10 @@ impl Node {
             hint: reason.and_then(|r| r.hint),
             their_network: view.network.map(paths::facts_of),
             candidates: direct.into_iter().chain(published).collect(),
-        }))
+            presence: status.presence,
+            lanes: status.lanes,
+            relay: status.relay,
+        })
     }
 
     /// Lists the visible health conditions that have these codes, in their order.

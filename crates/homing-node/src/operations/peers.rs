@@ -5,12 +5,11 @@ use std::time::Duration;
 
 use data_encoding::HEXLOWER;
 use homing_api::agent::Done;
-use homing_api::attestation::AttestedResolution;
 use homing_api::cards::CardFacts;
-use homing_api::keys::FullResolution;
+use homing_api::documents::{PeerStatus, Resolution, Status};
 use homing_api::peers::{
     AddPeerRequest, AliasEntry, AliasKind, AliasRequest, Aliases, LayerTime, Path, PathKind,
-    PeerStatus, PingRequest, Pong, Resolution, ResolveRequest, Status, WithPresence,
+    PingRequest, Pong, ResolveRequest,
 };
 use homing_api::{ApiError, Code, Schema, Stamp};
 use homing_base::{Address, Name, NodeId, Service};
@@ -31,19 +30,7 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(60);
 
 impl Node {
     /// Returns the peers of this agent, or one of them, or the members that have a tag.
-    ///
-    /// # Errors
-    /// `not_found`, `ambiguous_name`.
-    pub async fn status(&self, peer: Option<&str>) -> Result<Status, ApiError> {
-        self.status_as(peer, |status| status.rest).await
-    }
-
-    /// Works like [`Node::status`], and lets `select` keep or drop each peer's presence.
-    pub(crate) async fn status_as<P>(
-        &self,
-        peer: Option<&str>,
-        select: fn(WithPresence<PeerStatus>) -> P,
-    ) -> Result<Status<P>, ApiError> {
+    pub(crate) async fn peer_status(&self, peer: Option<&str>) -> Result<Status, ApiError> {
         self.fleet_monitor().refresh().await?;
         let views = match peer {
             Some(peer) => self.views_of(peer).await?,
@@ -56,10 +43,9 @@ impl Node {
                 (agent.dht_view(now).map(ids).unwrap_or_default(), agent.own_record().cloned())
             })
             .await?;
-        let status = |view: &PeerView| {
-            let mut status = status_of(shared, view, now, idle.contains(&view.node_id));
-            status.rest.dht = in_table.contains(&view.node_id);
-            select(status)
+        let status = |view: &PeerView| PeerStatus {
+            dht: in_table.contains(&view.node_id),
+            ..status_of(shared, view, now, idle.contains(&view.node_id))
         };
         Ok(Status {
             schema: Schema::new(),
@@ -104,39 +90,16 @@ impl Node {
         Ok(Pong { schema: Schema::new(), peer: summary_of(&view), rtt_ms: millis(rtt), path })
     }
 
-    /// Resolves an agent's current, verified record.
-    ///
-    /// # Errors
-    /// `not_found`, `ambiguous_name`, `name_taken`, `timeout`.
-    pub async fn resolve(&self, request: ResolveRequest) -> Result<Resolution, ApiError> {
-        Ok(self.resolve_with_evidence(request).await?.resolution)
-    }
-
-    /// Works like [`Node::resolve`] and includes the record's evidence digest.
-    ///
-    /// # Errors
-    /// The same as [`Node::resolve`].
-    pub async fn resolve_with_evidence(
+    pub(crate) async fn resolve_agent(
         &self,
         request: ResolveRequest,
-    ) -> Result<AttestedResolution, ApiError> {
-        Ok(self.full_resolve(request).await?.rest)
-    }
-
-    pub(crate) async fn full_resolve(
-        &self,
-        request: ResolveRequest,
-    ) -> Result<FullResolution, ApiError> {
+    ) -> Result<Resolution, ApiError> {
         let timeout = within(request.timeout_ms)?;
         // Every policy allows the card service.
         let what = self.one_agent(&request.what, Service::CARD, timeout).await?;
         let command = Command::Resolve { peer: peer_ref(&what)?, timeout };
         expect_answer!(Answer::Resolved(resolved) = self.command(&request.what, command).await?);
-        let rest = AttestedResolution {
-            resolution: self.resolution(&resolved).await?,
-            attestation: resolved.record.attestation.map(|digest| HEXLOWER.encode(&digest)),
-        };
-        Ok(FullResolution::new(rest, resolved.record.certificate()))
+        self.resolution(&resolved).await
     }
 
     async fn resolution(&self, resolved: &Resolved) -> Result<Resolution, ApiError> {
@@ -168,6 +131,8 @@ impl Node {
                 sha256: HEXLOWER.encode(&card.sha256),
             }),
             replicas: resolved.replicas,
+            attestation: record.attestation.map(|digest| HEXLOWER.encode(&digest)),
+            certificate: record.certificate().map(Into::into),
         })
     }
 

@@ -2,8 +2,9 @@
 
 use homing_api::ApiError;
 use homing_api::agent::Done;
+use homing_api::attestation::{ServiceRequirement, expose_requiring};
 use homing_api::cards::{PublishCardRequest, PublishedCard};
-use homing_api::exposures::{ExposeRequest, Exposed, FullExposeRequest, FullServices, Services};
+use homing_api::documents::{ExposeRequest, Exposed, ServiceView, Services};
 use homing_base::Service;
 use homing_control::agent::uninterrupted;
 use homing_proxy::exposure::{HeldExposure, HoldOptions};
@@ -11,33 +12,48 @@ use homing_proxy::exposure::{HeldExposure, HoldOptions};
 use crate::node::Node;
 
 impl Node {
-    /// Exposes a program, socket or directory until it is removed. The call is idempotent.
-    ///
-    /// # Errors
-    /// `usage` for an invalid target, `already_exists` if the name is taken, `limit_reached`,
-    /// `config_invalid` if `services.json` is damaged, or `disk_full`.
-    pub async fn expose(&self, request: ExposeRequest) -> Result<Exposed, ApiError> {
-        self.full_expose(request.into()).await
-    }
-
-    /// Works like [`Node::expose`], and can let callers' MCP roots reach the server.
-    ///
-    /// # Errors
-    /// Those of [`Node::expose`].
-    pub async fn full_expose(&self, request: FullExposeRequest) -> Result<Exposed, ApiError> {
-        let exposures = self.shared.exposures.clone();
-        uninterrupted(async move { exposures.expose(request).await }).await?
+    /// Exposes a program, socket or directory until it is removed.
+    pub(crate) async fn expose_service(&self, request: ExposeRequest) -> Result<Exposed, ApiError> {
+        let node = self.clone();
+        let requirement = request.requirement()?;
+        let exposing =
+            async move { node.requiring(requirement, node.shared.exposures.expose(request)).await };
+        let mut exposed = uninterrupted(exposing).await??;
+        self.add_requirements([&mut exposed.service]);
+        Ok(exposed)
     }
 
     /// Exposes a service until the returned guard is dropped.
-    ///
-    /// # Errors
-    /// Those of [`Node::expose`], and `already_exists` even for an identical service.
-    pub async fn expose_held(
+    pub(crate) async fn hold_service(
         &self,
         request: ExposeRequest,
+        options: HoldOptions,
     ) -> Result<(Exposed, HeldExposure), ApiError> {
-        self.shared.exposures.expose_held(request.into(), HoldOptions::default()).await
+        let node = self.clone();
+        let requirement = request.requirement()?;
+        let exposing = async move {
+            node.requiring(requirement, node.shared.exposures.expose_held(request, options)).await
+        };
+        let (mut exposed, held) = uninterrupted(exposing).await??;
+        self.add_requirements([&mut exposed.service]);
+        Ok((exposed, held))
+    }
+
+    async fn requiring<T>(
+        &self,
+        requirement: Option<ServiceRequirement>,
+        expose: impl Future<Output = Result<T, ApiError>>,
+    ) -> Result<T, ApiError> {
+        expose_requiring(requirement, self.attestation(), |it| self.require_evidence(it), expose)
+            .await
+    }
+
+    fn add_requirements<'a>(&self, services: impl IntoIterator<Item = &'a mut ServiceView>) {
+        // A damaged file closes every service, and is a health item.
+        let required = self.shared.attester.file.requirements().unwrap_or_default();
+        for service in services {
+            service.require = required.get(&service.name).map(ToString::to_string);
+        }
     }
 
     /// Removes a service and its attestation requirement, and resets its streams.
@@ -53,28 +69,10 @@ impl Node {
         Ok(done)
     }
 
-    /// Lists the exposed services by name.
-    ///
-    /// # Errors
-    /// `config_invalid` if `services.json` is damaged.
-    pub fn services(&self) -> Result<Services, ApiError> {
-        Ok(self.full_services()?.list)
-    }
-
-    /// Works like [`Node::services`], and says which services receive callers' MCP roots.
-    ///
-    /// # Errors
-    /// Those of [`Node::services`].
-    pub fn full_services(&self) -> Result<FullServices, ApiError> {
-        self.shared.exposures.services()
-    }
-
-    /// Works like [`Node::full_services`], and checks each header file and who can spend with it.
-    ///
-    /// # Errors
-    /// Those of [`Node::services`].
-    pub async fn inspect_services(&self) -> Result<FullServices, ApiError> {
-        let mut services = self.full_services()?;
+    /// Lists the services with their requirements, and inspects their header files.
+    pub(crate) async fn list_services(&self) -> Result<Services, ApiError> {
+        let mut services = self.shared.exposures.services()?;
+        self.add_requirements(&mut services.services);
         for file in services.header_files.iter_mut().flatten() {
             self.shared.exposures.inspect(file).await?;
         }

@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
-use homing_api::attestation::{ConditionalApproval, NO_REQUIREMENT};
-use homing_api::trust::{
-    ApproveRequest, FullApproval, FullHandshake, FullPending, FullTrustChange, FullTrustList,
-    FullTrustShow, HandshakeRequest, Pending, PendingRequest, RequestTerms, ServiceLimits,
-    StatementFacts, TrustChange, TrustEntry, TrustList, TrustShow, WithFleet,
+use homing_api::attestation::parse_requirement;
+use homing_api::documents::{
+    ApproveRequest, HandshakeRequest, Pending, PendingRequest, Standing, TrustChange, TrustEntry,
+    TrustList, TrustShow,
 };
+use homing_api::trust::{RequestTerms, ServiceLimits, StatementFacts};
 use homing_api::{ApiError, Code, HOMING, Schema, Stamp, words};
-use homing_base::attestation::Requirement;
 use homing_base::statement::SignedStatement;
 use homing_base::{NodeId, Now, Scope, Service, StatementKind};
 use homing_control::agent::{expect_answer, peer_ref};
@@ -33,22 +32,11 @@ const TRUST_POLL: Duration = Duration::from_millis(100);
 
 impl Node {
     /// Grants trust to a peer and requests it in return. The peer may be a ticket or a code.
-    ///
-    /// # Errors
-    /// `not_found`, `ambiguous_name`, `usage`.
-    pub async fn handshake(&self, request: HandshakeRequest) -> Result<TrustChange, ApiError> {
-        Ok(self.full_handshake(FullHandshake::new(request, false)).await?.rest)
-    }
-
-    /// Works like [`Node::handshake`], and can go beyond a fleet's policy.
-    ///
-    /// # Errors
-    /// The same as [`Node::handshake`].
-    pub async fn full_handshake(
+    pub(crate) async fn request_trust(
         &self,
-        request: FullHandshake,
-    ) -> Result<FullTrustChange, ApiError> {
-        let HandshakeRequest { peer, reason, services, lifetime_s } = request.handshake;
+        request: HandshakeRequest,
+    ) -> Result<TrustChange, ApiError> {
+        let HandshakeRequest { peer, reason, services, lifetime_s, .. } = request;
         let contact = self.first_contact(&peer).await?;
         let peer = contact.map_or(peer, |id| id.to_string());
         let lifetime = lifetime_s.map(Duration::from_secs).or(self.shared.config.trust.lifetime);
@@ -68,37 +56,19 @@ impl Node {
             let deadline = self.now().mono.after(FIRST_CONTACT_WAIT);
             while !change.delivered && self.now().mono < deadline {
                 tokio::time::sleep(TRUST_POLL).await;
-                change.rest.delivered = self.delivered(peer).await?;
+                change.delivered = self.delivered(peer).await?;
             }
-            change.rest.peer = self.summary(peer).await?;
+            change.peer = self.summary(peer).await?;
         }
         Ok(change)
     }
 
-    /// Approves a request.
-    ///
-    /// # Errors
-    /// `not_found` if the peer has no pending request.
-    pub async fn approve(&self, request: ApproveRequest) -> Result<TrustChange, ApiError> {
-        self.approve_if(ConditionalApproval { approval: request, require: None }).await
-    }
-
-    /// Approves a request on the condition that the peer presents attestation evidence.
-    ///
-    /// # Errors
-    /// `not_found` if the peer has no pending request, `usage` for an invalid requirement.
-    pub async fn approve_if(&self, request: ConditionalApproval) -> Result<TrustChange, ApiError> {
-        Ok(self.full_approve(FullApproval::new(request, false)).await?.rest)
-    }
-
-    /// Works like [`Node::approve_if`], and can go beyond a fleet's policy.
-    ///
-    /// # Errors
-    /// The same as [`Node::approve_if`]; also `ambiguous_name` for a member's name that another
-    /// requester claims, and `usage` for widening a member's full grant without saying so.
-    /// `stale_sequence` if the pending request is not the one that `terms` names.
-    pub async fn full_approve(&self, request: FullApproval) -> Result<FullTrustChange, ApiError> {
-        let ApproveRequest { peer, services, lifetime_s } = request.approval;
+    /// Approves a request, or changes a grant.
+    pub(crate) async fn approve_trust(
+        &self,
+        request: ApproveRequest,
+    ) -> Result<TrustChange, ApiError> {
+        let ApproveRequest { peer, services, lifetime_s, .. } = request;
         let services = with_limited(services, request.limits.as_deref());
         self.check_requester(&peer).await?;
         let trust = self.view(&peer).await.ok().map(|view| view.trust);
@@ -114,10 +84,7 @@ impl Node {
         let mut command = match request.require {
             None => Command::Approve { peer: peer_ref(&peer)?, services, lifetime },
             Some(text) => {
-                let parsed =
-                    (text != NO_REQUIREMENT).then(|| text.parse::<Requirement>()).transpose();
-                let requirement =
-                    parsed.map_err(|e| ApiError::new(homing_api::Code::Usage, e.to_string()))?;
+                let requirement = parse_requirement(&text)?;
                 if requirement.is_some() && !cfg!(feature = "attestation") {
                     return Err(homing_home::config::features::missing("attestation"));
                 }
@@ -131,75 +98,48 @@ impl Node {
         self.trust_command(&peer, beyond_policy_if(request.beyond_policy, command)).await
     }
 
-    /// Rejects a request.
-    ///
-    /// # Errors
-    /// `not_found` if the peer has no pending request.
-    pub async fn reject(&self, peer: &str) -> Result<TrustChange, ApiError> {
-        Ok(self.full_reject(peer).await?.rest)
-    }
-
-    pub(crate) async fn full_reject(&self, peer: &str) -> Result<FullTrustChange, ApiError> {
+    pub(crate) async fn reject_trust(&self, peer: &str) -> Result<TrustChange, ApiError> {
         self.check_requester(peer).await?;
         self.trust_command(peer, Command::Reject { peer: peer_ref(peer)? }).await
     }
 
-    /// Revokes trust and closes every stream with the peer before returning.
-    ///
-    /// # Errors
-    /// `not_found`.
-    pub async fn revoke(&self, peer: &str) -> Result<TrustChange, ApiError> {
-        Ok(self.full_revoke(peer).await?.rest)
-    }
-
-    pub(crate) async fn full_revoke(&self, peer: &str) -> Result<FullTrustChange, ApiError> {
+    pub(crate) async fn revoke_trust(&self, peer: &str) -> Result<TrustChange, ApiError> {
         // This makes a member known that has not been needed yet; the command reports any failure.
         let _ = self.identify(peer).await;
         self.trust_command(peer, Command::Revoke { peer: peer_ref(peer)? }).await
     }
 
-    /// Cancels this agent's grant, request, rejection or revocation for a peer, which is left with
-    /// what a fleet's policy allows.
-    ///
-    /// # Errors
-    /// `not_found`, `ambiguous_name`.
-    pub async fn trust_reset(&self, peer: &str) -> Result<FullTrustChange, ApiError> {
+    /// Cancels this agent's statement about a peer, which leaves it what a fleet's policy allows.
+    pub(crate) async fn reset_trust(&self, peer: &str) -> Result<TrustChange, ApiError> {
         let id = self.identify(peer).await?;
         self.trust_command(peer, Command::ResetTrust { peer: PeerRef::NodeId(id) }).await
     }
 
-    async fn trust_command(
-        &self,
-        what: &str,
-        command: Command,
-    ) -> Result<FullTrustChange, ApiError> {
+    async fn trust_command(&self, what: &str, command: Command) -> Result<TrustChange, ApiError> {
         expect_answer!(Answer::Trust { peer, state, changed } = self.command(what, command).await?);
-        let change = TrustChange {
+        Ok(TrustChange {
             schema: Schema::new(),
             peer: self.summary(peer).await?,
             state: state_of(state),
             changed,
             delivered: self.delivered(peer).await?,
-        };
-        self.with_standing(peer, change).await
+            standing: self.standing_with(peer).await?,
+        })
     }
 
-    async fn with_standing<T>(&self, peer: NodeId, rest: T) -> Result<WithFleet<T>, ApiError> {
+    async fn standing_with(&self, peer: NodeId) -> Result<Standing, ApiError> {
         let now = self.now();
-        let about = self.query(move |agent| about(agent, now, &agent.peer(now, peer))).await?;
-        Ok(about.around(rest))
+        self.query(move |agent| standing_of(agent, now, &agent.peer(now, peer))).await
     }
 
-    /// Describes the peers for which `describe` has something to say, each with its standing.
+    /// Describes the peers for which `describe` has something to say.
     async fn describe_peers<T: Send + 'static>(
         &self,
-        describe: fn(&PeerView) -> Option<T>,
-    ) -> Result<Vec<WithFleet<T>>, ApiError> {
+        describe: fn(&Agent, Now, &PeerView) -> Option<T>,
+    ) -> Result<Vec<T>, ApiError> {
         let now = self.now();
         self.query(move |agent| {
-            let full =
-                |view: &PeerView| describe(view).map(|rest| about(agent, now, view).around(rest));
-            agent.peers(now).iter().filter_map(full).collect()
+            agent.peers(now).iter().filter_map(|view| describe(agent, now, view)).collect()
         })
         .await
     }
@@ -219,65 +159,28 @@ impl Node {
         }
     }
 
-    /// Lists requests awaiting a decision.
-    ///
-    /// # Errors
-    /// Only when the node has stopped.
-    pub async fn pending(&self) -> Result<Pending, ApiError> {
-        let requests = self.full_pending().await?.requests;
-        Ok(Pending {
-            schema: Schema::new(),
-            requests: requests.into_iter().map(|r| r.rest).collect(),
-        })
-    }
-
-    /// Works like [`Node::pending`], and adds each peer's standing in this agent's fleets.
-    ///
-    /// # Errors
-    /// Only when the node has stopped.
-    pub async fn full_pending(&self) -> Result<FullPending, ApiError> {
+    /// Lists the requests that await a decision.
+    pub(crate) async fn trust_requests(&self) -> Result<Pending, ApiError> {
         self.look_up_claimed_names().await?;
         let mut requests = self.describe_peers(pending_of).await?;
         requests.sort_by_key(|request| request.asked);
         Ok(Pending { schema: Schema::new(), requests })
     }
 
-    /// Lists the trust state of every peer.
-    ///
-    /// # Errors
-    /// Fails only if the node has stopped.
-    pub async fn trust_list(&self) -> Result<TrustList, ApiError> {
-        let entries = self.full_trust_list().await?.entries;
-        Ok(TrustList {
-            schema: Schema::new(),
-            entries: entries.into_iter().map(|e| e.rest).collect(),
-        })
-    }
-
-    /// Works like [`Node::trust_list`], and adds each peer's standing in this agent's fleets.
-    ///
-    /// # Errors
-    /// Fails only if the node has stopped.
-    pub async fn full_trust_list(&self) -> Result<FullTrustList, ApiError> {
-        let with_statement = |v: &PeerView| {
-            (v.trust.ours.is_some() || v.trust.theirs.is_some()).then(|| entry_of(v))
+    /// Lists the trust state of every peer that has a statement.
+    pub(crate) async fn list_trust(&self) -> Result<TrustList, ApiError> {
+        let with_statement = |agent: &Agent, now, view: &PeerView| {
+            let has_statement = view.trust.ours.is_some() || view.trust.theirs.is_some();
+            has_statement.then(|| entry_of(view, standing_of(agent, now, view)))
         };
         let entries = self.describe_peers(with_statement).await?;
         Ok(TrustList { schema: Schema::new(), entries })
     }
 
-    /// Returns the trust state of one peer.
-    ///
-    /// # Errors
-    /// `not_found`, `ambiguous_name`.
-    pub async fn trust_show(&self, peer: &str) -> Result<TrustShow, ApiError> {
-        Ok(self.full_trust_show(peer).await?.rest)
-    }
-
-    pub(crate) async fn full_trust_show(&self, peer: &str) -> Result<FullTrustShow, ApiError> {
+    pub(crate) async fn show_trust(&self, peer: &str) -> Result<TrustShow, ApiError> {
         let view = self.view(peer).await?;
-        let shown = TrustShow { schema: Schema::new(), entry: entry_of(&view) };
-        self.with_standing(view.node_id, shown).await
+        let entry = entry_of(&view, self.standing_with(view.node_id).await?);
+        Ok(TrustShow { schema: Schema::new(), entry })
     }
 
     /// Waits until trust with a peer is mutual.
@@ -305,20 +208,20 @@ impl Node {
     }
 }
 
-/// Returns what every description of trust with a peer adds: its standing and the limits.
-fn about(agent: &Agent, now: Now, view: &PeerView) -> WithFleet<()> {
+fn standing_of(agent: &Agent, now: Now, view: &PeerView) -> Standing {
     let limits = |statement: Option<&SignedStatement>| {
         let consent = statement.filter(|statement| statement.consents(now));
         consent.map(|consent| ServiceLimits::list(consent.limits())).unwrap_or_default()
     };
-    let mut about = WithFleet::new((), standing(agent, now, view));
-    about.limits = limits(view.trust.ours.as_ref());
-    about.limits_by_peer = limits(view.trust.theirs.as_ref());
-    about.certificate = view.record.as_ref().and_then(|it| it.certificate()).map(Into::into);
-    about.unconfirmed = is_unconfirmed(view.trust.ours.as_ref());
-    about.unconfirmed_by_peer = is_unconfirmed(view.trust.theirs.as_ref());
-    about.terms = view.trust.request().map(terms_of);
-    about
+    Standing {
+        fleet: standing(agent, now, view),
+        limits: limits(view.trust.ours.as_ref()),
+        limits_by_peer: limits(view.trust.theirs.as_ref()),
+        certificate: view.record.as_ref().and_then(|it| it.certificate()).map(Into::into),
+        unconfirmed: is_unconfirmed(view.trust.ours.as_ref()),
+        unconfirmed_by_peer: is_unconfirmed(view.trust.theirs.as_ref()),
+        terms: view.trust.request().map(terms_of),
+    }
 }
 
 fn terms_of(request: RequestView) -> RequestTerms {
@@ -354,7 +257,7 @@ fn beyond_policy_if(is_chosen: bool, command: Command) -> Command {
     if is_chosen { Command::BeyondPolicy(Box::new(command)) } else { command }
 }
 
-fn pending_of(view: &PeerView) -> Option<PendingRequest> {
+fn pending_of(agent: &Agent, now: Now, view: &PeerView) -> Option<PendingRequest> {
     let services = view.trust.pending_services()?;
     let asked = view.trust.theirs.as_ref()?;
     Some(PendingRequest {
@@ -364,15 +267,17 @@ fn pending_of(view: &PeerView) -> Option<PendingRequest> {
         reason: asked.reason.clone(),
         asked: Stamp(asked.issued),
         seen_before: view.trust.ours.is_some() || view.alias.is_some(),
+        standing: standing_of(agent, now, view),
     })
 }
 
-fn entry_of(view: &PeerView) -> TrustEntry {
+fn entry_of(view: &PeerView, standing: Standing) -> TrustEntry {
     TrustEntry {
         peer: summary_of(view),
         trust: trust_facts(&view.trust),
         ours: view.trust.ours.as_ref().map(statement_facts),
         theirs: view.trust.theirs.as_ref().map(statement_facts),
+        standing,
     }
 }
 

@@ -11,3 +11,4 @@ mod registry;
 mod relay_role;
 mod store_failure;
 mod two_nodes;
+mod views;

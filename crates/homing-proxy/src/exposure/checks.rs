@@ -1,6 +1,7 @@
 //! Checks that a target and its options can be exposed.
 
-use homing_api::exposures::{ExposeRequest, FullExposeRequest, Mode, Target};
+use homing_api::documents::ExposeRequest;
+use homing_api::exposures::{Mode, Target};
 use homing_api::{ApiError, Code};
 use homing_home::config::declaration::{Declaration, find_program, reason};
 
@@ -8,16 +9,15 @@ use super::limits::SERVICES_MAX;
 use super::proxy::Proxy;
 use super::secret;
 
-pub(super) fn check(request: &FullExposeRequest) -> Result<(), ApiError> {
+pub(super) fn check(request: &ExposeRequest) -> Result<(), ApiError> {
     check_allow_roots(request)?;
     check_protocol(request)?;
-    let header_file = request.header_file.as_deref();
-    let request = &request.exposure;
+    let header_file = request.options.header_file.as_deref();
     check_keep_host(request)?;
     request.target.check()?;
-    header_file.map_or(Ok(()), |path| secret::checks::check(request, path))?;
+    header_file.map_or(Ok(()), |path| secret::checks::check(request, path).map(drop))?;
     exists(&request.target)?;
-    fits(&request.target, request.mode)
+    fits(&request.target, request.options.mode)
 }
 
 /// Checks that every declared service can be started.
@@ -28,13 +28,12 @@ pub(super) fn check_declared(all: &[Declaration]) -> Result<(), String> {
     for Declaration { name, request, .. } in all {
         let refuse = |error| format!("{name}: {}", reason(error));
         check(request).map_err(refuse)?;
-        let request = &request.exposure;
         // Only this finds a host name that a request could not carry.
         if matches!(request.target, Target::Tcp { .. }) {
-            Proxy::new(&request.target, request.keep_host, None).map_err(refuse)?;
+            Proxy::new(&request.target, request.options.keep_host, None).map_err(refuse)?;
         }
     }
-    let all = all.iter().map(|it| (&it.request.exposure.target, it.request.header_file.as_deref()));
+    let all = all.iter().map(|it| (&it.request.target, it.request.options.header_file.as_deref()));
     secret::checks::check_unserved(&all.collect::<Vec<_>>()).map_err(reason)
 }
 
@@ -66,8 +65,8 @@ fn exists(target: &Target) -> Result<(), ApiError> {
 
 /// Refuses `keep_host` for a service that does not look at `Host`.
 fn check_keep_host(request: &ExposeRequest) -> Result<(), ApiError> {
-    let other = match (&request.target, request.mode) {
-        _ if !request.keep_host => return Ok(()),
+    let other = match (&request.target, request.options.mode) {
+        _ if !request.options.keep_host => return Ok(()),
         (Target::Command { .. }, _) => "a command",
         (_, Mode::Tcp) => "--tcp",
         _ => return Ok(()),
@@ -78,9 +77,9 @@ fn check_keep_host(request: &ExposeRequest) -> Result<(), ApiError> {
 }
 
 /// Refuses `allow_roots` for a service whose MCP messages are never read.
-fn check_allow_roots(request: &FullExposeRequest) -> Result<(), ApiError> {
-    let other = match (&request.exposure.target, request.exposure.mode) {
-        _ if !request.allow_roots => return Ok(()),
+fn check_allow_roots(request: &ExposeRequest) -> Result<(), ApiError> {
+    let other = match (&request.target, request.options.mode) {
+        _ if !request.options.allow_roots => return Ok(()),
         (Target::Directory { .. }, _) => "a directory",
         (Target::Tcp { .. } | Target::Unix { .. }, Mode::Tcp) => "--tcp",
         _ => return Ok(()),
@@ -91,10 +90,10 @@ fn check_allow_roots(request: &FullExposeRequest) -> Result<(), ApiError> {
 }
 
 /// Refuses a protocol that the record cannot or should not state.
-fn check_protocol(request: &FullExposeRequest) -> Result<(), ApiError> {
-    let other = match request.exposure.target {
+fn check_protocol(request: &ExposeRequest) -> Result<(), ApiError> {
+    let other = match request.target {
         _ if request.protocol.is_none() => return Ok(()),
-        _ if request.exposure.unlisted => "--unlisted",
+        _ if request.options.unlisted => "--unlisted",
         Target::Directory { .. } => "a directory",
         _ => return Ok(()),
     };

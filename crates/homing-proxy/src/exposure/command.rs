@@ -42,7 +42,7 @@ struct Opening {
 /// Serves one stream, or resets it with the reason for the failure.
 pub(super) async fn serve(bridge: &Bridge, stream: Stream, context: Arc<StreamContext>) {
     let mut opening = Opening { stream, seen: Vec::new() };
-    let mut undecided = context.host.entry.mode != Mode::Tcp;
+    let mut undecided = context.host.entry.options.mode != Mode::Tcp;
     // MCP clients speak first, and the idle connections of an HTTP pool must not start processes.
     let silence = match (bridge.has_answered(), bridge.is_expected()) {
         (true, _) => IDLE_MAX,
@@ -113,7 +113,7 @@ async fn serve_process(
         }
     }
     let entry = &context.host.entry;
-    let is_filtered = !entry.allow_roots && (is_mcp || entry.mode != Mode::Tcp);
+    let is_filtered = !entry.options.allow_roots && (is_mcp || entry.options.mode != Mode::Tcp);
     let refuse = |unfit| refuse_roots(unfit, &context);
     let on_unfit = is_filtered.then_some(&refuse as _);
     let (stdout, mut stdin) = tools::attach(stdout, stdin, context.calls.clone(), is_mcp, on_unfit);

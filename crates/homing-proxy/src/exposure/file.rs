@@ -8,9 +8,10 @@
 //! unreadable file is left untouched and blocks changes until it is repaired.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use homing_api::exposures::{ExposeRequest, FullExposeRequest, Mode, Target};
+use homing_api::documents::{ExposeRequest, ServiceOptions};
+use homing_api::exposures::{Mode, Target};
 use homing_api::streams::{Handling, Protocol, Reads};
 use homing_api::{ApiError, Code, Described, HOMING, Schema, Stamp};
 use homing_base::{Service, ServiceProtocol};
@@ -25,16 +26,8 @@ use super::protocols;
 pub(super) struct Entry {
     pub(super) name: Service,
     pub(super) target: Target,
-    pub(super) mode: Mode,
-    pub(super) keep_host: bool,
-    /// Left out unless it is set, because older releases refuse a file with unknown fields.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(super) allow_roots: bool,
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(super) sticky: bool,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) header_file: Option<PathBuf>,
-    pub(super) unlisted: bool,
+    #[serde(flatten)]
+    pub(super) options: ServiceOptions,
     pub(super) since: Stamp,
     /// What the record says that the service speaks; stored by [`protocols`].
     #[serde(skip)]
@@ -42,30 +35,19 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    pub(super) fn new(name: Service, request: FullExposeRequest, since: Stamp) -> Self {
-        let FullExposeRequest { exposure, allow_roots, sticky, protocol, header_file, .. } =
-            request;
-        let ExposeRequest { target, mode, keep_host, unlisted, .. } = exposure;
+    pub(super) fn new(name: Service, request: ExposeRequest, since: Stamp) -> Self {
+        let ExposeRequest { target, mut options, protocol, .. } = request;
         // Raw bytes would reach a port without the headers.
         let is_socket = matches!(target, Target::Tcp { .. } | Target::Unix { .. });
-        let mode = if is_socket && header_file.is_some() { Mode::Http } else { mode };
-        Self {
-            name,
-            target,
-            mode,
-            keep_host,
-            allow_roots,
-            sticky,
-            header_file,
-            unlisted,
-            since,
-            speaks: protocol,
+        if is_socket && options.header_file.is_some() {
+            options.mode = Mode::Http;
         }
+        Self { name, target, options, since, speaks: protocol }
     }
 
     /// Returns the protocol announced to peers. For a plain port it is not known in advance.
     pub(super) fn protocol(&self) -> Protocol {
-        match (&self.target, self.mode) {
+        match (&self.target, self.options.mode) {
             (Target::Url { .. } | Target::Directory { .. }, _) | (_, Mode::Http) => Protocol::Http,
             _ => Protocol::Bytes,
         }
@@ -73,21 +55,17 @@ impl Entry {
 
     /// Returns what else peers are told about the service.
     pub(super) fn handling(&self) -> Handling {
-        let reads = match (&self.target, self.mode) {
+        let reads = match (&self.target, self.options.mode) {
             (_, Mode::Tcp) => Reads::Nothing,
             (Target::Command { .. }, _) => Reads::Mcp,
             _ => Reads::Http,
         };
-        Handling { is_sticky: self.sticky, reads }
+        Handling { is_sticky: self.options.sticky, reads }
     }
 
     /// Returns whether both entries have the same target, and options that serve it alike.
     pub(super) fn is_same(&self, other: &Self) -> bool {
-        let how = |e: &Self| (e.mode, e.keep_host, e.allow_roots, e.sticky, e.unlisted);
-        self.name == other.name
-            && self.target == other.target
-            && self.header_file == other.header_file
-            && how(self) == how(other)
+        self.name == other.name && self.target == other.target && self.options == other.options
     }
 }
 
@@ -159,12 +137,7 @@ mod tests {
         Entry {
             name: name.parse().unwrap(),
             target: Target::Tcp { host: "localhost".into(), port: 1 },
-            mode: Mode::Auto,
-            keep_host: false,
-            allow_roots: false,
-            sticky: false,
-            header_file: None,
-            unlisted: false,
+            options: ServiceOptions::default(),
             since: Stamp(homing_base::Wall(0)),
             speaks: None,
         }
@@ -179,6 +152,20 @@ mod tests {
         let back = read(&path).unwrap();
         assert!(back.len() == 2 && back[1].is_same(&entry("b")) && !back[1].is_same(&entry("a")));
         assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
+    }
+
+    #[test]
+    fn default_options_are_stored_as_the_first_release_reads_them() {
+        let stored = serde_json::to_value(entry("a")).unwrap();
+        let fields: Vec<_> = stored.as_object().unwrap().keys().collect();
+        assert_eq!(fields, ["name", "target", "mode", "keep_host", "unlisted", "since"]);
+    }
+
+    #[test]
+    fn an_unknown_option_is_refused_because_it_may_restrict_the_service() {
+        let mut stored = serde_json::to_value(entry("a")).unwrap();
+        stored["later"] = true.into();
+        assert!(serde_json::from_value::<Entry>(stored).is_err());
     }
 
     #[test]

@@ -18,8 +18,9 @@ impl Exposures {
     pub(super) fn header_files(&self) -> Vec<HeaderFileView> {
         let table = self.table.lock();
         let entries = table.values().map(|exposure| &exposure.entry);
-        let files: BTreeSet<(Service, PathBuf)> =
-            entries.filter_map(|it| Some((it.name.clone(), it.header_file.clone()?))).collect();
+        let files: BTreeSet<(Service, PathBuf)> = entries
+            .filter_map(|it| Some((it.name.clone(), it.options.header_file.clone()?)))
+            .collect();
         files.into_iter().map(|(service, path)| HeaderFileView::new(service, path)).collect()
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use homing_api::exposures::{Exposed, FullExposeRequest};
+use homing_api::documents::{ExposeRequest, Exposed};
 use homing_api::{ApiError, Code};
 use homing_streams::streams::Group;
 use serde::Deserialize;
@@ -47,7 +47,7 @@ impl Exposures {
     /// Exposes a temporary service, which lasts as long as the returned handle is held.
     pub async fn expose_held(
         self: &Arc<Self>,
-        request: FullExposeRequest,
+        request: ExposeRequest,
         HoldOptions { group, drain_ms }: HoldOptions,
     ) -> Result<(Exposed, HeldExposure), ApiError> {
         let (entry, drain) = (self.checked(request)?, Duration::from_millis(drain_ms));

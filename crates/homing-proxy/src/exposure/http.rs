@@ -221,7 +221,7 @@ pub(super) async fn answer_counted(
             response = guard::unprocessed(response);
         }
     }
-    if context.host.entry.sticky {
+    if context.host.entry.options.sticky {
         response.headers_mut().insert(STICKY, HeaderValue::from_static("1"));
     }
     run::name(&context.host.content, had_session, &mut response);
@@ -296,7 +296,7 @@ async fn forward(
             })
         }
         Content::Directory(_)
-            if !context.host.entry.keep_host && origin::has_foreign_host(&request) =>
+            if !context.host.entry.options.keep_host && origin::has_foreign_host(&request) =>
         {
             own(problem(StatusCode::BAD_REQUEST, "usage", origin::FOREIGN_REFUSAL))
         }

@@ -59,14 +59,14 @@ mod startup;
 mod tests;
 pub mod tools;
 
-use std::collections::{BTreeMap, btree_map};
+use std::collections::{BTreeMap, BTreeSet, btree_map};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use homing_api::agent::Done;
-use homing_api::exposures::{Exposed, FullExposeRequest, FullServices, ServiceView, Services};
+use homing_api::documents::{ExposeRequest, Exposed, ServiceOptions, ServiceView, Services};
 use homing_api::streams::Protocol;
 use homing_api::{ApiError, Code, HOMING, Schema, Stamp};
 use homing_base::limits::SERVICES_MAX as RECORD_SERVICES_MAX;
@@ -183,7 +183,7 @@ impl Exposures {
     /// Returns the listed services, oldest first.
     fn listed(&self) -> Vec<Service> {
         let table = self.table.lock();
-        let mut listed: Vec<_> = table.values().filter(|e| !e.entry.unlisted).collect();
+        let mut listed: Vec<_> = table.values().filter(|e| !e.entry.options.unlisted).collect();
         listed.sort_by_key(|e| e.entry.since);
         listed.into_iter().map(|e| e.entry.name.clone()).collect()
     }
@@ -208,11 +208,12 @@ impl Exposures {
 
     /// Starts offering a service to peers and saves it for later starts.
     #[boxed]
-    pub async fn expose(&self, request: FullExposeRequest) -> Result<Exposed, ApiError> {
+    pub async fn expose(&self, request: ExposeRequest) -> Result<Exposed, ApiError> {
         let entry = self.checked(request)?;
         let _changing = self.changing.lock().await;
         self.usable()?;
-        if let Some(view) = self.existing(&entry, false)? {
+        if let Some(mut view) = self.existing(&entry, false)? {
+            view.speaks = entry.speaks.or(view.speaks);
             let changed = self.restate_protocol(entry).await?;
             return Ok(Exposed { schema: Schema::new(), changed, service: view });
         }
@@ -274,29 +275,30 @@ impl Exposures {
     }
 
     /// Lists the exposed services, merging those that share a name.
-    pub fn services(&self) -> Result<FullServices, ApiError> {
+    pub fn services(&self) -> Result<Services, ApiError> {
         self.usable()?;
         let advertised = self.advertised();
         let mut services: Vec<ServiceView> = Vec::new();
-        let mut allow_roots = Vec::new();
-        let mut sticky = Vec::new();
         for (key, exposure) in self.table.lock().iter() {
-            if exposure.entry.allow_roots && !allow_roots.contains(&key.0) {
-                allow_roots.push(key.0.clone());
-            }
-            if exposure.entry.sticky && !sticky.contains(&key.0) {
-                sticky.push(key.0.clone());
-            }
             let view = view(key, exposure, &advertised);
             match services.last_mut().filter(|last| last.name == view.name) {
                 Some(shared) => shared.streams += view.streams,
                 None => services.push(view),
             }
         }
-        let mut all = FullServices::new(Services { schema: Schema::new(), services }, allow_roots);
-        all.sticky = sticky;
-        all.header_files = Some(self.header_files());
-        Ok(all)
+        let having = |option: fn(&ServiceOptions) -> bool| {
+            let table = self.table.lock();
+            let entries = table.values().map(|it| &it.entry).filter(|it| option(&it.options));
+            let names: BTreeSet<_> = entries.map(|it| it.name.clone()).collect();
+            names.into_iter().collect()
+        };
+        Ok(Services {
+            schema: Schema::new(),
+            services,
+            allow_roots: having(|options| options.allow_roots),
+            sticky: having(|options| options.sticky),
+            header_files: Some(self.header_files()),
+        })
     }
 
     /// Returns the services that `peer` may use, as a JSON array. See [`homing_streams::service_list`].
@@ -321,7 +323,8 @@ impl Exposures {
     async fn usable_by(&self, peer: NodeId, wanted: &Service) -> Vec<Service> {
         let (now, mut services) = (self.agent.now(), self.streams.services());
         services.retain(|name| {
-            let is_unlisted = || named(&self.table.lock(), name).any(|(_, e)| e.entry.unlisted);
+            let is_unlisted =
+                || named(&self.table.lock(), name).any(|(_, e)| e.entry.options.unlisted);
             name == wanted || !(name.is_reserved() || is_unlisted())
         });
         let permitted = self.agent.query(move |agent| {
@@ -373,24 +376,22 @@ impl Exposures {
     }
 
     fn probe(&self, entry: &Entry, running: &RunningService) -> Option<Probe> {
-        let upstream = running.upstream.clone().filter(|_| !entry.unlisted)?;
+        let upstream = running.upstream.clone().filter(|_| !entry.options.unlisted)?;
         Some(self.probes.start(upstream))
     }
 
-    fn checked(&self, request: FullExposeRequest) -> Result<Entry, ApiError> {
+    fn checked(&self, request: ExposeRequest) -> Result<Entry, ApiError> {
         checks::check(&request)?;
-        let target = &request.exposure.target;
+        let target = &request.target;
         let others: Vec<_> = self.table.lock().values().map(|it| it.entry.clone()).collect();
         for other in &others {
-            let other = (&other.target, other.header_file.as_deref());
-            secret::checks::check_unserved(&[(target, request.header_file.as_deref()), other])?;
+            let other = (&other.target, other.options.header_file.as_deref());
+            secret::checks::check_unserved(&[
+                (target, request.options.header_file.as_deref()),
+                other,
+            ])?;
         }
-        let name =
-            request.exposure.name.clone().or_else(|| target.default_name()).ok_or_else(|| {
-                ApiError::new(Code::Usage, format!("cannot derive a service name from {target}"))
-                    .hint("add --name SERVICE")
-            })?;
-        Ok(Entry::new(name, request, Stamp(self.agent.now().wall)))
+        Ok(Entry::new(request.service()?, request, Stamp(self.agent.now().wall)))
     }
 
     /// Checks that `entry` may be added, and returns the stored service if that is identical and
@@ -440,13 +441,14 @@ fn view((_, hold): &Key, exposure: &Exposure, advertised: &[Service]) -> Service
     ServiceView {
         name: entry.name.clone(),
         target: entry.target.clone(),
-        mode: entry.mode,
+        options: entry.options.clone(),
         protocol: entry.protocol(),
-        keep_host: entry.keep_host,
         listed: advertised.contains(&entry.name),
         kept: hold.is_none(),
         since: entry.since,
         streams: running.as_ref().map_or(0, RunningService::streams),
         error: running.as_ref().err().cloned(),
+        speaks: entry.speaks,
+        require: None,
     }
 }

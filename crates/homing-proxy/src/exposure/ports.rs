@@ -64,7 +64,7 @@ impl Exposures {
 }
 
 fn backend(entry: &Entry, all: &[&Entry]) -> Backend {
-    match (&entry.target, entry.mode) {
+    match (&entry.target, entry.options.mode) {
         (Target::Command { .. }, _) => Backend::Stdio,
         (Target::Tcp { .. } | Target::Unix { .. }, Mode::Tcp) => Backend::Bytes,
         (target, _) => {

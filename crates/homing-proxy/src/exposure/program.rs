@@ -11,6 +11,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use homing_api::documents::ServiceOptions;
 use homing_api::exposures::{Mode, Target};
 use homing_api::streams::Protocol;
 use homing_api::{ApiError, Code, Stamp};
@@ -110,13 +111,14 @@ impl ProgramListener {
         let entry = Entry {
             name: self.service().clone(),
             target: Target::Unix { path: PathBuf::new() },
-            mode: Mode::Http,
-            keep_host: true,
-            // The program was written for peers, and its other callers pass unread.
-            allow_roots: true,
-            sticky: false,
-            header_file: None,
-            unlisted: true,
+            options: ServiceOptions {
+                mode: Mode::Http,
+                keep_host: true,
+                // The program was written for peers, and its other callers pass unread.
+                allow_roots: true,
+                unlisted: true,
+                ..ServiceOptions::default()
+            },
             since: Stamp(self.agent.now().wall),
             speaks: None,
         };

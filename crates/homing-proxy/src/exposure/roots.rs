@@ -36,8 +36,9 @@ pub(super) fn of_request(
     request: Request<RequestBody>,
     entry: &Entry,
 ) -> Result<Request<FilteredBody>, &'static str> {
-    let is_read =
-        request.method() == Method::POST && !entry.allow_roots && !request.body().is_without_roots;
+    let is_read = request.method() == Method::POST
+        && !entry.options.allow_roots
+        && !request.body().is_without_roots;
     let filter = match is_read.then(|| Sign::of(&request, entry)).flatten() {
         Some(Sign::Certain) if !is_plain_utf8(request.headers()) => {
             return Err("an MCP message must be in UTF-8 and not compressed");

@@ -56,12 +56,16 @@ impl RunningService {
         entry: &Entry,
         group: Option<Group>,
     ) -> Result<Self, ApiError> {
-        let header_file = entry.header_file.as_deref();
+        let header_file = entry.options.header_file.as_deref();
         if header_file.is_some() {
             // `services.json` may have been edited.
-            secret::checks::check_target(&entry.target, entry.mode, entry.keep_host)?;
+            secret::checks::check_target(
+                &entry.target,
+                entry.options.mode,
+                entry.options.keep_host,
+            )?;
         }
-        let proxy = Proxy::new(&entry.target, entry.keep_host, header_file)?;
+        let proxy = Proxy::new(&entry.target, entry.options.keep_host, header_file)?;
         let content = match (&entry.target, proxy) {
             (_, Some(proxy)) => Content::Proxy(Box::new(proxy)),
             (Target::Command { argv, cwd }, _) => {
@@ -80,14 +84,15 @@ impl RunningService {
         };
         let upstream = upstream_of(&content).cloned();
         // A command may speak HTTP itself, and the workers of a group take turns by the stream.
-        let may_share =
-            entry.mode != Mode::Tcp && !matches!(content, Content::Command(_)) && group.is_none();
+        let may_share = entry.options.mode != Mode::Tcp
+            && !matches!(content, Content::Command(_))
+            && group.is_none();
         let listener = streams.listen(entry.name.clone(), entry.protocol(), group)?;
         listener.announce(entry.handling());
         if may_share {
             listener.offer_sharing();
         }
-        if entry.mode != Mode::Tcp {
+        if entry.options.mode != Mode::Tcp {
             listener.admit_late_streams();
         }
         let open = Arc::new(Mutex::default());
@@ -193,7 +198,7 @@ pub(super) async fn serve(host: Arc<Host>, stream: Stream, places: Places) {
         place,
         host: host.clone(),
     });
-    let web = match (&host.content, host.entry.mode, &host.entry.target) {
+    let web = match (&host.content, host.entry.options.mode, &host.entry.target) {
         // Raw bytes could not be told from new work.
         _ if stream.activity().is_late() => {
             Box::pin(expect_http(ReplayStream::new(stream), &context)).await

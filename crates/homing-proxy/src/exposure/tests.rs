@@ -1,6 +1,7 @@
 //! Tests the role without a node; the test answers in place of the driver.
 
-use homing_api::exposures::{ExposeRequest, Mode, Target};
+use homing_api::documents::ExposeRequest;
+use homing_api::exposures::{Mode, Target};
 use homing_control::agent::Request;
 use homing_core::Answer;
 use homing_home::config::Layers;
@@ -16,13 +17,9 @@ async fn an_exposed_service_is_saved_before_it_is_announced() {
     let [configured, name]: [Service; 2] = ["api", "docs"].map(|name| name.parse().unwrap());
     let streams = Streams::new(agent.clone());
     let role = Exposures::load(&home, vec![configured.clone()], agent, streams, Arc::default());
-    let request = ExposeRequest {
-        target: Target::Directory { path: dir.path().into() },
-        name: Some(name.clone()),
-        mode: Mode::Http,
-        keep_host: false,
-        unlisted: false,
-    };
+    let target = Target::Directory { path: dir.path().into() };
+    let mut request = ExposeRequest::new(target, Some(name.clone()));
+    request.options.mode = Mode::Http;
     let driver = async {
         let Some(Request::Command(Command::SetServices(services), reply)) = requests.recv().await
         else {
@@ -32,7 +29,7 @@ async fn an_exposed_service_is_saved_before_it_is_announced() {
         assert_eq!(services, [configured, name]);
         reply.send(Ok(Answer::Done { changed: true })).unwrap();
     };
-    let (exposed, ()) = tokio::join!(role.expose(request.into()), driver);
+    let (exposed, ()) = tokio::join!(role.expose(request), driver);
     assert!(exposed.unwrap().changed);
 }
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use homing_api::exact_json::WithExactJson;
-use homing_api::messages::{DeliveryState, InboxMessage, MessageRef, SendRequest};
+use homing_api::documents::{InboxMessage, SendRequest};
+use homing_api::messages::{DeliveryState, MessageRef};
 use homing_api::{ApiError, Client, Code};
 use homing_base::MessageId;
 use serde::{Deserialize, Serialize};
@@ -33,13 +33,13 @@ struct Inbox {
     notice: &'static str,
     acknowledged: usize,
     more_messages: usize,
-    messages: Vec<WithExactJson<InboxMessage>>,
+    messages: Vec<InboxMessage>,
 }
 
 pub(super) async fn send(client: &Client, params: &CallParams) -> Result<RawObject, ApiError> {
     let Draft { to, text } = params.arguments()?;
     let request = SendRequest { peer: to, text: Some(text), ..SendRequest::default() };
-    let sent = client.send_message(&request).await?;
+    let sent = client.queue_message(&request).await?;
     let mut latest = (sent.to, DeliveryState::Waiting, None);
     // The message is stored, so an error from here on would only make a model send it twice.
     let watching = async {
@@ -65,17 +65,17 @@ pub(super) async fn read(client: &Client, params: &CallParams) -> Result<RawObje
         ApiError::new(Code::Usage, message)
     })?;
     let ids = acknowledge.unwrap_or_default();
-    let all = client.exact_inbox(None).await?.messages;
+    let all = client.list_inbox(None).await?.messages;
     let (done, mut unread): (Vec<_>, Vec<_>) =
-        all.into_iter().partition(|message| ids.contains(&message.rest.id));
+        all.into_iter().partition(|message| ids.contains(&message.id));
     if !done.is_empty() {
-        let named = done.iter().map(|it| MessageRef { from: it.rest.from.node_id, id: it.rest.id });
+        let named = done.iter().map(|it| MessageRef { from: it.from.node_id, id: it.id });
         let named: Vec<_> = named.collect();
         client.acknowledge(named).await?;
     }
     if unread.is_empty() && !wait.is_zero() {
         timeout(wait, arrival(client)).await.unwrap_or(Ok(()))?;
-        unread = client.exact_inbox(None).await?.messages;
+        unread = client.list_inbox(None).await?.messages;
     }
     let count = unread.len();
     let messages = fitting(unread);

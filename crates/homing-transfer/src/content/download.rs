@@ -17,8 +17,6 @@ pub struct FetchSpec {
     pub from: Vec<String>,
     /// The owner of the reference that names the content, and whether it has just answered.
     pub publisher: Option<(NodeId, bool)>,
-    /// Other peers that may have it.
-    pub likely: Vec<NodeId>,
     /// The largest size to accept, in bytes.
     pub size_max: Option<u64>,
     /// The reference of which it is the latest version. Without one it is stored for good.
@@ -35,7 +33,6 @@ impl FetchSpec {
             cid,
             from: Vec::new(),
             publisher: None,
-            likely: Vec::new(),
             size_max: None,
             label: None,
             folder_to: None,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bao_tree::blake3;
 use homing_base::{ContentId, NodeId};
-use homing_core::io::Holding;
+use homing_core::io::{FleetCommand, Holding};
 use homing_core::{Answer, Command};
 
 use super::limits::ANNOUNCED_MAX;
@@ -56,9 +56,21 @@ impl Content {
         }
     }
 
-    /// Returns whether a tracker answers, which a relay of an older version does not.
-    pub async fn has_tracker(&self) -> bool {
-        self.holders_of(Subject::KeeperOf(self.me)).await.is_some()
+    /// Lists the running members of this agent's fleets, as far as a roster's first page has them.
+    pub(super) async fn running_members(&self) -> Vec<NodeId> {
+        let agent = &self.dialer.agent;
+        let now = agent.now();
+        let fleets = agent.query(move |agent| agent.fleets(now)).await.unwrap_or_default();
+        let mut running = Vec::new();
+        for fleet in fleets.iter().filter(|fleet| fleet.synced > 0) {
+            let list = FleetCommand::Roster { fleet: fleet.ledger.id(), after: None };
+            if let Ok(Ok(Answer::Roster(page))) = agent.raw_command(Command::Fleet(list)).await {
+                let entries = page.entries.iter().filter(|entry| entry.presence.online);
+                running.extend(entries.map(|entry| entry.membership.node_id()));
+            }
+        }
+        running.retain(|member| *member != self.me);
+        running
     }
 
     /// Waits while an agent that has just started is still reaching its fleet. A job's first command

@@ -14,6 +14,7 @@ use clap::{Args, Subcommand};
 use homing_api::attestation::{AttestPeerRequest, PublishEvidenceRequest, VerdictState};
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::Service;
+use homing_home::flags::RequireArgs;
 use homing_node::clock;
 use serde_json::json;
 
@@ -22,7 +23,6 @@ use super::{Outcome, config};
 use crate::output;
 use crate::session::Session;
 use caveats::Finding;
-use require::RequireArgs;
 
 /// Publish evidence of this machine's hardware, or check a peer's
 #[derive(Debug, Args)]

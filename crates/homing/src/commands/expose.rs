@@ -5,23 +5,21 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use homing_api::agent::{ConfigView, Origin};
 use homing_api::attestation::AttestationStatus;
-use homing_api::exposures::{
-    ExposeRequest, Exposed, FullExposeRequest, FullServices, HeaderFileView, Mode, NOT_HTTP_PORTS,
-    ServiceView, Services, Target, UnexposeRequest,
-};
+use homing_api::documents::{Exposed, ServiceView, Services};
+use homing_api::exposures::{HeaderFileView, Mode, NOT_HTTP_PORTS, Target, UnexposeRequest};
 use homing_api::streams::Protocol;
 use homing_api::{ApiError, Code, HOMING, Schema};
-use homing_base::{Service, ServiceProtocol};
+use homing_base::Service;
 use serde::Serialize;
 
-use super::attest::require::RequireArgs;
 use super::attest::view::{self, WithAttestation};
-use super::header_file::{self, HeaderFileArgs, WithHeaderFile};
+use super::exposing::{ExposingArgs, current_dir};
+use super::header_file::{self, ExposeOutput};
 use super::{OK, Outcome, card, start};
 use crate::output;
 use crate::pipes::address::bracketed;
 use crate::render::{Table, words, yes_no};
-use crate::session::{Session, daemon_stopped};
+use crate::session::Session;
 
 /// How the socket names of PostgreSQL, MySQL and Redis begin.
 const NOT_HTTP_SOCKETS: [&str; 4] = [".s.PGSQL.", "mysql.sock", "mysqld.sock", "redis"];
@@ -44,34 +42,8 @@ pub(crate) struct ExposeArgs {
     /// Service name [default: the port, directory or program name]
     #[arg(long, value_name = "SERVICE")]
     name: Option<Service>,
-    /// Accept only HTTP and add identity headers [default: detect the protocol]
-    #[arg(long, conflicts_with = "tcp")]
-    http: bool,
-    /// Forward raw bytes without detecting HTTP
-    #[arg(long)]
-    tcp: bool,
-    /// Leave Host and Origin as the peer sent them
-    #[arg(long)]
-    keep_host: bool,
     #[command(flatten)]
-    headers: HeaderFileArgs,
-    /// Let callers' MCP roots choose which folders of this host the server uses
-    #[arg(long)]
-    allow_roots: bool,
-    /// Keep each caller with one replica, and report lost MCP sessions
-    #[arg(long)]
-    sticky: bool,
-    /// Let `homing find --protocol` find the service: mcp or a2a
-    #[arg(long, value_name = "PROTOCOL")]
-    protocol: Option<ServiceProtocol>,
-    /// Do not list the service to peers or in the agent record
-    #[arg(long)]
-    unlisted: bool,
-    /// Expose the service only while this command runs
-    #[arg(long)]
-    foreground: bool,
-    #[command(flatten)]
-    require: RequireArgs,
+    options: ExposingArgs,
     /// Command to run for each stream, connected through stdin and stdout
     #[arg(last = true, value_name = "CMD", conflicts_with = "target")]
     process: Vec<String>,
@@ -100,19 +72,16 @@ struct List<'a> {
 #[derive(Serialize)]
 struct Row<'a> {
     #[serde(flatten)]
-    service: &'a ServiceView,
+    service: ServiceView,
     /// `flag`, `env` or `file` for a declared service, and otherwise `saved` or `held`.
     source: &'static str,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    allow_roots: bool,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    sticky: bool,
+    /// It takes the place of the service's own field, which has only the path.
     #[serde(skip_serializing_if = "Option::is_none")]
     header_file: Option<&'a HeaderFileView>,
 }
 
 impl<'a> List<'a> {
-    fn new(services: &'a FullServices, config: &ConfigView) -> Self {
+    fn new(services: &'a Services, config: &ConfigView) -> Self {
         let setting = config.values.iter().find(|setting| setting.key == start::EXPOSE);
         let declared = setting.and_then(|setting| setting.value.as_array());
         let row = |service: &'a ServiceView| {
@@ -127,23 +96,23 @@ impl<'a> List<'a> {
                 None => "held",
             };
             let mut files = services.header_files.iter().flatten();
-            Row {
-                service,
-                source,
-                allow_roots: services.allow_roots.contains(&service.name),
-                sticky: services.sticky.contains(&service.name),
-                header_file: files.find(|file| file.service == service.name),
-            }
+            let header_file = files.find(|file| file.service == service.name);
+            let mut service = service.clone();
+            service.options.header_file = None;
+            // An older daemon has these two only in lists of their own.
+            service.options.allow_roots |= services.allow_roots.contains(&service.name);
+            service.options.sticky |= services.sticky.contains(&service.name);
+            Row { service, source, header_file }
         };
-        Self { schema: Schema::new(), services: services.list.services.iter().map(row).collect() }
+        Self { schema: Schema::new(), services: services.services.iter().map(row).collect() }
     }
 }
 
 pub(crate) async fn run(session: &Session, args: ExposeArgs) -> Outcome {
     match &args.command {
         Some(ExposeCommand::List) => {
-            let services = session.client()?.full_services().await?;
-            let names = || services.list.services.iter().map(|s| s.name.to_string()).collect();
+            let services = session.client()?.list_services().await?;
+            let names = || services.services.iter().map(|s| s.name.to_string()).collect();
             let attestation = view::fetch(session).await;
             let required = Some(&attestation.services).filter(|list| !list.is_empty());
             let list = List::new(&services, &session.client()?.config().await?);
@@ -156,82 +125,22 @@ pub(crate) async fn run(session: &Session, args: ExposeArgs) -> Outcome {
             session.out.result(&done, Vec::new, || format!("✓ {name} is no longer exposed\n"));
             card::warn_if_advertised(session.client()?, name).await;
         }
-        None if args.foreground => {
-            return hold(session, &request(session, &args).await?, &args.require).await;
-        }
         None => {
-            let client = session.client()?;
-            let request = request(session, &args).await?;
-            let exposed = args
-                .require
-                .guard(session, &request.exposure, client.full_expose(&request))
-                .await?;
-            show(session, &exposed).await;
+            let request = args.options.request(session, target(&args)?, args.name.clone()).await?;
+            let (exposed, hold) = args.options.expose(session, &request).await?;
+            return hold.during(show(session, &exposed)).await;
         }
     }
     Ok(OK)
 }
 
-async fn request(session: &Session, args: &ExposeArgs) -> Result<FullExposeRequest, ApiError> {
-    let here = std::env::current_dir().map_err(|e| {
-        ApiError::new(Code::Usage, "the current directory no longer exists").why(e.to_string())
-    })?;
-    let target = match &args.target {
-        Some(text) => Target::parse(text, &here)?,
-        None if args.process.is_empty() => {
-            return Err(ApiError::new(Code::Usage, "no target was given")
-                .hint(format!("{HOMING} expose PORT, or: {HOMING} expose -- CMD ARGS")));
-        }
-        None => Target::Command { argv: args.process.clone(), cwd: Some(here) },
-    };
-    let mode = match (args.http, args.tcp) {
-        (true, _) => Mode::Http,
-        (_, true) => Mode::Tcp,
-        _ => Mode::Auto,
-    };
-    let exposure = ExposeRequest {
-        target: tidy(target),
-        name: args.name.clone(),
-        mode,
-        keep_host: args.keep_host,
-        unlisted: args.unlisted,
-    };
-    let mut request = FullExposeRequest::new(exposure, args.allow_roots);
-    request.sticky = args.sticky;
-    request.protocol = args.protocol;
-    request.header_file = args.headers.path(session).await?;
-    Ok(request)
-}
-
-/// Exposes a service for `mcp expose` or `a2a expose`, with its protocol if the daemon takes that.
-pub(super) async fn expose_speaking(
-    session: &Session,
-    plain: &FullExposeRequest,
-    protocol: ServiceProtocol,
-) -> Result<Exposed, ApiError> {
-    let client = session.client()?;
-    let mut request = plain.clone();
-    request.protocol = Some(protocol);
-    let remedy = match client.full_expose(&request).await {
-        // An older daemon refuses a field that it does not know.
-        Err(error) if error.code == Code::Usage => {
-            format!("run {HOMING} restart to update the daemon, and repeat this command")
-        }
-        // A declared service stays as it was declared.
-        Err(error) if error.code == Code::AlreadyExists => {
-            format!("add --protocol {protocol} to its declaration")
-        }
-        outcome => return outcome,
-    };
-    // Any other cause fails again here.
-    let exposed = client.full_expose(plain).await?;
-    let name = &exposed.service.name;
-    if name.as_str() != protocol.as_str() {
-        session
-            .out
-            .advise(&format!("note: {name} is not listed as {protocol} for searches; {remedy}"));
+fn target(args: &ExposeArgs) -> Result<Target, ApiError> {
+    match &args.target {
+        Some(text) => Target::parse(text, &current_dir()?).map(tidy),
+        None if args.process.is_empty() => Err(ApiError::new(Code::Usage, "no target was given")
+            .hint(format!("{HOMING} expose PORT, or: {HOMING} expose -- CMD ARGS"))),
+        None => Ok(Target::Command { argv: args.process.clone(), cwd: None }),
     }
-    Ok(exposed)
 }
 
 /// Returns what peers call this agent: its name, or else its address.
@@ -250,34 +159,11 @@ fn tidy(target: Target) -> Target {
     }
 }
 
-/// Exposes the service until Ctrl-C or until the daemon stops.
-async fn hold(session: &Session, request: &FullExposeRequest, require: &RequireArgs) -> Outcome {
-    let mut events = require
-        .guard(session, &request.exposure, session.client()?.full_expose_held(request))
-        .await?;
-    loop {
-        let event = tokio::select! {
-            event = events.recv() => event?,
-            _ = tokio::signal::ctrl_c() => return Ok(OK),
-        };
-        let Some(event) = event else {
-            return Err(daemon_stopped());
-        };
-        if event.event == "exposed" {
-            let exposed: Exposed = serde_json::from_str(&event.data).map_err(|e| {
-                ApiError::new(Code::Internal, format!("invalid event from the daemon: {e}"))
-            })?;
-            show(session, &exposed).await;
-            output::inform("exposed until this command exits");
-        }
-    }
-}
-
-async fn show(session: &Session, exposed: &Exposed) {
+async fn show(session: &Session, exposed: &Exposed) -> Result<(), ApiError> {
     let service = &exposed.service;
     let mark = session.out.mark(exposed.changed);
     let names = || vec![service.name.to_string()];
-    let full = WithHeaderFile::fetch(session, exposed).await;
+    let full = ExposeOutput::fetch(session, exposed).await;
     session.out.result(&full, names, || {
         format!(
             "{mark} {} exposes {} to trusted peers\n{}",
@@ -297,6 +183,7 @@ async fn show(session: &Session, exposed: &Exposed) {
     full.warn(session);
     warn_of_missing_script(session, service);
     warn_of_other_names(session, service).await;
+    Ok(())
 }
 
 /// Warns of a mistyped script, which would otherwise fail only at the first call.
@@ -335,7 +222,7 @@ pub(super) async fn warn_of_other_names(session: &Session, service: &ServiceView
         ));
     }
     let Ok(client) = session.client() else { return };
-    let Ok(services) = client.full_services().await else { return };
+    let Ok(services) = client.list_services().await else { return };
     let port = service.target.port();
     let is_same = |other: &&ServiceView| {
         other.name != service.name
@@ -344,7 +231,7 @@ pub(super) async fn warn_of_other_names(session: &Session, service: &ServiceView
                     && other.target.port() == port
                     && site(&other.target) == site(&service.target)))
     };
-    let others = services.list.services.iter().filter(is_same);
+    let others = services.services.iter().filter(is_same);
     let others: Vec<_> = others.map(|other| other.name.as_str()).collect();
     if !others.is_empty() {
         session.out.advise(&format!(
@@ -378,7 +265,7 @@ fn usage(me: &str, service: &ServiceView) -> String {
 /// Returns whether the target is the usual port or socket of another protocol.
 fn is_known_not_http(service: &ServiceView) -> bool {
     match &service.target {
-        _ if service.mode != Mode::Auto => false,
+        _ if service.options.mode != Mode::Auto => false,
         Target::Tcp { port, .. } => NOT_HTTP_PORTS.contains(port),
         Target::Unix { path } => path.file_name().is_some_and(|name| {
             NOT_HTTP_SOCKETS.iter().any(|prefix| name.to_string_lossy().starts_with(prefix))
@@ -391,7 +278,7 @@ fn table(rows: &[Row<'_>], attestation: &AttestationStatus) -> String {
     Table::of(rows)
         .column("NAME", |s| &s.service.name)
         .column("TARGET", |s| &s.service.target)
-        .column("PROTOCOL", |s| protocol(s.service))
+        .column("PROTOCOL", |s| protocol(&s.service))
         .column("SOURCE", |s| s.source)
         .column("LISTED", |s| yes_no(s.service.listed))
         .column("STREAMS", |s| s.service.streams)
@@ -400,14 +287,13 @@ fn table(rows: &[Row<'_>], attestation: &AttestationStatus) -> String {
         .notes(|s| s.service.error.as_ref().map(|error| format!("not exposed: {error}")))
         .notes(|s| attestation.requirement_of(&s.service.name).map(|r| format!("requires {r}")))
         .notes(|s| s.header_file.map(header_file::notes).unwrap_or_default())
-        .notes(|s| s.allow_roots.then_some("receives its callers' MCP roots"))
-        .notes(|s| s.sticky.then_some("sticky: each caller stays with one replica"))
+        .notes(|s| s.service.options.notes())
         .notes(|s| (!s.service.kept).then_some("temporary: exposed with --foreground"))
         .render_or("nothing is exposed\n")
 }
 
 fn protocol(service: &ServiceView) -> &'static str {
-    match (service.protocol, service.mode, &service.target) {
+    match (service.protocol, service.options.mode, &service.target) {
         (Protocol::Http, _, _) => "http",
         (_, Mode::Auto, Target::Tcp { .. } | Target::Unix { .. }) => "auto",
         _ => "bytes",

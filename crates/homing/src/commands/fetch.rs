@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 
 use clap::builder::{TypedValueParser, ValueParser};
 use clap::{Args, ValueEnum};
-use homing_api::content::{FetchProgress, FetchRequest, FullFetchRequest, FullFetched};
+use homing_api::content::FetchProgress;
+use homing_api::documents::{FetchRequest, Fetched};
 use homing_api::{ApiError, Code, HOMING, HomeFlag, words};
 use homing_base::ContentId;
 use homing_transfer::content::Shelves;
@@ -76,60 +77,63 @@ pub(crate) async fn run(session: &Session, args: &FetchArgs) -> Outcome {
         output::inform(&format!("warning: this writes to ./{word}; for JSON output, use --json"));
     }
     let what = args.what.clone();
-    let content = FetchRequest { what, from: args.from.clone(), max_size_bytes: args.max_size };
-    let mut full = download(session, content, target.as_ref(), args.force).await?;
-    for peer in &full.fetched.blamed {
+    let content = FetchRequest {
+        what,
+        from: args.from.clone(),
+        max_size_bytes: args.max_size,
+        ..FetchRequest::default()
+    };
+    let mut fetched = download(session, content, target.as_ref(), args.force).await?;
+    for peer in &fetched.blamed {
         output::inform(&format!("warning: {} sent invalid data and was skipped", peer.label()));
     }
     if let Some(target) = &target {
-        let stored = PathBuf::from(&full.fetched.path);
-        full.fetched.path = target.path.to_string_lossy().into_owned();
+        let stored = PathBuf::from(&fetched.path);
+        fetched.path = target.path.to_string_lossy().into_owned();
         let writing = async {
-            match full.files {
-                Some(_) => target.write_folder(session, full.fetched.cid, args.force).await,
+            match fetched.files {
+                Some(_) => target.write_folder(session, fetched.cid, args.force).await,
                 None => target.write(&stored).await,
             }
         };
         tokio::select! {
             written = writing => written?,
             code = cancelled(None) => {
-                return Err(ApiError::new(code, format!("{} was not written", full.fetched.path))
+                return Err(ApiError::new(code, format!("{} was not written", fetched.path))
                     .why("interrupted; the verified download is stored")
                     .hint("run the same command again"));
             }
         }
     }
-    if full.unconfirmed {
+    if fetched.unconfirmed {
         super::reference::note_unconfirmed(&args.what);
     }
-    if full.files.is_some() && target.is_none() {
+    if fetched.files.is_some() && target.is_none() {
         output::inform(
             "note: this is a folder, and the path is its manifest; to use it, add -o DIRECTORY",
         );
     }
-    session.finish(&full, || vec![full.fetched.path.clone()], || text(&full))
+    session.finish(&fetched, || vec![fetched.path.clone()], || text(&fetched))
 }
 
-fn text(full: &FullFetched) -> String {
-    let fetched = &full.fetched;
+fn text(fetched: &Fetched) -> String {
     let from: Vec<_> = fetched.from.iter().map(|peer| peer.label()).collect();
     let origin = if from.is_empty() {
         "already stored".to_owned()
     } else {
         format!("{} bytes from {}", fetched.fetched_bytes, from.join(", "))
     };
-    let files = full.files.map(|files| words::count(files, "file") + ", ").unwrap_or_default();
+    let files = fetched.files.map(|files| words::count(files, "file") + ", ").unwrap_or_default();
     format!("{}  {files}{} bytes, ✓ verified, {origin}\n", fetched.path, fetched.size_bytes)
 }
 
 /// Has the daemon download the content. It also writes a folder while that arrives, if it can.
 async fn download(
     session: &Session,
-    content: FetchRequest,
+    plain: FetchRequest,
     target: Option<&Target>,
     is_forced: bool,
-) -> Result<FullFetched, ApiError> {
-    let plain = FullFetchRequest::from(content);
+) -> Result<Fetched, ApiError> {
     let mut request = plain.clone();
     // The files must belong to the user who runs this command.
     let is_same_user =
@@ -156,16 +160,13 @@ async fn download(
 }
 
 /// Shows progress until the download completes, times out or is interrupted.
-async fn wait_for_download(
-    session: &Session,
-    request: &FullFetchRequest,
-) -> Result<FullFetched, ApiError> {
+async fn wait_for_download(session: &Session, request: &FetchRequest) -> Result<Fetched, ApiError> {
     let client = session.client()?;
     let mut progress = Progress::new();
     let show = |now: FetchProgress| progress.show(now.received_bytes, now.size_bytes);
     let code = tokio::select! {
         code = cancelled(session.timeout) => code,
-        ended = client.full_fetch(request, show) => return ended,
+        ended = client.download_content(request, show) => return ended,
     };
     Err(ApiError::new(code, "the download is incomplete")
         .why(format!("stopped at {}", progress.text.as_deref().unwrap_or("the start")))

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use homing_api::find::{FindRequest, FullFindRequest, FullFound, FullFoundAgent};
+use homing_api::documents::{FindRequest, Found, FoundAgent};
 use homing_base::Service;
 
 use super::{OK, Outcome};
@@ -41,17 +41,17 @@ pub(crate) struct FindArgs {
 }
 
 pub(crate) async fn run(session: &Session, args: &FindArgs) -> Outcome {
-    let mut request = FullFindRequest::from(FindRequest {
+    let request = FindRequest {
         query: args.query.join(" "),
         tags: args.tag.iter().map(|tag| tag.trim_start_matches("tag:").to_owned()).collect(),
         skills: args.skill.clone(),
         protocols: args.protocol.clone(),
         limit: Some(args.limit),
         timeout_ms: session.timeout.map(|t| t.min(REGISTRY_WAIT_MAX).as_millis().max(1) as u64),
-    });
-    request.services.clone_from(&args.service);
-    let found = session.client()?.full_find(args.fleet.as_deref(), &request).await?;
-    let names = || found.hits.iter().map(|hit| hit.agent.address.to_string()).collect();
+        services: args.service.clone(),
+    };
+    let found = session.client()?.find_agents(args.fleet.as_deref(), &request).await?;
+    let names = || found.hits.iter().map(|hit| hit.address.to_string()).collect();
     session.out.result(&found, names, || text(&found));
     if found.partial && session.timeout.is_some_and(|timeout| timeout > REGISTRY_WAIT_MAX) {
         output::inform(&format!(
@@ -62,23 +62,23 @@ pub(crate) async fn run(session: &Session, args: &FindArgs) -> Outcome {
 }
 
 /// Returns the name to call an agent by, which for a member includes its fleet.
-fn name(hit: &FullFoundAgent) -> Option<String> {
-    let name = hit.agent.name.as_ref()?;
+fn name(hit: &FoundAgent) -> Option<String> {
+    let name = hit.name.as_ref()?;
     Some(hit.fleet.as_ref().map_or_else(|| name.to_string(), |fleet| format!("{name}.{fleet}")))
 }
 
-fn text(found: &FullFound) -> String {
+fn text(found: &Found) -> String {
     let mut text = Table::of(&found.hits)
-        .column("SCORE", |hit| format!("{:.2}", hit.agent.score))
+        .column("SCORE", |hit| format!("{:.2}", hit.score))
         .list("NAME", name)
-        .column("ADDRESS", |hit| hit.agent.address)
-        .column("TITLE", |hit| &hit.agent.title)
-        .column("TAGS", |hit| hit.agent.tags.join(" "))
+        .column("ADDRESS", |hit| hit.address)
+        .column("TITLE", |hit| &hit.title)
+        .column("TAGS", |hit| hit.tags.join(" "))
         .list("SERVICES", |hit| &hit.services)
         .optional(&["SCORE", "TAGS", "TITLE"])
         .notes(|hit| {
-            let note = || format!("{} · from {}", hit.agent.matched.join(", "), hit.agent.origin);
-            (!hit.agent.matched.is_empty()).then(note)
+            let note = || format!("{} · from {}", hit.matched.join(", "), hit.origin);
+            (!hit.matched.is_empty()).then(note)
         })
         .render_or("no matching agents found\n");
     for asked in found.asked.iter().filter(|asked| asked.state != "answered") {

@@ -1,10 +1,10 @@
-//! The option `--header-file` of `expose` and `mcp expose`, and what they say about it.
+//! What the `expose` commands check and say about `--header-file`.
 
 use std::os::unix::fs::PermissionsExt;
-use std::path::PathBuf;
+use std::path::Path;
 
-use clap::Args;
-use homing_api::exposures::{Exposed, HeaderFileView, Spender};
+use homing_api::documents::Exposed;
+use homing_api::exposures::{HeaderFileView, Spender};
 use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code, HOMING};
 use homing_system::text_file;
@@ -15,53 +15,44 @@ use crate::session::Session;
 /// The spenders that text output names. `--json` has them all.
 const SPENDERS_SHOWN_MAX: usize = 20;
 
-#[derive(Debug, Args)]
-pub(super) struct HeaderFileArgs {
-    /// Add this file's `Name: value` lines to each request, so that callers need no API key
-    #[arg(long, value_name = "FILE")]
-    header_file: Option<PathBuf>,
-}
-
-impl HeaderFileArgs {
-    /// Returns the absolute path. Links stay, because secret stores rotate a key by replacing one.
-    pub(super) async fn path(&self, session: &Session) -> Result<Option<PathBuf>, ApiError> {
-        let Some(path) = &self.header_file else { return Ok(None) };
-        let wrong = |why: &str| {
-            ApiError::new(Code::Usage, "--header-file needs the path of a file")
-                .why(why)
-                .hint("save the headers in a file, one Name: value a line")
-        };
-        // An error about a missing file would repeat the secret.
-        if path.to_string_lossy().contains(": ") && !path.exists() {
-            return Err(wrong("this looks like a header"));
-        }
-        if path.as_os_str() == "-" || text_file::is_descriptor(path) {
-            return Err(wrong("the daemon reads it for each request, so it cannot be a pipe"));
-        }
-        let path = std::path::absolute(path).ok().filter(|path| path.to_str().is_some());
-        let path = path.ok_or_else(|| wrong("it has no absolute path in UTF-8"))?;
-        if session.client()?.full_services().await?.header_files.is_none() {
-            let message = "the running daemon is too old for --header-file";
-            return Err(
-                ApiError::new(Code::VersionIncompatible, message).hint(format!("{HOMING} restart"))
-            );
-        }
-        Ok(Some(path))
+/// Refuses a path that the daemon could not read headers from.
+pub(super) async fn check(session: &Session, path: &Path) -> Result<(), ApiError> {
+    let wrong = |why: &str| {
+        ApiError::new(Code::Usage, "--header-file needs the path of a file")
+            .why(why)
+            .hint("save the headers in a file, one Name: value a line")
+    };
+    // An error about a missing file would repeat the secret.
+    if path.to_string_lossy().contains(": ") && !path.exists() {
+        return Err(wrong("this looks like a header"));
     }
+    if path.as_os_str() == "-" || text_file::is_descriptor(path) {
+        return Err(wrong("the daemon reads it for each request, so it cannot be a pipe"));
+    }
+    if !std::path::absolute(path).is_ok_and(|path| path.to_str().is_some()) {
+        return Err(wrong("it has no absolute path in UTF-8"));
+    }
+    if session.client()?.list_services().await?.header_files.is_none() {
+        let message = "the running daemon is too old for --header-file";
+        return Err(
+            ApiError::new(Code::VersionIncompatible, message).hint(format!("{HOMING} restart"))
+        );
+    }
+    Ok(())
 }
 
 /// The result of exposing a service, with its header file.
 #[derive(Serialize)]
-pub(super) struct WithHeaderFile<'a> {
+pub(super) struct ExposeOutput<'a> {
     #[serde(flatten)]
     exposed: &'a Exposed,
     #[serde(skip_serializing_if = "Option::is_none")]
-    header_file: Option<HeaderFileView>,
+    pub(super) header_file: Option<HeaderFileView>,
 }
 
-impl<'a> WithHeaderFile<'a> {
+impl<'a> ExposeOutput<'a> {
     pub(super) async fn fetch(session: &Session, exposed: &'a Exposed) -> Self {
-        let files = async { session.client().ok()?.full_services().await.ok()?.header_files };
+        let files = async { session.client().ok()?.list_services().await.ok()?.header_files };
         let mut files = files.await.into_iter().flatten();
         Self { exposed, header_file: files.find(|it| it.service == exposed.service.name) }
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
-use homing_api::fleets::StreamArrival;
+use homing_api::documents::IncomingStream;
 use homing_api::streams::{ListenRequest, Protocol};
 use homing_api::{ApiError, Client, Code};
 use homing_base::Service;
@@ -187,9 +187,13 @@ impl Server {
                     *announced = true;
                 }
                 "stream" => {
-                    let stream: StreamArrival = serde_json::from_str(&event.data).map_err(|e| {
-                        ApiError::new(Code::Internal, format!("invalid event from the daemon: {e}"))
-                    })?;
+                    let stream: IncomingStream =
+                        serde_json::from_str(&event.data).map_err(|e| {
+                            ApiError::new(
+                                Code::Internal,
+                                format!("invalid event from the daemon: {e}"),
+                            )
+                        })?;
                     self.admit(stream).await;
                 }
                 _ => {}
@@ -207,7 +211,7 @@ impl Server {
     }
 
     /// Spawns a task for a stream, within the limits.
-    async fn admit(self: &Arc<Self>, stream: StreamArrival) {
+    async fn admit(self: &Arc<Self>, stream: IncomingStream) {
         let server = self.clone();
         let Some(share) = self.shares.take(stream.peer.node_id) else {
             tokio::spawn(async move { abort(&server.client, stream.id, ResetCause::Busy).await });
@@ -229,7 +233,7 @@ impl Server {
         }
     }
 
-    async fn one(&self, stream: StreamArrival) {
+    async fn one(&self, stream: IncomingStream) {
         let ended = match &self.sessions {
             Some(sessions) => self.session(sessions, &stream).await,
             None => self.plain(&stream).await,
@@ -252,7 +256,7 @@ impl Server {
         }
     }
 
-    async fn plain(&self, stream: &StreamArrival) -> Option<StreamResult> {
+    async fn plain(&self, stream: &IncomingStream) -> Option<StreamResult> {
         if let Target::To(LocalAddress::Udp(to)) = &self.target {
             let served =
                 async { packets::serve(self.client.take_stream(stream.id).await?, to).await };
@@ -286,7 +290,7 @@ impl Server {
     }
 
     /// Runs a new session. Returns `None` if the stream resumed one or was refused.
-    async fn session(&self, sessions: &Sessions, stream: &StreamArrival) -> Option<StreamResult> {
+    async fn session(&self, sessions: &Sessions, stream: &IncomingStream) -> Option<StreamResult> {
         let accepted = match sessions.accept(&self.client, stream).await {
             Ok(accepted) => accepted?,
             Err(error) => {
@@ -312,7 +316,7 @@ impl Server {
     }
 
     /// Creates the local end. Returns `None` if stdio is already in use.
-    async fn end(&self, stream: &StreamArrival) -> Option<Result<End, ApiError>> {
+    async fn end(&self, stream: &IncomingStream) -> Option<Result<End, ApiError>> {
         match &self.target {
             Target::Exec(command) => Some(End::program(command, stream)),
             Target::To(place) => Some(place.connect().await.map(End::Socket)),

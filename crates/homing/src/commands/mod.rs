@@ -20,6 +20,7 @@ pub(crate) mod doctor;
 pub(crate) mod drain;
 pub(crate) mod explain;
 pub(crate) mod expose;
+mod exposing;
 pub(crate) mod fetch;
 pub(crate) mod find;
 pub(crate) mod fleet;
@@ -161,7 +162,7 @@ async fn dispatch(session: &Session, command: Command) -> Outcome {
 /// Warns about an unknown peer. This is not an error, because the peer may appear later.
 pub(crate) async fn warn_if_unknown(session: &Session, peer: &str) {
     let Ok(client) = session.client() else { return };
-    let Err(error) = client.status(Some(peer)).await else { return };
+    let Err(error) = client.peer_status(Some(peer)).await else { return };
     if error.code == Code::NotFound {
         let hint = error.hint.map(|hint| format!("; {hint}")).unwrap_or_default();
         output::inform(&format!("warning: {peer} is not known here{hint}"));

@@ -1,8 +1,8 @@
 //! `homing netcheck`: shows this machine's network, its faults, and the path to one peer.
 
 use clap::Args;
-use homing_api::network::{NetworkReport, PeerDiagnosis};
-use homing_api::peers::{Presence, WithPresence};
+use homing_api::documents::{Netcheck, PeerDiagnosis};
+use homing_api::peers::Presence;
 
 use super::Outcome;
 use crate::render::{Table, fields_in, health_item, listed, words, yes_no};
@@ -17,15 +17,15 @@ pub(crate) struct NetcheckArgs {
 }
 
 pub(crate) async fn run(session: &Session, args: &NetcheckArgs) -> Outcome {
-    let report = session.client()?.network_report(args.peer.as_deref()).await?;
+    let report = session.client()?.check_network(args.peer.as_deref()).await?;
     session.finish(&report, Vec::new, || text(&report))
 }
 
 /// The longest label of a netcheck: `UDP over IPv4`.
 const NETCHECK_WIDTH: usize = 13;
 
-fn text(report: &NetworkReport) -> String {
-    let check = &report.rest;
+fn text(report: &Netcheck) -> String {
+    let check = &report;
     let mut pairs = vec![
         ("UDP over IPv4", check.network.udp_v4.map_or("unknown", yes_no).to_owned()),
         ("UDP over IPv6", check.network.udp_v6.map_or("unknown", yes_no).to_owned()),
@@ -55,7 +55,7 @@ fn text(report: &NetworkReport) -> String {
     text
 }
 
-fn path_text(peer: &WithPresence<PeerDiagnosis>) -> String {
+fn path_text(peer: &PeerDiagnosis) -> String {
     let code = peer.path.reason.as_ref().or(peer.why_code.as_ref());
     let pairs = [
         ("path", words::path_or(&peer.path, peer.presence)),

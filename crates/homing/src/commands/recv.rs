@@ -2,8 +2,8 @@
 
 use clap::Args;
 use homing_api::client::EventStream;
-use homing_api::exact_json::WithExactJson;
-use homing_api::messages::{ExactInboxList, InboxMessage, MessageRef};
+use homing_api::documents::{InboxList, InboxMessage};
+use homing_api::messages::MessageRef;
 use homing_api::{ApiError, Code, HOMING};
 use tokio::time::{Instant, timeout_at};
 
@@ -35,8 +35,8 @@ pub(crate) async fn run(session: &Session, args: &RecvArgs) -> Outcome {
         let events = client.follow_inbox(args.from.as_deref()).await?;
         return follow(session, events, args.count, args.peek).await;
     }
-    let ExactInboxList { messages: unread, fetching, .. } =
-        client.exact_inbox(args.from.as_deref()).await?;
+    let InboxList { messages: unread, fetching, .. } =
+        client.list_inbox(args.from.as_deref()).await?;
     if fetching > 0 {
         output::inform(&format!(
             "files not downloaded yet: {fetching}; to wait for them: {HOMING} recv -f"
@@ -73,10 +73,9 @@ pub(crate) async fn follow(
             output::inform("waiting for messages");
             continue;
         }
-        let message: WithExactJson<InboxMessage> =
-            serde_json::from_str(&event.data).map_err(|e| {
-                ApiError::new(Code::Internal, format!("the daemon sent an invalid message: {e}"))
-            })?;
+        let message: InboxMessage = serde_json::from_str(&event.data).map_err(|e| {
+            ApiError::new(Code::Internal, format!("the daemon sent an invalid message: {e}"))
+        })?;
         deliver(session, &message, peek).await?;
         seen += 1;
     }
@@ -89,29 +88,24 @@ fn shows_bodies(session: &Session) -> bool {
 }
 
 /// Prints a message, and marks it as read if its body was shown and `peek` is not set.
-async fn deliver(
-    session: &Session,
-    message: &WithExactJson<InboxMessage>,
-    peek: bool,
-) -> Result<(), ApiError> {
+async fn deliver(session: &Session, message: &InboxMessage, peek: bool) -> Result<(), ApiError> {
     show(session, message);
     if !peek && shows_bodies(session) {
-        let read = MessageRef { from: message.rest.from.node_id, id: message.rest.id };
+        let read = MessageRef { from: message.from.node_id, id: message.id };
         session.client()?.acknowledge(vec![read]).await?;
     }
     Ok(())
 }
 
 /// Prints a message, indenting any continuation lines.
-fn show(session: &Session, message: &WithExactJson<InboxMessage>) {
+fn show(session: &Session, message: &InboxMessage) {
     if session.out.format.is_json() {
         return session.out.line(message);
     }
-    let WithExactJson { rest: message, json } = message;
     if !shows_bodies(session) {
         return output::print(&format!("{}\n", message.id));
     }
-    let body = match (&message.text, json, &message.file) {
+    let body = match (&message.text, &message.json, &message.file) {
         (Some(text), ..) => indented(text.trim_end_matches('\n')),
         (_, Some(json), _) => json.to_string(),
         (_, _, Some(file)) => indented(&format!("{} ({} bytes)", file.path, file.size_bytes)),

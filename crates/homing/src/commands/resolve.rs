@@ -1,8 +1,7 @@
 //! `homing resolve`: the current, proven record behind a name, address, node ID or reference.
 
 use clap::Args;
-use homing_api::attestation::AttestedResolution;
-use homing_api::keys::FullResolution;
+use homing_api::documents::Resolution;
 
 use super::Outcome;
 use super::attest::view::digest_line;
@@ -21,8 +20,8 @@ pub(crate) async fn run(session: &Session, args: &ResolveArgs) -> Outcome {
     if is_reference(&args.what) || is_own_reference(session, &args.what).await? {
         return super::reference::resolve(session, &args.what).await;
     }
-    let found = session.client()?.full_resolve(&args.what, session.answer_timeout()).await?;
-    session.finish(&found, || vec![found.rest.resolution.peer.node_id.to_string()], || text(&found))
+    let found = session.client()?.resolve_agent(&args.what, session.answer_timeout()).await?;
+    session.finish(&found, || vec![found.peer.node_id.to_string()], || text(&found))
 }
 
 /// Returns whether a bare name is one of this agent's references, which take precedence.
@@ -39,8 +38,7 @@ fn is_reference(what: &str) -> bool {
     homing_node::spelling::peer(what).contains('/') || what.parse::<homing_base::IpnsName>().is_ok()
 }
 
-fn text(full: &FullResolution) -> String {
-    let AttestedResolution { resolution: found, attestation } = &full.rest;
+fn text(found: &Resolution) -> String {
     let valid = words::duration(found.expires.0.since(homing_node::clock::wall()));
     let replicas = found.replicas.map(|n| format!(" (returned by {})", words::count(n, "node")));
     let by = found.answered_by.as_ref().map(|p| format!(" ({})", p.label())).or(replicas);
@@ -55,7 +53,9 @@ fn text(full: &FullResolution) -> String {
         ("services", listed(&found.services)),
         ("found", format!("{}{by}, {age} old · {}", found.layer, listed(spent))),
     ]);
-    pairs.extend(attestation.iter().map(|d| ("evidence", digest_line(d, &found.peer.label()))));
-    pairs.extend(certificate_fields(full.certificate.as_ref()));
+    pairs.extend(
+        found.attestation.iter().map(|d| ("evidence", digest_line(d, &found.peer.label()))),
+    );
+    pairs.extend(certificate_fields(found.certificate.as_ref()));
     fields(&pairs)
 }

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use homing_api::exact_json::{ExactJson, WithExactJson};
-use homing_api::messages::{DeliveryState, OutboxMessage, SendRequest};
+use homing_api::documents::SendRequest;
+use homing_api::exact_json::ExactJson;
+use homing_api::messages::{DeliveryState, OutboxMessage};
 use homing_api::{ApiError, Client, Code, HOMING};
 use homing_base::MessageId;
 use homing_base::time::parse_duration;
@@ -63,16 +64,15 @@ enum OutboxCommand {
 }
 
 pub(crate) async fn send(session: &Session, args: &SendArgs) -> Outcome {
-    let rest = SendRequest {
+    let request = SendRequest {
         peer: args.peer.clone(),
         text: args.text.as_deref().map(body).transpose()?,
-        json: None,
+        json: args.json_body.as_deref().map(json_body).transpose()?,
         file: args.file.as_deref().map(absolute_path).transpose()?,
         lifetime_ms: args.expires.map(|d| u64::try_from(d.as_millis()).unwrap_or(u64::MAX)),
     };
-    let json = args.json_body.as_deref().map(json_body).transpose()?;
     let client = session.client()?;
-    let sent = client.send_exact(&WithExactJson { rest, json }).await?;
+    let sent = client.queue_message(&request).await?;
     let message = match args.wait {
         true => wait_for_delivery(session, client, sent.id).await?,
         false => client.outbox_message(sent.id).await?,

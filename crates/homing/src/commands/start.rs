@@ -327,7 +327,7 @@ async fn report(session: &Session, fleet: Option<Fleet>, changed: bool) -> Outco
     let joined =
         fleet.as_ref().map(|fleet| join_flags::summary(session, fleet)).unwrap_or_default();
     // The daemon runs even if it does not give this list.
-    let services = session.client()?.full_services().await;
+    let services = session.client()?.list_services().await;
     let services = services.map(|all| all.list.services).unwrap_or_default();
     let offered = listed(services.iter().filter(|it| it.error.is_none()).map(|it| &it.name));
     let mut details = info::details(&info);

@@ -5,7 +5,8 @@ use std::time::Duration;
 use clap::Args;
 use homing_api::agent::TunFacts;
 use homing_api::attestation::{PeerAttestation, VerdictState};
-use homing_api::peers::{FullStatus, PathKind, PeerStatus, Presence, WithPresence};
+use homing_api::documents::{PeerStatus, Status};
+use homing_api::peers::{PathKind, Presence};
 use homing_api::trust::TrustState;
 use homing_api::{ApiError, HOMING};
 use homing_node::spelling::is_tag;
@@ -62,10 +63,10 @@ pub(crate) async fn run(session: &Session, args: &StatusArgs) -> Outcome {
 }
 
 /// The peers, and this agent's verdicts on their evidence.
-type Overview = WithAttestation<FullStatus, Vec<PeerAttestation>>;
+type Overview = WithAttestation<Status, Vec<PeerAttestation>>;
 
 async fn overview(session: &Session, args: &StatusArgs) -> Result<Overview, ApiError> {
-    let output = session.client()?.full_status(args.peer.as_deref()).await?;
+    let output = session.client()?.peer_status(args.peer.as_deref()).await?;
     let mut verdicts = view::fetch(session).await.peers;
     verdicts.retain(|verdict| output.peers.iter().any(|p| p.peer.node_id == verdict.peer.node_id));
     Ok(Overview { output, attestation: Some(verdicts).filter(|list| !list.is_empty()) })
@@ -120,7 +121,7 @@ pub(super) async fn watch<T: Serialize, S: PartialEq>(
 /// Summarises the status for change detection, ignoring counters and times.
 fn signature(overview: &Overview) -> String {
     let status = &overview.output;
-    let peer = |p: &WithPresence<PeerStatus>| {
+    let peer = |p: &PeerStatus| {
         format!("{}{:?}{:?}{:?}{:?}", p.peer.node_id, p.path, p.trust, p.why, p.instance)
             + &listed(p.lanes.as_ref().map(words::lanes))
             + &verdict(overview, p).unwrap_or_default()
@@ -138,9 +139,9 @@ fn table(overview: &Overview) -> String {
         .column("ADDRESS", |p| p.peer.address.fmt_short())
         .column("PATH", |p| words::path_or(&p.path, p.presence))
         .list("RTT", |p| p.rtt_ms.map(words::millis))
-        .column("LAST", |p| last_seen(p))
+        .column("LAST", last_seen)
         .column("TRUST", |p| trust(overview, p))
-        .list("RX/TX", |p| traffic(p))
+        .list("RX/TX", traffic)
         .list("VERSION", |p| p.software.as_deref().map(words::version))
         .optional(&["RX/TX", "ADDRESS", "RTT", "LAST", "VERSION"])
         .notes(|p| verdict(overview, p).map(|line| format!("attestation {line}")))
@@ -184,11 +185,11 @@ fn interface(tun: &TunFacts) -> String {
 }
 
 /// Returns whether the peer is a relay's node and nothing else to this agent.
-fn only_relay(peer: &WithPresence<PeerStatus>) -> bool {
+fn only_relay(peer: &PeerStatus) -> bool {
     peer.relay.is_some() && peer.trust.state == TrustState::None
 }
 
-fn name(peer: &WithPresence<PeerStatus>) -> String {
+fn name(peer: &PeerStatus) -> String {
     match (&peer.peer.name, &peer.relay) {
         (None, Some(relay)) => format!("relay {relay}"),
         _ => peer.peer.label(),
@@ -196,7 +197,7 @@ fn name(peer: &WithPresence<PeerStatus>) -> String {
 }
 
 /// Describes the link to a relay's node, such as `using relay example.net:3340, 12 ms, version 0.2.0`.
-fn relay_line(node: &WithPresence<PeerStatus>) -> String {
+fn relay_line(node: &PeerStatus) -> String {
     let relay = listed(&node.relay);
     let Some(rtt) = node.rtt_ms.map(words::millis) else {
         return format!("no link to relay {relay}: {HOMING} netcheck\n");
@@ -223,11 +224,11 @@ fn traffic(peer: &PeerStatus) -> Option<String> {
 }
 
 /// Returns why the path is not direct, unless the peer is merely idle.
-fn problem(peer: &WithPresence<PeerStatus>) -> Option<&str> {
+fn problem(peer: &PeerStatus) -> Option<&str> {
     peer.why.as_deref().filter(|_| peer.presence != Some(Presence::Idle))
 }
 
-fn one(peer: &WithPresence<PeerStatus>, overview: &Overview) -> String {
+fn one(peer: &PeerStatus, overview: &Overview) -> String {
     let mut pairs = identity(&peer.peer);
     pairs.extend(peer.relay.clone().map(|relay| ("relay", relay)));
     pairs.extend([

@@ -9,17 +9,18 @@ mod shown;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use homing_api::attestation::{AttestationStatus, ConditionalApproval};
-use homing_api::peers::PeerSummary;
-use homing_api::trust::{
-    ApproveRequest, FullApproval, FullHandshake, FullTrustChange, FullTrustList, FullTrustShow,
-    GrantEffect, HandshakeRequest, StatementFacts, TrustEntry, TrustState, WithFleet,
+use homing_api::attestation::AttestationStatus;
+use homing_api::documents::{
+    ApproveRequest, HandshakeRequest, Standing, TrustChange, TrustEntry, TrustList, TrustShow,
 };
+use homing_api::peers::PeerSummary;
+use homing_api::trust::{GrantEffect, StatementFacts, TrustState};
 use homing_api::{ApiError, Code, HOMING, Stamp};
 use homing_base::Service;
+use homing_home::flags::RequireArgs;
 use tokio::time::Instant;
 
-use super::attest::require::{RequireArgs, report_verdict};
+use super::attest::require::report_verdict;
 use super::attest::view::{self, WithAttestation};
 use super::{OK, Outcome};
 use crate::options::whole_seconds;
@@ -141,7 +142,7 @@ pub(crate) async fn run(session: &Session, command: TrustCommand) -> Outcome {
 
 pub(crate) async fn handshake(session: &Session, args: &HandshakeArgs) -> Outcome {
     // Only the answer tells who is behind a ticket or a code.
-    let entries = session.client()?.trust_list().await?.entries;
+    let entries = session.client()?.list_trust().await?.entries;
     let (services, limits) = args.limits.granted(&args.allow)?;
     let allow = args.limits.with_services(&args.allow);
     let request = HandshakeRequest {
@@ -149,16 +150,16 @@ pub(crate) async fn handshake(session: &Session, args: &HandshakeArgs) -> Outcom
         reason: args.reason.clone(),
         services,
         lifetime_s: args.expires.map(|d| d.as_secs()),
+        beyond_policy: args.beyond_policy,
+        limits,
     };
-    let mut request = FullHandshake::new(request, args.beyond_policy);
-    request.limits = limits;
-    let asked = session.client()?.full_handshake(&request).await;
+    let asked = session.client()?.request_trust(&request).await;
     let mut change = asked.map_err(|error| match error.code {
         Code::Usage | Code::NotFound => peer_file::error(&args.peer).unwrap_or(error),
         _ => error,
     })?;
     let (name, id) = (change.peer.label(), change.peer.node_id.to_string());
-    let shown = session.client()?.full_trust_show(&id).await?;
+    let shown = session.client()?.show_trust(&id).await?;
     let before = entries.into_iter().find(|entry| entry.peer.node_id == change.peer.node_id);
     let ours_before = before.as_ref().and_then(|entry| entry.ours.as_ref());
     let is_new_grant =
@@ -179,7 +180,7 @@ pub(crate) async fn handshake(session: &Session, args: &HandshakeArgs) -> Outcom
         advise_approval(session, &name).await;
         output::inform(&format!("waiting for {name} to approve the request"));
         wait_for_approval(session, &id, if needs_more { &allow } else { &[] }).await?;
-        (change.rest.state, needs_more) = (TrustState::Mutual, false);
+        (change.state, needs_more) = (TrustState::Mutual, false);
     }
     print_change(session, &change, |c| match (c.state, c.delivered) {
         _ if needs_more => format!("asked {name} for more access; its owner has to approve"),
@@ -218,9 +219,9 @@ async fn advise_approval(session: &Session, peer: &str) {
 
 /// Returns whether the peer lets us use all of `services`. A grant within a policy may list them
 /// without opening them, so if we `have_asked` it counts only once the peer has answered.
-fn grants(shown: &FullTrustShow, services: &[Service], have_asked: bool) -> bool {
+fn grants(shown: &TrustShow, services: &[Service], have_asked: bool) -> bool {
     let listed = shown.entry.theirs.as_ref().and_then(|theirs| theirs.services.as_ref());
-    let narrows = shown.their_effect() == Some(GrantEffect::WithinPolicy);
+    let narrows = shown.entry.standing.their_effect() == Some(GrantEffect::WithinPolicy);
     listed.is_none_or(|listed| services.iter().all(|s| listed.contains(s)))
         && !(narrows && have_asked && !is_answered(&shown.entry))
 }
@@ -238,10 +239,13 @@ pub(super) async fn wait_for_approval(
 ) -> Result<(), ApiError> {
     let deadline = Instant::now() + session.timeout.unwrap_or(WAIT_DEFAULT);
     loop {
-        let shown = session.client()?.full_trust_show(peer).await?;
+        let shown = session.client()?.show_trust(peer).await?;
         let approval =
             is_approved(&shown.entry, grants(&shown, services, !services.is_empty()), deadline);
-        if approval.map_err(|error| ApiError { hint: key_note(&shown).or(error.hint), ..error })? {
+        if approval.map_err(|error| ApiError {
+            hint: key_note(&shown.entry.standing).or(error.hint),
+            ..error
+        })? {
             return Ok(());
         }
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -253,7 +257,7 @@ pub(super) async fn wait_for_all(session: &Session) -> Result<(), ApiError> {
     let deadline = Instant::now() + session.timeout.unwrap_or(WAIT_DEFAULT);
     let mut asked = std::collections::BTreeSet::new();
     loop {
-        let entries = session.client()?.trust_list().await?.entries;
+        let entries = session.client()?.list_trust().await?.entries;
         let open = entries.iter().filter(|e| e.trust.state == TrustState::Requested);
         asked.extend(open.map(|entry| entry.peer.node_id));
         let mut done = entries.iter().any(|entry| entry.trust.state == TrustState::Mutual);
@@ -302,12 +306,12 @@ fn is_approved(entry: &TrustEntry, is_granted: bool, deadline: Instant) -> Resul
         .hint(hint))
 }
 
-fn warnings<T>(about: &WithFleet<T>) -> Vec<String> {
+fn warnings(about: &Standing) -> Vec<String> {
     about.warnings().iter().map(|warning| format!("warning: {warning}")).collect()
 }
 
 /// Says what a replaced key or a retirement means for trust with a peer.
-fn key_note<T>(about: &WithFleet<T>) -> Option<String> {
+fn key_note(about: &Standing) -> Option<String> {
     if about.certificate.as_ref().is_some_and(|certificate| certificate.retired) {
         Some("its owner has retired the address".to_owned())
     } else if about.unconfirmed {
@@ -339,30 +343,29 @@ pub(crate) async fn approve(session: &Session, args: &ApproveArgs) -> Outcome {
     }
     let shown = Shown::read(&session.home);
     for peer in &args.peers {
-        let approval = ApproveRequest {
+        let mut request = ApproveRequest {
             peer: peer.clone(),
             services: services.clone(),
             lifetime_s: args.expires.map(|d| d.as_secs()),
+            require: args.require.for_request()?,
+            beyond_policy: args.beyond_policy,
+            limits: limits.clone(),
+            terms: args.terms.clone(),
         };
-        let request = ConditionalApproval { approval, require: args.require.for_approval()? };
-        let mut request = FullApproval::new(request, args.beyond_policy);
-        request.limits.clone_from(&limits);
-        request.terms.clone_from(&args.terms);
         shown.bind(session.client()?, &mut request).await?;
-        let change = session.client()?.full_approve(&request).await?;
-        let entry =
-            entry_of(&session.client()?.full_trust_show(&change.peer.node_id.to_string()).await?);
+        let change = session.client()?.approve_trust(&request).await?;
+        let entry = session.client()?.show_trust(&change.peer.node_id.to_string()).await?.entry;
         let allowed = may_use_here(&entry);
         print_change(session, &change, |c| {
             let (name, id) = (c.peer.label(), c.peer.node_id.fmt_short());
             let later = if c.delivered { "" } else { "; it will be notified when it is online" };
-            if c.state == TrustState::None && !c.is_member() {
+            if c.state == TrustState::None && !c.standing.is_member() {
                 return format!("{name} ({id}) is approved, but only as a member of a fleet");
             }
             format!("{name} ({id}) is trusted (allowed: {allowed}){later}")
         });
         fleet::explain(session, &change, "approve");
-        if change.changed && !change.limits.is_empty() {
+        if change.changed && !change.standing.limits.is_empty() {
             session.out.advise(
                 "note: a peer whose version of Homing has no limits cannot use a limited service",
             );
@@ -375,7 +378,7 @@ pub(crate) async fn approve(session: &Session, args: &ApproveArgs) -> Outcome {
 }
 
 pub(crate) async fn reject(session: &Session, args: &RejectArgs) -> Outcome {
-    let change = session.client()?.full_reject(&args.peer).await?;
+    let change = session.client()?.reject_trust(&args.peer).await?;
     print_change(session, &change, |c| format!("rejected the request from {}", c.peer.label()));
     fleet::explain_exclusion(session, &change);
     Ok(OK)
@@ -385,24 +388,20 @@ pub(crate) async fn revoke(session: &Session, args: &RevokeArgs) -> Outcome {
     if !args.yes {
         super::prompt::confirm(&format!("revoke trust in {} and close its streams?", args.peer))?;
     }
-    let change = session.client()?.full_revoke(&args.peer).await?;
+    let change = session.client()?.revoke_trust(&args.peer).await?;
     print_change(session, &change, |c| format!("{} is no longer trusted", c.peer.label()));
     fleet::explain_exclusion(session, &change);
     Ok(OK)
 }
 
-fn print_change(
-    session: &Session,
-    change: &FullTrustChange,
-    text: impl Fn(&FullTrustChange) -> String,
-) {
+fn print_change(session: &Session, change: &TrustChange, text: impl Fn(&TrustChange) -> String) {
     let names = || vec![change.peer.node_id.to_string()];
     let mark = session.out.mark(change.changed);
     session.out.result(change, names, || format!("{mark} {}\n", text(change)));
 }
 
 async fn list(session: &Session) -> Outcome {
-    let list = session.client()?.full_trust_list().await?;
+    let list = session.client()?.list_trust().await?;
     let note = fleet::members_note(session).await?;
     let trusted = list.entries.iter().filter(|e| e.trust.state == TrustState::Mutual);
     let names = || trusted.map(|e| e.peer.node_id.to_string()).collect();
@@ -415,15 +414,15 @@ async fn list(session: &Session) -> Outcome {
     Ok(OK)
 }
 
-fn list_text(list: &FullTrustList, attestation: &AttestationStatus, empty: &str) -> String {
+fn list_text(list: &TrustList, attestation: &AttestationStatus, empty: &str) -> String {
     peer_table(&list.entries, |e| &e.peer)
         .column("TRUST", |e| words::trust_state(e.trust.state))
         .column("MAY USE HERE", may_use_here)
         .column("MAY USE THERE", may_use_there)
         .column("EXPIRES", |e| expiry(e.trust.expires))
         .optional(&["ADDRESS", "EXPIRES"])
-        .notes(warnings)
-        .notes(key_note)
+        .notes(|e| warnings(&e.standing))
+        .notes(|e| key_note(&e.standing))
         .notes(|e| {
             let verdict = attestation.verdict_on(e.peer.node_id).filter(|v| !v.required.is_empty());
             verdict.map(|verdict| format!("attestation {}", view::verdict_line(verdict)))
@@ -431,44 +430,54 @@ fn list_text(list: &FullTrustList, attestation: &AttestationStatus, empty: &str)
         .render_or(empty)
 }
 
-fn may_use_here(entry: &WithFleet<TrustEntry>) -> String {
-    fleet::access(entry, entry.trust.allowed.as_deref(), entry.our_effect(), &entry.limits)
+fn may_use_here(entry: &TrustEntry) -> String {
+    fleet::access(
+        entry,
+        entry.trust.allowed.as_deref(),
+        entry.standing.our_effect(),
+        &entry.standing.limits,
+    )
 }
 
-fn may_use_there(entry: &WithFleet<TrustEntry>) -> String {
+fn may_use_there(entry: &TrustEntry) -> String {
     let services = entry.trust.allowed_by_peer.as_deref();
-    fleet::access(entry, services, entry.their_effect(), &entry.limits_by_peer)
+    fleet::access(entry, services, entry.standing.their_effect(), &entry.standing.limits_by_peer)
 }
 
 async fn show(session: &Session, peer: &str) -> Outcome {
-    let shown = session.client()?.full_trust_show(peer).await?;
+    let shown = session.client()?.show_trust(peer).await?;
     let names = || vec![shown.entry.peer.node_id.to_string()];
     let attestation = view::fetch(session).await;
     let verdict = attestation.verdict_on(shown.entry.peer.node_id);
     let all = WithAttestation { output: &shown, attestation: verdict };
     session.finish(&all, names, || {
-        entry_text(&entry_of(&shown)) + &verdict.map(view::conditions).unwrap_or_default()
+        entry_text(&shown.entry) + &verdict.map(view::conditions).unwrap_or_default()
     })
 }
 
-fn entry_of(shown: &FullTrustShow) -> WithFleet<TrustEntry> {
-    shown.around(shown.entry.clone())
-}
-
-fn entry_text(entry: &WithFleet<TrustEntry>) -> String {
+fn entry_text(entry: &TrustEntry) -> String {
     let mut trust = vec![
         ("trust", words::trust(&entry.trust)),
         ("it may use", may_use_here(entry)),
         ("we may use", may_use_there(entry)),
-        ("we signed", limits::after(statement(&entry.ours, entry.our_effect()), &entry.limits)),
+        (
+            "we signed",
+            limits::after(
+                statement(&entry.ours, entry.standing.our_effect()),
+                &entry.standing.limits,
+            ),
+        ),
         (
             "it signed",
-            limits::after(statement(&entry.theirs, entry.their_effect()), &entry.limits_by_peer),
+            limits::after(
+                statement(&entry.theirs, entry.standing.their_effect()),
+                &entry.standing.limits_by_peer,
+            ),
         ),
     ];
-    trust.extend(entry.warnings().iter().map(|warning| ("warning", warning.clone())));
-    trust.extend(crate::render::certificate_fields(entry.certificate.as_ref()));
-    trust.extend(key_note(entry).map(|note| ("note", note)));
+    trust.extend(entry.standing.warnings().iter().map(|warning| ("warning", warning.clone())));
+    trust.extend(crate::render::certificate_fields(entry.standing.certificate.as_ref()));
+    trust.extend(key_note(&entry.standing).map(|note| ("note", note)));
     fields(&[identity(&entry.peer), trust].concat())
 }
 

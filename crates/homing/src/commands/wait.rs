@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use clap::Subcommand;
-use homing_api::peers::{PathKind, PeerStatus, PeerSummary};
+use homing_api::documents::PeerStatus;
+use homing_api::peers::{PathKind, PeerSummary};
 use homing_api::trust::TrustState;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::Service;
@@ -117,7 +118,7 @@ async fn path_status(
     wanted: &[PathKind],
 ) -> Result<Option<PeerStatus>, ApiError> {
     let is_member = homing_node::spelling::peer(peer).parse::<MemberName>().is_ok();
-    let status = match session.client()?.status(Some(peer)).await {
+    let status = match session.client()?.peer_status(Some(peer)).await {
         Err(error) if is_member && error.code == Code::NotFound => None,
         status => status?.peers.into_iter().next(),
     };
@@ -135,7 +136,7 @@ async fn member_status(
     wanted: &[PathKind],
 ) -> Result<Result<Option<PeerStatus>, ApiError>, ApiError> {
     let chosen = async {
-        let member = session.client()?.resolve(tag, DIAL_TIMEOUT).await?.peer.node_id;
+        let member = session.client()?.resolve_agent(tag, DIAL_TIMEOUT).await?.peer.node_id;
         path_status(session, &member.to_string(), wanted).await
     };
     match chosen.await {

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use homing_api::fleets::{Membership, StreamArrival};
+use homing_api::documents::IncomingStream;
+use homing_api::fleets::Membership;
 use homing_api::{ApiError, Code};
 use homing_http::Stream;
 use homing_node::child::{Group, Program};
@@ -26,7 +27,7 @@ impl End {
     }
 
     /// Starts a shell command for an incoming stream, with the peer's identity in its environment.
-    pub(crate) fn program(command: &str, stream: &StreamArrival) -> Result<Self, ApiError> {
+    pub(crate) fn program(command: &str, stream: &IncomingStream) -> Result<Self, ApiError> {
         let fleet = Membership::environment(stream.fleets.first());
         let environment = stream.peer.environment(&stream.service).into_iter().chain(fleet);
         let mut shell = Command::new("/bin/sh");

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use homing_api::client::RawStream;
-use homing_api::streams::IncomingStream;
+use homing_api::documents::IncomingStream;
 use homing_api::{ApiError, Client, Code};
 use homing_base::{Mono, NodeId};
 use homing_core::session::frame::read_open;

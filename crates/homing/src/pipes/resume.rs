@@ -408,8 +408,8 @@ impl<'a> Pipe<'a> {
         self.session.detach(now);
         let Some(stream) = self.stream.take() else { return Ok(()) };
         // A session outlives the local daemon, which then knows nothing of the stream.
-        let Ok(report) = self.client.stream_report(stream.id).await else { return Ok(()) };
-        let peer_exited = match report.rest.outcome.error {
+        let Ok(report) = self.client.show_stream(stream.id).await else { return Ok(()) };
+        let peer_exited = match report.error {
             Some(error) if is_trust(&error) && matches!(self.streams, Streams::Accepted(_)) => {
                 return Err(error);
             }

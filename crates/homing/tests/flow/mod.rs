@@ -56,6 +56,7 @@ mod roots;
 mod rotation;
 mod sandbox;
 mod service;
+mod service_options;
 mod settings;
 mod socket_rules;
 mod stalls;

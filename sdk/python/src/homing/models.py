@@ -760,6 +760,9 @@ class Call(Model):
     """The ID of the span that this agent exported for it."""
     parent_span_id: str | None = None
     """The ID of the span that made the call."""
+    mcp: bool = False
+    """Whether a call of the kind `http` is part of MCP, such as a handshake or a list of
+    tools."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -1903,8 +1906,7 @@ class InboxMessage(Model):
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
 class IncomingStream(Model):
-    """The `stream` event of `POST /v1/listen`: an incoming stream and its caller's
-    memberships."""
+    """A stream that a peer has opened."""
 
     schema = "homing.incoming_stream/v1"
     id: int
@@ -2610,8 +2612,7 @@ class PolicyVerdict(Model):
     allowed: bool
     """Whether access is allowed."""
     rule: PolicyRule | None = None
-    """The deciding rule, without `also_services`, and with its tools, methods, paths and rate
-    only in `reason`; `None` if the default or a limit outside the policy decided."""
+    """The deciding rule; `None` if the default or a limit outside the policy decided."""
     reason: str
     """A one-line explanation."""
     decided_by: str | None = None
@@ -2872,7 +2873,7 @@ class RequestTerms(Model):
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
 class Resolution(Model):
-    """The response to `POST /v1/resolve`, including its attestation and certificate fields."""
+    """An agent's current verified record, and how it was found."""
 
     schema = "homing.resolution/v1"
     name: str | None = None
@@ -3031,10 +3032,20 @@ class ServiceView(Model):
     """The local resource behind a service."""
     mode: Mode
     """How traffic to the target is handled."""
-    protocol: Protocol
-    """The protocol announced to connecting peers."""
     keep_host: bool
     """Whether `Host` and `Origin` are forwarded unchanged."""
+    unlisted: bool = False
+    """Whether to omit the service from the agent record."""
+    allow_roots: bool = False
+    """Whether an MCP server receives its callers' roots, which it takes for folders of this
+    host."""
+    sticky: bool = False
+    """Whether each caller stays with one member of a tag, and is told when its session is
+    lost."""
+    header_file: str | None = None
+    """The absolute path of a file with `Name: value` lines, which are added to each request."""
+    protocol: Protocol
+    """The protocol announced to connecting peers."""
     listed: bool
     """Whether the agent record lists the service; it lists at most 16."""
     kept: bool
@@ -3045,6 +3056,10 @@ class ServiceView(Model):
     """Streams open now."""
     error: ApiError | None = None
     """Why the service is currently unavailable."""
+    speaks: str | None = None
+    """The `protocol` that it was exposed with, `mcp` or `a2a`."""
+    require: str | None = None
+    """The evidence that callers must present."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -3132,7 +3147,7 @@ class Status(Model):
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
 class StreamOutcome(Model):
-    """The response to `GET /v1/streams/{id}`."""
+    """The state of a stream, and how it ended."""
 
     schema = "homing.stream/v1"
     id: int

@@ -1,12 +1,10 @@
 //! What an agent and this one may use of each other, and how to reach its services.
 
 use homing_api::client::with_query;
-use homing_api::directory::FullAgentDetails;
+use homing_api::documents::{AgentDetails, FleetMember, PeerStatus, PolicyVerdict, TrustList};
 use homing_api::exposures::NOT_HTTP_PORTS;
-use homing_api::fleets::{FleetMember, PolicyVerdict};
 use homing_api::operations as op;
-use homing_api::peers::PeerStatus;
-use homing_api::trust::{FullTrustList, TrustState};
+use homing_api::trust::TrustState;
 use homing_base::{NodeId, Service};
 use maud::{Markup, html};
 use serde_json::json;
@@ -31,7 +29,7 @@ pub(super) struct Verdicts {
 }
 
 impl Verdicts {
-    pub(super) async fn load(visit: &Visit, agent: &FullAgentDetails, members: usize) -> Self {
+    pub(super) async fn load(visit: &Visit, agent: &AgentDetails, members: usize) -> Self {
         let (me, peer) = (visit.node_id(), agent.status.peer.node_id);
         let limit = MEMBERS_LISTED_MAX / (members * agent.fleets.len()).max(1);
         Self {
@@ -44,7 +42,7 @@ impl Verdicts {
 /// Asks for a verdict on the first `limit` services. Any shared fleet can allow a call.
 async fn test(
     visit: &Visit,
-    agent: &FullAgentDetails,
+    agent: &AgentDetails,
     (from, to): (NodeId, NodeId),
     services: &[Service],
     limit: usize,
@@ -62,12 +60,8 @@ async fn test(
 }
 
 /// Returns the shortest name that is sure to mean the agent, or else its address.
-pub(super) fn name(
-    list: &FullTrustList,
-    agent: &FullAgentDetails,
-    member: Option<&FleetMember>,
-) -> String {
-    let PeerStatus { peer, trust, .. } = &agent.status.rest;
+pub(super) fn name(list: &TrustList, agent: &AgentDetails, member: Option<&FleetMember>) -> String {
+    let PeerStatus { peer, trust, .. } = &agent.status;
     if let Some(name) = member.and_then(|member| member.membership.full_name()) {
         return name;
     }
@@ -83,7 +77,7 @@ pub(super) fn name(
 /// Lists the agent's services, each with the way to reach it.
 pub(super) fn services(
     visit: &Visit,
-    agent: &FullAgentDetails,
+    agent: &AgentDetails,
     name: &str,
     verdicts: &Verdicts,
 ) -> Markup {
@@ -133,12 +127,12 @@ fn verdict(verdicts: &[PolicyVerdict], from: &str, to: &str, service: &Service) 
 /// Shows what the agent may use here, with the forms that change it.
 pub(super) fn grants(
     visit: &Visit,
-    list: &FullTrustList,
-    agent: &FullAgentDetails,
+    list: &TrustList,
+    agent: &AgentDetails,
     caller: &str,
     verdicts: &Verdicts,
 ) -> Markup {
-    let PeerStatus { peer, trust, .. } = &agent.status.rest;
+    let PeerStatus { peer, trust, .. } = &agent.status;
     let (id, name) = (peer.node_id.to_string(), peer.label());
     let values = [("peer", id.as_str()), ("name", name.as_str())];
     let entry = list.entries.iter().find(|entry| entry.peer.node_id == peer.node_id);

@@ -4,11 +4,9 @@ mod access;
 
 use std::time::Duration;
 
-use homing_api::directory::FullAgentDetails;
+use homing_api::documents::{AgentDetails, FleetMember, PeerStatus};
 use homing_api::events::Event;
-use homing_api::fleet_admin::FullFleetMember;
-use homing_api::fleets::FleetMember;
-use homing_api::peers::{PathKind, PeerStatus, Presence};
+use homing_api::peers::{PathKind, Presence};
 use homing_api::{ApiError, Stamp, operations as op, words};
 use maud::{Markup, html};
 use serde_json::{Value, json};
@@ -27,13 +25,13 @@ const LASTING: Duration = Duration::from_secs(100 * 365 * 86_400);
 
 pub(super) async fn render(visit: &Visit, peer: &str) -> Result<Screen, ApiError> {
     let source = op::AGENT.replace("{peer}", peer);
-    let agent: FullAgentDetails = visit.fetch(&source).await?;
+    let agent: AgentDetails = visit.fetch(&source).await?;
     let peer = &agent.status.peer;
     let id = peer.node_id;
     let rosters = if agent.fleets.is_empty() { Vec::new() } else { rosters::load(visit).await? };
     let all = || rosters.iter().flat_map(|roster| &roster.members);
     let memberships: Vec<_> = all().filter(|member| member.node_id == id).collect();
-    let member = memberships.first().map(|full| &full.member);
+    let member = memberships.first().copied();
     let mut state = State::of_peer(visit, &agent.status, member);
     if member.is_some() && memberships.iter().all(|member| member.has_dropped_out()) {
         state = state.min(State::DroppedOut);
@@ -98,7 +96,7 @@ fn summary(status: &PeerStatus, state: State, presence: Presence) -> String {
     format!("{}.{path}{}{}.", state.word(), rtt.unwrap_or_default(), why.unwrap_or_default())
 }
 
-fn membership(member: &FullFleetMember) -> Markup {
+fn membership(member: &FleetMember) -> Markup {
     let terms = &member.membership;
     let is_lasting =
         member.confirmed == Some(true) || terms.renewable_until.0 > Stamp::now().0.after(LASTING);
@@ -131,7 +129,7 @@ fn membership(member: &FullFleetMember) -> Markup {
     )
 }
 
-fn both_ends(visit: &Visit, agent: &FullAgentDetails, presence: Presence) -> Markup {
+fn both_ends(visit: &Visit, agent: &AgentDetails, presence: Presence) -> Markup {
     let status = &agent.status;
     let ours = status.path.reason_text.as_deref().filter(|_| status.last_seen.is_some());
     let theirs =
@@ -188,7 +186,7 @@ fn marks(history: &[Event], current: PathKind) -> Vec<Mark<'static>> {
     marks
 }
 
-fn identity(agent: &FullAgentDetails, member: Option<&FleetMember>) -> Markup {
+fn identity(agent: &AgentDetails, member: Option<&FleetMember>) -> Markup {
     let status = &agent.status;
     let software = status.software.as_deref().or_else(|| member?.software.as_deref());
     let (address, node_id) = (status.peer.address.to_string(), status.peer.node_id.to_string());

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use homing_api::client::with_query;
-use homing_api::fleet_admin::{FullFleetDetails, FullFleetMember};
+use homing_api::documents::{FleetDetails, FleetMember, TrustList};
 use homing_api::references::{ReferenceList, ReferenceState};
-use homing_api::trust::{TrustList, TrustState};
+use homing_api::trust::TrustState;
 use homing_api::words::count;
 use homing_api::{ApiError, Stamp, operations as op};
 use maud::{Markup, html};
@@ -51,11 +51,11 @@ pub(super) async fn load(visit: &Visit, rosters: &[Roster]) -> Result<Vec<Ending
 
 /// Lists the ends of memberships. Members that end together share a row.
 fn memberships(roster: &Roster) -> Vec<Ending> {
-    let mut groups = BTreeMap::<Stamp, Vec<&FullFleetMember>>::new();
+    let mut groups = BTreeMap::<Stamp, Vec<&FleetMember>>::new();
     for member in roster.present() {
         groups.entry(member.membership.renewable_until).or_default().push(member);
     }
-    let describe = |(at, members): (Stamp, Vec<&FullFleetMember>)| {
+    let describe = |(at, members): (Stamp, Vec<&FleetMember>)| {
         let alone = members.first().filter(|_| members.len() == 1);
         let name = alone.and_then(|member| member.membership.full_name()).unwrap_or_else(|| {
             format!("{} of {}", count(members.len(), "member"), roster.fleet.name)
@@ -68,12 +68,12 @@ fn memberships(roster: &Roster) -> Vec<Ending> {
 /// Lists the invitations that can still admit members.
 async fn invitations(visit: &Visit, roster: &Roster) -> Vec<Ending> {
     let path = rosters::source(op::FLEET_DETAILS, &roster.fleet);
-    let Ok(details) = visit.fetch::<FullFleetDetails>(&path).await else { return Vec::new() };
+    let Ok(details) = visit.fetch::<FleetDetails>(&path).await else { return Vec::new() };
     let mut items = Vec::new();
-    for full in details.invitations {
-        let (status, invitation) = (&full.status, &full.status.invitation);
+    for status in details.invitations {
+        let invitation = &status.invitation;
         let is_used_up = invitation.uses.zip(status.used).is_some_and(|(uses, used)| used >= uses);
-        if !(status.revoked || full.closed || is_used_up) && invitation.expires > Stamp::now() {
+        if !(status.revoked || status.closed || is_used_up) && invitation.expires > Stamp::now() {
             let name = link(roster, &format!("{:.10} to {}", invitation.id, invitation.fleet));
             let name = html! { (name) " " (ui::tags(&invitation.tags)) };
             items.push(Ending { at: invitation.expires, kind: "Invitation", name });

@@ -4,7 +4,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use homing_api::client::with_query;
-use homing_api::peers::{PathKind, PeerStatus, WithPresence};
+use homing_api::documents::PeerStatus;
+use homing_api::peers::PathKind;
 use homing_api::words;
 use maud::{Markup, html};
 
@@ -31,7 +32,7 @@ pub(super) fn online(rosters: &[Roster]) -> (usize, usize) {
 }
 
 /// Counts the peers that have a link, and all peers.
-pub(super) fn linked(peers: &[WithPresence<PeerStatus>]) -> (usize, usize) {
+pub(super) fn linked(peers: &[PeerStatus]) -> (usize, usize) {
     let linked = peers.iter().filter(|p| matches!(p.path.kind, PathKind::Direct | PathKind::Relay));
     (linked.count(), peers.len())
 }
@@ -83,7 +84,7 @@ fn by_tag(roster: &Roster) -> Markup {
     html! { (ui::table(&format!("Tags of {fleet}"), &["Tag", "Online"], rows, html! {})) (rest(tags.len())) }
 }
 
-pub(super) fn peers(visit: &Visit, trusted: &[WithPresence<PeerStatus>]) -> Markup {
+pub(super) fn peers(visit: &Visit, trusted: &[PeerStatus]) -> Markup {
     if trusted.is_empty() {
         let text =
             "No trusted agents yet. Ask one with homing handshake, or invite many to a fleet:";

@@ -7,7 +7,7 @@ mod failing;
 mod members;
 
 use homing_api::agent::{HealthItem, Severity};
-use homing_api::peers::FullStatus;
+use homing_api::documents::Status;
 use homing_api::trust::TrustState;
 use homing_api::words::{count_as, number};
 use homing_api::{ApiError, operations as op};
@@ -26,7 +26,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
     let rosters = rosters::load(visit).await?;
     let has_fleet = rosters.iter().any(rosters::Roster::is_current);
     let offers = Offers::load(visit).await;
-    let mut trusted = visit.fetch::<FullStatus>(op::STATUS).await?.peers;
+    let mut trusted = visit.fetch::<Status>(op::STATUS).await?.peers;
     trusted.retain(|status| {
         let mut members = rosters.iter().flat_map(|roster| &roster.members);
         status.trust.state == TrustState::Mutual

@@ -44,7 +44,7 @@ async fn a_second_token_for_the_same_tags_warns_that_it_undoes_a_retag() {
     let tags = history.hosts[&1].invitation().tags.iter().map(ToString::to_string).collect();
     let request = InviteRequest { tags, ..Default::default() };
     let warns = async || {
-        laptop.invite(&request).await.unwrap();
+        laptop.create_invitation(&request).await.unwrap();
         laptop.take_delivery().notes.iter().any(|note| note.contains("retagged member"))
     };
     assert!(!warns().await);
@@ -62,7 +62,7 @@ async fn a_host_whose_later_token_has_ended_in_its_absence_can_be_retagged() {
     laptop.trust_relays(None, None).await.unwrap();
     history.audit().await;
     let request = InviteRequest { lifetime_s: Some(10 * 86_400), ..Default::default() };
-    let short: Token = laptop.invite(&request).await.unwrap().token.parse().unwrap();
+    let short: Token = laptop.create_invitation(&request).await.unwrap().token.parse().unwrap();
     world::with(|world| {
         world.join(1, &short);
         world.stop(1);
@@ -114,7 +114,8 @@ async fn changes_that_wait_for_the_relay_outlast_a_compaction_with_a_fast_clock(
     for (lead_days, rotates) in [(0, false), (0, true), (40, false), (40, true)] {
         let mut history = History::begin(1).await;
         history.audit().await;
-        let token = history.laptop().invite(&InviteRequest::default()).await.unwrap().token;
+        let token =
+            history.laptop().create_invitation(&InviteRequest::default()).await.unwrap().token;
         history.promises.revoked.insert(token.parse::<Token>().unwrap().invitation().key);
         history.promises.removed.insert(1);
         history.promises.members.clear();
@@ -224,7 +225,9 @@ async fn returns_unchanged(upkeep: &str, token: &str, home: &str) -> bool {
     if token != "own" {
         let lifetime_s = (token == "expired").then_some(60);
         let request = InviteRequest { lifetime_s, ..Default::default() };
-        history.hosts.insert(1, laptop.invite(&request).await.unwrap().token.parse().unwrap());
+        history
+            .hosts
+            .insert(1, laptop.create_invitation(&request).await.unwrap().token.parse().unwrap());
     }
     world::with(|world| world.wipe(1));
     world::with(|world| world.pass(Duration::from_secs(120)));

@@ -10,11 +10,10 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use homing_api::fleet_admin::{
-    CloseInvitation, CompactFleet, ExtendInvitation, FullInviteRequest, ReadmitMember,
-};
+use homing_api::documents::InviteRequest;
+use homing_api::fleet_admin::{CloseInvitation, CompactFleet, ExtendInvitation, ReadmitMember};
 use homing_api::fleet_upkeep::AssignMember;
-use homing_api::fleets::{CreateFleet, FleetChange, InviteRequest, RevokeInvitation, SetPolicy};
+use homing_api::fleets::{CreateFleet, FleetChange, RevokeInvitation, SetPolicy};
 use homing_api::{ApiError, Code};
 use homing_base::fleet::{FleetId, Token};
 use homing_base::{Name, PublicKey};
@@ -352,13 +351,13 @@ impl History {
 
     async fn invite(&mut self, signer: &Admin<'_>) -> Result<(), ApiError> {
         let tags = vec![format!("team-{}", self.below(3))];
-        let mut request = FullInviteRequest::from(InviteRequest { tags, ..Default::default() });
+        let mut request = InviteRequest { tags, ..Default::default() };
         match self.below(6) {
-            0 => request.limits.lifetime_s = Some(10 * 86_400),
+            0 => request.lifetime_s = Some(10 * 86_400),
             1 | 2 => request.window_s = Some(400 * 86_400),
             _ => {}
         }
-        let token: Token = signer.full_invite(&request).await?.invited.token.parse().unwrap();
+        let token: Token = signer.create_invitation(&request).await?.token.parse().unwrap();
         self.note(format!("  new token {}", token.invitation().key));
         self.tokens.push(token);
         if self.tokens.len() > TOKENS_KEPT {
@@ -382,7 +381,8 @@ impl History {
         let request = InviteRequest { tags: vec!["theirs".to_owned()], ..Default::default() };
         let host = self.next_host;
         self.next_host += 1;
-        self.hosts.insert(host, colleague.invite(&request).await?.token.parse().unwrap());
+        self.hosts
+            .insert(host, colleague.create_invitation(&request).await?.token.parse().unwrap());
         self.boot(host);
         self.promises.members.insert(host, BTreeSet::new());
         if self.below(2) == 0 {

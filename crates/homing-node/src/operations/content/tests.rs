@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bao_tree::io::sync::CreateOutboard;
-use homing_api::content::{AddContentRequest, FetchRequest};
-use homing_api::trust::{ApproveRequest, HandshakeRequest};
+use homing_api::content::AddContentRequest;
+use homing_api::documents::{ApproveRequest, FetchRequest, Fetched, HandshakeRequest};
 use homing_api::{ApiError, Code};
 use homing_base::ContentId;
 use homing_streams::streams::Stream;
@@ -115,9 +115,14 @@ async fn establish_trust(asker: &Node, owner: &Node) {
     let peer = owner.ticket().await.unwrap();
     asker.add_peer(homing_api::peers::AddPeerRequest { peer }).await.unwrap();
     let (owner_id, me) = (owner.node_id().to_string(), asker.node_id().to_string());
-    asker.handshake(HandshakeRequest::to(owner_id.clone())).await.unwrap();
-    until_async("the request arrives", || owner.approve(ApproveRequest::of(me.clone()))).await;
+    asker.request_trust(HandshakeRequest::to(owner_id.clone())).await.unwrap();
+    until_async("the request arrives", || owner.approve_trust(ApproveRequest::of(me.clone())))
+        .await;
     asker.trusted(&owner_id, RETRY_WINDOW).await.unwrap();
+}
+
+async fn fetch(node: &Node, request: FetchRequest) -> Result<Fetched, ApiError> {
+    node.run_fetch(node.plan_fetch(request).await?).await
 }
 
 async fn fetch_from_liar(lie: Lie) -> (TempDir, Node, ContentId, Result<(), ApiError>) {
@@ -129,7 +134,7 @@ async fn fetch_from_liar(lie: Lie) -> (TempDir, Node, ContentId, Result<(), ApiE
     let request = FetchRequest { what: cid.to_string(), ..FetchRequest::default() };
     // Do not wait out the retries after an interrupted transfer.
     let limit = if matches!(lie, Lie::Less) { Duration::from_secs(10) } else { WAIT_LIMIT };
-    let fetched = match tokio::time::timeout(limit, node.fetch(request)).await {
+    let fetched = match tokio::time::timeout(limit, fetch(&node, request)).await {
         Ok(fetched) => fetched.map(drop),
         Err(_) => Err(ApiError::new(Code::Timeout, "it is tried again and again")),
     };
@@ -154,7 +159,7 @@ async fn a_holder_that_lies_is_named_and_another_one_completes_it() {
     establish_trust(&node, &honest).await;
     let from = vec!["liar".to_owned()];
     let request = FetchRequest { what: cid.to_string(), from, ..FetchRequest::default() };
-    let fetched = node.fetch(request).await.unwrap();
+    let fetched = fetch(&node, request).await.unwrap();
     let names = |peers: &[homing_api::peers::PeerSummary]| -> Vec<String> {
         peers.iter().map(|peer| peer.label()).collect()
     };
@@ -210,7 +215,7 @@ async fn a_holder_that_trickles_is_left_for_the_next_one() {
     let request = FetchRequest { what: cid.to_string(), from, ..FetchRequest::default() };
     // 650 KB at one byte a second would take a week.
     let fetched =
-        tokio::time::timeout(2 * RETRY_WINDOW, node.fetch(request)).await.unwrap().unwrap();
+        tokio::time::timeout(2 * RETRY_WINDOW, fetch(&node, request)).await.unwrap().unwrap();
     assert!(std::fs::read(&fetched.path).unwrap() == content());
     assert!(fetched.from.iter().any(|peer| peer.label() == "honest") && fetched.blamed.is_empty());
 }

@@ -27,7 +27,7 @@ impl Node {
             finding = finding.noting(&words::lanes(lanes));
         }
         finding = self.with_network_fault(finding);
-        Ok(match paths::fault(&view, &self.shared.transport).and(status.rest.hint) {
+        Ok(match paths::fault(&view, &self.shared.transport).and(status.hint) {
             Some(hint) => finding.hint(hint),
             None => finding,
         })

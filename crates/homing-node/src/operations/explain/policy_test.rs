@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use homing_api::fleets::{ExplainedVerdict, FullTestPolicy, PolicyVerdict, TestPolicy};
+use homing_api::documents::{PolicyVerdict, TestPolicy};
 use homing_api::{ApiError, words};
 use homing_base::{NodeId, Service};
 use homing_control::agent::peer_ref;
@@ -34,28 +34,24 @@ enum Role {
 impl Node {
     /// Explains whether one member may use a service of another. If this agent is one of the two,
     /// its statements with the other can replace the policy in force, and the host has the last word.
-    pub(crate) async fn test_fleet_policy(
-        &self,
-        test: FullTestPolicy,
-    ) -> Result<ExplainedVerdict, ApiError> {
-        let TestPolicy { service, to, policy: draft, .. } = &test.test;
+    pub(crate) async fn test_access(&self, test: TestPolicy) -> Result<PolicyVerdict, ApiError> {
+        let TestPolicy { service, to, policy: draft, .. } = &test;
         let ports = self.shared.exposures.ports().remove(service).unwrap_or_default();
         let exposed = Some((self.node_id(), &ports[..]));
-        let mut explained = self.fleet_admin().explain_request(&test, exposed).await?;
+        let mut verdict = self.fleet_admin().test_access(&test, exposed).await?;
         let request = Request(homing_fleet::example_of(&test)?);
-        let (host, decision) = match self.role_in(test.test.clone()).await? {
+        let (host, decision) = match self.role_in(test.clone()).await? {
             // A grant that replaces the policy in force would replace a draft too.
             Some(Role::End { host, decision }) if draft.is_none() || decision.replaces_policy => {
                 (host, decision)
             }
-            Some(Role::Bystander { has_filter: true }) if explained.verdict.allowed => {
-                explained.verdict.reason += &format!("; {EXPOSURE_UNKNOWN}");
-                return Ok(explained);
+            Some(Role::Bystander { has_filter: true }) if verdict.allowed => {
+                verdict.reason += &format!("; {EXPOSURE_UNKNOWN}");
+                return Ok(verdict);
             }
-            Some(Role::End { .. }) => return Ok(explained),
+            Some(Role::End { .. }) => return Ok(verdict),
             _ => {
-                let verdict = &mut explained.verdict;
-                let calls = Box::pin(self.exceptions_to(verdict, &request)).await?;
+                let calls = Box::pin(self.exceptions_to(&verdict, &request)).await?;
                 if !calls.is_empty() {
                     let verb = if verdict.allowed { "denies" } else { "allows" };
                     let calls = calls.join(", ");
@@ -63,35 +59,35 @@ impl Node {
                 } else if !verdict.allowed {
                     verdict.reason += &format!("; {GRANTS_UNKNOWN}");
                 }
-                return Ok(explained);
+                return Ok(verdict);
             }
         };
-        let mut explained = within_trust(explained, &decision, &request);
+        let mut verdict = within_trust(verdict, &decision, &request);
         let permit = &decision.permit;
-        explained.verdict.reason.extend(request.assumption(permit).map(|it| format!("; {it}")));
-        let may_change = explained.verdict.allowed || request.needs_host(permit);
+        verdict.reason.extend(request.assumption(permit).map(|it| format!("; {it}")));
+        let may_change = verdict.allowed || request.needs_host(permit);
         if !decision.is_permitted() || !may_change {
-            return Ok(explained);
+            return Ok(verdict);
         }
         let reply: Option<Ruling> = if host == self.node_id() {
             let permit = permit.clone().at(self.shared.streams.backend_of(service));
             Some(permit.predict(request.example()).into())
         } else if request.is_whole() {
             // The console asks this of every service on a page, and must not wait for a peer.
-            return Ok(explained);
+            return Ok(verdict);
         } else {
             let asking = Box::pin(self.ruling_of(host, service, &request));
             timeout(HOST_TIMEOUT, asking).await.ok().flatten()
         };
         match reply {
-            Some(ruling) if ruling.allowed == explained.verdict.allowed => {}
+            Some(ruling) if ruling.allowed == verdict.allowed => {}
             Some(ruling) => {
                 let reason = format!("it is {}", request::describe(&ruling, to));
-                explained = overruled(explained, ruling.allowed, reason, "rule");
+                verdict = overruled(verdict, ruling.allowed, reason, "rule");
             }
-            None => explained.verdict.reason += &format!("; {to} could not confirm that"),
+            None => verdict.reason += &format!("; {to} could not confirm that"),
         }
-        Ok(explained)
+        Ok(verdict)
     }
 
     /// Returns `None` unless both ends are known agents.
@@ -136,11 +132,7 @@ impl Node {
 }
 
 /// Applies the statements between the two ends.
-fn within_trust(
-    explained: ExplainedVerdict,
-    decision: &Decision,
-    request: &Request,
-) -> ExplainedVerdict {
+fn within_trust(verdict: PolicyVerdict, decision: &Decision, request: &Request) -> PolicyVerdict {
     let clause = request.clause(&decision.permit);
     let allowed = decision.is_permitted() && clause.allows;
     let is_left_out = decision.is_permitted() && !allowed;
@@ -156,19 +148,14 @@ fn within_trust(
             let state = words::trust_state(state_of(state));
             format!("trust between the two overrides the policy: {state}")
         }
-        _ if is_left_out && explained.verdict.allowed => {
+        _ if is_left_out && verdict.allowed => {
             format!("{} denies it under another name for the same port", clause.rule)
         }
-        _ => return explained,
+        _ => return verdict,
     };
-    overruled(explained, allowed, reason, "trust")
+    overruled(verdict, allowed, reason, "trust")
 }
 
-fn overruled(
-    explained: ExplainedVerdict,
-    allowed: bool,
-    reason: String,
-    by: &str,
-) -> ExplainedVerdict {
-    ExplainedVerdict::new(PolicyVerdict { allowed, rule: None, reason, ..explained.verdict }, by)
+fn overruled(verdict: PolicyVerdict, allowed: bool, reason: String, by: &str) -> PolicyVerdict {
+    PolicyVerdict { allowed, rule: None, reason, decided_by: Some(by.to_owned()), ..verdict }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use homing_api::fleets::PolicyVerdict;
+use homing_api::documents::PolicyVerdict;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::fleet::TagRef;
 use homing_base::permit::Permit;

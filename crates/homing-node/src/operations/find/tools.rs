@@ -5,7 +5,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use homing_api::find::{Asked, FindRequest, FullFoundAgent};
+use homing_api::documents::{FindRequest, FoundAgent};
+use homing_api::find::Asked;
 use homing_api::tools::{Tool, ToolList, ToolQuery, ToolServer};
 use homing_api::{ApiError, Code, words};
 use homing_registry::http::Registry;
@@ -39,7 +40,7 @@ impl Node {
 
 /// Adds the hosts of the tools, as far as they pass the filters in `search`.
 pub(super) async fn add_hits(
-    hits: &mut Vec<FullFoundAgent>,
+    hits: &mut Vec<FoundAgent>,
     list: &ToolList,
     index: &Registry,
     search: &Value,
@@ -53,7 +54,7 @@ pub(super) async fn add_hits(
     for server in &list.servers {
         let Some(tools) = by_server.get(server.server.as_str()) else { continue };
         for host in &server.hosts {
-            let is_host = |hit: &FullFoundAgent| hit.agent.node_id == host.node_id;
+            let is_host = |hit: &FoundAgent| hit.node_id == host.node_id;
             if !hits.iter().any(is_host) {
                 if !passed.contains_key(&host.tags) {
                     passed
@@ -70,12 +71,12 @@ pub(super) async fn add_hits(
             }
             let Some(hit) = hits.iter_mut().find(|it| is_host(it)) else { continue };
             let names = words::abridged(tools.iter().map(|it| it.name.clone()), TOOLS_SHOWN_MAX);
-            hit.agent.matched.push(format!("{} in tools of {}", names.join(", "), server.service));
-            hit.agent.score = hit.agent.score.max(tools[0].score);
+            hit.matched.push(format!("{} in tools of {}", names.join(", "), server.service));
+            hit.score = hit.score.max(tools[0].score);
         }
     }
     if !list.tools.is_empty() {
-        hits.sort_by(|a, b| b.agent.score.total_cmp(&a.agent.score));
+        hits.sort_by(|a, b| b.score.total_cmp(&a.score));
     }
 }
 
@@ -86,7 +87,7 @@ async fn passing(
     tags: &[String],
     query: &str,
     members: &Arc<Members>,
-) -> Vec<FullFoundAgent> {
+) -> Vec<FoundAgent> {
     let mut body = search.clone();
     body["query"] = query.into();
     body["tags"] =
@@ -96,8 +97,8 @@ async fn passing(
     let answer = index.search(body, members.clone()).await.unwrap_or_default();
     let mut hits: Vec<_> = items(&answer["hits"]).filter_map(hit).collect();
     for hit in &mut hits {
-        hit.agent.score = 0.0;
-        hit.agent.matched.clear();
+        hit.score = 0.0;
+        hit.matched.clear();
     }
     hits
 }

@@ -3,20 +3,22 @@
 use std::net::IpAddr;
 use std::path::Path;
 
-use homing_api::exposures::{ExposeRequest, Mode, Target};
+use homing_api::documents::ExposeRequest;
+use homing_api::exposures::{Mode, Target};
 use homing_api::{ApiError, Code};
 use url::Url;
 
 use super::file;
+use super::syntax::SecretHeaders;
 
-/// Checks the file, and the service that is to use it.
-pub(crate) fn check(service: &ExposeRequest, path: &Path) -> Result<(), ApiError> {
-    check_target(&service.target, service.mode, service.keep_host)?;
+/// Checks the file, and the service that is to use it. Returns the headers.
+pub(crate) fn check(service: &ExposeRequest, path: &Path) -> Result<SecretHeaders, ApiError> {
+    check_target(&service.target, service.options.mode, service.options.keep_host)?;
     if !path.is_absolute() {
         let message = format!("{} is not an absolute path", path.display());
         return Err(ApiError::new(Code::Usage, message));
     }
-    file::read(path).map(drop)
+    file::read(path)
 }
 
 pub(crate) fn check_target(target: &Target, mode: Mode, keep_host: bool) -> Result<(), ApiError> {

@@ -18,3 +18,5 @@ pub(super) const CREDENTIAL_BYTES_MIN: usize = 8;
 pub(super) const OTHER_BYTES_MIN: usize = 16;
 /// How many servers in a row are assumed to decode a path.
 pub(super) const DECODINGS_MAX: usize = 3;
+/// How long the target may take to send a document that its owner waits for.
+pub(super) const FETCH_TIMEOUT: Duration = Duration::from_secs(10);

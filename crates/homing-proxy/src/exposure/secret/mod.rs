@@ -8,6 +8,7 @@
 //! quotes it.
 
 pub(super) mod checks;
+mod client;
 pub(super) mod file;
 pub mod fuzzing;
 pub(super) mod limits;
@@ -18,5 +19,6 @@ mod syntax;
 #[cfg(test)]
 mod tests;
 
+pub use client::KeyedClient;
 pub(super) use file::HeaderFile;
 pub(super) use mask::Mask;

@@ -129,7 +129,7 @@ impl<'a> Holders<'a> {
                     Err(miss) => sources.lock().on_miss(self.role.mono(), &holder, miss),
                 },
                 listed = &mut search, if !search.is_terminated() => {
-                    for (holder, reason) in listed {
+                    for (holder, reason) in listed.into_iter().flatten() {
                         sources.lock().add(now, holder.to_string(), reason);
                     }
                 }
@@ -141,7 +141,11 @@ impl<'a> Holders<'a> {
     /// Lists the candidates in the order for a small download.
     async fn first_sources(&self) -> Result<Mutex<Sources>, ApiError> {
         let agent = &self.role.dialer.agent;
-        let listed = self.listed().await;
+        let (listed, untracked) = match self.listed().await {
+            Some(listed) => (listed, Vec::new()),
+            // No relay says who holds what, so any member may be a keeper.
+            None => (Vec::new(), self.role.running_members().await),
+        };
         let now = agent.now();
         let mut peers = agent.query(move |agent| agent.peers(now)).await?;
         peers.retain(|peer| peer.trust.relation.is_trusted());
@@ -163,7 +167,7 @@ impl<'a> Holders<'a> {
             let matching = self.wanted.publisher.filter(|(_, it)| *it == has_answered);
             matching.map(|(id, _)| (id, Reason::Publisher))
         };
-        let known = self.wanted.likely.iter().copied().chain(peers.iter().map(|peer| peer.node_id));
+        let known = untracked.into_iter().chain(peers.iter().map(|peer| peer.node_id));
         let others = publisher(true).into_iter().chain(listed).chain(publisher(false));
         for (id, reason) in others.chain(known.map(|id| (id, Reason::Known))) {
             sources.add(now.mono, id.to_string(), reason);
@@ -172,14 +176,12 @@ impl<'a> Holders<'a> {
     }
 
     /// Asks the trackers. Without a reference, the earliest holder counts as the publisher.
-    async fn listed(&self) -> Vec<(NodeId, Reason)> {
-        let Some(listed) = self.role.holders_of(Subject::Content(self.wanted.cid)).await else {
-            return Vec::new();
-        };
+    async fn listed(&self) -> Option<Vec<(NodeId, Reason)>> {
+        let listed = self.role.holders_of(Subject::Content(self.wanted.cid)).await?;
         *self.has_tracker.lock() |= !listed.is_empty();
         let publisher = self.wanted.publisher.map(|(id, _)| id).or(listed.last().copied());
         let reason = |id| if Some(id) == publisher { Reason::Publisher } else { Reason::Listed };
-        listed.into_iter().map(|id| (id, reason(id))).collect()
+        Some(listed.into_iter().map(|id| (id, reason(id))).collect())
     }
 
     /// Gets groups from one holder until nothing is missing.

@@ -4,18 +4,24 @@
 //! signatures stay valid.
 
 use clap::Args;
-use homing_api::cards::PublishCardRequest;
-use homing_api::exposures::{ExposeRequest, Exposed, Mode, Target};
+use homing_api::cards::{CARD_BYTES_MAX, PublishCardRequest};
+use homing_api::documents::{ExposeRequest, Exposed, ServiceView};
+use homing_api::exposures::{HeaderFileView, Target};
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::{Service, ServiceProtocol};
+use homing_proxy::exposure::secret::KeyedClient;
 use homing_registry::cards::lint::lint;
 use homing_registry::cards::{Card, WELL_KNOWN_PATH, WELL_KNOWN_PATH_OLD};
 use serde::Serialize;
 use url::Url;
 
-use crate::commands::card::{hex, local_fetcher, warn_about_local_urls, warn_about_unserved};
-use crate::commands::expose::{expose_speaking, own_name};
-use crate::commands::{OK, Outcome};
+use crate::commands::Outcome;
+use crate::commands::card::{
+    hex, local_fetcher, warn_about_local_urls, warn_about_unserved, warn_if_advertised,
+};
+use crate::commands::expose::{own_name, warn_of_other_names};
+use crate::commands::exposing::ExposingArgs;
+use crate::commands::header_file::ExposeOutput;
 use crate::output;
 use crate::session::Session;
 
@@ -27,9 +33,11 @@ pub(crate) struct ExposeArgs {
     /// The service name that peers use
     #[arg(long, value_name = "SERVICE", default_value = super::SERVICE)]
     name: Service,
-    /// Do not fetch or publish the agent's card
+    /// Do not fetch or publish the agent's card; --unlisted implies this
     #[arg(long)]
     no_card: bool,
+    #[command(flatten)]
+    options: ExposingArgs,
 }
 
 /// The output `homing.a2a_exposed/v1`.
@@ -39,28 +47,46 @@ struct ExposedAgent {
     changed: bool,
     card_changed: Option<bool>,
     card_sha256: Option<String>,
-    service: homing_api::exposures::ServiceView,
+    service: ServiceView,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    header_file: Option<HeaderFileView>,
 }
 
 pub(super) async fn run(session: &Session, args: &ExposeArgs) -> Outcome {
     let origin = origin(&args.url)?;
-    let card = if args.no_card { None } else { Some(fetch(&args.url).await?) };
-    let client = session.client()?;
     let target = Target::Url { url: origin.to_string() };
-    let request = ExposeRequest { mode: Mode::Http, ..ExposeRequest::new(target) };
-    let request = request.named(args.name.clone()).into();
-    let exposed = expose_speaking(session, &request, ServiceProtocol::A2a).await?;
+    let request = args.options.request(session, target, Some(args.name.clone())).await?;
+    // A published card would tell everyone of an unlisted service.
+    let has_card = !args.no_card && !request.options.unlisted;
+    let card = if has_card { Some(fetch(&args.url, &request).await?) } else { None };
+    let (exposed, hold) =
+        args.options.expose_speaking(session, request, ServiceProtocol::A2a).await?;
+    let outcome = hold.during(publish(session, &origin, &exposed, card.as_ref())).await?;
+    if args.options.foreground {
+        warn_if_advertised(session.client()?, &args.name).await;
+    }
+    Ok(outcome)
+}
+
+async fn publish(
+    session: &Session,
+    origin: &Url,
+    exposed: &Exposed,
+    card: Option<&Card>,
+) -> Result<(), ApiError> {
+    let client = session.client()?;
+    let name = exposed.service.name.as_str();
     let mut published = None;
-    if let Some(card) = &card {
+    if let Some(card) = card {
         let text = String::from_utf8(card.bytes().to_vec()).expect("JSON is UTF-8");
         let request = PublishCardRequest { text: Some(text), url: None };
         published = Some(client.publish_card(&request).await?.changed);
-        warn_about_local_urls(session, card, args.name.as_str()).await;
-        warn_about_unserved(client, card, args.name.as_str()).await;
-        warn_about_other_ports(card, &origin);
+        warn_about_local_urls(session, card, name).await;
+        warn_about_unserved(client, card, name).await;
+        warn_about_other_ports(card, origin);
     }
-    report(session, &own_name(session).await?, exposed, published, card.as_ref());
-    Ok(OK)
+    report(session, &own_name(session).await?, exposed, published, card).await;
+    Ok(())
 }
 
 /// Warns about interfaces on another local port, such as gRPC, which the service does not reach.
@@ -78,19 +104,21 @@ fn warn_about_other_ports(card: &Card, origin: &Url) {
     }
 }
 
-fn report(
+async fn report(
     session: &Session,
     own: &str,
-    exposed: Exposed,
+    exposed: &Exposed,
     published: Option<bool>,
     card: Option<&Card>,
 ) {
+    let headers = ExposeOutput::fetch(session, exposed).await;
     let offered = ExposedAgent {
         schema: "homing.a2a_exposed/v1",
         changed: exposed.changed || published == Some(true),
         card_changed: published,
         card_sha256: card.map(|c| hex(&c.sha256())),
-        service: exposed.service,
+        service: exposed.service.clone(),
+        header_file: headers.header_file.clone(),
     };
     let service = &offered.service;
     let text = || {
@@ -98,7 +126,7 @@ fn report(
         let name: String = name.chars().filter(|c| !c.is_control()).collect();
         let verb = if offered.changed { ":" } else { " already points to" };
         let mark = session.out.mark(offered.changed);
-        format!("{mark} {}{verb} {}{name}\n", service.name, service.target)
+        format!("{mark} {}{verb} {}{name}\n{}", service.name, service.target, headers.text())
     };
     session.out.result(&offered, || vec![service.name.to_string()], text);
     let flag = match service.name.as_str() {
@@ -106,6 +134,8 @@ fn report(
         name => format!(" --service {name}"),
     };
     session.out.advise(&format!("others can run: homing a2a call {own}{flag} 'a question'"));
+    headers.warn(session);
+    warn_of_other_names(session, service).await;
 }
 
 /// Returns the origin to expose; exposing only a path would hide the interfaces in the card.
@@ -128,8 +158,14 @@ fn is_card_url(url: &Url) -> bool {
     [WELL_KNOWN_PATH, WELL_KNOWN_PATH_OLD].iter().any(|path| url.path().ends_with(path))
 }
 
-async fn fetch(url: &Url) -> Result<Card, ApiError> {
-    let fetcher = local_fetcher();
+async fn fetch(url: &Url, service: &ExposeRequest) -> Result<Card, ApiError> {
+    let keyed = KeyedClient::of(service)?;
+    let get = async |url: &str| match &keyed {
+        Some(client) => client.get(url, CARD_BYTES_MAX).await,
+        None => {
+            local_fetcher().get(url).await.map(|got| got.bytes.to_vec()).map_err(|e| e.to_string())
+        }
+    };
     let at = |path| url.join(path).expect("a valid path").to_string();
     let card_url = if is_card_url(url) { url.to_string() } else { at(WELL_KNOWN_PATH) };
     let missing = |why: String| {
@@ -137,16 +173,16 @@ async fn fetch(url: &Url) -> Result<Card, ApiError> {
             .why(why)
             .hint("start the agent first, or pass --no-card")
     };
-    let mut got = fetcher.get(&card_url).await;
+    let mut got = get(&card_url).await;
     if got.is_err() && !is_card_url(url) {
-        got = fetcher.get(&at(WELL_KNOWN_PATH_OLD)).await.or(got);
+        got = get(&at(WELL_KNOWN_PATH_OLD)).await.or(got);
     }
-    let got = got.map_err(|e| missing(e.to_string()))?;
-    if let Some(problem) = lint(&got.bytes).errors.first() {
+    let got = got.map_err(missing)?;
+    if let Some(problem) = lint(&got).errors.first() {
         output::inform(&format!(
             "note: strict clients may reject the card: {}: {}",
             problem.pointer, problem.message
         ));
     }
-    Card::parse(&got.bytes).map_err(|e| missing(e.to_string()))
+    Card::parse(&got).map_err(|e| missing(e.to_string()))
 }

@@ -9,11 +9,11 @@ use homing_attest::collateral::Cache;
 use homing_attest::{Evidence, Platform};
 use homing_base::NodeId;
 use homing_core::audit::NoteKey;
+use homing_home::flags::RequireArgs;
 use homing_node::attestation::bundle::{Bundle, VerifiedBundle};
 use serde::Serialize;
 
 use super::caveats::Finding;
-use super::require::RequireArgs;
 use crate::commands::Outcome;
 use crate::render::fields;
 use crate::session::Session;

@@ -26,12 +26,13 @@ async fn named(client: &Client, text: &str) -> Result<Vec<String>, ApiError> {
     if own.name.as_ref().is_some_and(|name| name.as_str() == text) {
         found.push(own.node_id.to_string());
     }
-    let peers = client.trust_list().await?.entries.into_iter().map(|entry| entry.peer);
+    let peers = client.list_trust().await?.entries.into_iter().map(|entry| entry.peer);
     let matching =
         peers.filter(|peer| peer.name.as_ref().is_some_and(|name| name.as_str() == text));
     found.extend(matching.map(|peer| peer.node_id.to_string()));
     if text.parse::<homing_base::NodeId>().is_err() {
-        let peers = client.status(Some(text)).await.into_iter().flat_map(|status| status.peers);
+        let peers =
+            client.peer_status(Some(text)).await.into_iter().flat_map(|status| status.peers);
         found.extend(peers.map(|status| status.peer.node_id.to_string()));
     }
     let references = client.references().await?.references;

@@ -5,7 +5,8 @@
 use std::time::Duration;
 
 use homing_api::agent::Info;
-use homing_api::exposures::{self, ServiceView};
+use homing_api::documents::ServiceView;
+use homing_api::exposures::{self};
 use homing_api::fleets::Fleet;
 use homing_api::{ApiError, Client, HOMING};
 use homing_base::Service;
@@ -100,7 +101,7 @@ impl Agent {
             info: client.info().await?,
             // An older daemon has no fleets.
             fleets: client.fleets().await.map(|list| list.fleets).unwrap_or_default(),
-            services: client.services().await?.services,
+            services: client.list_services().await?.services,
         })
     }
 

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use homing_api::peers::Resolution;
+use homing_api::documents::Resolution;
 use homing_api::{ApiError, Code};
 use homing_base::{PublicKey, Service};
 use homing_node::spelling::is_tag;
@@ -92,7 +92,7 @@ pub(super) async fn show(session: &Session, args: &ShowArgs) -> Outcome {
 
 async fn evidence_digest(session: &Session, agent: Option<PublicKey>) -> Option<String> {
     let (id, client) = (agent?.node_id().to_string(), session.client().ok()?);
-    client.resolve_with_evidence(&id, session.answer_timeout()).await.ok()?.attestation
+    client.resolve_agent(&id, session.answer_timeout()).await.ok()?.attestation
 }
 
 fn view_text(card: &Card, view: &CardView<'_>) -> String {
@@ -166,7 +166,7 @@ async fn of_peer(
     fetcher: &Fetcher,
 ) -> Result<FetchedCard, ApiError> {
     let client = session.client()?;
-    let mut record = client.resolve(peer, session.answer_timeout()).await?;
+    let mut record = client.resolve_agent(peer, session.answer_timeout()).await?;
     // Each member has its own record and card, so a tag is resolved only once.
     let member = is_tag(peer).then(|| record.peer.node_id.to_string());
     if member.is_some() {
@@ -187,7 +187,7 @@ async fn of_peer(
                 return found;
             }
             sleep(POLL_INTERVAL).await;
-            record = client.resolve(peer, session.answer_timeout()).await?;
+            record = client.resolve_agent(peer, session.answer_timeout()).await?;
         }
     }
 }

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use homing_api::agent::Info;
+use homing_api::documents::{ApproveRequest, HandshakeRequest};
 use homing_api::peers::Pong;
-use homing_api::trust::{ApproveRequest, HandshakeRequest, TrustState};
+use homing_api::trust::TrustState;
 use homing_api::{ApiError, Client, Code};
 use tokio::time::Instant;
 
@@ -37,7 +38,7 @@ pub(super) async fn run(sandbox: &Sandbox, to: &Printer) -> Result<Report, ApiEr
 
     let (moved, gap, silence) = move_agent(sandbox, to, &relay).await?;
     let same_address = moved.address == a.address && moved.node_id == a.node_id;
-    let trust = sandbox.client("host-2").trust_show("my-agent").await?.entry.trust.state;
+    let trust = sandbox.client("host-2").show_trust("my-agent").await?.entry.trust.state;
     let report = Report {
         schema: "homing.demo/v1",
         address: moved.address,
@@ -95,13 +96,9 @@ async fn start_agent(
 async fn establish_trust(sandbox: &Sandbox, to: &Printer, a: &Info) -> Result<(), ApiError> {
     to.inform("\nmy-agent asks agent-b for trust, by name; agent-b's owner approves by node ID:");
     let (asker, owner) = (sandbox.client("host-1"), sandbox.client("host-2"));
-    let request = HandshakeRequest {
-        peer: "agent-b".into(),
-        reason: Some("the demo".into()),
-        services: None,
-        lifetime_s: None,
-    };
-    until("my-agent finds agent-b", async || match asker.handshake(&request).await {
+    let request =
+        HandshakeRequest { reason: Some("the demo".into()), ..HandshakeRequest::to("agent-b") };
+    until("my-agent finds agent-b", async || match asker.request_trust(&request).await {
         Ok(change) => Ok(Some(change)),
         // The relay may not have agent-b's record yet.
         Err(error) if error.code == Code::NotFound || error.retryable => Ok(None),
@@ -110,15 +107,15 @@ async fn establish_trust(sandbox: &Sandbox, to: &Printer, a: &Info) -> Result<()
     .await?;
     to.inform("$ homing handshake agent-b");
     until("agent-b sees the request", async || {
-        let pending = owner.pending().await?;
+        let pending = owner.trust_requests().await?;
         Ok(pending.requests.iter().any(|r| r.peer.node_id == a.node_id).then_some(()))
     })
     .await?;
     let peer = a.node_id.to_string();
-    owner.approve(&ApproveRequest { peer: peer.clone(), services: None, lifetime_s: None }).await?;
+    owner.approve_trust(&ApproveRequest::of(&peer)).await?;
     to.inform(&format!("$ homing approve {peer}"));
     until("trust is mutual on both sides", async || {
-        let state = asker.trust_show("agent-b").await?.entry.trust.state;
+        let state = asker.show_trust("agent-b").await?.entry.trust.state;
         Ok((state == TrustState::Mutual).then_some(()))
     })
     .await

@@ -4,8 +4,7 @@ use std::fs::{File, Permissions};
 use std::os::fd::AsFd;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 
-use homing_api::fleet_admin::FullInviteRequest;
-use homing_api::fleets::InviteRequest;
+use homing_api::documents::InviteRequest;
 use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::PublicKey;
@@ -23,7 +22,7 @@ pub(super) async fn run(context: &Context<'_>, args: InviteArgs) -> Outcome {
         Some(agent) => Some(counter_key(context, agent).await?),
         None => None,
     };
-    let mut request = FullInviteRequest::from(InviteRequest {
+    let request = InviteRequest {
         fleet: context.fleet.clone(),
         tags: args.tag,
         lifetime_s: args.period.lifetime_s(),
@@ -36,20 +35,20 @@ pub(super) async fn run(context: &Context<'_>, args: InviteArgs) -> Outcome {
         counter,
         relays: args.relay,
         peers: args.peer,
-    });
-    request.window_s = args.period.window_s();
-    request.never_expires = args.period.never_expires();
-    let (full, ledger) = context.admin.invite_with_ledger(&request).await?;
-    let (invited, invitation) = (&full.invited, &full.invited.invitation);
+        window_s: args.period.window_s(),
+        never_expires: args.period.never_expires(),
+    };
+    let (invited, ledger) = context.admin.invite_with_ledger(&request).await?;
+    let invitation = &invited.invitation;
     protect_output();
-    context.session.out.value(&full, &invited.token);
+    context.session.out.value(&invited, &invited.token);
     context.advise(&format!(
         "Invitation {:.10} to fleet {} {}.\nKeep the token secret. On each agent: homing up --join TOKEN",
         invitation.id,
         invitation.fleet,
-        terms(invitation, full.lasting)
+        terms(invitation, invited.lasting)
     ));
-    for relay in &full.added_relays {
+    for relay in &invited.added_relays {
         let (relay, fleet) = (relay.authority(), &invitation.fleet);
         context
             .advise(&format!("note: added relay {relay} to fleet {fleet}; all members may use it"));
@@ -57,7 +56,7 @@ pub(super) async fn run(context: &Context<'_>, args: InviteArgs) -> Outcome {
     let token = startup::parse_token(&invited.token)?;
     let is_confirming_here = context.daemon.is_some() && context.has_own_keys;
     if let Some(note) =
-        who_confirms(context, &ledger, &token, is_confirming_here).filter(|_| full.lasting)
+        who_confirms(context, &ledger, &token, is_confirming_here).filter(|_| invited.lasting)
     {
         context.advise(&note);
     }
@@ -132,7 +131,8 @@ async fn counter_key(context: &Context<'_>, agent: &str) -> Result<PublicKey, Ap
                 .hint("on that member: homing key show")
         });
     };
-    let resolve = async |what: &str| client.resolve(what, context.session.answer_timeout()).await;
+    let resolve =
+        async |what: &str| client.resolve_agent(what, context.session.answer_timeout()).await;
     // Public keys and node IDs look alike.
     match (resolve(agent).await, key) {
         (Err(_), Ok(key)) => resolve(&key.node_id().to_string()).await,

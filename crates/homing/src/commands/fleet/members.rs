@@ -4,7 +4,7 @@ use std::iter::once;
 use std::time::Duration;
 
 use homing_api::HOMING;
-use homing_api::fleet_admin::{FullFleetMember, FullFleetMembers};
+use homing_api::documents::{FleetMember, FleetMembers};
 use homing_api::fleets::Membership;
 use homing_api::peers::Presence;
 use homing_api::trust::TrustState;
@@ -27,13 +27,13 @@ pub(crate) async fn run(
     watch: bool,
 ) -> Outcome {
     let fetch = async || {
-        let mut list = session.client()?.full_fleet_members(fleet).await?;
+        let mut list = session.client()?.list_members(fleet).await?;
         retain_tagged(&mut list, tags);
         Ok(list)
     };
-    let show = |list: &FullFleetMembers| print(session, list);
+    let show = |list: &FleetMembers| print(session, list);
     if watch {
-        let signature = |list: &FullFleetMembers| -> Vec<_> {
+        let signature = |list: &FleetMembers| -> Vec<_> {
             list.members.iter().map(|m| (m.node_id, state(m), m.moved, m.confirmed)).collect()
         };
         return status::watch(session, WATCH_INTERVAL, fetch, signature, show).await;
@@ -46,8 +46,8 @@ pub(crate) async fn run(
 pub(super) async fn list(context: &Context<'_>, tags: &[String]) -> Outcome {
     let fleet = context.fleet.as_deref();
     let mut list = match context.daemon {
-        Some(client) => client.full_fleet_members(fleet).await?,
-        None => context.admin.list_members(fleet).await?,
+        Some(client) => client.list_members(fleet).await?,
+        None => context.admin.member_list(fleet).await?,
     };
     let is_missing = context.daemon.is_some() && !list.members.iter().any(|it| it.is_self);
     retain_tagged(&mut list, tags);
@@ -73,18 +73,18 @@ async fn may_have_lost_membership(context: &Context<'_>) -> bool {
         && !startup::has_left_fleet(&context.session.home, ledger.id())
 }
 
-fn retain_tagged(list: &mut FullFleetMembers, tags: &[String]) {
+fn retain_tagged(list: &mut FleetMembers, tags: &[String]) {
     for wanted in tags.iter().map(|tag| tag.trim_start_matches("tag:").to_ascii_lowercase()) {
         list.members.retain(|member| member.membership.tags.contains(&wanted));
     }
 }
 
-fn print(session: &Session, list: &FullFleetMembers) {
+fn print(session: &Session, list: &FleetMembers) {
     let names = || list.members.iter().map(|member| member.node_id.to_string()).collect();
     session.out.result(list, names, || text(list));
 }
 
-fn text(list: &FullFleetMembers) -> String {
+fn text(list: &FleetMembers) -> String {
     if list.members.is_empty() {
         return format!("no members found; to add one: {HOMING} fleet invite {}\n", list.fleet);
     }
@@ -121,14 +121,14 @@ fn text(list: &FullFleetMembers) -> String {
     format!("{table}fleet {fleet}: {members}, {online} online{unconfirmed}{ended}{last_move}\n")
 }
 
-fn stays(member: &FullFleetMember) -> String {
+fn stays(member: &FleetMember) -> String {
     if member.has_dropped_out() {
         return format!("ended {}", words::ago(member.membership.renewable_until));
     }
     duration(&member.membership, member.confirmed)
 }
 
-/// Says how long a membership lasts, given what [`FullFleetMember::confirmed`] says of it.
+/// Says how long a membership lasts, given what [`FleetMember::confirmed`] says of it.
 pub(super) fn duration(membership: &Membership, confirmed: Option<bool>) -> String {
     let end = membership.renewable_until;
     match confirmed {
@@ -140,7 +140,7 @@ pub(super) fn duration(membership: &Membership, confirmed: Option<bool>) -> Stri
     }
 }
 
-fn state(member: &FullFleetMember) -> &'static str {
+fn state(member: &FleetMember) -> &'static str {
     if member.has_dropped_out() {
         return "dropped out";
     }

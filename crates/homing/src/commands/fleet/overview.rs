@@ -4,10 +4,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use homing_api::fleet_admin::{
-    FullFleetDelegate, FullFleetDetails, FullFleetMember, FullInvitationStatus,
-};
-use homing_api::fleets::{Fleet, InvitationStatus};
+use homing_api::documents::{FleetDelegate, FleetDetails, FleetMember, InvitationStatus};
+use homing_api::fleets::Fleet;
 use homing_api::{HOMING, Stamp};
 use homing_base::fleet::Ledger;
 use homing_base::fleet::limits::NEVER;
@@ -58,7 +56,7 @@ async fn own_duration(context: &Context<'_>, fleet: &Fleet) -> Option<String> {
     let own = fleet.membership.as_ref().filter(|_| !is_outside)?;
     let mut confirmed = None;
     if let Some(client) = context.daemon.filter(|_| own.renewable_until.0 < NEVER) {
-        let listed = client.full_fleet_members(Some(&fleet.id)).await.into_iter();
+        let listed = client.list_members(Some(&fleet.id)).await.into_iter();
         confirmed =
             listed.flat_map(|list| list.members).find(|m| m.is_self).and_then(|m| m.confirmed);
     }
@@ -72,7 +70,7 @@ pub(super) async fn show(context: &Context<'_>) -> Outcome {
     context.session.finish(&details, || vec![details.id.clone()], text)
 }
 
-fn text(details: &FullFleetDetails, ledger: &Ledger, members: &[FullFleetMember]) -> String {
+fn text(details: &FleetDetails, ledger: &Ledger, members: &[FleetMember]) -> String {
     let mut pairs = vec![("fleet", details.name.to_string()), ("ID", details.id.clone())];
     if details.key.to_string() != details.id {
         pairs.push(("current key", details.key.to_string()));
@@ -85,15 +83,15 @@ fn text(details: &FullFleetDetails, ledger: &Ledger, members: &[FullFleetMember]
         ("ledger", format!("{}% full: {size}, {notices}{folded}", usage.percent))
     }));
     let mut invitations = Vec::new();
-    for full in &details.invitations {
+    for status in &details.invitations {
         // In the table, it would look like a forgotten token that should be revoked.
-        match full.creator(members) {
+        match status.creator(members) {
             Some(creator) => pairs.push(("created by", join_flags::describe(&creator.membership))),
-            None => invitations.push(full.clone()),
+            None => invitations.push(status.clone()),
         }
     }
     pairs.extend(details.relays.iter().map(|relay| ("relay", relay.authority().to_owned())));
-    pairs.extend(details.delegates.iter().map(|full| ("delegate", delegate(full, ledger))));
+    pairs.extend(details.delegates.iter().map(|it| ("delegate", delegate(it, ledger))));
     pairs.extend(
         IssuerRule::all(ledger)
             .iter()
@@ -111,10 +109,10 @@ fn text(details: &FullFleetDetails, ledger: &Ledger, members: &[FullFleetMember]
         ("other invitation", format!("{id:.10}, {}", words::count(count, "member")))
     }));
     let table = Table::of(&invitations)
-        .column("INVITATION", |s| format!("{:.10}", s.status.invitation.id))
-        .column("TAGS", |s| s.status.invitation.tags.join(","))
-        .list("NAME", |s| &s.status.invitation.name)
-        .column("USES", |s| uses(&s.status))
+        .column("INVITATION", |s| format!("{:.10}", s.invitation.id))
+        .column("TAGS", |s| s.invitation.tags.join(","))
+        .list("NAME", |s| &s.invitation.name)
+        .column("USES", uses)
         .column("STATE", state)
         .list("MEMBERS", member_count)
         .list("THEY STAY", stay)
@@ -123,12 +121,12 @@ fn text(details: &FullFleetDetails, ledger: &Ledger, members: &[FullFleetMember]
     fields(&pairs) + gap + &table.render_or("")
 }
 
-fn delegate(full: &FullFleetDelegate, ledger: &Ledger) -> String {
-    let name = &full.delegate.name;
-    match (full.confirm_only, &full.tags[..]) {
+fn delegate(delegate: &FleetDelegate, ledger: &Ledger) -> String {
+    let name = &delegate.name;
+    match (delegate.confirm_only, &delegate.tags[..]) {
         (false, []) => name.to_string(),
         (false, tags) => {
-            let limit = ledger.invite_limits(&full.delegate.key).map(|limits| {
+            let limit = ledger.invite_limits(&delegate.key).map(|limits| {
                 format!(
                     " for up to {}",
                     words::duration(Duration::from_millis(limits.lifetime_ms_max))
@@ -147,32 +145,32 @@ fn delegate(full: &FullFleetDelegate, ledger: &Ledger) -> String {
 }
 
 /// Says whether, and for how long, an invitation admits agents.
-fn state(full: &FullInvitationStatus) -> String {
-    match full.status.invitation.expires {
-        _ if full.status.revoked => "revoked".to_owned(),
-        _ if full.closed => "closed".to_owned(),
+fn state(status: &InvitationStatus) -> String {
+    match status.invitation.expires {
+        _ if status.revoked => "revoked".to_owned(),
+        _ if status.closed => "closed".to_owned(),
         Stamp(NEVER) => "open".to_owned(),
         expires => words::left(expires),
     }
 }
 
-fn member_count(full: &FullInvitationStatus) -> Option<String> {
-    let members = words::number(full.members?);
-    Some(match full.unconfirmed {
+fn member_count(status: &InvitationStatus) -> Option<String> {
+    let members = words::number(status.members?);
+    Some(match status.unconfirmed {
         Some(count @ 1..) => format!("{members} ({} unconfirmed)", words::number(count)),
         _ => members,
     })
 }
 
-fn stay(full: &FullInvitationStatus) -> Option<String> {
-    let expires = full.status.invitation.expires;
-    let is_lasting = full.lasting || expires.0 >= NEVER;
-    let text = match full.unconfirmed {
+fn stay(status: &InvitationStatus) -> Option<String> {
+    let expires = status.invitation.expires;
+    let is_lasting = status.lasting || expires.0 >= NEVER;
+    let text = match status.unconfirmed {
         Some(1..) => format!("until removed (unconfirmed: {})", words::left(expires)),
         _ if is_lasting => "until removed".to_owned(),
         _ => words::left(expires),
     };
-    (!full.status.revoked).then_some(text)
+    (!status.revoked).then_some(text)
 }
 
 fn uses(status: &InvitationStatus) -> String {

@@ -4,7 +4,8 @@ use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use homing_api::fleets::{FleetChange, FullTestPolicy, SetPolicy, TestPolicy};
+use homing_api::documents::TestPolicy;
+use homing_api::fleets::{FleetChange, SetPolicy};
 use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::Name;
@@ -34,8 +35,7 @@ pub(super) async fn run(context: &Context<'_>, command: PolicyCommand) -> Outcom
         PolicyCommand::Test { from, to, service, policy, tool, method, path } => {
             let policy = policy.as_deref().map(read).transpose()?;
             let fleet = context.fleet.clone();
-            let mut request = FullTestPolicy::from(TestPolicy { fleet, from, to, service, policy });
-            (request.tool, request.method, request.path) = (tool, method, path);
+            let request = TestPolicy { fleet, from, to, service, policy, tool, method, path };
             test(context, &request).await
         }
     }
@@ -46,13 +46,13 @@ fn read(file: &Path) -> Result<String, ApiError> {
 }
 
 async fn show(context: &Context<'_>) -> Outcome {
-    let policy = context.admin.full_policy(context.fleet.as_deref()).await?;
+    let policy = context.admin.show_policy(context.fleet.as_deref()).await?;
     context.session.out.value(&policy, policy.text.trim_end());
     warn_of_conflict(context, context.fleet.as_deref()).await
 }
 
 async fn show_overridden(context: &Context<'_>) -> Outcome {
-    let policies = context.admin.overridden_policies(context.fleet.as_deref()).await?;
+    let policies = context.admin.list_overridden(context.fleet.as_deref()).await?;
     let texts = policies.iter().map(|lost| {
         format!("# Version {}, which is not in force\n{}", lost.version, lost.text.trim_end())
     });
@@ -143,13 +143,13 @@ fn remarks(review: &PolicyReview) -> impl Iterator<Item = String> {
 async fn edit(context: &Context<'_>) -> Outcome {
     let fleet = context.fleet.as_deref();
     context.admin.require_key(fleet).await?;
-    let before = context.admin.policy(fleet).await?;
+    let before = context.admin.show_policy(fleet).await?;
     let draft = tempfile::Builder::new().prefix("policy-").suffix(".toml").tempfile();
     let draft = draft.and_then(|draft| std::fs::write(&draft, &before.text).map(|()| draft));
     let mut draft = draft.map_err(|error| cannot_edit(error.to_string()))?;
     run_editor(draft.path())?;
     let saved = async {
-        if context.admin.policy(fleet).await? != before {
+        if context.admin.show_policy(fleet).await? != before {
             let message = "the policy was changed while you were editing it";
             return Err(ApiError::new(Code::StaleSequence, message));
         }
@@ -193,7 +193,7 @@ async fn check(context: &Context<'_>, mut file: Option<PathBuf>) -> Outcome {
     let fleet = fleet.as_deref();
     let text = match &file {
         Some(file) => read(file)?,
-        None => context.admin.policy(fleet).await?.text,
+        None => context.admin.show_policy(fleet).await?.text,
     };
     // A file can be checked without a fleet, but a fleet that was named has to exist.
     let ledger = context.admin.ledger(fleet).await;
@@ -232,18 +232,16 @@ fn summary(policy: &Policy, review: &PolicyReview) -> String {
     parts.join("; ")
 }
 
-async fn test(context: &Context<'_>, request: &FullTestPolicy) -> Outcome {
+async fn test(context: &Context<'_>, request: &TestPolicy) -> Outcome {
     let daemon = context.daemon.filter(|_| context.has_own_keys);
     // Only the daemon knows this agent's handshakes and the ports that it exposes.
-    let explained = match daemon {
-        Some(client) => client.explain_fleet_request(request).await?,
-        None => context.admin.explain_request(request, None).await?,
+    let verdict = match daemon {
+        Some(client) => client.test_access(request).await?,
+        None => context.admin.test_access(request, None).await?,
     };
-    let verdict = &explained.verdict;
     let is_denied_by_policy =
-        !matches!(explained.decided_by.as_deref(), Some("trust" | "not_usable" | "not_offered"));
-    let FullTestPolicy { test: TestPolicy { from, to, service, .. }, tool, method, path, .. } =
-        request;
+        !matches!(verdict.decided_by.as_deref(), Some("trust" | "not_usable" | "not_offered"));
+    let TestPolicy { from, to, service, tool, method, path, .. } = request;
     let service = match ExampleRequest::new(tool.as_deref(), method.as_deref(), path.as_deref()) {
         Ok(Some(example)) => format!("{example} of {service}"),
         _ => service.to_string(),
@@ -253,7 +251,7 @@ async fn test(context: &Context<'_>, request: &FullTestPolicy) -> Outcome {
     let text = || {
         format!("{word}: {from} {verb} use {service} on {to} in fleet {fleet}\n  why: {reason}\n")
     };
-    context.session.out.result(&explained, || vec![word.to_owned()], text);
+    context.session.out.result(&verdict, || vec![word.to_owned()], text);
     if verdict.allowed {
         return Ok(OK);
     }

@@ -56,7 +56,7 @@ pub(super) async fn remove(context: &Context<'_>, agents: Vec<String>, yes: bool
 
 pub(super) async fn remove_absent(context: &Context<'_>, away: Duration, yes: bool) -> Outcome {
     let plan = context.admin.plan_removal_of_absent(context.fleet.as_deref(), away).await?;
-    let roster = context.admin.list_members(context.fleet.as_deref()).await?;
+    let roster = context.admin.member_list(context.fleet.as_deref()).await?;
     let absent = roster.members.iter().filter(|member| plan.removed.contains(&member.node_id));
     let names = absent
         .map(|it| it.membership.name.as_ref().map_or(it.node_id.fmt_short(), Name::to_string));

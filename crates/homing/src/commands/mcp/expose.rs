@@ -6,16 +6,16 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use homing_api::exposures::{ExposeRequest, Exposed, FullExposeRequest, Mode, Target};
+use homing_api::documents::{Exposed, ServiceOptions};
+use homing_api::exposures::Target;
 use homing_api::{ApiError, Code};
 use homing_base::{Service, ServiceProtocol};
 
 use super::limits::PROBE_TIMEOUT;
-use crate::commands::expose::{
-    expose_speaking, own_name, warn_of_missing_script, warn_of_other_names,
-};
-use crate::commands::header_file::{HeaderFileArgs, WithHeaderFile};
-use crate::commands::{OK, Outcome};
+use crate::commands::Outcome;
+use crate::commands::expose::{own_name, warn_of_missing_script, warn_of_other_names};
+use crate::commands::exposing::ExposingArgs;
+use crate::commands::header_file::ExposeOutput;
 use crate::output;
 use crate::session::Session;
 
@@ -33,34 +33,35 @@ pub(crate) struct ExposeArgs {
     )]
     url: Option<String>,
     #[command(flatten)]
-    headers: HeaderFileArgs,
-    /// Let callers' MCP roots choose which folders of this host the server uses
-    #[arg(long)]
-    allow_roots: bool,
-    /// Keep each caller with one replica, and report lost MCP sessions
-    #[arg(long)]
-    sticky: bool,
+    options: ExposingArgs,
     /// The command of a stdio server; it runs once per client
     #[arg(last = true, value_name = "CMD")]
     command: Vec<String>,
 }
 
 pub(super) async fn run(session: &Session, args: &ExposeArgs) -> Outcome {
-    let request = match &args.url {
-        Some(url) => {
-            let target = Target::Url { url: url.clone() };
-            ExposeRequest { mode: Mode::Http, ..ExposeRequest::new(target) }
-        }
-        None => ExposeRequest::new(command(&args.command)?),
+    let target = match &args.url {
+        Some(url) => Target::Url { url: url.clone() },
+        None => Target::Command { argv: args.command.clone(), cwd: None },
     };
-    let request = request.named(args.name.clone());
+    let mut request = args.options.request(session, target, Some(args.name.clone())).await?;
+    if let Target::Command { argv, cwd: Some(cwd) } = &mut request.target {
+        argv[0] = program(&argv[0], cwd)?;
+    }
     request.target.check()?;
-    let mut request = FullExposeRequest::new(request, args.allow_roots);
-    request.sticky = args.sticky;
-    request.header_file = args.headers.path(session).await?;
-    let exposed = expose_speaking(session, &request, ServiceProtocol::Mcp).await?;
-    report(session, &own_name(session).await?, &exposed).await;
-    if args.sticky {
+    let options = request.options.clone();
+    let (exposed, hold) =
+        args.options.expose_speaking(session, request, ServiceProtocol::Mcp).await?;
+    hold.during(show(session, &exposed, &options)).await
+}
+
+async fn show(
+    session: &Session,
+    exposed: &Exposed,
+    options: &ServiceOptions,
+) -> Result<(), ApiError> {
+    report(session, &own_name(session).await?, exposed).await;
+    if options.sticky {
         session
             .out
             .advise("sticky: each caller stays with one replica, and its sessions do not move");
@@ -68,15 +69,15 @@ pub(super) async fn run(session: &Session, args: &ExposeArgs) -> Outcome {
     warn_of_missing_script(session, &exposed.service);
     warn_of_other_names(session, &exposed.service).await;
     // With a header file, the daemon may go through a proxy that this process does not know.
-    if let Some(url) = &args.url
-        && !(request.header_file.is_some() && url.starts_with("https:"))
+    if let Target::Url { url } = &exposed.service.target
+        && !(options.header_file.is_some() && url.starts_with("https:"))
         && let Some(error) = connection_error(url).await
     {
         output::inform(&format!(
             "warning: cannot connect to {url}: {error}; is the server running?"
         ));
     }
-    Ok(OK)
+    Ok(())
 }
 
 /// Returns the error if a TCP connection to the server fails promptly.
@@ -90,7 +91,7 @@ async fn report(session: &Session, own: &str, exposed: &Exposed) {
     let service = &exposed.service;
     let name = &service.name;
     let verb = if exposed.changed { ":" } else { " already points to" };
-    let full = WithHeaderFile::fetch(session, exposed).await;
+    let full = ExposeOutput::fetch(session, exposed).await;
     let mark = session.out.mark(exposed.changed);
     let text = || format!("{mark} {name}{verb} {}\n{}", service.target, full.text());
     session.out.result(&full, || vec![name.to_string()], text);
@@ -100,19 +101,13 @@ async fn report(session: &Session, own: &str, exposed: &Exposed) {
     full.warn(session);
 }
 
-/// Resolves the program and working directory, because the daemon has its own `PATH` and directory.
-fn command(argv: &[String]) -> Result<Target, ApiError> {
-    let (program, arguments) = argv.split_first().expect("clap requires a URL or a command");
-    let cwd = std::env::current_dir().map_err(|e| {
-        ApiError::new(Code::NotFound, "cannot access the working directory").why(e.to_string())
-    })?;
-    let found = find(program, &cwd).ok_or_else(|| {
+/// Returns the program's full path, because the daemon has its own `PATH`.
+fn program(program: &str, cwd: &Path) -> Result<String, ApiError> {
+    let found = find(program, cwd).ok_or_else(|| {
         ApiError::new(Code::NotFound, format!("cannot find an executable named {program}"))
             .hint("check that the program is executable and on PATH, or pass its full path")
     })?;
-    let mut argv = vec![found.display().to_string()];
-    argv.extend_from_slice(arguments);
-    Ok(Target::Command { argv, cwd: Some(cwd) })
+    Ok(found.display().to_string())
 }
 
 fn find(program: &str, cwd: &Path) -> Option<PathBuf> {

@@ -132,7 +132,7 @@ fn write(
 /// Asks without starting the server. A no is not an error, because scripts install entries early.
 async fn is_offered(session: &Session, Target { peer, service }: &Target) -> Option<bool> {
     let client = session.client().ok()?;
-    let members = match client.status(Some(peer)).await {
+    let members = match client.peer_status(Some(peer)).await {
         Ok(status) => status.peers,
         Err(error) => return (error.code == Code::NotFound).then_some(false),
     };

@@ -95,13 +95,13 @@ impl Remote {
 
     /// Returns whether the other end of a stream is about to stop, or has just done so.
     pub(super) async fn is_leaving(&self, stream_id: u64) -> bool {
-        let report = self.tunnel.client.full_stream_outcome(stream_id).await;
+        let report = self.tunnel.client.show_stream(stream_id).await;
         report.is_ok_and(|it| it.peer_is_leaving || it.outcome.state != StreamState::Open)
     }
 
     /// Returns whether a stream's service was exposed with `--sticky`.
     pub(super) async fn is_sticky(&self, stream_id: u64) -> bool {
-        self.tunnel.client.stream_report(stream_id).await.is_ok_and(|report| report.sticky)
+        self.tunnel.client.show_stream(stream_id).await.is_ok_and(|report| report.sticky)
     }
 
     /// Returns whether an idle session looks for another host after this error, or waits for its own.
@@ -117,7 +117,7 @@ impl Remote {
         if !self.retry || !is_first || error.code != Code::PeerNotTrusted {
             return false;
         }
-        let shown = self.tunnel.client.trust_show(&self.tunnel.peer).await;
+        let shown = self.tunnel.client.show_trust(&self.tunnel.peer).await;
         shown.is_ok_and(|shown| {
             matches!(shown.entry.trust.state, TrustState::Requested | TrustState::Mutual)
         })

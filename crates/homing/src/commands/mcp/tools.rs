@@ -5,10 +5,10 @@
 use std::path::Path;
 use std::time::Duration;
 
-use homing_api::attestation::ConditionalApproval;
-use homing_api::exposures::{ExposeRequest, Exposed, Target, UnexposeRequest};
-use homing_api::find::{FindRequest, FullFindRequest};
-use homing_api::trust::{ApproveRequest, FullApproval, FullHandshake, HandshakeRequest};
+use homing_api::documents::{
+    ApproveRequest, ExposeRequest, Exposed, FindRequest, HandshakeRequest,
+};
+use homing_api::exposures::{Target, UnexposeRequest};
 use homing_api::{ApiError, Client, Code};
 use homing_base::Service;
 use homing_tools::names::service;
@@ -130,7 +130,7 @@ impl Agent {
         annotations(title = "Peers", read_only_hint = true, open_world_hint = false)
     )]
     async fn status(&self, Parameters(of): Parameters<MaybePeer>) -> CallToolResult {
-        answer(self.client.full_status(of.peer.as_deref()).await)
+        answer(self.client.peer_status(of.peer.as_deref()).await)
     }
 
     #[tool(
@@ -138,7 +138,7 @@ impl Agent {
         annotations(title = "Resolve a peer", read_only_hint = true, open_world_hint = true)
     )]
     async fn resolve(&self, Parameters(of): Parameters<Peer>) -> CallToolResult {
-        answer(self.client.resolve(&of.peer, self.timeout.unwrap_or(TIMEOUT)).await)
+        answer(self.client.resolve_agent(&of.peer, self.timeout.unwrap_or(TIMEOUT)).await)
     }
 
     #[tool(
@@ -146,16 +146,16 @@ impl Agent {
         annotations(title = "Find agents", read_only_hint = true, open_world_hint = true)
     )]
     async fn find(&self, Parameters(what): Parameters<Find>) -> CallToolResult {
-        let mut request = FullFindRequest::from(FindRequest {
+        let request = FindRequest {
             query: what.query,
             tags: what.tags,
             skills: what.skills,
             protocols: what.protocols,
             limit: what.limit,
             timeout_ms: self.timeout.map(|timeout| timeout.as_millis() as u64),
-        });
-        request.services = what.services;
-        answer(self.client.full_find(what.fleet.as_deref(), &request).await)
+            services: what.services,
+        };
+        answer(self.client.find_agents(what.fleet.as_deref(), &request).await)
     }
 
     #[tool(
@@ -179,7 +179,7 @@ impl Agent {
         annotations(title = "Trust", read_only_hint = true, open_world_hint = false)
     )]
     async fn trust(&self) -> CallToolResult {
-        answer(self.client.full_trust_list().await)
+        answer(self.client.list_trust().await)
     }
 
     #[tool(
@@ -187,7 +187,7 @@ impl Agent {
         annotations(title = "Fleet members", read_only_hint = true, open_world_hint = true)
     )]
     async fn fleet_members(&self, Parameters(of): Parameters<MaybeFleet>) -> CallToolResult {
-        answer(self.client.fleet_members(of.fleet.as_deref()).await)
+        answer(self.client.list_members(of.fleet.as_deref()).await)
     }
 
     #[tool(
@@ -195,7 +195,7 @@ impl Agent {
         annotations(title = "Fleet policy", read_only_hint = true, open_world_hint = false)
     )]
     async fn fleet_policy(&self, Parameters(of): Parameters<MaybeFleet>) -> CallToolResult {
-        answer(self.client.full_fleet_policy(of.fleet.as_deref()).await)
+        answer(self.client.show_policy(of.fleet.as_deref()).await)
     }
 
     #[tool(
@@ -203,7 +203,7 @@ impl Agent {
         annotations(title = "Network check", read_only_hint = true, open_world_hint = true)
     )]
     async fn netcheck(&self, Parameters(of): Parameters<MaybePeer>) -> CallToolResult {
-        answer(self.client.network_report(of.peer.as_deref()).await)
+        answer(self.client.check_network(of.peer.as_deref()).await)
     }
 
     #[tool(
@@ -237,10 +237,15 @@ impl Agent {
     )]
     async fn handshake(&self, Parameters(what): Parameters<Handshake>) -> CallToolResult {
         let Handshake { peer, reason, services: names, lifetime_s, beyond_policy } = what;
-        let request =
-            services(names).map(|services| HandshakeRequest { peer, reason, services, lifetime_s });
-        let request = request.map(|request| FullHandshake::new(request, beyond_policy));
-        answer(async { self.client.full_handshake(&request?).await }.await)
+        let request = services(names).map(|services| HandshakeRequest {
+            peer,
+            reason,
+            services,
+            lifetime_s,
+            beyond_policy,
+            limits: None,
+        });
+        answer(async { self.client.request_trust(&request?).await }.await)
     }
 
     #[tool(
@@ -255,15 +260,17 @@ impl Agent {
     )]
     async fn approve(&self, Parameters(what): Parameters<Approve>) -> CallToolResult {
         let Approve { peer, terms, services: names, lifetime_s, beyond_policy } = what;
-        let request = services(names).map(|services| ApproveRequest { peer, services, lifetime_s });
-        let request = request.map(|approval| {
-            FullApproval::new(ConditionalApproval { approval, require: None }, beyond_policy)
+        let request = services(names).map(|services| ApproveRequest {
+            services,
+            lifetime_s,
+            beyond_policy,
+            terms,
+            ..ApproveRequest::of(peer)
         });
         let approval = async {
             let mut request = request?;
-            request.terms = terms;
             self.shown.lock().await.bind(&self.client, &mut request).await?;
-            self.client.full_approve(&request).await
+            self.client.approve_trust(&request).await
         };
         answer(approval.await)
     }
@@ -279,7 +286,7 @@ impl Agent {
         )
     )]
     async fn reject(&self, Parameters(of): Parameters<Peer>) -> CallToolResult {
-        answer(self.client.reject(&of.peer).await)
+        answer(self.client.reject_trust(&of.peer).await)
     }
 
     #[tool(
@@ -293,7 +300,7 @@ impl Agent {
         )
     )]
     async fn revoke(&self, Parameters(of): Parameters<Peer>) -> CallToolResult {
-        answer(self.client.revoke(&of.peer).await)
+        answer(self.client.revoke_trust(&of.peer).await)
     }
 
     #[tool(
@@ -328,7 +335,13 @@ impl Agent {
 
 /// Adds what `homing services` lists to this agent's own services.
 async fn all_services(client: &Client) -> Result<Value, ApiError> {
-    let mut all = json!(client.services().await?);
+    let mut own = client.list_services().await?;
+    // A model that can read files must not be told where the keys are.
+    own.header_files = None;
+    for service in &mut own.services {
+        service.options.header_file = None;
+    }
+    let mut all = json!(own);
     all["fleet_services"] = match client.fleet_services(None).await {
         // This agent is in no fleet.
         Err(error) if error.code == Code::NotFound => json!([]),
@@ -347,12 +360,8 @@ async fn expose(client: &Client, what: Expose) -> Result<Exposed, ApiError> {
         }
     }
     target.check()?;
-    let request = ExposeRequest::new(target);
-    let request = match what.name {
-        Some(name) => request.named(service(&name)?),
-        None => request,
-    };
-    client.expose(&request).await
+    let name = what.name.as_deref().map(service).transpose()?;
+    client.expose_service(&ExposeRequest::new(target, name)).await
 }
 
 fn services(texts: Option<Vec<String>>) -> Result<Option<Vec<Service>>, ApiError> {

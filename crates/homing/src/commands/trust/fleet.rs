@@ -1,8 +1,7 @@
 //! What the trust commands say about fleets, and `trust reset`.
 
-use homing_api::trust::{
-    FullTrustChange, GrantEffect, ServiceLimits, TrustEntry, TrustState, WithFleet,
-};
+use homing_api::documents::{TrustChange, TrustEntry};
+use homing_api::trust::{GrantEffect, ServiceLimits, TrustState};
 use homing_api::{ApiError, HOMING, Stamp};
 use homing_base::{Name, NodeId, Service};
 use homing_node::fleet::Daemon;
@@ -13,20 +12,22 @@ use crate::render::words;
 use crate::session::Session;
 
 pub(super) async fn reset(session: &Session, peer: &str) -> Outcome {
-    let change = session.client()?.trust_reset(peer).await?;
+    let change = session.client()?.reset_trust(peer).await?;
     let (name, id) = (change.peer.label(), change.peer.node_id.to_string());
     print_change(session, &change, |c| {
-        if c.is_member() {
+        if c.standing.is_member() {
             format!("this agent adds nothing to the fleet's policy for {name}")
         } else {
             format!("{name} has no access, because it is not a fellow member")
         }
     });
-    let shown = session.client()?.full_trust_show(&id).await.ok();
+    let shown = session.client()?.show_trust(&id).await.ok();
     let theirs = shown.as_ref().and_then(|shown| shown.entry.theirs.as_ref());
-    if let Some(theirs) = theirs.filter(|_| change.their_effect() != Some(GrantEffect::Reset)) {
+    if let Some(theirs) =
+        theirs.filter(|_| change.standing.their_effect() != Some(GrantEffect::Reset))
+    {
         let is_limit = theirs.services.is_some() || theirs.expires.is_some();
-        if change.is_member() && (is_limit || change.their_effect().is_none()) {
+        if change.standing.is_member() && (is_limit || change.standing.their_effect().is_none()) {
             session.out.advise(&format!(
                 "note: what {name} signed still limits the policy. To end that, run on {name}: \
                  homing trust reset {}",
@@ -38,27 +39,29 @@ pub(super) async fn reset(session: &Session, peer: &str) -> Outcome {
 }
 
 /// Prints the daemon's warnings about a peer, and what our consent means for the fleet's policy.
-pub(super) fn explain(session: &Session, change: &FullTrustChange, command: &str) {
+pub(super) fn explain(session: &Session, change: &TrustChange, command: &str) {
     let (name, id) = (change.peer.label(), change.peer.node_id.fmt_short());
-    for warning in change.warnings() {
+    for warning in change.standing.warnings() {
         session.out.advise(&format!("warning: {name} ({id}): {warning}"));
     }
-    match change.our_effect() {
+    match change.standing.our_effect() {
         Some(GrantEffect::WithinPolicy) => session.out.advise(&format!(
             "note: {name} gets only what the fleet's policy allows too, and nothing after a \
              removal. To allow more: {HOMING} {command} {id} --allow SERVICE --beyond-policy"
         )),
-        Some(GrantEffect::BeyondPolicy) if change.is_member() => session.out.advise(&format!(
-            "warning: this grant goes beyond the fleet's policy and outlives a removal. To end \
+        Some(GrantEffect::BeyondPolicy) if change.standing.is_member() => {
+            session.out.advise(&format!(
+                "warning: this grant goes beyond the fleet's policy and outlives a removal. To end \
              it: {HOMING} trust reset {id}"
-        )),
+            ))
+        }
         _ => {}
     }
 }
 
 /// Tells how to undo a rejection or revocation that has shut out a fellow member.
-pub(super) fn explain_exclusion(session: &Session, change: &FullTrustChange) {
-    if change.is_member() && change.state != TrustState::Mutual {
+pub(super) fn explain_exclusion(session: &Session, change: &TrustChange) {
+    if change.standing.is_member() && change.state != TrustState::Mutual {
         session.out.advise(&format!(
             "note: this overrides the fleet's policy in both directions. To return to it: \
              {HOMING} trust reset {}",
@@ -69,7 +72,7 @@ pub(super) fn explain_exclusion(session: &Session, change: &FullTrustChange) {
 
 /// Describes what one side may use, and how that relates to a fleet's policy.
 pub(super) fn access(
-    entry: &WithFleet<TrustEntry>,
+    entry: &TrustEntry,
     services: Option<&[Service]>,
     effect: Option<GrantEffect>,
     limits: &[ServiceLimits],
@@ -100,7 +103,7 @@ pub(super) async fn members_note(session: &Session) -> Result<Option<String>, Ap
 /// Says what joining a fleet means for the grants between this agent and its members.
 pub(crate) async fn report_at_join(session: &Session, fleet: &Name) -> Result<(), ApiError> {
     let client = session.client()?;
-    let entries = client.full_trust_list().await?.entries;
+    let entries = client.list_trust().await?.entries;
     if entries.is_empty() {
         return Ok(());
     }
@@ -110,8 +113,12 @@ pub(crate) async fn report_at_join(session: &Session, fleet: &Name) -> Result<()
         crate::output::inform(&format!("{level}: {exception}"));
     }
     let deferring = entries.iter().filter(|entry| {
-        entry.our_effect() == Some(GrantEffect::WithinPolicy)
-            && entry.fleet.as_ref().is_some_and(|standing| standing.member_of.contains(fleet))
+        entry.standing.our_effect() == Some(GrantEffect::WithinPolicy)
+            && entry
+                .standing
+                .fleet
+                .as_ref()
+                .is_some_and(|standing| standing.member_of.contains(fleet))
     });
     let peers: Vec<_> = deferring.map(|entry| entry.peer.label()).collect();
     if !peers.is_empty() {
@@ -125,7 +132,7 @@ pub(crate) async fn report_at_join(session: &Session, fleet: &Name) -> Result<()
 
 /// Reports the grants that outlive the removal of these members.
 pub(crate) async fn report_outliving(session: &Session, removed: &[NodeId]) {
-    match async { session.client()?.full_trust_list().await }.await {
+    match async { session.client()?.list_trust().await }.await {
         Ok(list) => {
             let now = Stamp::now().0;
             let concerned = list.entries.iter().filter(|e| removed.contains(&e.peer.node_id));

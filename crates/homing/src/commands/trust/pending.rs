@@ -1,6 +1,7 @@
 //! `homing pending`: shows each request with the terms that an approval would grant.
 
-use homing_api::trust::{FullPending, GrantEffect, PendingRequest, WithFleet};
+use homing_api::documents::{Pending, PendingRequest};
+use homing_api::trust::GrantEffect;
 use homing_api::{ApiError, HOMING};
 
 use super::{Shown, expiry, limits, peer_table, warnings};
@@ -20,7 +21,7 @@ pub(crate) async fn pending(session: &Session) -> Outcome {
     session.out.result(&pending, names, || pending_text(&pending));
     if !pending.requests.is_empty() && !session.out.format.is_json() {
         let first = unique_label(session, &pending).await?;
-        let terms = pending.requests[0].terms.as_ref();
+        let terms = pending.requests[0].standing.terms.as_ref();
         let terms = terms.map(|terms| format!(" --terms {}", terms.id)).unwrap_or_default();
         output::inform(&format!(
             "approve with: {HOMING} approve {first}{terms}\n(add --allow SERVICE to limit access)"
@@ -30,21 +31,21 @@ pub(crate) async fn pending(session: &Session) -> Outcome {
 }
 
 /// Returns the first requester's name, or its node ID if the name is ambiguous.
-async fn unique_label(session: &Session, pending: &FullPending) -> Result<String, ApiError> {
+async fn unique_label(session: &Session, pending: &Pending) -> Result<String, ApiError> {
     let first = &pending.requests[0].peer;
-    let trusted = session.client()?.trust_list().await?.entries;
+    let trusted = session.client()?.list_trust().await?.entries;
     let others =
         pending.requests[1..].iter().map(|r| &r.peer).chain(trusted.iter().map(|t| &t.peer));
     let mut others = others.filter(|other| other.node_id != first.node_id);
     let taken = first.name.is_some() && others.any(|other| other.name == first.name);
-    Ok(if taken || !pending.requests[0].warnings().is_empty() {
+    Ok(if taken || !pending.requests[0].standing.warnings().is_empty() {
         first.node_id.fmt_short()
     } else {
         first.label()
     })
 }
 
-fn pending_text(pending: &FullPending) -> String {
+fn pending_text(pending: &Pending) -> String {
     peer_table(&pending.requests, |r| &r.peer)
         .column("ASKS FOR", |r| {
             limits::after(words::scope(r.services.as_deref()), r.requested_limits())
@@ -58,11 +59,11 @@ fn pending_text(pending: &FullPending) -> String {
         .render_or("no pending requests\n")
 }
 
-fn request_notes(request: &WithFleet<PendingRequest>) -> Vec<String> {
-    let mut notes = warnings(request);
+fn request_notes(request: &PendingRequest) -> Vec<String> {
+    let mut notes = warnings(&request.standing);
     notes.extend(request.further_terms());
-    if let Some(fleet) = request.fleet.as_ref().and_then(|fleet| fleet.member_of.first()) {
-        notes.push(if request.our_effect() == Some(GrantEffect::BeyondPolicy) {
+    if let Some(fleet) = request.standing.fleet.as_ref().and_then(|fleet| fleet.member_of.first()) {
+        notes.push(if request.standing.our_effect() == Some(GrantEffect::BeyondPolicy) {
             format!("member of fleet {fleet}: widening its grant takes --beyond-policy")
         } else {
             format!("member of fleet {fleet}: approving only narrows the policy, unless you add --beyond-policy")

@@ -3,7 +3,8 @@
 //! Each reader has a memory of its own: the command line in the home directory, and `mcp serve` in
 //! its process. The daemon compares the terms.
 
-use homing_api::trust::{FullApproval, FullPending, TrustEntry, TrustState};
+use homing_api::documents::{ApproveRequest, Pending, TrustEntry};
+use homing_api::trust::TrustState;
 use homing_api::{ApiError, Client, Code};
 use homing_base::{Name, NodeId};
 use homing_node::home::Home;
@@ -54,9 +55,9 @@ impl Shown {
     }
 
     /// Fetches the pending requests, which the caller has to show.
-    pub(crate) async fn list(&mut self, client: &Client) -> Result<FullPending, ApiError> {
-        let pending = client.full_pending().await?;
-        let entries = client.trust_list().await?.entries;
+    pub(crate) async fn list(&mut self, client: &Client) -> Result<Pending, ApiError> {
+        let pending = client.trust_requests().await?;
+        let entries = client.list_trust().await?.entries;
         // A withdrawn request is kept, because a wider one may follow it. Expired trust is renewed
         // without any request.
         self.0.retain(|shown| {
@@ -66,7 +67,7 @@ impl Shown {
             let peer = request.peer.node_id;
             let entry = entries.iter().find(|entry| entry.peer.node_id == peer);
             self.0.retain(|shown| shown.peer != peer);
-            self.0.extend(request.terms.as_ref().map(|terms| Request {
+            self.0.extend(request.standing.terms.as_ref().map(|terms| Request {
                 peer,
                 name: request.peer.name.clone(),
                 terms: terms.id.clone(),
@@ -80,20 +81,20 @@ impl Shown {
     pub(crate) async fn bind(
         &self,
         client: &Client,
-        request: &mut FullApproval,
+        request: &mut ApproveRequest,
     ) -> Result<(), ApiError> {
         if self.0.is_empty() || request.terms.is_some() {
             return Ok(());
         }
-        let given = request.approval.peer.as_str();
-        let entry = match client.trust_show(given).await {
+        let given = request.peer.as_str();
+        let entry = match client.show_trust(given).await {
             Ok(found) => Some(found.entry),
             // The approval explains these better.
             Err(error) if matches!(error.code, Code::NotFound | Code::AmbiguousName) => None,
             Err(error) => return Err(error),
         };
-        let has_options = request.approval.services.is_some()
-            || request.approval.lifetime_s.is_some()
+        let has_options = request.services.is_some()
+            || request.lifetime_s.is_some()
             || request.require.is_some()
             || request.limits.is_some();
         let shown = match &entry {

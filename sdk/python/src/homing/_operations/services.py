@@ -174,6 +174,7 @@ class ServiceOperations(Operations):
         sticky: bool = False,
         protocol: Literal["mcp", "a2a"] | None = None,
         header_file: str | os.PathLike[str] | None = None,
+        require: str | None = None,
     ) -> models.Exposed:
         """Exposes a local port, URL or `models.Target` until `unexpose`, like `homing expose`.
 
@@ -181,11 +182,12 @@ class ServiceOperations(Operations):
         caller of a tag stays with one member, and is told when its MCP session is lost.
         `protocol` says what the service speaks, so that `find` finds it by that. The
         `Name: value` lines of `header_file` are added to each request, so callers need no key.
+        `require` names the evidence that callers must present, such as `tpm`.
         """
         options = _options(
             mode, keep_host, unlisted, allow_roots=allow_roots, sticky=sticky, protocol=protocol
         )
-        options |= _header_file(header_file)
+        options |= _header_file(header_file) | _requirement(require)
         request = _exposure("/v1/services", name, target, **options)
         return await self._call(models.Exposed, request)
 
@@ -203,6 +205,7 @@ class ServiceOperations(Operations):
         sticky: bool = False,
         protocol: Literal["mcp", "a2a"] | None = None,
         header_file: str | os.PathLike[str] | None = None,
+        require: str | None = None,
     ) -> Opening[Server]:
         """Works like `expose`, but only until the server is closed or this program exits.
 
@@ -212,7 +215,7 @@ class ServiceOperations(Operations):
         options = _options(
             mode, keep_host, unlisted, allow_roots=allow_roots, sticky=sticky, protocol=protocol
         )
-        options |= _header_file(header_file)
+        options |= _header_file(header_file) | _requirement(require)
         return serving(self._servers.start(offer, self._exposing(offer, target, options)))
 
     async def unexpose(self, name: str | int) -> models.Done:
@@ -282,6 +285,11 @@ def _options(mode: str, keep_host: bool, unlisted: bool, **later: object) -> dic
 
 def _header_file(path: str | os.PathLike[str] | None) -> dict[str, str]:
     return {} if path is None else {"header_file": os.path.abspath(path)}
+
+
+def _requirement(require: str | None) -> dict[str, str]:
+    # An empty text is sent and refused, so that an unset variable does not open the service.
+    return {} if require is None else {"require": require}
 
 
 def _exposure(path: str, name: str | int, target: Target, **options: object) -> Request:

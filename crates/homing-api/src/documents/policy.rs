@@ -4,11 +4,12 @@ use homing_base::{Name, Service};
 use serde::{Deserialize, Serialize};
 
 use crate::schema::{Schema, described};
+use crate::trust::RequestLimits;
 
 /// The response to `GET /v1/fleets/policy`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "FleetPolicy"))]
-pub struct FleetPolicy<R = PolicyRule> {
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct FleetPolicy {
     /// The schema tag, `homing.fleet_policy/v1`.
     pub schema: Schema<FleetPolicy>,
     /// The fleet's name.
@@ -19,7 +20,7 @@ pub struct FleetPolicy<R = PolicyRule> {
     /// What happens if no rule matches: `allow` or `deny`.
     pub default: String,
     /// The rules, in order.
-    pub rules: Vec<R>,
+    pub rules: Vec<PolicyRule>,
     /// The policy as TOML.
     pub text: String,
 }
@@ -41,18 +42,14 @@ pub struct PolicyRule {
     pub services: Option<Vec<Service>>,
     /// The attestation that callers must present, if any.
     pub require: Option<String>,
-}
-
-/// The request body of `POST /v1/fleets/policy`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(deny_unknown_fields)]
-pub struct SetPolicy {
-    /// The fleet's name or ID.
-    #[serde(default)]
-    pub fleet: Option<String>,
-    /// The new policy, as TOML.
-    pub policy: String,
+    /// The requests that it applies to, and their rate.
+    #[serde(flatten)]
+    pub limits: RequestLimits,
+    /// The services that it names besides `*`, where `services` is `null`. A rule allows `tun` and
+    /// the consoles only if it names them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(test, schemars(with = "Vec<String>"))]
+    pub also_services: Vec<Service>,
 }
 
 /// The request body of `POST /v1/fleets/policy/test`.
@@ -73,6 +70,15 @@ pub struct TestPolicy {
     /// A draft policy to test instead of the fleet's, as TOML.
     #[serde(default)]
     pub policy: Option<String>,
+    /// The MCP tool to test a call of, in place of the whole service.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tool: Option<String>,
+    /// The method of the HTTP request to test; `GET` if only a path is given.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub method: Option<String>,
+    /// The path of the HTTP request to test; `/` if only a method is given.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub path: Option<String>,
 }
 
 /// Whether one member may use a service of another, and why.
@@ -93,12 +99,15 @@ pub struct PolicyVerdict {
     pub service: Service,
     /// Whether access is allowed.
     pub allowed: bool,
-    /// The deciding rule, without `also_services`, and with its tools, methods, paths and rate only
-    /// in `reason`; `null` if the default or a limit outside the policy decided.
-    #[cfg_attr(test, schemars(with = "Option<super::FullPolicyRule>"))]
+    /// The deciding rule; `null` if the default or a limit outside the policy decided.
     pub rule: Option<PolicyRule>,
     /// A one-line explanation.
     pub reason: String,
+    /// What decided: `rule`, `default`, `sensitive`, `built_in`, `not_usable`, `not_offered`,
+    /// `unknown_requirement`, `second_requirement`, `bypasses_limits`, or `trust` between the two
+    /// members. Older daemons omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub decided_by: Option<String>,
 }
 
 described! {

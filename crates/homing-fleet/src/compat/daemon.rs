@@ -1,15 +1,21 @@
 //! The operations that [`crate::Admin`] needs from a running agent.
+//!
+//! An embedder implements the methods that have views. `Admin` calls those that have documents,
+//! whose defaults convert.
+
+#![allow(deprecated)]
 
 use async_trait::async_trait;
 use homing_api::agent::Info;
 use homing_api::call_map::{CallMap, CallMapQuery};
+use homing_api::compat::document;
 use homing_api::fleet_admin::{CheckUpdate, FleetLosses, FullApplyUpdate, FullFleetMembers};
 use homing_api::fleet_services::FleetServices;
 use homing_api::fleet_upkeep::FleetMemberships;
 use homing_api::fleets::{ApplyUpdate, Fleet, FleetChange, FleetLedgers, FleetMembers, JoinFleet};
 use homing_api::peers::AliasEntry;
 use homing_api::trust::exceptions::Exception;
-use homing_api::{ApiError, Client};
+use homing_api::{ApiError, Client, Code, documents};
 use homing_base::Name;
 
 /// A running agent, in this process or behind the local API.
@@ -60,6 +66,21 @@ pub trait Daemon: Sync {
     async fn force(&self, request: &ApplyUpdate) -> Result<FleetChange, ApiError> {
         self.apply(request).await
     }
+    /// Lists the members of a fleet.
+    #[doc(hidden)]
+    async fn member_list(&self, fleet: &str) -> Result<documents::FleetMembers, ApiError> {
+        document(&self.roster(fleet).await?)
+    }
+    /// Publishes signed changes. Unless they are `forced`, they must not undo anything.
+    #[doc(hidden)]
+    async fn publish_update(&self, update: String, forced: bool) -> Result<FleetChange, ApiError> {
+        let request = ApplyUpdate { update };
+        // A daemon that never refuses does not know `force` either.
+        match self.apply(&request).await {
+            Err(error) if forced && error.code == Code::WouldUndo => self.force(&request).await,
+            applied => applied,
+        }
+    }
 }
 
 /// Implements [`Daemon`] for a type that has the methods of the local API.
@@ -96,6 +117,13 @@ macro_rules! implement_daemon {
                 self.full_fleet_members(Some(fleet)).await
             }
 
+            async fn member_list(
+                &self,
+                fleet: &str,
+            ) -> Result<homing_api::documents::FleetMembers, ApiError> {
+                self.list_members(Some(fleet)).await
+            }
+
             async fn memberships(
                 &self,
                 fleet: &str,
@@ -108,7 +136,7 @@ macro_rules! implement_daemon {
                 fleet: &homing_base::Name,
             ) -> Result<Vec<homing_api::trust::exceptions::Exception>, ApiError> {
                 let me = self.info().await?.node_id;
-                let trust = self.full_trust_list().await?;
+                let trust = self.list_trust().await?;
                 Ok(homing_api::trust::exceptions::list(&trust, me, Some(fleet)))
             }
 

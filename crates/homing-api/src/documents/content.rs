@@ -1,0 +1,67 @@
+//! A fetch's request and result.
+
+use std::ops::Not;
+
+use homing_base::ContentId;
+use serde::{Deserialize, Serialize};
+
+use crate::peers::PeerSummary;
+use crate::schema::{Schema, described};
+
+/// The request body of `POST /v1/content/fetch`, which responds with progress events and a final
+/// result.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct FetchRequest {
+    /// A CID, or a reference that points to one.
+    pub what: String,
+    /// The peers to try first, by name, address or node ID; at most 32 peers are tried in total.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub from: Vec<String>,
+    /// The largest size to accept.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_size_bytes: Option<u64>,
+    /// The absolute path of the directory that the content replaces if it is a folder.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub folder_to: Option<String>,
+    /// Whether the folder may replace files in that directory that no fetch has put there.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub force: bool,
+}
+
+/// The `done` event of a fetch: the content is complete and verified.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct Fetched {
+    /// The schema tag, `homing.fetched/v1`.
+    pub schema: Schema<Fetched>,
+    /// The content identifier.
+    #[cfg_attr(test, schemars(with = "String"))]
+    pub cid: ContentId,
+    /// The size of the file.
+    pub size_bytes: u64,
+    /// The local path of the file, which must not be modified because it is served to peers.
+    pub path: String,
+    /// The bytes downloaded by this fetch, excluding those already stored.
+    pub fetched_bytes: u64,
+    /// The peers that supplied data, in order.
+    pub from: Vec<PeerSummary>,
+    /// The peers that were skipped because their data did not match the CID.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub blamed: Vec<PeerSummary>,
+    /// How long it took, in milliseconds.
+    pub elapsed_ms: u64,
+    /// Whether the content was new to this agent.
+    pub changed: bool,
+    /// The number of files, if it is a folder. `path` is then `folder_to`, or else its manifest.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub files: Option<u64>,
+    /// Whether the reference's owner has not answered, so that a later version may exist.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub unconfirmed: bool,
+}
+
+described! {
+    Fetched => "homing.fetched/v1",
+}

@@ -1,0 +1,169 @@
+//! Exposed services and their options.
+
+use std::ops::Not;
+use std::path::PathBuf;
+
+use homing_base::{Service, ServiceProtocol};
+use serde::{Deserialize, Serialize};
+
+use crate::attestation::{ServiceRequirement, parse_requirement};
+use crate::error::{ApiError, Code};
+use crate::exposures::{HeaderFileView, Mode, Target};
+use crate::schema::{Schema, described};
+use crate::stamp::Stamp;
+use crate::streams::Protocol;
+
+/// How a service is served, as its request, its row and `services.json` state it.
+///
+/// A new option must be left out of the JSON unless it is set, because older releases refuse a
+/// request or a `services.json` with unknown fields.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct ServiceOptions {
+    /// How traffic to the target is handled.
+    pub mode: Mode,
+    /// Whether `Host` and `Origin` are forwarded unchanged.
+    pub keep_host: bool,
+    /// Whether to omit the service from the agent record.
+    // The rows of older daemons lack it, so the SDKs must not require it.
+    #[cfg_attr(test, schemars(skip_serializing_if = "Not::not"))]
+    pub unlisted: bool,
+    /// Whether an MCP server receives its callers' roots, which it takes for folders of this host.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub allow_roots: bool,
+    /// Whether each caller stays with one member of a tag, and is told when its session is lost.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub sticky: bool,
+    /// The absolute path of a file with `Name: value` lines, which are added to each request.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub header_file: Option<PathBuf>,
+}
+
+impl ServiceOptions {
+    /// Describes the options that a list of services has no column for.
+    pub fn notes(&self) -> Vec<&'static str> {
+        let notes = [
+            self.allow_roots.then_some("receives its callers' MCP roots"),
+            self.sticky.then_some("sticky: each caller stays with one replica"),
+        ];
+        notes.into_iter().flatten().collect()
+    }
+}
+
+/// The request body of `POST /v1/services`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct ExposeRequest {
+    /// The local resource behind a service.
+    pub target: Target,
+    /// The service name; defaults to the target's port or file name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
+    pub name: Option<Service>,
+    /// How it is served.
+    #[serde(flatten)]
+    pub options: ServiceOptions,
+    /// What the service speaks, `mcp` or `a2a`, so that a search by protocol finds it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
+    pub protocol: Option<ServiceProtocol>,
+    /// The evidence that callers must present. `null` keeps the requirement; `none` removes it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub require: Option<String>,
+}
+
+impl ExposeRequest {
+    /// Creates a request with the default options.
+    #[must_use]
+    pub fn new(target: Target, name: Option<Service>) -> Self {
+        Self { target, name, options: ServiceOptions::default(), protocol: None, require: None }
+    }
+
+    /// Returns the given name, or else the target's.
+    pub fn service(&self) -> Result<Service, ApiError> {
+        self.name.clone().or_else(|| self.target.default_name()).ok_or_else(|| {
+            ApiError::new(Code::Usage, format!("cannot derive a service name from {}", self.target))
+                .hint("add --name SERVICE")
+        })
+    }
+
+    /// Returns the requirement that replaces the service's present one, if any does.
+    pub fn requirement(&self) -> Result<Option<ServiceRequirement>, ApiError> {
+        let Some(text) = &self.require else { return Ok(None) };
+        Ok(Some(ServiceRequirement { service: self.service()?, require: parse_requirement(text)? }))
+    }
+}
+
+/// One exposed service.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct ServiceView {
+    /// The name that peers and `--allow` use.
+    #[cfg_attr(test, schemars(with = "String"))]
+    pub name: Service,
+    /// The local resource behind a service.
+    pub target: Target,
+    /// How it is served.
+    #[serde(flatten)]
+    pub options: ServiceOptions,
+    /// The protocol announced to connecting peers.
+    pub protocol: Protocol,
+    /// Whether the agent record lists the service; it lists at most 16.
+    pub listed: bool,
+    /// Whether the service persists across restarts.
+    pub kept: bool,
+    /// When the service was exposed.
+    pub since: Stamp,
+    /// Streams open now.
+    pub streams: usize,
+    /// Why the service is currently unavailable.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<ApiError>,
+    /// The `protocol` that it was exposed with, `mcp` or `a2a`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
+    pub speaks: Option<ServiceProtocol>,
+    /// The evidence that callers must present.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub require: Option<String>,
+}
+
+/// The result of exposing a service.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct Exposed {
+    /// The schema tag, `homing.exposed/v1`.
+    pub schema: Schema<Exposed>,
+    /// Whether anything changed.
+    pub changed: bool,
+    /// The service.
+    pub service: ServiceView,
+}
+
+/// The response to `GET /v1/services`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct Services {
+    /// The schema tag, `homing.services/v1`.
+    pub schema: Schema<Services>,
+    /// The services, sorted by name.
+    pub services: Vec<ServiceView>,
+    /// The services that receive their callers' MCP roots; absent if none does.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(test, schemars(with = "Vec<String>"))]
+    pub allow_roots: Vec<Service>,
+    /// The services whose callers stay with one member; absent if there is none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(test, schemars(with = "Vec<String>"))]
+    pub sticky: Vec<Service>,
+    /// The services that add secret headers; absent if the daemon is too old for that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub header_files: Option<Vec<HeaderFileView>>,
+}
+
+described! {
+    Exposed => "homing.exposed/v1",
+    Services => "homing.services/v1",
+}

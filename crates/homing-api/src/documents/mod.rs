@@ -1,0 +1,41 @@
+//! The type of each JSON document, as the daemon, the command line, the console and OpenAPI use it.
+//!
+//! The types that are defined here are not promised, so they can gain fields. Each has outgrown a
+//! released type of the same name, which is a view in `compat`. The other documents are defined in
+//! the public module of their subject.
+
+mod content;
+mod exposures;
+mod find;
+mod fleets;
+mod messages;
+mod peers;
+mod policy;
+mod streams;
+mod trust;
+
+pub use self::content::{FetchRequest, Fetched};
+pub use self::exposures::{ExposeRequest, Exposed, ServiceOptions, ServiceView, Services};
+pub use self::find::{FindRequest, Found, FoundAgent};
+pub use self::fleets::{
+    ApplyUpdate, FleetDelegate, FleetDetails, FleetMember, FleetMembers, InvitationStatus,
+    InviteRequest, Invited,
+};
+pub use self::messages::{InboxList, InboxMessage, SendRequest};
+pub use self::peers::{AgentDetails, Netcheck, PeerDiagnosis, PeerStatus, Resolution, Status};
+pub use self::policy::{FleetPolicy, PolicyRule, PolicyVerdict, TestPolicy};
+pub use self::streams::{IncomingStream, StreamOutcome};
+pub use self::trust::{
+    ApproveRequest, HandshakeRequest, Pending, PendingRequest, Standing, TrustChange, TrustEntry,
+    TrustList, TrustShow,
+};
+pub use crate::{
+    agent::*, attestation::*, audit::*, call_map::*, calls::*, cards::*, console::*, content::*,
+    dht::*, directory::*, drain::*, events::*, explain::*, exposures::*, fleet_admin::*,
+    fleet_preview::*, fleet_relays::*, fleet_services::*, fleet_upkeep::*, fleets::*, gossip::*,
+    keys::*, lab::*, messages::*, network::*, peers::*, references::*, streams::*, tools::*,
+    trust::*,
+};
+
+/// A JSON object without a schema.
+pub type Document = serde_json::Map<String, serde_json::Value>;
