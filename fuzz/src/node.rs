@@ -59,6 +59,7 @@ pub fn write_ahead_log(data: &[u8]) {
 }
 
 /// Checks that loading `config.toml` is deterministic and leaves the file unchanged.
+#[allow(deprecated, reason = "tests a released name")]
 pub fn config_file(data: &[u8]) {
     let path = std::env::temp_dir().join(format!("homing-fuzz-{}.toml", std::process::id()));
     std::fs::write(&path, data).expect("writing to the temporary directory");

@@ -6,7 +6,7 @@ use homing_api::ApiError;
 use homing_base::fleet::{FleetId, Token};
 use homing_base::{Name, RelayRef, Wall};
 use homing_core::io::TokenRelays;
-use homing_home::config::{Config, peer_hint};
+use homing_home::config::{Settings, peer_hint};
 use homing_home::home::Home;
 use homing_system::text_file;
 use parking_lot::Mutex;
@@ -67,7 +67,7 @@ impl Route {
     }
 
     /// Adds the name and the peers after the user's own settings.
-    pub(crate) fn apply(&self, config: &mut Config) {
+    pub(crate) fn apply(&self, config: &mut Settings) {
         config.name = config.name.take().or_else(|| self.name.clone());
         config.peers.extend(self.peers.iter().filter_map(|text| peer_hint(text).ok()));
     }

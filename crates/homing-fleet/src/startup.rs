@@ -12,7 +12,7 @@ use homing_control::problem;
 use homing_core::fleets::{Fleets, is_provisional};
 use homing_core::io::{FleetCommand, FleetView, TokenRelays};
 use homing_core::{Answer, Command};
-use homing_home::config::{Config, Layers, peer_hint};
+use homing_home::config::{Settings, peer_hint};
 use homing_home::home::Home;
 use homing_home::machine;
 use homing_system::{boxed, text_file};
@@ -234,9 +234,8 @@ impl Startup {
     /// peers and name from this and earlier tokens to `config`.
     pub fn prepare(
         home: &Home,
-        layers: &Layers,
         environment: bool,
-        config: &mut Config,
+        config: &mut Settings,
     ) -> Result<Self, ApiError> {
         let staged = home.dir().join(STAGED_FILE);
         let environment_file = environment.then(environment_file).flatten();
@@ -264,11 +263,11 @@ impl Startup {
         };
         Ok(Self {
             token_relays: apply_routes(home, token.as_ref(), config),
-            ephemeral: layers.ephemeral(),
+            ephemeral: config.ephemeral,
             is_member: false,
             is_superseded: token.as_ref().is_some_and(|token| is_superseded(home, token)),
             has_identity: home.identity().exists(),
-            relay_fleets: layers.relay_fleets().map_err(|error| ApiError::from(&error))?,
+            relay_fleets: config.relay.fleets.clone(),
             environment_file,
             token,
             application,
@@ -281,10 +280,10 @@ impl Startup {
         &self,
         now: Now,
         key: &IdentityKey,
-        config: &Config,
+        config: &Settings,
     ) -> Option<BTreeMap<RelayRef, String>> {
         let token = self.token.as_ref().filter(|_| !self.is_superseded)?;
-        let fleet = join_alone(now, token, key, config, self.ephemeral).ok()?;
+        let fleet = join_alone(now, token, key, config).ok()?;
         let pass = fleet_pass::encode(&fleet.ledger, &fleet.membership?);
         Some(token.relays.iter().map(|relay| (relay.clone(), pass.clone())).collect())
     }
@@ -360,10 +359,9 @@ pub fn rehearse(
     now: Now,
     token: &Token,
     key: &IdentityKey,
-    config: &Config,
-    ephemeral: bool,
+    config: &Settings,
 ) -> Result<(), ApiError> {
-    let fleet = join_alone(now, token, key, config, ephemeral)?;
+    let fleet = join_alone(now, token, key, config)?;
     match fleet.validity.filter(|_| fleet.membership.as_ref().is_some_and(is_provisional)) {
         Some(Err(error)) => {
             Err(problem::fleet::of_membership(key.node_id(), fleet.ledger.name(), &error))
@@ -377,11 +375,10 @@ fn join_alone(
     now: Now,
     token: &Token,
     key: &IdentityKey,
-    config: &Config,
-    ephemeral: bool,
+    config: &Settings,
 ) -> Result<FleetView, ApiError> {
     let mut fleets = Fleets::new(now, key.clone(), false, String::new());
-    let joined = fleets.join(now, token, config.name.clone(), ephemeral);
+    let joined = fleets.join(now, token, config.name.clone(), config.ephemeral);
     joined.map_err(|failure| problem::of_failure(key.node_id(), SUBJECT, &failure, now.wall))?;
     fleets.views(now).pop().ok_or_else(|| problem::fleet::unknown(None))
 }
@@ -391,7 +388,7 @@ fn join_alone(
 pub fn apply_routes(
     home: &Home,
     token: Option<&Token>,
-    config: &mut Config,
+    config: &mut Settings,
 ) -> BTreeMap<FleetId, TokenRelays> {
     let given = token.filter(|token| !is_superseded(home, token));
     let given = given.map(|token| (token.ledger().id(), Route::of(token)));

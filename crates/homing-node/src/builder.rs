@@ -16,13 +16,13 @@ use homing_control::agent::{AgentHandle, ExitStatus, Request};
 use homing_control::events::Events;
 use homing_core::Agent;
 use homing_core::audit::history::Link;
-use homing_core::io::{GossipSettings, ReferenceSettings, Settings};
+use homing_core::io::{GossipSettings, ReferenceSettings};
 use homing_discovery::pointers::Pointers;
 use homing_discovery::registry::BoundRegistry;
 use homing_discovery::{dns, gossip_restore};
 use homing_fleet::oidc::Admission;
 use homing_fleet::startup::Startup;
-use homing_home::config::{Config, ConfigError, Layers, PublicServers};
+use homing_home::config::{ConfigError, Layers, Setting, Settings};
 use homing_home::database_watch::DatabaseWatch;
 use homing_home::health::Health;
 use homing_home::home::{Home, HomeLock};
@@ -189,15 +189,15 @@ impl Builder {
         let clock = Clock::start();
         let home = self.home.clone().map_or_else(|| Home::locate(None), Ok)?;
         let layers = self.layers(&home)?;
-        let mut config = homing_home::config::ticket_relays::adopt(layers.resolve()?);
+        let mut config = homing_home::config::ticket_relays::adopt(Settings::parse(&layers)?);
         let health = Arc::new(Health::default());
         health.set_all("setting_ignored", layers.ignored(&config).iter().map(ToString::to_string));
-        let home = preflight::with_configured_identity(home, &layers)?;
-        let mut declared = Declared::read(&layers)?;
+        let home = preflight::with_configured_identity(home, &config)?;
+        let mut declared = Declared::read(&layers, &config.offers)?;
         let socket = if self.no_api { None } else { Some(home.socket()?) };
         home.ensure()?;
         let lock = home.lock()?;
-        let mut fleets = Startup::prepare(&home, &layers, self.environment, &mut config)?;
+        let mut fleets = Startup::prepare(&home, self.environment, &mut config)?;
         let proxy = self.install_outbound(&home, &config, &fleets)?;
         let (key, is_key_new) = load_or_create(&home)?;
         let losses = preflight::losses(&home, &config);
@@ -206,27 +206,23 @@ impl Builder {
         preflight::check_key(&key, contents.stored.own_record.as_ref())?;
         preflight::check_date(&key, contents.stored.own_record.as_ref(), clock.now().wall)?;
         declared.apply(&layers, home.dir(), &key)?;
-        let (rows, wait) = (&contents.stored.fleets, layers.join_wait()?);
-        let admission = fleets
-            .apply(clock.now(), &home, &key, &mut config, rows, wait, &self.interrupt)
-            .await?;
+        let rows = &contents.stored.fleets;
+        let admission =
+            fleets.apply(clock.now(), &home, &key, &mut config, rows, &self.interrupt).await?;
         admission.announce(&health);
         let damaged = contents.damaged_rows;
         let rows = (damaged > 0).then(|| format!("{damaged} rows were damaged"));
         health.set_all("store_damaged", losses.into_iter().chain(rows));
         let relay = if config.relay.enabled {
-            let front = layers.relay_front()?;
-            Some(Arc::new(RelayRole::start(&config.relay, &front, &home, key.node_id())?))
+            Some(Arc::new(RelayRole::start(&config.relay, &home, key.node_id())?))
         } else {
             None
         };
-        let registry =
-            BoundRegistry::open(&config.registry, layers.registry_publish()?, &home).await?;
+        let registry = BoundRegistry::open(&config.registry, &home).await?;
         let tun = preflight::open_interface(&config.tun, &key)?;
         let resources = Resources {
             options: self,
-            public: layers.public_servers()?,
-            layers,
+            listed_settings: layers.settings(),
             config,
             clock,
             home,
@@ -250,7 +246,7 @@ impl Builder {
     fn install_outbound(
         &self,
         home: &Home,
-        config: &Config,
+        config: &Settings,
         fleets: &Startup,
     ) -> Result<Option<Proxy>, StartError> {
         if !self.environment {
@@ -296,9 +292,8 @@ fn load_or_create(home: &Home) -> Result<(IdentityKey, bool), StartError> {
 /// The resources that are acquired before any task runs.
 struct Resources {
     options: Builder,
-    public: PublicServers,
-    layers: Layers,
-    config: Config,
+    listed_settings: Vec<Setting>,
+    config: Settings,
     clock: Clock,
     home: Home,
     key: IdentityKey,
@@ -317,9 +312,6 @@ struct Resources {
 
 impl Resources {
     async fn run(mut self, lock: HomeLock, socket: Option<PathBuf>) -> Result<Node, StartError> {
-        let (settings, relay_fleets) = (self.layers.settings(), self.layers.relay_fleets()?);
-        let (console, metrics) = (self.layers.console_listen()?, self.layers.metrics_listen()?);
-        let (grace, calls) = (self.layers.drain_grace()?, self.layers.calls()?);
         let (transport, wire) = self.bind().await?;
         self.remember_port(&transport).await;
         let api = socket.as_deref().map(ApiSocket::bind).transpose()?;
@@ -327,7 +319,7 @@ impl Resources {
         self.health.set("no_relay", !has_relay, String::new);
         let has_moved = !self.is_key_new && self.contents.stored.own_record.is_none();
         let (core, services) = (self.agent(&transport), self.services());
-        let (history, otlp) = (self.layers.history()?, self.layers.otlp()?);
+        let history = &self.config.audit;
         let is_alone = !has_relay && self.config.peers.is_empty() && history.keepers.is_empty();
         let link = self.is_key_new.then_some(Link::First).or(is_alone.then_some(Link::Unanswered));
         let audit =
@@ -337,12 +329,12 @@ impl Resources {
         let (agent, queue, ended_sender) = AgentHandle::new(self.key.node_id(), clock);
         let dialer = Dialer::new(agent.clone(), transport.clone(), health.clone());
         dialer.streams.windows.get_or_init(|| transport.window_access());
-        if self.layers.bool("transport.tcp") {
+        if config.tcp_lanes {
             dialer.streams.lanes.get_or_init(|| transport.lane_access());
         }
-        let monitoring = Monitoring::start(&dialer, otlp, config.name.as_ref());
+        let monitoring = Monitoring::start(&dialer, config.otlp.clone(), config.name.as_ref());
         if let Some(relay) = &self.relay {
-            relay.admit_fleets(&relay_fleets, &agent);
+            relay.admit_fleets(&config.relay.fleets, &agent);
         }
         let tunnels = Tunnels::new(&config.gateway, &dialer);
         // An embedded node must not open a port unasked.
@@ -356,7 +348,7 @@ impl Resources {
             None => None,
         };
         let dns = dns::start(&config.dns, &dialer).await;
-        let console = console::start(socket, console, &dialer).await;
+        let console = console::start(socket, config.console_listen, &dialer).await;
         let (events, gossiped) =
             (Arc::new(Events::default()), broadcast::Sender::new(GOSSIPED_MAX));
         let gossip_restored = task::spawn(gossip_restore::run(home.database(), agent.clone()));
@@ -369,7 +361,7 @@ impl Resources {
         if has_moved {
             exposures.missing.on_arrival(clock.now().wall);
         }
-        let history = History::start(history, &home, &audit, &dialer.streams.calls, &agent);
+        let history = History::start(&config, &home, &audit, &dialer.streams.calls, &agent);
         if link.is_none() {
             history.find_previous();
         }
@@ -384,12 +376,12 @@ impl Resources {
             started: clock.now().wall,
             streams: dialer.streams.clone(),
             calls: dialer.streams.calls.clone(),
-            drain: homing_streams::drain::Drain::new(grace, &dialer, events.clone()),
+            drain: homing_streams::drain::Drain::new(config.drain_grace, &dialer, events.clone()),
             store_counts: store.counts(),
             databases: DatabaseWatch::new(preflight::databases(&home, &config), health.clone()),
             message_state: Arc::new(MessageState::new(agent.clone())),
-            attester: Attester::start(&dialer, &settings, &home),
-            anchored: anchoring::spawn(&config, &settings, &home, &audit, &dialer),
+            attester: Attester::start(&dialer, &config.attest, &home),
+            anchored: anchoring::spawn(&config, &home, &audit, &dialer),
             content: Content::open(home.dir(), self.key.node_id(), content, dialer.clone()),
             cards: Cards {
                 agent: agent.clone(),
@@ -406,7 +398,12 @@ impl Resources {
             planner: crate::planner::Planner::new(self.options.program),
             #[cfg(feature = "registry")]
             found_cards: std::sync::OnceLock::new(),
-            pointers: Pointers::start(self.public, &agent, self.key.clone(), health.clone()),
+            pointers: Pointers::start(
+                config.public.clone(),
+                &agent,
+                self.key.clone(),
+                health.clone(),
+            ),
             first_join: OnceLock::new(),
             dht_lookups: AtomicU64::default(),
             relay: self.relay,
@@ -415,7 +412,7 @@ impl Resources {
             monitoring,
             home,
             config,
-            settings,
+            listed_settings: self.listed_settings,
             clock,
             agent,
             dialer,
@@ -432,6 +429,7 @@ impl Resources {
             down,
         };
         let commit = shared.config.audit.enabled.then(|| audit.committer());
+        let calls = shared.config.calls;
         let writing = shared.calls.start(shared.home.dir(), calls, commit, shared.health.clone());
         let mut driver = Driver::new(core, store, audit, &shared);
         let node = Node { shared: Opaque::new(shared) };
@@ -447,7 +445,7 @@ impl Resources {
         let joined = async {
             let join = fleets.finish(reply, node.fleet_monitor()).await?;
             drop(node.shared.first_join.set(join));
-            node.serve_metrics(metrics);
+            node.serve_metrics(node.shared.config.metrics_listen);
             self.admission.finish(node.fleet_monitor(), &self.options.interrupt).await
         };
         if let Err(error) = joined.await {
@@ -473,7 +471,7 @@ impl Resources {
             fleet_passes: passes.unwrap_or_default(),
             fleet_relays: self.fleet_relays(),
             own: self.relay.as_ref().map(|role| role.own()),
-            public: self.public.relays.clone(),
+            public: self.config.public.relays.clone(),
         };
         let bind = |listen| Transport::bind_with(config(listen), plan.clone());
         if let Some(addr) = self.config.listen {
@@ -519,7 +517,7 @@ impl Resources {
     }
 
     fn agent(&mut self, transport: &Transport) -> Agent {
-        let settings = Settings {
+        let settings = homing_core::io::Settings {
             name: self.config.name.clone(),
             instance: transport.instance(),
             main: transport.main(),
@@ -540,7 +538,7 @@ impl Resources {
                 ..ReferenceSettings::default()
             },
             port_prediction: self.config.port_prediction,
-            public_relays: self.public.relays.clone(),
+            public_relays: self.config.public.relays.clone(),
         };
         let stored = std::mem::take(&mut self.contents.stored);
         let seed = identity_file::random_seed();

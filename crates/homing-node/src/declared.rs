@@ -8,7 +8,7 @@ use homing_api::cards::CARD_BYTES_MAX;
 use homing_base::{IdentityKey, with_causes};
 use homing_discovery::registry;
 use homing_home::config::declaration::{CARD, EXPOSE, reason};
-use homing_home::config::{ConfigError, Layers};
+use homing_home::config::{ConfigError, Layers, OfferSettings};
 use homing_proof::attestation_file;
 use homing_proxy::exposure::DeclaredServices;
 use homing_system::{jsonc, text_file};
@@ -31,9 +31,9 @@ pub(crate) struct DeclaredCard {
 
 impl Declared {
     /// Reads the card and checks the targets, without changing anything.
-    pub(crate) fn read(layers: &Layers) -> Result<Self, ConfigError> {
-        let services = DeclaredServices::read(layers)?;
-        let text = layers.declared_card()?.map(|file| read_card(&file)).transpose();
+    pub(crate) fn read(layers: &Layers, offers: &OfferSettings) -> Result<Self, ConfigError> {
+        let services = DeclaredServices::read(layers, offers)?;
+        let text = offers.card.as_deref().map(read_card).transpose();
         let text = text.map_err(|why| layers.refuse(CARD, why))?;
         let card = text.map(|text| DeclaredCard { text, hint: layers.how_to_redeclare(CARD) });
         Ok(Self { services, card })

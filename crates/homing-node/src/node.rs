@@ -15,7 +15,7 @@ use homing_control::events::Events;
 use homing_core::{Agent, Answer, Command};
 use homing_discovery::registry::RegistryRole;
 use homing_fleet::startup::Join;
-use homing_home::config::{Config, Setting};
+use homing_home::config::{Setting, Settings};
 use homing_home::health::Health;
 use homing_home::home::Home;
 use homing_home::store::StoreCounts;
@@ -48,8 +48,9 @@ pub struct Node {
 pub(crate) struct Shared {
     pub(crate) public_key: PublicKey,
     pub(crate) home: Home,
-    pub(crate) config: Config,
-    pub(crate) settings: Vec<Setting>,
+    pub(crate) config: Settings,
+    /// The values as they were given, with their origins. They are only shown.
+    pub(crate) listed_settings: Vec<Setting>,
     pub(crate) clock: Clock,
     pub(crate) started: Wall,
     pub(crate) agent: AgentHandle,

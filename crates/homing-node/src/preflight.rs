@@ -13,7 +13,9 @@ use homing_base::limits::CLOCK_SKEW_MAX;
 use homing_base::{Address, Certificate, IdentityKey, Record, Wall};
 use homing_discovery::registry::{self, RegistryStartError};
 use homing_fleet::startup;
-use homing_home::config::{Config, ConfigError, Layers, RegistryDatabase, TunConfig};
+use homing_home::config::{
+    ConfigError, Layers, OfferSettings, RegistryDatabase, Settings, TunConfig,
+};
 use homing_home::home::{Home, HomeError};
 use homing_home::identity_file::{self, IdentityFileError};
 use homing_home::store::{self, Store};
@@ -61,11 +63,11 @@ pub struct Predecessor {
 /// # Errors
 /// Returns the error with which the start would fail.
 pub async fn check(start: &Start<'_>) -> Result<Vec<ConfigError>, StartError> {
-    let mut config = homing_home::config::ticket_relays::adopt(start.layers.resolve()?);
+    let mut config = homing_home::config::ticket_relays::adopt(Settings::parse(start.layers)?);
     let mut defects = start.layers.ignored(&config);
-    let home = with_configured_identity(start.home.clone(), start.layers)?;
+    let home = with_configured_identity(start.home.clone(), &config)?;
     check_home(&home)?;
-    check_declared(start.layers)?;
+    Declared::read(start.layers, &config.offers)?;
     let tokens = startup::apply_routes(&home, start.token, &mut config);
     let mut relays = config.relays.clone();
     relays.extend(tokens.into_values().flat_map(|token| token.relays));
@@ -82,10 +84,10 @@ pub async fn check(start: &Start<'_>) -> Result<Vec<ConfigError>, StartError> {
     check_key(&key, stored.as_ref())?;
     check_date(&key, stored.as_ref(), now.wall)?;
     if config.relay.enabled {
-        homing_relay::role::check(&config.relay, &start.layers.relay_front()?, &home)?;
+        homing_relay::role::check(&config.relay, &home)?;
     }
     registry::check(&config.registry, &home).await?;
-    let ports = Ports::new(&start.predecessor).bind_required(&config, start.layers)?;
+    let ports = Ports::new(&start.predecessor).bind_required(&config)?;
     if !start.predecessor.has_interface {
         match open_interface(&config.tun, &key) {
             Err(StartError::Tun { source, .. }) if start.predecessor.excuses(&source) => {}
@@ -94,11 +96,11 @@ pub async fn check(start: &Start<'_>) -> Result<Vec<ConfigError>, StartError> {
     }
     // This judges a token by the notices that it carries; a later revocation shows at the start.
     if let Some(token) = start.token {
-        startup::rehearse(now, token, &key, &config, start.layers.ephemeral())?;
+        startup::rehearse(now, token, &key, &config)?;
     }
-    defects.extend(optional_ports(start.layers, &config, ports)?);
+    defects.extend(optional_ports(start.layers, &config, ports));
     defects.extend(anchoring::defect(start.layers, &config));
-    defects.extend(attestation::defects(start.layers, home.dir()));
+    defects.extend(attestation::defects(start.layers, &config.attest, home.dir()));
     Ok(defects)
 }
 
@@ -107,7 +109,7 @@ pub async fn check(start: &Start<'_>) -> Result<Vec<ConfigError>, StartError> {
 /// # Errors
 /// [`ConfigError::Value`] for the first that could not.
 pub fn check_declared(layers: &Layers) -> Result<(), ConfigError> {
-    Declared::read(layers).map(drop)
+    Declared::read(layers, &OfferSettings::parse(layers)?).map(drop)
 }
 
 /// Checks that `key` is not older than the one that signed the identity's stored record.
@@ -140,8 +142,8 @@ pub fn check_date(key: &IdentityKey, stored: Option<&Record>, now: Wall) -> Resu
 }
 
 /// Applies the configured key file, which must exist; only the default one is ever generated.
-pub(crate) fn with_configured_identity(home: Home, layers: &Layers) -> Result<Home, StartError> {
-    let Some(file) = layers.identity().filter(|_| !home.names_identity()) else {
+pub(crate) fn with_configured_identity(home: Home, config: &Settings) -> Result<Home, StartError> {
+    let Some(file) = config.identity.as_ref().filter(|_| !home.names_identity()) else {
         return Ok(home);
     };
     let path = home.dir().join(file);
@@ -164,14 +166,14 @@ pub(crate) fn existing_identity(home: &Home) -> Result<Option<IdentityKey>, Star
 }
 
 /// Lists the database files that a node opens.
-pub(crate) fn databases(home: &Home, config: &Config) -> impl Iterator<Item = PathBuf> + use<> {
+pub(crate) fn databases(home: &Home, config: &Settings) -> impl Iterator<Item = PathBuf> + use<> {
     let is_embedded =
         config.registry.enabled && config.registry.database == RegistryDatabase::Embedded;
     std::iter::once(home.database()).chain(is_embedded.then(|| home.registry()))
 }
 
 /// Describes what the databases have lost since they were last open.
-pub(crate) fn losses(home: &Home, config: &Config) -> Vec<String> {
+pub(crate) fn losses(home: &Home, config: &Settings) -> Vec<String> {
     databases(home, config).filter_map(|path| store::losses(&path, home.audit().exists())).collect()
 }
 
@@ -203,23 +205,19 @@ pub(crate) fn open_interface(
 }
 
 /// Finds the ports that a daemon would start without.
-fn optional_ports(
-    layers: &Layers,
-    config: &Config,
-    mut ports: Ports<'_>,
-) -> Result<Vec<ConfigError>, ConfigError> {
+fn optional_ports(layers: &Layers, config: &Settings, mut ports: Ports<'_>) -> Vec<ConfigError> {
     let wanted = [
         ("gateway.listen", config.gateway.listen.filter(|_| config.gateway.enabled), false),
         ("dns.listen", config.dns.listen, true),
-        ("console.listen", layers.console_listen()?, false),
-        ("metrics.listen", layers.metrics_listen()?, false),
+        ("console.listen", config.console_listen, false),
+        ("metrics.listen", config.metrics_listen, false),
     ];
     let defect = |(key, addr, with_udp): (&'static str, Option<SocketAddr>, bool)| {
         let addr = addr?;
         let bound = ports.tcp(addr).and_then(|()| if with_udp { ports.udp(addr) } else { Ok(()) });
         Some(layers.refuse(key, format!("cannot listen there: {}", bound.err()?)))
     };
-    Ok(wanted.into_iter().filter_map(defect).collect())
+    wanted.into_iter().filter_map(defect).collect()
 }
 
 impl Predecessor {
@@ -241,11 +239,11 @@ impl<'a> Ports<'a> {
     }
 
     /// Binds the ports without which a daemon does not start.
-    fn bind_required(mut self, config: &Config, layers: &Layers) -> Result<Self, StartError> {
+    fn bind_required(mut self, config: &Settings) -> Result<Self, StartError> {
         if config.relay.enabled {
             let addr = config.relay.listen;
             self.tcp(addr).map_err(|error| homing_relay::bind_error(addr, &error))?;
-            if config.relay.cert.is_some() || !layers.relay_front()?.plain_http {
+            if config.relay.cert.is_some() || !config.relay.plain_http {
                 let addr = SocketAddr::new(addr.ip(), config.relay.quic_port);
                 self.udp(addr).map_err(|error| homing_relay::bind_error(addr, &error))?;
             }

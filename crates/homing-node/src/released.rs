@@ -13,6 +13,7 @@ pub mod anchoring {
 /// The attestation role: presents this agent's evidence and verifies that of its peers.
 pub mod attestation {
     #[cfg(feature = "attestation")]
+    #[allow(deprecated, reason = "a released name")]
     pub use homing_proof::attestation::measure;
 
     /// Exported evidence, which anyone can verify without a daemon or a network.
@@ -54,6 +55,7 @@ pub mod clock {
 
 /// Layered configuration that tracks the origin of every value.
 pub mod config {
+    #[allow(deprecated, reason = "released names")]
     pub use homing_home::config::{
         AnchorConfig, AnchorKind, AuditConfig, Config, ConfigError, ContentConfig, DhtConfig,
         DhtServer, DnsConfig, DnsScope, GatewayConfig, GossipConfig, Layers, LogConfig,

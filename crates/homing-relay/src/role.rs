@@ -8,7 +8,7 @@ use homing_api::agent::ServedRelay;
 use homing_base::fleet::FleetId;
 use homing_base::{NodeId, Record, RelayRef};
 use homing_control::agent::AgentHandle;
-use homing_home::config::{RelayAccess as Access, RelayConfig as RelaySettings, RelayFront};
+use homing_home::config::{RelayAccess as Access, RelaySettings};
 use homing_home::health::Health;
 use homing_home::home::Home;
 use homing_transport::{OwnRelay, WellKnown};
@@ -37,13 +37,8 @@ pub struct RelayRole {
 
 impl RelayRole {
     /// Starts the relay of `owner`.
-    pub fn start(
-        settings: &RelaySettings,
-        front: &RelayFront,
-        home: &Home,
-        owner: NodeId,
-    ) -> Result<Self, RelayError> {
-        check(settings, front, home)?;
+    pub fn start(settings: &RelaySettings, home: &Home, owner: NodeId) -> Result<Self, RelayError> {
+        check(settings, home)?;
         let (well_known, document) = watch::channel(Vec::new());
         let allowed = match settings.access {
             Access::Open => Vec::new(),
@@ -53,14 +48,14 @@ impl RelayRole {
         let config = RelayConfig {
             listen: settings.listen,
             quic_port: settings.quic_port,
-            tls: tls(settings, front, home),
+            tls: tls(settings, home),
             access: access(settings, &allowed),
             rate_limit_bytes_per_second: NonZeroU32::new(settings.rate_limit_bytes_per_second),
             well_known: document,
         };
-        let mut server = RelayServer::open(config, front.plain_http)?;
+        let mut server = RelayServer::open(config, settings.plain_http)?;
         let (listen, discovery_port) = (server.addr(), server.discovery.port());
-        let reference = match &front.public_url {
+        let reference = match &settings.public_url {
             Some(url) => RelayRef {
                 url: url.url.clone(),
                 pin: url.pin.or(server.pin),
@@ -154,19 +149,19 @@ impl RelayRole {
 }
 
 /// Checks the certificate, and the pin in the public URL, without changing anything.
-pub fn check(settings: &RelaySettings, front: &RelayFront, home: &Home) -> Result<(), RelayError> {
-    let pin = front.public_url.as_ref().and_then(|url| url.pin);
-    certificate::check(&tls(settings, front, home), pin)
+pub fn check(settings: &RelaySettings, home: &Home) -> Result<(), RelayError> {
+    let pin = settings.public_url.as_ref().and_then(|url| url.pin);
+    certificate::check(&tls(settings, home), pin)
 }
 
 /// Returns the relay's certificate. With plain HTTP, only address discovery presents it.
-fn tls(settings: &RelaySettings, front: &RelayFront, home: &Home) -> RelayTls {
+fn tls(settings: &RelaySettings, home: &Home) -> RelayTls {
     match (&settings.cert, &settings.key) {
         (Some(certificate), Some(key)) => {
             RelayTls::Given { certificate: certificate.clone(), key: key.clone() }
         }
         // Clients would expect the certificate of the proxy.
-        _ if front.plain_http => RelayTls::None,
+        _ if settings.plain_http => RelayTls::None,
         _ => RelayTls::SelfMade { dir: home.dir().to_owned() },
     }
 }

@@ -36,25 +36,15 @@ pub struct Sources {
     pub nvidia_ocsp: String,
 }
 
-impl Sources {
-    /// Reads the `attest.*_url` settings, and uses the vendor's service where one is unset.
-    #[must_use]
-    pub fn from_settings(setting: &dyn Fn(&str) -> Option<String>) -> Self {
-        let url = |key: &str, vendor: &str| {
-            setting(key).filter(|url| !url.is_empty()).unwrap_or_else(|| vendor.to_owned())
-        };
-        Self {
-            intel: url("attest.intel_url", "https://api.trustedservices.intel.com"),
-            amd: url("attest.amd_url", "https://kdsintf.amd.com"),
-            nvidia_rim: url("attest.nvidia_rim_url", "https://rim.attestation.nvidia.com"),
-            nvidia_ocsp: url("attest.nvidia_ocsp_url", "https://ocsp.ndis.nvidia.com"),
-        }
-    }
-}
-
+/// The vendors' own services.
 impl Default for Sources {
     fn default() -> Self {
-        Self::from_settings(&|_| None)
+        Self {
+            intel: "https://api.trustedservices.intel.com".to_owned(),
+            amd: "https://kdsintf.amd.com".to_owned(),
+            nvidia_rim: "https://rim.attestation.nvidia.com".to_owned(),
+            nvidia_ocsp: "https://ocsp.ndis.nvidia.com".to_owned(),
+        }
     }
 }
 

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use homing_api::ApiError;
 use homing_api::agent::ServedRegistry;
 use homing_base::{IdentityKey, Service};
-use homing_home::config::RegistryConfig;
+use homing_home::config::RegistrySettings;
 use homing_home::config::features::missing;
 use homing_home::home::Home;
 use homing_streams::dialer::Dialer;
@@ -21,11 +21,7 @@ pub enum BoundRegistry {}
 
 impl BoundRegistry {
     /// Returns `None`, because this build cannot serve a registry.
-    pub async fn open(
-        _: &RegistryConfig,
-        _: Vec<String>,
-        _: &Home,
-    ) -> Result<Option<Self>, RegistryStartError> {
+    pub async fn open(_: &RegistrySettings, _: &Home) -> Result<Option<Self>, RegistryStartError> {
         Ok(None)
     }
 
@@ -41,7 +37,7 @@ impl BoundRegistry {
 }
 
 /// Accepts any settings, because this build starts no registry.
-pub async fn check(_: &RegistryConfig, _: &Home) -> Result<(), RegistryStartError> {
+pub async fn check(_: &RegistrySettings, _: &Home) -> Result<(), RegistryStartError> {
     Ok(())
 }
 

@@ -23,7 +23,7 @@ use homing_api::streams::Protocol;
 use homing_api::{ApiError, Code};
 use homing_base::{IdentityKey, Record, Service};
 use homing_home::config::registry::without_password;
-use homing_home::config::{RegistryConfig, RegistryDatabase};
+use homing_home::config::{RegistryDatabase, RegistrySettings};
 use homing_home::home::Home;
 use homing_home::store::{self, StoreError};
 use homing_registry::cards::lint::lint;
@@ -53,8 +53,7 @@ const TUNNELS_PER_PEER_MAX: usize = 8;
 pub struct BoundRegistry {
     listener: TcpListener,
     storage: Arc<dyn Storage>,
-    wanted: RegistryConfig,
-    published: Vec<String>,
+    wanted: RegistrySettings,
     facts: ServedRegistry,
 }
 
@@ -67,12 +66,10 @@ pub struct RegistryRole {
 }
 
 impl BoundRegistry {
-    /// Opens the database and the port, if the registry is enabled. `published` has the tags of the
-    /// members that anyone may see.
+    /// Opens the database and the port, if the registry is enabled.
     #[boxed]
     pub async fn open(
-        wanted: &RegistryConfig,
-        published: Vec<String>,
+        wanted: &RegistrySettings,
         home: &Home,
     ) -> Result<Option<Self>, RegistryStartError> {
         let (storage, database): (Arc<dyn Storage>, _) = match &wanted.database {
@@ -95,7 +92,7 @@ impl BoundRegistry {
             None => format!("http://{listen}"),
         };
         let facts = ServedRegistry { url, listen, database };
-        Ok(Some(Self { listener, storage, wanted: wanted.clone(), published, facts }))
+        Ok(Some(Self { listener, storage, wanted: wanted.clone(), facts }))
     }
 
     /// Returns the service name that the registry advertises.
@@ -118,7 +115,7 @@ impl BoundRegistry {
             allow_private: self.wanted.card_networks.clone(),
             ..FetcherConfig::default()
         };
-        let settings = settings(&self.wanted, self.facts.url.clone(), self.published);
+        let settings = settings(&self.wanted, self.facts.url.clone());
         let registry = Registry::new(self.storage, network, Fetcher::new(fetcher), settings);
         let recovered = Arc::new(tokio::sync::Notify::new());
         let mut side = vec![
@@ -148,7 +145,7 @@ impl BoundRegistry {
 
 /// Checks that the database can be opened, if the registry is enabled.
 #[boxed]
-pub async fn check(wanted: &RegistryConfig, home: &Home) -> Result<(), RegistryStartError> {
+pub async fn check(wanted: &RegistrySettings, home: &Home) -> Result<(), RegistryStartError> {
     match &wanted.database {
         _ if !wanted.enabled => Ok(()),
         RegistryDatabase::Embedded => check_file(home),
@@ -209,11 +206,11 @@ fn of_file(home: &Home, error: StorageError) -> RegistryStartError {
     }
 }
 
-fn settings(wanted: &RegistryConfig, public_url: String, published: Vec<String>) -> Settings {
+fn settings(wanted: &RegistrySettings, public_url: String) -> Settings {
     let rate = wanted.rate_per_second;
     Settings {
         public_url,
-        published,
+        published: wanted.publish.clone(),
         // Nothing but a proxy can bring a public URL to a loopback port.
         has_local_proxy: wanted.public_url.is_some() && wanted.listen.ip().is_loopback(),
         title: wanted.title.clone(),

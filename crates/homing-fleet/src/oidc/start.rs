@@ -16,7 +16,7 @@ use homing_base::fleet::FleetId;
 use homing_base::{IdentityKey, Name, Now};
 use homing_core::fleets::Fleets;
 use homing_core::io::{FleetView, TokenRelays};
-use homing_home::config::Config;
+use homing_home::config::Settings;
 use homing_home::health::Health;
 use homing_home::home::Home;
 use homing_system::boxed;
@@ -44,21 +44,20 @@ pub struct Admission {
 
 impl Startup {
     /// Exchanges the join code for a token, unless the agent's stored `rows` have a membership that
-    /// needs none, or a relay may have one. It waits up to `wait` for a signer, or until the
+    /// needs none, or a relay may have one. It waits up to `join.wait` for a signer, or until the
     /// `interrupt`.
     #[boxed]
-    #[allow(clippy::too_many_arguments, reason = "the node that will hold them does not exist yet")]
     pub async fn apply(
         &mut self,
         now: Now,
         home: &Home,
         key: &IdentityKey,
-        config: &mut Config,
+        config: &mut Settings,
         rows: &BTreeMap<Vec<u8>, Vec<u8>>,
-        wait: Duration,
         interrupt: &Notify,
     ) -> Result<Admission, ApiError> {
         let application = self.application.take();
+        let wait = config.join_wait;
         let mut later = None;
         if let Some(application) = &application {
             let id = application.code.ledger().id();
@@ -95,7 +94,7 @@ impl Startup {
     }
 
     /// Makes the agent connect to the code's relays, and take the name if the rule has only one.
-    fn take_route(&mut self, application: &Application, config: &mut Config) {
+    fn take_route(&mut self, application: &Application, config: &mut Settings) {
         let code = &application.code;
         let only_name = || code.invitation().names.as_ref()?.to_string().parse().ok();
         config.name = config.name.take().or_else(only_name);

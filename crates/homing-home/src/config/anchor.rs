@@ -1,4 +1,4 @@
-//! Settings for anchors and external witnesses; see `docs/guides/anchoring.md` and `docs/guides/audit.md`.
+//! Settings for anchors; see `docs/guides/anchoring.md`.
 //!
 //! Dependencies between keys are checked when the anchor opens, so that keys can be set one at a
 //! time.
@@ -6,17 +6,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use homing_core::audit::NoteKey;
-use homing_core::audit::limits::EXTERNAL_WITNESSES_MAX;
-use homing_core::audit::note::KeyType;
-use homing_core::io::PeerRef;
-use homing_system::spelling;
-
 use super::error::ConfigError;
 use super::layers::{Layers, duration, one_of};
-use super::value::{Setting, Value};
 
-const WITNESSES: &str = "audit.witnesses";
 const KINDS: &[(&str, AnchorKind)] = &[("evm", AnchorKind::Evm), ("rfc3161", AnchorKind::Rfc3161)];
 const MODES: &[(&str, bool)] = &[("checkpoint", false), ("update", true)];
 
@@ -64,24 +56,8 @@ pub enum AnchorKind {
     Rfc3161,
 }
 
-/// An entry of `audit.witnesses`.
-pub(super) enum Witness {
-    External,
-    Peer(PeerRef),
-}
-
 impl Layers {
-    pub(super) fn witnesses(&self) -> Result<Vec<Witness>, ConfigError> {
-        let witnesses = self.list(WITNESSES, any_witness)?;
-        if witnesses.len() > EXTERNAL_WITNESSES_MAX {
-            let why = format!("at most {EXTERNAL_WITNESSES_MAX} witnesses are supported");
-            return Err(self.refuse(WITNESSES, why));
-        }
-        Ok(witnesses)
-    }
-
     pub(super) fn anchor(&self) -> Result<Option<AnchorConfig>, ConfigError> {
-        self.witnesses()?;
         let kind = self.maybe("audit.anchor.kind", one_of(KINDS))?;
         let path = |name| self.maybe(name, |text: &str| Ok(PathBuf::from(text)));
         let number = |name, least, most| self.number(name, least, most);
@@ -105,29 +81,6 @@ impl Layers {
         };
         Ok(kind.map(|_| config))
     }
-}
-
-/// Returns the URL and key of each external witness in settings that have been validated.
-pub fn witnesses(settings: &[Setting]) -> Vec<(String, NoteKey)> {
-    match settings.iter().find(|setting| setting.key == WITNESSES).and_then(|s| s.value.as_ref()) {
-        Some(Value::List(list)) => list.iter().filter_map(|text| witness(text).ok()).collect(),
-        _ => Vec::new(),
-    }
-}
-
-fn any_witness(text: &str) -> Result<Witness, String> {
-    if text.contains('#') {
-        return witness(text).map(|_| Witness::External);
-    }
-    let peer = spelling::peer(text).parse().map(Witness::Peer);
-    peer.map_err(|_| "expected URL#VKEY, or the name of a member".into())
-}
-
-fn witness(text: &str) -> Result<(String, NoteKey), String> {
-    let (prefix, key) = text.split_once('#').ok_or("expected URL#VKEY")?;
-    let key: NoteKey = super::layers::parsed(key)?;
-    // Operators often publish the plain Ed25519 form of their cosigning key.
-    Ok((url(prefix)?, NoteKey { kind: KeyType::CosignatureV1, ..key }))
 }
 
 pub(super) fn url(text: &str) -> Result<String, String> {
@@ -161,21 +114,23 @@ pub fn without_path(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::Settings;
 
     #[test]
     fn keys_are_set_one_by_one_and_wrong_values_are_refused() {
         let mut layers = Layers::default();
-        assert_eq!(layers.resolve().unwrap().anchor, None, "off by default");
+        assert_eq!(Settings::parse(&layers).unwrap().anchor, None, "off by default");
         layers.flag("audit.anchor.kind", "evm").unwrap();
         layers.flag("audit.anchor.mode", "update").unwrap();
-        let anchor = layers.resolve().unwrap().anchor.expect("on");
+        let anchor = Settings::parse(&layers).unwrap().anchor.expect("on");
         assert!(anchor.updates && anchor.kind == AnchorKind::Evm);
         for (key, value) in
             [("kind", "solana"), ("contract", "0x12"), ("mode", "both"), ("batch", "0")]
         {
             let mut wrong = layers.clone();
-            let refused =
-                wrong.flag(&format!("audit.anchor.{key}"), value).and_then(|()| wrong.resolve());
+            let refused = wrong
+                .flag(&format!("audit.anchor.{key}"), value)
+                .and_then(|()| Settings::parse(&wrong));
             assert!(refused.is_err(), "{key} = {value}");
         }
     }

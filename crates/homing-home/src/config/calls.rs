@@ -17,9 +17,7 @@ pub struct CallsConfig {
 }
 
 impl Layers {
-    /// Returns the settings of the call log.
-    #[doc(hidden)]
-    pub fn calls(&self) -> Result<CallsConfig, ConfigError> {
+    pub(super) fn calls(&self) -> Result<CallsConfig, ConfigError> {
         Ok(CallsConfig {
             enabled: self.bool("calls.enabled"),
             max_bytes: self.number("calls.max_bytes", 1 << 18, 1 << 36)?,

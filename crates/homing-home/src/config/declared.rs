@@ -7,10 +7,34 @@ use super::error::ConfigError;
 use super::layers::Layers;
 use super::value::Origin;
 
+/// The declared services and card, and the limits on exposed commands.
+#[derive(Clone, Debug)]
+pub struct OfferSettings {
+    /// The declared services.
+    pub services: Vec<Declaration>,
+    /// The file of the declared card.
+    pub card: Option<PathBuf>,
+    /// How many processes exposed commands may run at once.
+    pub processes_max: usize,
+    /// How many of those may run for one peer.
+    pub processes_max_per_peer: usize,
+}
+
+impl OfferSettings {
+    /// Validates only these keys.
+    pub fn parse(layers: &Layers) -> Result<Self, ConfigError> {
+        let limit = |name| layers.number(name, 1, 4_096).map(|limit| limit as usize);
+        Ok(Self {
+            services: layers.declared_services()?,
+            card: layers.optional(CARD)?,
+            processes_max: limit("processes.max")?,
+            processes_max_per_peer: limit("processes.max_per_peer")?,
+        })
+    }
+}
+
 impl Layers {
-    /// Returns the declared services.
-    #[doc(hidden)]
-    pub fn declared_services(&self) -> Result<Vec<Declaration>, ConfigError> {
+    fn declared_services(&self) -> Result<Vec<Declaration>, ConfigError> {
         // A path that is still relative could not be resolved, and is refused.
         let all = self.list(EXPOSE, |text| Declaration::parse(text, Path::new("")))?;
         for (at, Declaration { name, .. }) in all.iter().enumerate() {
@@ -19,19 +43,6 @@ impl Layers {
             }
         }
         Ok(all)
-    }
-
-    /// Returns how many processes exposed commands may run: in total, and for one peer.
-    #[doc(hidden)]
-    pub fn process_limits(&self) -> Result<[usize; 2], ConfigError> {
-        let limit = |name| self.number(name, 1, 4_096).map(|limit| limit as usize);
-        Ok([limit("processes.max")?, limit("processes.max_per_peer")?])
-    }
-
-    /// Returns the file of the declared card.
-    #[doc(hidden)]
-    pub fn declared_card(&self) -> Result<Option<PathBuf>, ConfigError> {
-        self.optional(CARD)
     }
 
     /// Says how to change the declarations of `key`, depending on where they come from.
@@ -50,6 +61,7 @@ mod tests {
     use super::super::declaration::resolve_services;
     use super::super::value::{Value, from_file};
     use super::*;
+    use crate::config::Settings;
 
     fn resolved(text: &str) -> Vec<String> {
         resolve_services(text, Path::new("/srv"), false)
@@ -91,7 +103,7 @@ mod tests {
         ] {
             let mut layers = Layers::default();
             layers.flag(EXPOSE, text).unwrap();
-            let error = layers.resolve().unwrap_err().to_string();
+            let error = Settings::parse(&layers).unwrap_err().to_string();
             assert!(error.contains(why), "{text}: {error}");
         }
     }

@@ -9,17 +9,9 @@ use toml_edit::{Array, DocumentMut, Item, Table};
 use super::error::{ConfigError, unknown};
 use super::keys::Key;
 use super::layers::Layers;
-use super::model::Config;
 use super::reader::{collect, document};
+use super::settings::Settings;
 use super::value::Value;
-
-/// Checks the file at `path` in isolation.
-///
-/// # Errors
-/// See [`ConfigError`].
-pub fn validate(path: &Path) -> Result<Config, ConfigError> {
-    Layers::read(path, std::iter::empty())?.resolve()
-}
 
 /// Sets `name` to `text`, or removes it if `text` is `None`, and returns whether the file changed.
 /// Comments and order are preserved. The file is replaced atomically, and only if the result is
@@ -36,13 +28,13 @@ pub fn set(path: &Path, name: &str, text: Option<&str>) -> Result<bool, ConfigEr
             // Validate against the rest of the file, because values can depend on each other.
             let mut check = layers(path, &document)?;
             check.flag(name, text)?;
-            check.resolve()?;
+            Settings::parse(&check)?;
             let value = key.parse(text).expect("just parsed");
             insert(&mut document, key, value);
         }
         None => {
             remove(&mut document, key);
-            layers(path, &document)?.resolve()?;
+            Settings::parse(&layers(path, &document)?)?;
         }
     }
     let after = document.to_string();

@@ -1,4 +1,4 @@
-//! The `[gateway]` and `[console]` settings, explained in `docs/reference/gateway.md` and `docs/guides/console.md`.
+//! The `[gateway]` settings, explained in `docs/reference/gateway.md`.
 
 use std::net::SocketAddr;
 
@@ -17,11 +17,6 @@ pub struct GatewayConfig {
 }
 
 impl Layers {
-    #[doc(hidden)]
-    pub fn console_listen(&self) -> Result<Option<SocketAddr>, ConfigError> {
-        self.maybe("console.listen", on_loopback)
-    }
-
     pub(super) fn gateway(&self) -> Result<GatewayConfig, ConfigError> {
         Ok(GatewayConfig {
             enabled: self.bool("gateway.enabled"),
@@ -32,7 +27,7 @@ impl Layers {
 }
 
 /// Requires a loopback address, because clients act as this agent.
-fn on_loopback(text: &str) -> Result<SocketAddr, String> {
+pub(super) fn on_loopback(text: &str) -> Result<SocketAddr, String> {
     let expected = "expected a loopback address such as 127.0.0.1:7420";
     match text.parse::<SocketAddr>() {
         Ok(addr) if addr.ip().is_loopback() => Ok(addr),
@@ -43,13 +38,14 @@ fn on_loopback(text: &str) -> Result<SocketAddr, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::Settings;
 
     #[test]
     fn the_gateway_listens_only_on_loopback() {
         let listen = |text: &str| {
             let mut layers = Layers::default();
             layers.flag("gateway.listen", text).unwrap();
-            layers.resolve().map(|config| config.gateway.listen).ok().flatten()
+            Settings::parse(&layers).map(|config| config.gateway.listen).ok().flatten()
         };
         for good in ["127.0.0.1:0", "127.8.0.1:80", "[::1]:7420"] {
             assert_eq!(listen(good), Some(good.parse().unwrap()));

@@ -1,6 +1,6 @@
 //! Finds the values that are valid on their own but would have no effect.
 //!
-//! They do not fail [`Layers::resolve`], so that related keys can be set one at a time.
+//! They do not fail [`Settings::parse`], so that related keys can be set one at a time.
 
 use homing_base::limits::SERVICES_MAX;
 use homing_base::{IpnsName, ReferenceName};
@@ -9,7 +9,7 @@ use homing_core::limits::SEEDS_MAX;
 use super::anchor::{self, AnchorKind};
 use super::error::ConfigError;
 use super::layers::Layers;
-use super::model::{Config, RelayAccess};
+use super::{RelayAccess, Settings};
 
 const COLLATERAL_URLS: [&str; 4] =
     ["attest.intel_url", "attest.amd_url", "attest.nvidia_rim_url", "attest.nvidia_ocsp_url"];
@@ -17,9 +17,10 @@ const COLLATERAL_URLS: [&str; 4] =
 impl Layers {
     /// Lists the settings that a daemon would ignore in whole or in part.
     #[doc(hidden)]
-    pub fn ignored(&self, config: &Config) -> Vec<ConfigError> {
+    pub fn ignored(&self, config: &Settings) -> Vec<ConfigError> {
         let (relay, anchor) = (&config.relay, config.anchor.as_ref());
-        let no_log = |is_set: bool| is_set && !config.audit.enabled;
+        let audit = &config.audit;
+        let no_log = |is_set: bool| is_set && !audit.enabled;
         let needs_log = "it needs audit.enabled = true".to_owned();
         let rules = [
             (
@@ -40,7 +41,7 @@ impl Layers {
             ("audit.anchor.kind", no_log(anchor.is_some()), needs_log.clone()),
             (
                 "audit.witnesses",
-                no_log(self.witnesses().is_ok_and(|all| !all.is_empty())),
+                no_log(!audit.witnesses.is_empty() || !audit.external_witnesses.is_empty()),
                 needs_log,
             ),
             (

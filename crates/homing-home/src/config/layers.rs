@@ -1,4 +1,4 @@
-//! Merges defaults, file, environment and flags into a [`Config`](super::Config).
+//! Merges defaults, file, environment and flags for [`Settings`](super::Settings).
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -170,8 +170,7 @@ impl Layers {
         self.values.contains_key(name)
     }
 
-    #[doc(hidden)]
-    pub fn bool(&self, name: &'static str) -> bool {
+    pub(super) fn bool(&self, name: &'static str) -> bool {
         self.value(name) == Some(Value::Bool(true))
     }
 

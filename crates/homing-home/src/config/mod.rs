@@ -9,30 +9,31 @@
 //! `HOMING_HOME` and `HOMING_SOCKET` are handled by [`crate::home`].
 
 pub mod anchor;
+mod attest;
+mod audit;
 mod calls;
+#[cfg_attr(clippy, deprecated = "a released view: use `Settings`")]
+mod compat;
 pub mod declaration;
 mod declared;
 mod dht;
 mod dns;
-mod drain;
 mod error;
 pub mod features;
 mod file;
-mod fleet;
 mod gateway;
-mod history;
+mod groups;
 mod ignored;
 pub mod keys;
 mod layers;
-mod model;
 pub mod otlp;
 pub mod outbound;
 mod public;
 mod reader;
 pub mod registry;
-mod relay_front;
-mod resolve;
+mod relay;
 mod saved;
+mod settings;
 #[cfg(test)]
 mod tests;
 pub mod ticket_relays;
@@ -41,24 +42,27 @@ mod value;
 pub mod variables;
 
 pub use anchor::{AnchorConfig, AnchorKind, contract};
+pub use attest::AttestSettings;
+pub use audit::{AuditSettings, Keeper};
 pub use calls::CallsConfig;
+pub use declared::OfferSettings;
 pub use dht::{DhtConfig, DhtServer};
 pub use dns::{DnsConfig, DnsScope};
 pub use error::ConfigError;
-pub use file::{replace as replace_file, set, validate};
+pub use file::{replace as replace_file, set};
 pub use gateway::GatewayConfig;
-pub use history::HistoryConfig;
-pub use history::Keeper;
+pub use groups::{
+    ContentConfig, GossipConfig, LogConfig, MessagesConfig, ReferencesConfig, TrustConfig,
+};
 pub use layers::Layers;
 pub use layers::peer_hint;
 pub use public::{PublicServers, RelayChoice};
-pub use registry::{RegistryConfig, RegistryDatabase};
-pub use relay_front::RelayFront;
+pub use registry::{RegistryDatabase, RegistrySettings};
+pub use relay::{RelayAccess, RelaySettings};
 pub use saved::SavedFlags;
+pub use settings::Settings;
 pub use tun::TunConfig;
 pub use value::{Origin, Setting, Value};
 
-pub use model::{
-    AuditConfig, Config, ContentConfig, GossipConfig, LogConfig, MessagesConfig, ReferencesConfig,
-    RelayAccess, RelayConfig, TrustConfig,
-};
+#[allow(deprecated, reason = "released names")]
+pub use compat::{AuditConfig, Config, RegistryConfig, RelayConfig, validate};

@@ -24,9 +24,7 @@ pub struct OtlpConfig {
 }
 
 impl Layers {
-    /// Returns the receiver of spans, if there is one.
-    #[doc(hidden)]
-    pub fn otlp(&self) -> Result<Option<OtlpConfig>, ConfigError> {
+    pub(super) fn otlp(&self) -> Result<Option<OtlpConfig>, ConfigError> {
         let headers = self.maybe(HEADERS, headers).map_err(|mut error| {
             if let ConfigError::Value { value, .. } = &mut error {
                 "…".clone_into(value);
@@ -69,6 +67,7 @@ fn headers(text: &str) -> Result<HeaderMap, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::Settings;
 
     #[test]
     fn the_path_for_traces_is_added_once() {
@@ -93,7 +92,7 @@ mod tests {
         for wrong in ["Authorization: hunter2", "a=hunter2%0d%0ab: c"] {
             let mut layers = Layers::default();
             layers.flag(HEADERS, wrong).unwrap();
-            let error = layers.resolve().unwrap_err().to_string();
+            let error = Settings::parse(&layers).unwrap_err().to_string();
             assert!(error.contains("NAME=VALUE") && !error.contains("hunter2"), "{error}");
         }
     }

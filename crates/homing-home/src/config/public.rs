@@ -8,6 +8,7 @@ use homing_base::limits::RELAYS_MAX;
 use homing_base::relay::RelayParseError;
 
 use super::anchor;
+use super::audit::AuditSettings;
 use super::error::ConfigError;
 use super::layers::{Layers, parsed};
 
@@ -55,6 +56,16 @@ pub struct PublicServers {
 }
 
 impl PublicServers {
+    /// Validates only the `[public]` keys.
+    pub fn parse(layers: &Layers) -> Result<Self, ConfigError> {
+        let relays: Vec<RelayRef> = layers.list(RELAYS, parsed)?;
+        if !(1..=RELAYS_MAX).contains(&relays.len()) {
+            return Err(layers.refuse(RELAYS, format!("expected 1 to {RELAYS_MAX} relays")));
+        }
+        let lookup = layers.one(LOOKUP, |text: &str| parsed(&anchor::url(text)?))?;
+        Ok(Self { relays, lookup })
+    }
+
     /// Says whose servers these are, what they see and what they are for.
     #[must_use]
     pub fn notice(&self) -> String {
@@ -72,32 +83,25 @@ impl PublicServers {
 }
 
 impl Layers {
-    /// Returns the public servers, whether or not they are used.
-    #[doc(hidden)]
-    pub fn public_servers(&self) -> Result<PublicServers, ConfigError> {
-        let relays: Vec<RelayRef> = self.list(RELAYS, parsed)?;
-        if !(1..=RELAYS_MAX).contains(&relays.len()) {
-            return Err(self.refuse(RELAYS, format!("expected 1 to {RELAYS_MAX} relays")));
-        }
-        let lookup = self.one(LOOKUP, |text: &str| parsed(&anchor::url(text)?))?;
-        Ok(PublicServers { relays, lookup })
-    }
-
     /// Returns the configured relays, with `public` spelt out.
-    pub(super) fn relays(&self) -> Result<Vec<RelayRef>, ConfigError> {
-        let public = self.public_servers()?.relays;
+    pub(super) fn relays(
+        &self,
+        servers: &PublicServers,
+        audit: &AuditSettings,
+    ) -> Result<Vec<RelayRef>, ConfigError> {
+        let public = &servers.relays;
         let mut relays = Vec::new();
         for choice in self.list("relays", parsed::<RelayChoice>)? {
             match choice {
                 RelayChoice::Url(relay) => relays.push(relay),
                 RelayChoice::Public => {
-                    relays.retain(|relay| !relay.is_among(&public));
+                    relays.retain(|relay| !relay.is_among(public));
                     relays.extend(public.iter().cloned());
                 }
             }
         }
-        let are_public = !relays.is_empty() && relays.iter().all(|relay| relay.is_among(&public));
-        if are_public && self.history()?.keepers.iter().any(|keeper| keeper.peer.is_none()) {
+        let are_public = !relays.is_empty() && relays.iter().all(|relay| relay.is_among(public));
+        if are_public && audit.keepers.iter().any(|keeper| keeper.peer.is_none()) {
             let why = "a public relay keeps no logs; name a peer, or use a relay of your own";
             return Err(self.refuse("audit.keepers", why));
         }

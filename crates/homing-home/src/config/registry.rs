@@ -6,18 +6,18 @@
 use std::net::SocketAddr;
 
 #[cfg(feature = "registry")]
-use homing_http::address_range::{AddressRange, AllowedNetwork as CardNetwork};
+pub(super) use homing_http::address_range::{AddressRange, AllowedNetwork as CardNetwork};
 use url::Url;
 // Without the registry, the lists of these types are always empty.
 #[cfg(not(feature = "registry"))]
-use {String as AddressRange, String as CardNetwork};
+pub(super) use {String as AddressRange, String as CardNetwork};
 
 use super::error::ConfigError;
 use super::layers::{Layers, parsed};
 
 /// Settings of the registry role.
-#[derive(Clone, Debug, PartialEq)]
-pub struct RegistryConfig {
+#[derive(Clone, Debug)]
+pub struct RegistrySettings {
     /// Whether this daemon is a registry. Default `false`.
     pub enabled: bool,
     /// HTTP listen address. Default `127.0.0.1:7400`; a public registry needs a TLS proxy.
@@ -40,6 +40,8 @@ pub struct RegistryConfig {
     pub rate_per_second: u32,
     /// Private networks from which cards may be fetched. Default: none.
     pub card_networks: Vec<CardNetwork>,
+    /// The tags of the members that anyone may see; `*` stands for all members.
+    pub publish: Vec<String>,
 }
 
 /// The storage backend of a registry.
@@ -52,21 +54,8 @@ pub enum RegistryDatabase {
 }
 
 impl Layers {
-    /// Returns the address of the daemon's metrics endpoint, if one is configured.
-    #[doc(hidden)]
-    pub fn metrics_listen(&self) -> Result<Option<SocketAddr>, ConfigError> {
-        self.optional("metrics.listen")
-    }
-
-    /// Returns the tags of the members that a registry shows to anyone; `*` stands for all members.
-    #[doc(hidden)]
-    pub fn registry_publish(&self) -> Result<Vec<String>, ConfigError> {
-        self.list("registry.publish", published)
-    }
-
-    pub(super) fn registry(&self) -> Result<RegistryConfig, ConfigError> {
-        self.registry_publish()?;
-        Ok(RegistryConfig {
+    pub(super) fn registry(&self) -> Result<RegistrySettings, ConfigError> {
+        Ok(RegistrySettings {
             enabled: self.bool("registry.enabled"),
             listen: self.one("registry.listen", parsed)?,
             database: self
@@ -80,6 +69,7 @@ impl Layers {
             allowed_hosts: self.list("registry.allowed_hosts", host)?,
             rate_per_second: self.number("registry.rate_per_second", 0, 1_000_000)? as u32,
             card_networks: self.list("registry.card_networks", parsed)?,
+            publish: self.list("registry.publish", published)?,
         })
     }
 }
@@ -152,6 +142,7 @@ pub fn without_password(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::Settings;
 
     #[test]
     fn a_password_is_not_shown() {
@@ -169,7 +160,7 @@ mod tests {
         let refused = |key: &str, value: &str| {
             let mut layers = Layers::default();
             layers.flag(key, value).unwrap();
-            layers.resolve().unwrap_err().to_string()
+            Settings::parse(&layers).unwrap_err().to_string()
         };
         assert!(refused("registry.database", "mysql://x").contains("postgres://"));
         assert!(refused("registry.publish", "gpu").contains("tag:TAG"));

@@ -1,3 +1,4 @@
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
@@ -14,11 +15,12 @@ fn layers(text: &str, environment: &[(&str, &str)]) -> Result<Layers, ConfigErro
 }
 
 fn refusal(text: &str) -> String {
-    let error = layers(text, &[]).and_then(|l| l.resolve()).unwrap_err();
+    let error = layers(text, &[]).and_then(|l| Settings::parse(&l)).unwrap_err();
     format!("{error}")
 }
 
 #[test]
+#[allow(deprecated, reason = "tests the released view")]
 fn no_file_means_defaults() {
     let layers = Layers::read(Path::new("/nonexistent/config.toml"), std::iter::empty()).unwrap();
     let config = layers.resolve().unwrap();
@@ -35,7 +37,7 @@ fn flag_beats_environment_beats_file_beats_default() {
     let env = [("HOMING_NAME", "from-env"), ("HOMING_LOG_LEVEL", "debug")];
     let mut layers = layers(text, &env).unwrap();
     layers.flag("name", "from-flag").unwrap();
-    let config = layers.resolve().unwrap();
+    let config = Settings::parse(&layers).unwrap();
     assert_eq!(config.name.unwrap().as_str(), "from-flag");
     assert_eq!((config.log.level.as_str(), config.relay.quic_port), ("debug", 9));
     let origin = |key| layers.settings().into_iter().find(|s| s.key == key).unwrap().origin;
@@ -47,12 +49,12 @@ fn flag_beats_environment_beats_file_beats_default() {
 
 #[test]
 fn the_dht_is_on_and_every_key_of_it_counts() {
-    let dht = Config::default().dht;
+    let dht = Settings::parse(&Layers::default()).unwrap().dht;
     assert!(dht.enabled);
     assert_eq!((dht.server, dht.k, dht.alpha), (DhtServer::Auto, 20, 3));
     let text = "[dht]\nk = 2\nrepublish_interval_seconds = 60\nexpiry_seconds = 60";
     let env = [("HOMING_DHT_ENABLED", "false"), ("HOMING_DHT_SERVER", "always")];
-    let dht = layers(text, &env).unwrap().resolve().unwrap().dht;
+    let dht = Settings::parse(&layers(text, &env).unwrap()).unwrap().dht;
     let minute = Duration::from_secs(60);
     assert!(!dht.enabled);
     assert_eq!((dht.server, dht.k, dht.alpha), (DhtServer::Always, 2, 2));
@@ -141,6 +143,7 @@ fn a_bad_environment_variable_is_named() {
 }
 
 #[test]
+#[allow(deprecated, reason = "tests the released view")]
 fn set_changes_one_value_and_keeps_the_rest() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("config.toml");
@@ -207,6 +210,52 @@ fn every_key_has_a_default_of_its_kind_and_a_variable() {
         assert_eq!(Key::find(key.name).map(|k| k.name), Some(key.name));
         assert_eq!(Key::nearest(key.name), Some(key.name));
     }
+}
+
+/// Returns whether two values of `key` give different settings on top of `base`.
+fn has_effect(key: &Key, base: &Layers) -> bool {
+    let samples = format!(
+        "|{}|127.0.0.1:9|true|false|2|16|1400|4000|2000000|2m|5m|a|b|a=1|tag:a|debug|cubic|allow|\
+         ::1|never|all|cluster|update|evm|https://a.example|postgres://db|0x{}|{}|{}",
+        key.default,
+        "1".repeat(40),
+        "1".repeat(64),
+        "2".repeat(64),
+    );
+    let parse = |text| {
+        let mut layers = base.clone();
+        layers.flag(key.name, text).ok()?;
+        Some(format!("{:?}", Settings::parse(&layers).ok()?))
+    };
+    let mut seen = BTreeSet::new();
+    samples.split('|').filter_map(parse).any(|settings| seen.insert(settings) && seen.len() > 1)
+}
+
+#[test]
+fn every_key_is_read_into_the_settings() {
+    // Some keys count only beside others.
+    let bases = [
+        "",
+        "audit.anchor.kind = 'evm'",
+        "otlp.endpoint = 'https://a.example'",
+        "relay = { cert = 'c', key = 'k' }",
+        "dht.mode = 'cluster'",
+        &format!("dht = {{ mode = 'auto', decide = true, network_key = '{}' }}", "1".repeat(64)),
+    ]
+    .map(|text| layers(text, &[]).unwrap());
+    let unread = KEYS.iter().filter(|key| !bases.iter().any(|base| has_effect(key, base)));
+    let unread: Vec<_> = unread.map(|key| key.name).collect();
+    assert!(unread.is_empty(), "{unread:?} need a field in `Settings`, or a valid sample here");
+}
+
+#[test]
+fn a_group_is_read_although_another_key_is_invalid() {
+    let layers = layers("listen = 'nowhere'\nidentity = 'k'\nattest.tcti = 't'", &[]).unwrap();
+    assert!(Settings::parse(&layers).is_err());
+    assert_eq!(layers.identity(), Some("k".into()));
+    assert_eq!(AttestSettings::parse(&layers).tcti.as_deref(), Some("t"));
+    assert!(PublicServers::parse(&layers).is_ok());
+    assert!(OfferSettings::parse(&layers).is_ok());
 }
 
 #[test]

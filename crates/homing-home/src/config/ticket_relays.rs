@@ -3,13 +3,13 @@
 use homing_base::limits::RELAYS_MAX;
 use homing_core::io::PeerHint;
 
-use crate::config::Config;
+use crate::config::Settings;
 
 /// Adopts the relays from the tickets in `peers` if the node has no relay of its own.
 ///
 /// Tickets of agents that publish their addresses are skipped. Those agents are reachable without
 /// a relay, and adopting one would stop this node from publishing its own addresses.
-pub fn adopt(mut config: Config) -> Config {
+pub fn adopt(mut config: Settings) -> Settings {
     if !config.relays.is_empty() || config.relay.enabled {
         return config;
     }

@@ -42,13 +42,14 @@ fn device(text: &str) -> Result<String, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::Settings;
 
     #[test]
     fn invalid_names_and_mtus_are_refused() {
         let resolved = |key: &str, value: &str| {
             let mut layers = Layers::default();
             layers.flag(key, value).unwrap();
-            layers.resolve().map(|config| config.tun)
+            Settings::parse(&layers).map(|config| config.tun)
         };
         assert_eq!(resolved("tun.name", "homing-b0").unwrap().name, "homing-b0");
         assert_eq!(resolved("tun.mtu", "1400").unwrap().mtu, 1_400);

@@ -146,7 +146,7 @@ impl Node {
         ConfigView {
             schema: Schema::new(),
             file: self.shared.home.config().display().to_string(),
-            values: self.shared.settings.iter().map(config_value).collect(),
+            values: self.shared.listed_settings.iter().map(config_value).collect(),
         }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-use homing_api::agent::{Done, Info};
+use homing_api::agent::Done;
 use homing_api::documents::{ApplyUpdate, FleetMember, FleetMembers};
 use homing_api::fleet_admin::{CheckUpdate, FleetLosses};
 use homing_api::fleet_services::FleetServices;
@@ -23,7 +23,6 @@ use homing_fleet::oidc::limits::SHORT_WAIT;
 use homing_fleet::oidc::workload::Workload;
 use homing_fleet::startup::{Credential, Join};
 use homing_fleet::{Admin, Keyring, losses, roster, select, services, startup, update, view};
-use homing_home::config::Value;
 use homing_home::identity_file;
 use homing_transport::paths;
 use tracing::warn;
@@ -127,9 +126,7 @@ impl Node {
         &self,
         request: &JoinFleet,
     ) -> Result<ControlFlow<Fleet, Join>, ApiError> {
-        let mut settings = self.shared.settings.iter();
-        let ephemeral = request.ephemeral
-            || settings.any(|s| s.key == "ephemeral" && s.value == Some(Value::Bool(true)));
+        let ephemeral = request.ephemeral || self.shared.config.ephemeral;
         let token = match Credential::parse(&request.token)? {
             Credential::Token(token) => *token,
             Credential::Code(application) => {

@@ -10,7 +10,6 @@ use homing_base::Service;
 use homing_control::network_health::{RELAY_FAULTS, UDP_FAULTS};
 use homing_core::message::Network;
 use homing_core::view::PeerView;
-use homing_home::config::Value;
 use homing_transport::paths;
 
 use super::lookup::TAG_LOOKUP_MAX;
@@ -81,11 +80,8 @@ impl Node {
 
     /// Counts the open lanes with these peers, unless lanes are turned off.
     pub(super) fn lanes_open(&self, peers: &[PeerView]) -> Option<usize> {
-        let is_off = self.shared.settings.iter().any(|setting| {
-            setting.key == "transport.tcp" && matches!(setting.value, Some(Value::Bool(false)))
-        });
         let lanes = peers.iter().filter_map(|peer| paths::lanes(peer, &self.shared.transport));
-        (!is_off).then(|| lanes.map(|lanes| lanes.open).sum())
+        self.shared.config.tcp_lanes.then(|| lanes.map(|lanes| lanes.open).sum())
     }
 
     /// Returns whether this agent depends on relays and has a link to none of their nodes. A

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use homing_audit::Reader;
 use homing_core::audit::ProofBundle;
-use homing_home::config::{Config, ConfigError, Layers, Setting};
+use homing_home::config::{ConfigError, Layers, Settings};
 use homing_home::home::Home;
 use homing_streams::dialer::Dialer;
 
@@ -15,12 +15,12 @@ use crate::audit::AuditLog;
 pub struct AnchorWatch;
 
 /// Starts nothing, because this build has no anchoring.
-pub fn spawn(_: &Config, _: &[Setting], _: &Home, _: &AuditLog, _: &Dialer) -> AnchorWatch {
+pub fn spawn(_: &Settings, _: &Home, _: &AuditLog, _: &Dialer) -> AnchorWatch {
     AnchorWatch
 }
 
 /// Reports no defect, because this build does not use the anchoring settings.
-pub fn defect(_: &Layers, _: &Config) -> Option<ConfigError> {
+pub fn defect(_: &Layers, _: &Settings) -> Option<ConfigError> {
     None
 }
 

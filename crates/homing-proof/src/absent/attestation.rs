@@ -10,7 +10,7 @@ use homing_control::agent::AgentHandle;
 use homing_core::Command;
 use homing_core::io::{AttestationCommand, Challenge, Report};
 use homing_home::config::features::missing;
-use homing_home::config::{ConfigError, Layers, Setting};
+use homing_home::config::{AttestSettings, ConfigError, Layers};
 use homing_home::home::Home;
 use homing_streams::dialer::Dialer;
 
@@ -26,7 +26,7 @@ pub struct Attester {
 
 impl Attester {
     /// Loads the saved state, and raises `attestation_failed` if it asks to publish evidence.
-    pub fn start(dialer: &Dialer, _: &[Setting], home: &Home) -> Arc<Self> {
+    pub fn start(dialer: &Dialer, _: &AttestSettings, home: &Home) -> Arc<Self> {
         let file = StateFile::load(home.dir(), dialer.agent.clone(), &dialer.health);
         let publishes = file.state().is_ok_and(|state| state.publish);
         dialer.health.set("attestation_failed", publishes, || missing("attestation").message);
@@ -49,6 +49,6 @@ impl Verifier {
 }
 
 /// Reports no defects, because this build does not use the attestation settings.
-pub fn defects(_: &Layers, _: &Path) -> Vec<ConfigError> {
+pub fn defects(_: &Layers, _: &AttestSettings, _: &Path) -> Vec<ConfigError> {
     Vec::new()
 }

@@ -21,7 +21,7 @@ use homing_core::audit::bundle::Anchor as BundleAnchor;
 use homing_core::audit::entry::ReferenceUpdate;
 use homing_core::audit::limits::{BUNDLE_BYTES_MAX, TILE_WIDTH};
 use homing_core::audit::{Checkpoint, Fact, ProofBundle, SignedNote, TlogProof, UnverifiedEntry};
-use homing_home::config::{AnchorConfig, AnchorKind, Config, ConfigError, Layers};
+use homing_home::config::{AnchorConfig, AnchorKind, ConfigError, Layers, Settings};
 use homing_system::boxed;
 use sha2::{Digest, Sha256};
 
@@ -139,7 +139,7 @@ pub fn read_authorities(path: &Path) -> Result<Vec<Vec<u8>>, AnchoringError> {
 }
 
 /// Returns the reason for which a daemon would start without its anchor, if there is one.
-pub fn defect(layers: &Layers, config: &Config) -> Option<ConfigError> {
+pub fn defect(layers: &Layers, config: &Settings) -> Option<ConfigError> {
     let error = open_anchor(config.anchor.as_ref()?, "check").err()?;
     Some(layers.refuse("audit.anchor.kind", with_causes(&error)))
 }

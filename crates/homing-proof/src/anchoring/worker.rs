@@ -9,7 +9,7 @@ use std::time::Duration;
 use homing_anchor::{AnchorError, Journal, JournalStats, Round};
 use homing_audit::Reader;
 use homing_base::{Mono, with_causes};
-use homing_home::config::{AnchorConfig, Config, Setting};
+use homing_home::config::{AnchorConfig, Settings};
 use homing_home::health::Health;
 use homing_home::home::Home;
 use homing_streams::dialer::Dialer;
@@ -40,13 +40,12 @@ impl AnchorWatch {
 
 /// Starts anchoring and the submissions to external witnesses, as far as they are configured.
 pub fn spawn(
-    config: &Config,
-    settings: &[Setting],
+    config: &Settings,
     home: &Home,
     audit: &AuditLog,
     Dialer { agent, health, .. }: &Dialer,
 ) -> AnchorWatch {
-    witnesses::spawn(audit, settings);
+    witnesses::spawn(audit, &config.audit.external_witnesses);
     let (clock, stopped) = (agent.clock, agent.ended());
     let watch = AnchorWatch::default();
     let Some(config) = config.anchor.clone().filter(|_| config.audit.enabled) else { return watch };

@@ -18,7 +18,7 @@ use homing_control::events::summary;
 use homing_core::audit::Hash;
 use homing_core::audit::entry::EvidenceVerdict;
 use homing_core::io::AttestationCommand;
-use homing_home::config::Setting;
+use homing_home::config::AttestSettings;
 use homing_home::health::Health;
 use homing_home::home::Home;
 use homing_streams::attestation::wire::{self, Outcome, Request};
@@ -32,7 +32,6 @@ use tokio::time::timeout;
 use super::bundle::{Bundle, witnesses};
 use super::devices::{Devices, expect_evidence};
 use super::refusals::Refusals;
-use super::settings::AttestSettings;
 use super::verifier::{Verifier, channel_binding};
 use crate::attestation_file::StateFile;
 
@@ -57,6 +56,7 @@ pub struct Attester {
     home: Home,
     instance_key: IdentityKey,
     devices: Devices,
+    responds: bool,
     refusals: Refusals,
     build: OnceLock<Option<[u8; 32]>>,
     /// The published statements, newest first.
@@ -72,12 +72,12 @@ pub struct Attester {
 
 impl Attester {
     /// Starts answering peers and renewing the published evidence.
-    pub fn start(dialer: &Dialer, settings: &[Setting], home: &Home) -> Arc<Self> {
+    pub fn start(dialer: &Dialer, settings: &AttestSettings, home: &Home) -> Arc<Self> {
         let Dialer { agent, health, streams, transport, .. } = dialer;
-        let settings = AttestSettings::new(settings, home.dir());
         let attester = Arc::new(Self {
             file: StateFile::load(home.dir(), agent.clone(), health),
-            devices: Devices::new(&settings),
+            devices: Devices::new(settings),
+            responds: settings.respond,
             refusals: Refusals::default(),
             verifier: Verifier::start(dialer.clone(), settings, home.dir()),
             agent: agent.clone(),
@@ -141,7 +141,7 @@ impl Attester {
                     .map(|(bytes, _)| bytes.clone())
                     .ok_or_else(|| "this evidence was replaced or withdrawn".into())
             }
-            _ if !self.verifier.settings.respond => Err("attest.respond is off".into()),
+            _ if !self.responds => Err("attest.respond is off".into()),
             Request::Challenge { nonce, kinds } => {
                 let kinds = kinds.iter().filter_map(|kind| kind.parse().ok()).collect();
                 let statement =

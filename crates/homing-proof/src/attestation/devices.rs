@@ -12,11 +12,9 @@ use homing_attest::tpm::Tpm;
 use homing_attest::{Platform, Roots};
 use homing_base::attestation::{Appraisal, EvidenceKind};
 use homing_base::{AgentRecord, IdentityKey, InstanceId, Seq, Wall};
-use homing_home::config::Setting;
+use homing_home::config::AttestSettings;
 use homing_streams::attestation::wire::Outcome;
 use homing_system::random::random_seed;
-
-use super::settings::AttestSettings;
 
 /// The sources of hardware evidence. None is opened until evidence of its kind is needed.
 pub(super) struct Devices {
@@ -26,7 +24,8 @@ pub(super) struct Devices {
 
 impl Devices {
     pub(super) fn new(settings: &AttestSettings) -> Self {
-        let tpm = Arc::new(Tpm::new(settings.tcti.clone()));
+        let tcti = settings.tcti.clone().or_else(|| std::env::var("TPM2TOOLS_TCTI").ok());
+        let tpm = Arc::new(Tpm::new(tcti.unwrap_or_else(|| Tpm::DEFAULT_TCTI.to_owned())));
         Self { tpm, azure_url: settings.azure_url.clone() }
     }
 
@@ -77,7 +76,11 @@ pub(super) fn expect_evidence(statement: &Statement) -> Result<(), ApiError> {
 ///
 /// # Errors
 /// `not_found` if the machine has no source of evidence.
-pub fn measure(now: Wall, settings: &[Setting], home: &Path) -> Result<Appraisal, ApiError> {
+pub fn measure_machine(
+    now: Wall,
+    settings: &AttestSettings,
+    home: &Path,
+) -> Result<Appraisal, ApiError> {
     let key = IdentityKey::from_seed(random_seed());
     let record = AgentRecord::new(key.public(), InstanceId(key.public().0), Seq(1), now);
     let subject = Subject {
@@ -85,7 +88,7 @@ pub fn measure(now: Wall, settings: &[Setting], home: &Path) -> Result<Appraisal
         freshness: Freshness::Challenge { nonce: random_seed(), channel: [0; 32] },
         issued: now,
     };
-    let devices = Devices::new(&AttestSettings::new(settings, home));
+    let devices = Devices::new(settings);
     let statement = devices.collect(subject, EvidenceKind::ALL, None);
     expect_evidence(&statement)?;
     let collateral = Cache::in_home(home).load().unwrap_or_default();

@@ -18,6 +18,7 @@ use homing_control::agent::blocking;
 use homing_core::Command;
 use homing_core::audit::Hash;
 use homing_core::io::{AttestationCommand, Challenge, Report};
+use homing_home::config::AttestSettings;
 use homing_streams::attestation::wire::{self, Request};
 use homing_streams::dialer::Dialer;
 use homing_streams::streams::Stream;
@@ -28,7 +29,7 @@ use tokio::time::{sleep, timeout};
 use tracing::warn;
 
 use super::bundle::{Bundle, check_age, witnesses};
-use super::settings::{AttestSettings, read_authorities};
+use super::settings::{read_authorities, sources};
 use crate::rejections::rejection;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -44,7 +45,7 @@ const _: () = assert!(wire::REPLY_BYTES_MAX == statement::BYTES_MAX + 16);
 /// Verifies evidence with this agent's roots and collateral.
 pub struct Verifier {
     pub(super) dialer: Dialer,
-    pub(super) settings: AttestSettings,
+    tpm_authorities: Vec<PathBuf>,
     home: PathBuf,
     collateral_wanted: Notify,
 }
@@ -71,14 +72,15 @@ impl Findings {
 }
 
 impl Verifier {
-    pub(super) fn start(dialer: Dialer, settings: AttestSettings, home: &Path) -> Arc<Self> {
+    pub(super) fn start(dialer: Dialer, settings: &AttestSettings, home: &Path) -> Arc<Self> {
         let verifier = Arc::new(Self {
             dialer,
-            settings,
+            tpm_authorities: settings.tpm_authorities.iter().map(|file| home.join(file)).collect(),
             home: home.to_owned(),
             collateral_wanted: Notify::new(),
         });
-        if let Some(sources) = verifier.settings.sources.clone() {
+        if settings.refresh {
+            let sources = sources(settings);
             verifier.dialer.agent.spawn(verifier.clone().refresh_collateral(sources));
         }
         verifier
@@ -187,8 +189,7 @@ impl Verifier {
         let (mut appraisal, bundle) = self.appraise(statement, bytes).await?;
         let part = statement.parts.iter().find(|part| part.kind == EvidenceKind::Tpm);
         let claims = appraisal.claims.iter_mut().find(|claims| claims.kind == EvidenceKind::Tpm);
-        if let Some((part, claims)) =
-            part.zip(claims).filter(|_| !self.settings.tpm_authorities.is_empty())
+        if let Some((part, claims)) = part.zip(claims).filter(|_| !self.tpm_authorities.is_empty())
         {
             match self.activate(stream, Quote::parse(&part.evidence)?).await {
                 Ok(()) => claims.endorsed = true,
@@ -200,7 +201,7 @@ impl Verifier {
     }
 
     async fn activate(&self, stream: &mut Stream, quote: Quote) -> Result<()> {
-        let (files, now) = (self.settings.tpm_authorities.clone(), self.now());
+        let (files, now) = (self.tpm_authorities.clone(), self.now());
         let credential = blocking(move || {
             let authorities: Result<Vec<_>> =
                 files.iter().map(|file| read_authorities(file)).collect();

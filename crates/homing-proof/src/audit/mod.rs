@@ -25,7 +25,7 @@ use homing_core::audit::entry::RoleChange;
 use homing_core::audit::history::Link;
 use homing_core::audit::{Checkpoint, Consistency, Fact, SignedNote};
 use homing_core::io::{LogEvent, LogRequest};
-use homing_home::config::AuditConfig;
+use homing_home::config::AuditSettings;
 use homing_home::health::Health;
 use homing_system::{boxed, task};
 use parking_lot::{Mutex, MutexGuard};
@@ -103,7 +103,7 @@ impl AuditLog {
     /// keeps its facts pending until [`AuditLog::link`].
     pub fn open(
         dir: PathBuf,
-        config: &AuditConfig,
+        config: &AuditSettings,
         identity: &IdentityKey,
         now: Wall,
         opening: Opening,

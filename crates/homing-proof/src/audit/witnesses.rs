@@ -10,7 +10,6 @@ use homing_anchor::witness::{WitnessClient, WitnessReply};
 use homing_audit::Reader;
 use homing_core::audit::note::NoteSignature;
 use homing_core::audit::{Checkpoint, ConsistencyProof, Cosignature, NoteKey, SignedNote};
-use homing_home::config::Setting;
 use homing_home::health::Health;
 use homing_system::task;
 use tokio::sync::watch;
@@ -23,12 +22,11 @@ const INTERVAL: Duration = Duration::from_secs(2);
 const INTERVAL_MAX: Duration = Duration::from_secs(60);
 
 /// Starts a task that runs until the log closes, if any witness is configured.
-pub(crate) fn spawn(audit: &AuditLog, settings: &[Setting]) {
+pub(crate) fn spawn(audit: &AuditLog, configured: &[(String, NoteKey)]) {
     let connect = |(url, key): (String, NoteKey)| {
         Some(Witness { client: WitnessClient::new(&url).ok()?, key, size: 0, line: None })
     };
-    let witnesses: Vec<_> =
-        homing_home::config::anchor::witnesses(settings).into_iter().filter_map(connect).collect();
+    let witnesses: Vec<_> = configured.iter().cloned().filter_map(connect).collect();
     if !witnesses.is_empty() {
         task::spawn(run(witnesses, audit.dir.clone(), audit.head(), audit.backlog.health.clone()));
     }

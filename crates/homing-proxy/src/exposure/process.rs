@@ -10,7 +10,7 @@ use homing_api::fleets::Membership;
 use homing_api::peers::PeerSummary;
 use homing_base::{NodeId, Service};
 use homing_home::config::variables::SECRETS;
-use homing_home::config::{ConfigError, Layers};
+use homing_home::config::{Layers, OfferSettings};
 use homing_system::child::Program;
 use homing_system::shares::{Share, Shares};
 use homing_system::task;
@@ -78,15 +78,16 @@ pub(super) struct Process {
 }
 
 impl Slots {
-    pub(super) fn read(layers: &Layers) -> Result<Self, ConfigError> {
-        let [total_max, per_peer_max] = layers.process_limits()?;
-        Ok(Self {
+    pub(super) fn new(offers: &OfferSettings) -> Self {
+        let total_max = offers.processes_max;
+        let per_peer_max = offers.processes_max_per_peer;
+        Self {
             total_max,
             per_peer_max,
             total: Arc::new(Semaphore::new(total_max)),
             running: Shares::of(per_peer_max),
             exiting: Shares::of(per_peer_max),
-        })
+        }
     }
 
     pub(super) fn take(&self, peer: NodeId) -> Result<Slot, ProcessLimit> {
@@ -99,7 +100,7 @@ impl Slots {
 
 impl Default for Slots {
     fn default() -> Self {
-        Self::read(&Layers::default()).expect("the defaults are valid")
+        Self::new(&OfferSettings::parse(&Layers::default()).expect("the defaults are valid"))
     }
 }
 

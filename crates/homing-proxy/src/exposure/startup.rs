@@ -8,7 +8,7 @@ use homing_base::Service;
 use homing_core::Command;
 use homing_core::io::FleetCommand;
 use homing_home::config::declaration::{Declaration, EXPOSE};
-use homing_home::config::{ConfigError, Layers};
+use homing_home::config::{ConfigError, Layers, OfferSettings};
 use tokio::sync::watch;
 use tracing::warn;
 
@@ -31,10 +31,10 @@ pub struct DeclaredServices {
 
 impl DeclaredServices {
     /// Reads the services from the settings and checks their targets.
-    pub fn read(layers: &Layers) -> Result<Self, ConfigError> {
-        let all = layers.declared_services()?;
+    pub fn read(layers: &Layers, offers: &OfferSettings) -> Result<Self, ConfigError> {
+        let all = offers.services.clone();
         check_declared(&all).map_err(|why| layers.refuse(EXPOSE, why))?;
-        Ok(Self { all, hint: layers.how_to_redeclare(EXPOSE), slots: Slots::read(layers)? })
+        Ok(Self { all, hint: layers.how_to_redeclare(EXPOSE), slots: Slots::new(offers) })
     }
 }
 

@@ -4,7 +4,7 @@ use homing_api::documents::ExposeRequest;
 use homing_api::exposures::{Mode, Target};
 use homing_control::agent::Request;
 use homing_core::Answer;
-use homing_home::config::Layers;
+use homing_home::config::{Layers, OfferSettings};
 use homing_system::clock::Clock;
 
 use super::*;
@@ -42,7 +42,8 @@ async fn a_service_whose_server_is_down_is_reported_from_the_start_until_it_is_b
     let (agent, mut requests, _status) = AgentHandle::new(NodeId([1; 32]), Clock::start());
     let streams = Streams::new(agent.clone());
     let role = Exposures::load(&home, Vec::new(), agent, streams, Arc::default());
-    let role = Arc::new(role.with_declared(DeclaredServices::read(&layers).unwrap()));
+    let offers = OfferSettings::parse(&layers).unwrap();
+    let role = Arc::new(role.with_declared(DeclaredServices::read(&layers, &offers).unwrap()));
     let first = role.restore(tokio::sync::watch::channel(()).1);
     let [Command::SetServices(listed), Command::SetDown(down)] = &first[..] else {
         panic!("{first:?}")

@@ -14,8 +14,10 @@ use clap::{Args, Subcommand};
 use homing_api::attestation::{AttestPeerRequest, PublishEvidenceRequest, VerdictState};
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::Service;
+use homing_home::config::AttestSettings;
 use homing_home::flags::RequireArgs;
 use homing_node::clock;
+use homing_proof::attestation::measure_machine;
 use serde_json::json;
 
 use super::card::save;
@@ -118,8 +120,9 @@ async fn status(session: &Session) -> Outcome {
 
 /// Asks the devices from this process, so that it works without a daemon.
 async fn measure(session: &Session) -> Outcome {
-    let (settings, home) = (config::layers(session)?.settings(), session.home.dir().to_owned());
-    let work = move || homing_node::attestation::measure(clock::wall(), &settings, &home);
+    let settings = AttestSettings::parse(&config::layers(session)?);
+    let home = session.home.dir().to_owned();
+    let work = move || measure_machine(clock::wall(), &settings, &home);
     let found = tokio::task::spawn_blocking(work).await.expect("a panic aborts")?;
     let result = json!({
         "schema": "homing.measurements/v1", "claims": found.claims, "invalid": found.invalid,

@@ -4,15 +4,16 @@
 use clap::Subcommand;
 use homing_api::agent::{ConfigView, Origin as ApiOrigin};
 use homing_api::{ApiError, Code, HOMING};
+use homing_home::config::Settings;
 use homing_node::config::keys::{KEYS, Key};
 use homing_node::config::{
-    self, Config, ConfigError, Layers, Origin, SavedFlags, Setting, Value, variables,
+    self, ConfigError, Layers, Origin, SavedFlags, Setting, Value, variables,
 };
 use serde::Serialize;
 
 use super::join_flags::JoinFlags;
 use super::preflight::NextStart;
-use super::start::{self, Settings};
+use super::start::{self, Flags};
 use super::{OK, Outcome, last_start};
 use crate::output;
 use crate::render::Table;
@@ -163,12 +164,12 @@ pub(crate) fn unapplied(
 }
 
 /// Combines all layers with `flags` and validates the result.
-pub(crate) fn resolved(session: &Session, flags: &Settings) -> Result<Config, ApiError> {
-    with_flags(session, flags)?.resolve().map_err(api_error)
+pub(crate) fn resolved(session: &Session, flags: &Flags) -> Result<Settings, ApiError> {
+    Settings::parse(&with_flags(session, flags)?).map_err(api_error)
 }
 
 /// Adds `flags` on top of all other layers.
-pub(super) fn with_flags(session: &Session, flags: &Settings) -> Result<Layers, ApiError> {
+pub(super) fn with_flags(session: &Session, flags: &Flags) -> Result<Layers, ApiError> {
     let mut layers = layers(session)?;
     for (key, value) in flags {
         layers.flag(key, value).map_err(api_error)?;
@@ -178,7 +179,7 @@ pub(super) fn with_flags(session: &Session, flags: &Settings) -> Result<Layers, 
 
 fn list(session: &Session) -> Outcome {
     let layers = layers(session)?;
-    layers.resolve().map_err(api_error)?;
+    Settings::parse(&layers).map_err(api_error)?;
     let values: Vec<Entry> = layers.settings().iter().map(listed).collect();
     let file = session.home.config().display().to_string();
     let listing = Listing { schema: "homing.config_list/v1", file, values };
@@ -283,7 +284,7 @@ pub(super) async fn check_start(session: &Session) -> Result<Vec<ConfigError>, A
 }
 
 async fn validate(session: &Session) -> Outcome {
-    config::validate(&session.home.config()).map_err(api_error)?;
+    Settings::of_file(&session.home.config()).map_err(api_error)?;
     if let Some(defect) = check_start(session).await?.first() {
         return Err(defect.into());
     }

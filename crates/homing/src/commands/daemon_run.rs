@@ -8,6 +8,7 @@ use std::io::Write;
 use clap::Args;
 use homing_api::agent::Info;
 use homing_api::{ApiError, Client, Code};
+use homing_home::config::Settings;
 use homing_node::config::{ConfigError, Origin, outbound};
 use homing_node::home::HomeError;
 use homing_node::logs::{self, LogTarget};
@@ -17,7 +18,7 @@ use super::last_start::{self, LastStart};
 use super::launch::{self, Ready};
 use super::owners::OwnerWatch;
 use super::service::lifecycle;
-use super::start::{Settings, StartArgs, expect_key};
+use super::start::{Flags, StartArgs, expect_key};
 use super::{Outcome, config, restart};
 use crate::output;
 use crate::session::{Session, api_error};
@@ -38,7 +39,7 @@ pub(crate) struct RunArgs {
 /// Options for starting a node.
 #[derive(Debug)]
 pub(crate) struct NodeOptions {
-    pub(crate) settings: Settings,
+    pub(crate) settings: Flags,
     pub(crate) takeover: bool,
     pub(crate) log: LogTarget,
 }
@@ -107,7 +108,7 @@ fn save_variables(session: &Session, notes: &mut Vec<String>) -> Result<(), Conf
 }
 
 /// Returns the settings for this run. With `--save`, new peers are added to the known ones.
-fn settings(session: &Session, args: &RunArgs) -> Result<Settings, ApiError> {
+fn settings(session: &Session, args: &RunArgs) -> Result<Flags, ApiError> {
     // For a detached daemon, the command that spawned it has done this.
     if !args.detached {
         args.start.owner.register(&session.home)?;
@@ -169,7 +170,7 @@ pub(crate) async fn serve(
 ) -> Outcome {
     expect_key(session)?;
     let layers = config::with_flags(session, &serving.settings)?;
-    let level = layers.resolve().map_err(api_error)?.log.level;
+    let level = Settings::parse(&layers).map_err(api_error)?.log.level;
     logs::init(&serving.log, &level).map_err(|source| match serving.log {
         LogTarget::File(path) => api_error(HomeError::Directory { path, source }),
         LogTarget::Stderr => {

@@ -111,7 +111,7 @@ fn identity(home: &Home, path: &Path) -> Check {
 
 fn configuration(session: &Session) -> Check {
     let check = || {
-        config::layers(session)?.resolve().map_err(api_error)?;
+        config::resolved(session, &Vec::new())?;
         outbound::saved(&session.home).map_err(api_error)
     };
     match check() {

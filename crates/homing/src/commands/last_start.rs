@@ -17,7 +17,7 @@ use homing_node::config::{Layers, Origin, SavedFlags, Setting, outbound, replace
 use homing_node::home::Home;
 use serde::{Deserialize, Serialize};
 
-use super::start::Settings;
+use super::start::Flags;
 use super::{config, launch, process};
 use crate::output;
 use crate::session::{Session, api_error};
@@ -48,7 +48,7 @@ pub(super) struct LastStart {
 
 impl LastStart {
     /// Describes the start of this process, which was given `flags`.
-    pub(super) fn of_process(home: &Home, layers: &Layers, flags: &Settings) -> Self {
+    pub(super) fn of_process(home: &Home, layers: &Layers, flags: &Flags) -> Self {
         let (mut settings, mut fixed) = (BTreeMap::new(), BTreeSet::new());
         for setting in layers.settings() {
             let is_variable = matches!(setting.origin, Origin::Environment(_));
@@ -130,7 +130,7 @@ impl LastStart {
     }
 
     /// Lists the keys that have another value in `layers`, with the values that they had.
-    pub(super) fn differences(&self, layers: &Layers) -> Settings {
+    pub(super) fn differences(&self, layers: &Layers) -> Flags {
         let old = |setting: &Setting| {
             let old = self.settings.get(setting.key).filter(|old| **old != text(setting))?;
             Some((setting.key, old.clone()))

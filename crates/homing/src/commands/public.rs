@@ -21,14 +21,16 @@ pub(super) fn code(info: &Info) -> Option<String> {
 
 /// Returns what `public` stands for. A running daemon may have another environment than this command.
 pub(super) async fn servers(session: &Session, daemon: Option<&Client>) -> Option<PublicServers> {
-    let Some(daemon) = daemon else { return config::layers(session).ok()?.public_servers().ok() };
+    let Some(daemon) = daemon else {
+        return PublicServers::parse(&config::layers(session).ok()?).ok();
+    };
     let mut layers = Layers::default();
     for setting in daemon.config().await.ok()?.values {
         if setting.key.starts_with("public.") {
             layers.flag(&setting.key, &config::plain(&setting.value)).ok()?;
         }
     }
-    layers.public_servers().ok()
+    PublicServers::parse(&layers).ok()
 }
 
 /// Says whose servers the agent uses, once for each home and choice of servers.

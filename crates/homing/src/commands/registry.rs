@@ -14,7 +14,7 @@ use serde::Serialize;
 use super::Outcome;
 use super::join_flags::JoinFlags;
 use super::role;
-use super::start::Settings;
+use super::start::Flags;
 use crate::output::{self, Format, Output};
 use crate::render::fields;
 use crate::session::Session;
@@ -83,7 +83,7 @@ pub(crate) async fn run(session: &Session, command: RegistryCommand) -> Outcome 
     role::serve(session, "registry", settings(&args), &args.join, print).await
 }
 
-pub(super) fn settings(args: &ServeArgs) -> Settings {
+pub(super) fn settings(args: &ServeArgs) -> Flags {
     let list = |items: &[String]| (!items.is_empty()).then(|| items.join(","));
     let relays: Vec<String> = args.relay.iter().map(ToString::to_string).collect();
     let all = [

@@ -16,7 +16,7 @@ use serde::Serialize;
 use super::Outcome;
 use super::join_flags::JoinFlags;
 use super::role;
-use super::start::Settings;
+use super::start::Flags;
 use crate::output::{self, Format, Output};
 use crate::render::{fields, words};
 use crate::session::Session;
@@ -101,7 +101,7 @@ pub(crate) async fn run(session: &Session, command: RelayCommand) -> Outcome {
     role::serve(session, "relay", settings(&args), &args.join, print).await
 }
 
-pub(super) fn settings(args: &ServeArgs) -> Settings {
+pub(super) fn settings(args: &ServeArgs) -> Flags {
     let text = |path: &PathBuf| path.display().to_string();
     let ids: Vec<_> = args.allow.iter().map(ToString::to_string).collect();
     let fleets: Vec<_> = args.fleet.iter().map(ToString::to_string).collect();

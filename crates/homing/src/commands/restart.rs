@@ -26,7 +26,7 @@ use super::last_start::{self, LastStart, REDACTED};
 use super::preflight::NextStart;
 use super::process::{self, Process, lacks_flag};
 use super::service::lifecycle;
-use super::start::{self, Settings, StartArgs};
+use super::start::{self, Flags, StartArgs};
 use super::{Outcome, config, launch};
 use crate::session::{Session, api_error};
 use replacement::{Plan, Previous};
@@ -169,7 +169,7 @@ async fn replace(session: &Session, args: &mut StartArgs, old: OldDaemon) -> Res
 const ROLLED_BACK: &str = "the daemon is running again with its previous settings";
 
 /// Converts `HOMING_*` variables to the settings that they stand for.
-pub(super) fn as_settings(variables: &[(String, String)]) -> Settings {
+pub(super) fn as_settings(variables: &[(String, String)]) -> Flags {
     let setting = |(variable, value): &(String, String)| {
         Some((KEYS.iter().find(|key| key.variable() == *variable)?.name, value.clone()))
     };

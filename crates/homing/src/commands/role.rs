@@ -12,7 +12,7 @@ use homing_node::logs::LogTarget;
 use super::Outcome;
 use super::daemon_run::{self, NodeOptions};
 use super::join_flags::{self, JoinFlags};
-use super::start::Settings;
+use super::start::Flags;
 use crate::output::{self, Output};
 use crate::session::{Session, api_error};
 
@@ -23,7 +23,7 @@ pub(super) type Announcement = fn(Output, &Info, &ConfigView) -> Result<(), ApiE
 pub(super) async fn serve(
     session: &Session,
     role: &str,
-    settings: Settings,
+    settings: Flags,
     join: &JoinFlags,
     announcement: Announcement,
 ) -> Outcome {

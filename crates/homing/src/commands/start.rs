@@ -95,7 +95,7 @@ fn setting(text: &str) -> Result<Setting, String> {
 }
 
 /// Configuration keys and their values as flags.
-pub(crate) type Settings = Vec<Setting>;
+pub(crate) type Flags = Vec<Setting>;
 
 /// The `homing.daemon/v1` result.
 #[derive(Debug, Serialize)]
@@ -131,8 +131,8 @@ struct Started<'a> {
 
 impl StartArgs {
     /// Converts the flags to configuration keys, joining lists.
-    pub(crate) fn settings(&self) -> Settings {
-        let mut settings = Settings::new();
+    pub(crate) fn settings(&self) -> Flags {
+        let mut settings = Flags::new();
         settings.extend(self.hostname.as_ref().map(|name| ("name", name.to_string())));
         settings.extend(self.listen.map(|listen| ("listen", listen.to_string())));
         let relays: Vec<_> = self.relay.iter().map(ToString::to_string).collect();
@@ -157,7 +157,7 @@ impl StartArgs {
     }
 
     /// Returns the services and the card that this command's flags or environment declare.
-    fn declarations(&self) -> Settings {
+    fn declarations(&self) -> Flags {
         let given = self.settings();
         let value = |name: &'static str| {
             let flag = given.iter().rfind(|(key, _)| *key == name).cloned();
@@ -328,7 +328,7 @@ async fn report(session: &Session, fleet: Option<Fleet>, changed: bool) -> Outco
         fleet.as_ref().map(|fleet| join_flags::summary(session, fleet)).unwrap_or_default();
     // The daemon runs even if it does not give this list.
     let services = session.client()?.list_services().await;
-    let services = services.map(|all| all.list.services).unwrap_or_default();
+    let services = services.map(|all| all.services).unwrap_or_default();
     let offered = listed(services.iter().filter(|it| it.error.is_none()).map(|it| &it.name));
     let mut details = info::details(&info);
     details.extend((!offered.is_empty()).then_some(("services", offered)));
@@ -444,8 +444,7 @@ fn differing_settings(args: &StartArgs, running: &ConfigView) -> Result<Vec<Stri
     let flags = [listen, tun, needs_setting.then(|| ("ephemeral", "true".to_owned()))];
     let set = args.set.iter().filter(|(key, _)| ![EXPOSE, CARD].contains(key)).cloned();
     let set = set.chain(args.keeper_settings().into_iter().flatten());
-    let wanted: Settings =
-        set.chain(flags.into_iter().flatten()).chain(args.declarations()).collect();
+    let wanted: Flags = set.chain(flags.into_iter().flatten()).chain(args.declarations()).collect();
     Ok(differing(&wanted, running))
 }
 
@@ -508,7 +507,7 @@ async fn wait_until_online(session: &Session) -> Result<Info, ApiError> {
 
 /// Returns whether a neighbour is connected, so that others can find this agent by name.
 async fn has_link(session: &Session) -> Result<bool, ApiError> {
-    let status = session.client()?.status(None).await?;
+    let status = session.client()?.peer_status(None).await?;
     Ok(status.peers.iter().any(|p| matches!(p.path.kind, PathKind::Direct | PathKind::Relay)))
 }
 

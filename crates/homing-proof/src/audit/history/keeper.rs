@@ -48,7 +48,7 @@ impl History {
                 }
             }
             Request::Store(upload) => {
-                let mut fleets = self.config.fleets.clone();
+                let mut fleets = self.fleets.clone();
                 if !self.config.keep {
                     let wards = self.agent.query(|it| it.fleet_state().wards().collect::<Vec<_>>());
                     let mut wards = wards.await?;

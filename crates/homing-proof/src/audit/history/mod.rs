@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use homing_audit::{Copies, Reader};
+use homing_base::fleet::FleetId;
 use homing_base::{IdentityKey, NodeId, Service, Wall};
 use homing_calls::CallLog;
 use homing_control::agent::{AgentHandle, blocking};
@@ -22,7 +23,7 @@ use homing_core::audit::history::wire::Holdings;
 use homing_core::audit::history::{Link, Mark};
 use homing_core::audit::{Checkpoint, begun};
 use homing_core::{Answer, Command};
-use homing_home::config::{HistoryConfig, Keeper};
+use homing_home::config::{AuditSettings, Keeper, Settings};
 use homing_home::health::Health;
 use homing_home::home::Home;
 use parking_lot::Mutex;
@@ -53,7 +54,9 @@ pub struct History {
     pub exchange: Arc<Exchange>,
     agent: AgentHandle,
     health: Arc<Health>,
-    config: HistoryConfig,
+    config: AuditSettings,
+    /// The carried fleets whose members it serves; empty for all.
+    fleets: Vec<FleetId>,
     key: IdentityKey,
     home: Home,
     /// Weak, so that the log closes when the node stops.
@@ -70,7 +73,7 @@ pub struct History {
 impl History {
     /// Starts answering other agents, and uploading to this agent's keepers.
     pub fn start(
-        config: HistoryConfig,
+        settings: &Settings,
         home: &Home,
         audit: &Arc<AuditLog>,
         calls: &Arc<CallLog>,
@@ -84,11 +87,12 @@ impl History {
             key: audit.identity.clone(),
             home: home.clone(),
             audit: Arc::downgrade(audit),
-            copies: Arc::new(Mutex::new(Copies::new(home.audit_copies(), config.quota))),
+            copies: Arc::new(Mutex::new(Copies::new(home.audit_copies(), settings.audit.quota))),
             is_in_custody: AtomicBool::new(false),
             progress: watch::Sender::default(),
             hurry: watch::Sender::default(),
-            config,
+            config: settings.audit.clone(),
+            fleets: settings.relay.fleets.clone(),
         });
         agent.spawn(history.clone().serve(requests));
         member_witnesses::spawn(audit, agent, &history.config.witnesses);

@@ -7,8 +7,8 @@ use homing_api::{ApiError, Code, HOMING};
 use homing_attest::collateral::{Cache, CacheError, Import, Item, Refresh, Sources};
 use homing_attest::limits::FILE_BYTES_MAX;
 use homing_attest::{Collateral, Roots, VerifyError};
+use homing_home::config::AttestSettings;
 use homing_node::clock;
-use homing_node::config::Value;
 use serde::Serialize;
 
 use super::evidence::read_evidence;
@@ -138,9 +138,7 @@ async fn refresh(session: &Session, reports: &[PathBuf], force: bool) -> Result<
 }
 
 fn sources(session: &Session) -> Result<Sources, ApiError> {
-    let settings = config::layers(session)?.settings();
-    let value = |key: &str| settings.iter().find(|setting| setting.key == key)?.value.as_ref();
-    Ok(Sources::from_settings(&|key| value(key).map(Value::to_string)))
+    Ok(homing_proof::attestation::sources(&AttestSettings::parse(&config::layers(session)?)))
 }
 
 fn show(session: &Session, collateral: &Collateral, action: &str) {

@@ -23,7 +23,7 @@ use super::encryption::{self, Unlock, UnlockArgs};
 use super::{KeyFacts, files, history, root, words};
 use crate::commands::{Outcome, config};
 use crate::output;
-use crate::session::{Session, api_error};
+use crate::session::Session;
 
 #[derive(Debug, Args)]
 pub(crate) struct ProtectArgs {
@@ -164,7 +164,7 @@ async fn outdated(session: &Session, id: NodeId) -> Result<Vec<OutdatedNode>, Ap
     for membership in stored_memberships(&stored.fleets) {
         nodes.push(OutdatedNode::unknown("fleet", membership.fleet_name().as_str(), None));
     }
-    let configured = config::layers(session)?.resolve().map_err(api_error)?.relays;
+    let configured = config::resolved(session, &Vec::new())?.relays;
     let used = stored.own_record.iter().flat_map(|record| &record.relays);
     let relays: BTreeSet<_> =
         configured.iter().chain(used).map(|relay| relay.authority()).collect();

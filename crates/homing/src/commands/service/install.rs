@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code, HOMING};
+use homing_home::config::Settings;
 use homing_http::{VARIABLES, Variables};
 use homing_node::config::{Origin, outbound};
 use homing_node::home::Home;
@@ -110,7 +111,7 @@ pub(super) async fn run(session: &Session, selection: &Selection, args: &Install
         }
     }
     let layers = config::with_flags(session, &flags.settings())?;
-    let tun = layers.resolve().map_err(api_error)?.tun.enabled;
+    let tun = Settings::parse(&layers).map_err(api_error)?.tun.enabled;
     if !args.print && !args.no_start {
         homing_node::preflight::check_declared(&layers).map_err(api_error)?;
     }
