@@ -13,7 +13,6 @@ mod batch;
 mod files;
 mod flood;
 mod limits;
-mod line;
 pub mod proof;
 pub mod query;
 mod store;

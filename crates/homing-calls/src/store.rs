@@ -121,10 +121,10 @@ impl Store {
     /// Writes calls, up to the first error.
     pub(crate) fn append<'a>(&mut self, calls: impl Iterator<Item = &'a Call>) -> io::Result<()> {
         let (mut lines, mut count, mut last) = (Vec::new(), 0, 0);
-        let mut writer = crate::line::Lines::default();
         for call in calls {
             let start = lines.len();
-            writer.write(&mut lines, call)?;
+            serde_json::to_writer(&mut lines, call)?;
+            lines.push(b'\n');
             let overflows = self.length + lines.len() as u64 > self.segment_bytes();
             if overflows || start >= CHUNK_BYTES {
                 self.write(&lines[..start], count, last)?;

@@ -56,6 +56,29 @@ fn filters_select_exactly_the_calls_that_they_name() {
     assert_eq!(mode & 0o777, 0o600);
 }
 
+/// Batches hash these bytes, and queries search them.
+#[test]
+fn lines_keep_their_released_bytes() {
+    let lines = concat!(
+        r#"{"id":1,"schema":"homing.call/v1","at":"2027-01-15T08:00:00.001Z","direction":"in","#,
+        r#""kind":"stream","service":"web","outcome":"ok","received_bytes":0,"sent_bytes":0,"#,
+        r#""duration_ms":0.0}"#,
+        "\n",
+        r#"{"id":2,"schema":"homing.call/v1","at":"2027-01-15T08:00:00.002Z","direction":"out","#,
+        r#""kind":"tool","peer":"0101010101010101010101010101010101010101010101010101010101010101","#,
+        r#""peer_name":"\"\\\n\u0001é","peer_tags":["a","b"],"service":"","method":"m","path":"/","#,
+        r#""tool":"t","prompt":"p","resource":"r","request_id":"1","task":"k","status":429,"#,
+        r#""outcome":"limited","error":"e","rpc_code":-32602,"rule":"u","received_bytes":1,"#,
+        r#""sent_bytes":18446744073709551615,"duration_ms":0.25,"route":"relayed","trace_id":"a","#,
+        r#""span_id":"b","parent_span_id":"c"}"#,
+        "\n",
+    );
+    let home = tempfile::tempdir().unwrap();
+    let mut store = Store::open(home.path(), LARGE, None);
+    append(&mut store, lines.lines().map(|line| serde_json::from_str(line).unwrap()));
+    assert_eq!(std::fs::read_to_string(files::active(home.path())).unwrap(), lines);
+}
+
 #[test]
 fn a_crash_loses_only_the_torn_line_and_repeats_no_id() {
     let (home, facts) = (tempfile::tempdir().unwrap(), Facts::default());
