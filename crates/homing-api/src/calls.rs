@@ -89,10 +89,9 @@ pub struct Call {
     /// The ID of the span that made the call.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub parent_span_id: Option<String>,
-    /// Whether the HTTP request belongs to an MCP session. Only the log's observers see this.
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub is_mcp: bool,
+    /// Whether a call of the kind `http` is part of MCP, such as a handshake or a list of tools.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub mcp: bool,
 }
 
 impl Call {
@@ -128,7 +127,7 @@ impl Call {
             trace_id: None,
             span_id: None,
             parent_span_id: None,
-            is_mcp: false,
+            mcp: false,
         }
     }
 }

@@ -85,7 +85,7 @@ impl Counts {
         match call.kind {
             CallKind::Stream if is_withheld => Self { withheld: 1, ..Self::default() },
             CallKind::Stream => Self { streams: tally, ..Self::default() },
-            CallKind::Http if call.is_mcp && call.outcome == CallOutcome::Ok => {
+            CallKind::Http if call.mcp && call.outcome == CallOutcome::Ok => {
                 Self { requests: Tally { served: 0, ..tally }, upkeep: 1, ..Self::default() }
             }
             _ => Self { requests: tally, ..Self::default() },

@@ -68,7 +68,7 @@ impl CallSource {
     /// Notes the `Mcp-Session-Id` of a request.
     pub fn set_session(&self, request: &mut RunningCall, id: &[u8]) {
         request.session = Some(self.key(("session", id)));
-        request.is_mcp = true;
+        request.mcp = true;
     }
 
     /// Returns the session of a POST to a URL that an open stream has announced.

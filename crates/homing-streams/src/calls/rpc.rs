@@ -67,7 +67,7 @@ impl Origin {
     pub fn on_message(&mut self, seen: &Seen) {
         self.pending.work.on_request(&self.source, self.session, seen);
         if let Some(request) = &mut self.request {
-            request.is_mcp |= seen.entry().is_some_and(|entry| entry.protocol == Protocol::Mcp);
+            request.mcp |= seen.entry().is_some_and(|entry| entry.protocol == Protocol::Mcp);
         }
         if let Some(mut call) = seen.cancels.as_deref().and_then(|id| self.take_call(id)) {
             call.set_error(Some(CANCELLED));

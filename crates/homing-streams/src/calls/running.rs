@@ -135,6 +135,8 @@ impl Drop for RunningCall {
         if let Some(mut call) = self.call.take() {
             let took = millis(self.clock.mono().since(self.began));
             call.duration_ms = ((call.duration_ms + took) * 1e3).round() / 1e3;
+            // A request that has turned out to be a tool call says so by its kind.
+            call.mcp &= call.kind == CallKind::Http;
             if !self.span.is_disabled() {
                 self.span.in_scope(|| log_end(&call));
             }

@@ -122,14 +122,15 @@ async fn list(session: &Session, query: &CallQuery, all: bool) -> Outcome {
     Ok(OK)
 }
 
-/// Leaves out the handshakes and lists that go with tool calls. Records do not mark them, so they
-/// are known by having succeeded where the same two agents have used a tool.
+/// Leaves out the handshakes and lists that go with tool calls. A caller can add MCP's headers to
+/// any request, so the mark hides a row only where the same two agents have used a tool.
 fn without_session_requests(calls: &[Call]) -> Vec<Call> {
     let is_served = |call: &Call, kind| call.kind == kind && call.outcome == CallOutcome::Ok;
     let tools = calls.iter().filter(|call| is_served(call, CallKind::Tool));
     let endpoints: BTreeSet<_> = tools.map(|call| (call.peer, &call.service, &call.path)).collect();
     let is_of_session = |call: &Call| {
-        is_served(call, CallKind::Http)
+        call.mcp
+            && is_served(call, CallKind::Http)
             && matches!(call.status, Some(200..300))
             && endpoints.contains(&(call.peer, &call.service, &call.path))
     };
@@ -276,18 +277,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_served_requests_to_the_endpoint_of_a_tool_are_left_out() {
+    fn only_served_mcp_requests_to_the_endpoint_of_a_tool_are_left_out() {
         let calls = [
-            (CallKind::Http, "mcp", "/", 202),
-            (CallKind::Tool, "mcp", "/", 200),
-            (CallKind::Http, "mcp", "/", 401),
-            (CallKind::Http, "mcp", "/admin", 200),
-            (CallKind::Http, "web", "/", 200),
+            (CallKind::Http, "mcp", "/", 202, true),
+            (CallKind::Tool, "mcp", "/", 200, false),
+            (CallKind::Http, "mcp", "/", 200, false),
+            (CallKind::Http, "mcp", "/", 401, true),
+            (CallKind::Http, "mcp", "/admin", 200, true),
+            (CallKind::Http, "web", "/", 200, true),
         ]
-        .map(|(kind, service, path, status)| {
+        .map(|(kind, service, path, status, mcp)| {
             let mut call = Call::new(Stamp::now(), Direction::In, kind, service);
             call.path = Some(path.into());
             call.status = Some(status);
+            call.mcp = mcp;
             call
         });
         assert_eq!(without_session_requests(&calls), calls[1..]);

@@ -34,6 +34,14 @@ fn mirror(stream: &mut TcpStream) -> std::io::Result<()> {
     write!(stream, "HTTP/1.1 {status} \r\n{head}\r\n\r\n{events}")
 }
 
+fn expose_mirror(host: &Home) {
+    let server = TcpListener::bind("127.0.0.1:0").unwrap();
+    host.json(&["expose", &format!("http://{}", server.local_addr().unwrap()), "--name", "mcp"]);
+    std::thread::spawn(move || {
+        server.incoming().flatten().take(100).for_each(|mut stream| drop(mirror(&mut stream)));
+    });
+}
+
 fn event(id: u32, result: &Value) -> String {
     format!("x-event: {}\r\n", json!({ "jsonrpc": "2.0", "id": id, "result": result }))
 }
@@ -54,13 +62,33 @@ fn rows(home: &Home, count: usize) -> Vec<String> {
 }
 
 #[test]
+fn the_table_folds_requests_of_mcp_but_no_others_to_their_endpoint() {
+    let (_relay, caller, host, _) = pair();
+    expose_mirror(&host);
+    let url = url(&caller, "mcp");
+    for method in ["initialize", "tools/list", "tools/call"] {
+        let body = request(1, method, json!({ "name": "add" })).to_string();
+        send(&url, "POST", &event(1, &json!({})), &body);
+    }
+    send(&url, "DELETE", SESSION, "");
+    send(&url, "PUT", "", "{}");
+    let count = |list: &Value, key: &str| {
+        list["calls"].as_array().unwrap().iter().filter(|call| !call[key].is_null()).count()
+    };
+    for home in [&caller, &host] {
+        let args = ["calls", "--service", "mcp"];
+        let list = home.until_json(&args, |list| count(list, "method") == 5);
+        assert_eq!(count(&list, "mcp"), 3, "{list}");
+        let table = home.run(&args).stdout;
+        assert!(table.contains("tool add") && table.contains("PUT"), "{table}");
+        assert!(!table.contains("POST") && !table.contains("DELETE"), "{table}");
+    }
+}
+
+#[test]
 fn a_call_of_several_requests_has_one_record_with_its_last_outcome() {
     let (_relay, caller, host, _) = pair();
-    let server = TcpListener::bind("127.0.0.1:0").unwrap();
-    host.json(&["expose", &format!("http://{}", server.local_addr().unwrap()), "--name", "mcp"]);
-    std::thread::spawn(move || {
-        server.incoming().flatten().take(100).for_each(|mut stream| drop(mirror(&mut stream)));
-    });
+    expose_mirror(&host);
     let url = url(&caller, "mcp");
     let ask = |method: &str, params: Value, results: &[Value]| {
         let events: String = results.iter().map(|result| event(1, result)).collect();
