@@ -4,36 +4,23 @@ use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
 
+use ipnet::IpNet;
+
 /// An address or a range of addresses: `10.0.0.1`, `10.0.0.0/8`, `fd00::/8`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct AddressRange {
-    base: IpAddr,
-    bits: u32,
-}
+pub struct AddressRange(IpNet);
 
 impl AddressRange {
     /// Returns whether the range contains `address`. IPv4-mapped addresses count as IPv4.
     #[must_use]
     pub fn contains(&self, address: IpAddr) -> bool {
-        match (self.base, address.to_canonical()) {
-            (IpAddr::V4(base), IpAddr::V4(ip)) => {
-                same_bits(base.to_bits().into(), ip.to_bits().into(), 32, self.bits)
-            }
-            (IpAddr::V6(base), IpAddr::V6(ip)) => {
-                same_bits(base.to_bits(), ip.to_bits(), 128, self.bits)
-            }
-            _ => false,
-        }
+        self.0.contains(&address.to_canonical())
     }
-}
-
-fn same_bits(a: u128, b: u128, width: u32, bits: u32) -> bool {
-    bits == 0 || (a ^ b) >> (width - bits) == 0
 }
 
 impl From<IpAddr> for AddressRange {
     fn from(base: IpAddr) -> Self {
-        Self { base, bits: if base.is_ipv4() { 32 } else { 128 } }
+        Self(base.into())
     }
 }
 
@@ -41,11 +28,12 @@ impl FromStr for AddressRange {
     type Err = AddressRangeError;
 
     fn from_str(text: &str) -> Result<Self, AddressRangeError> {
+        // The parser of `IpNet` would accept `010.0.0.0`, which other programs read as octal.
         let (base, bits) = text.split_once('/').map_or((text, None), |(a, b)| (a, Some(b)));
         let base: IpAddr = base.parse().map_err(|_| AddressRangeError)?;
-        let width = Self::from(base).bits;
-        let bits = bits.map_or(Ok(width), str::parse).map_err(|_| AddressRangeError)?;
-        if bits > width { Err(AddressRangeError) } else { Ok(Self { base, bits }) }
+        let Some(bits) = bits else { return Ok(base.into()) };
+        let bits = bits.parse().map_err(|_| AddressRangeError)?;
+        IpNet::new(base, bits).map(Self).map_err(|_| AddressRangeError)
     }
 }
 
@@ -86,8 +74,8 @@ impl FromStr for AllowedNetwork {
 impl fmt::Display for AllowedNetwork {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.port {
-            Some(port) => write!(f, "{}", SocketAddr::new(self.range.base, port)),
-            None => write!(f, "{}/{}", self.range.base, self.range.bits),
+            Some(port) => write!(f, "{}", SocketAddr::new(self.range.0.addr(), port)),
+            None => write!(f, "{}", self.range.0),
         }
     }
 }
@@ -110,7 +98,9 @@ mod tests {
         assert!(holds("10.0.0.1", "::ffff:10.0.0.1") && !holds("10.0.0.1", "10.0.0.2"));
         assert!(holds("fd00::/8", "fdff::1") && !holds("fd00::/8", "fe80::1"));
         assert!(holds("0.0.0.0/0", "1.2.3.4") && !holds("0.0.0.0/0", "::1"));
-        for wrong in ["", "10.0.0.0/33", "::/129", "10.0.0/8", "10.0.0.0/x", "10.0.0.0/-1"] {
+        for wrong in
+            ["", "10.0.0.0/33", "::/129", "10.0.0/8", "010.0.0.0/8", "10.0.0.0/x", "10.0.0.0/-1"]
+        {
             assert!(wrong.parse::<AddressRange>().is_err(), "{wrong}");
         }
     }

@@ -1,5 +1,7 @@
 //! The name, type, default and description of every configuration key.
 
+use strsim::levenshtein;
+
 use super::value::{Value, from_shell};
 
 /// The type of a setting's value.
@@ -176,8 +178,8 @@ impl Key {
         let last = name.rsplit('.').next().unwrap_or(name);
         let candidates = KEYS.iter().map(|key| {
             let own_last = key.name.rsplit('.').next().unwrap_or(key.name);
-            let whole = distance(name, key.name);
-            (whole.min(distance(last, own_last) + 1), whole, key.name)
+            let whole = levenshtein(name, key.name);
+            (whole.min(levenshtein(last, own_last) + 1), whole, key.name)
         });
         let (distance, _, nearest) = candidates.min()?;
         (distance <= 1 + name.len() / 4).then_some(nearest)
@@ -245,22 +247,6 @@ impl Kind {
 
 /// Returns the entry of `names` closest to `text`, if it is close enough to be a typo.
 pub fn nearest<'n>(text: &str, names: impl Iterator<Item = &'n str>) -> Option<&'n str> {
-    let (distance, nearest) = names.map(|name| (distance(text, name), name)).min()?;
+    let (distance, nearest) = names.map(|name| (levenshtein(text, name), name)).min()?;
     (distance < text.len() && distance <= 1 + text.len() / 4).then_some(nearest)
-}
-
-/// Returns the Levenshtein distance between two words.
-fn distance(a: &str, b: &str) -> usize {
-    let b: Vec<char> = b.chars().collect();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, from) in a.chars().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, to) in b.iter().enumerate() {
-            let replaced = diagonal + usize::from(from != *to);
-            diagonal = row[j + 1];
-            row[j + 1] = replaced.min(row[j] + 1).min(diagonal + 1);
-        }
-    }
-    row[b.len()]
 }
