@@ -24,6 +24,8 @@
 
 pub mod address;
 pub mod attestation;
+#[doc(hidden)]
+pub mod backoff;
 pub mod causes;
 pub mod cbor;
 pub mod certificate;

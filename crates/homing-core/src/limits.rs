@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use homing_base::backoff::Backoff;
+
 /// Links of a private node. A new contact has one at each door for a moment.
 pub const LINKS_MAX: usize = 6_144;
 /// Links of a public node. Its relay accepts as many members, at two connections each.
@@ -110,10 +112,8 @@ pub const DIAL_CHANCE: Duration = Duration::from_secs(1);
 pub const DIAL_LOOKUPS_PER_SECOND: u64 = 32;
 /// The burst allowed on top of that rate. Both stay within a neighbour's budget of messages.
 pub const DIAL_LOOKUPS_BURST: u64 = 128;
-/// Initial delay after a failed attempt; doubles each time.
-pub const REDIAL_FIRST: Duration = Duration::from_millis(200);
-/// Longest wait between attempts.
-pub const REDIAL_MAX: Duration = Duration::from_secs(30);
+/// The delays after failed attempts.
+pub const REDIAL: Backoff = Backoff::from_millis(200, 30_000);
 /// Longest wait between the attempts of a relay to link to another relay of its fleets.
 pub const PEERING_REDIAL_MAX: Duration = Duration::from_millis(1_500);
 /// How long an agent tries to hand a fleet's ledger to a relay that it has listed.
@@ -150,8 +150,8 @@ pub const INQUIRY_PAUSE_MAX: Duration = Duration::from_secs(120);
 pub const INQUIRY_PAUSE_URGENT_MAX: Duration = Duration::from_secs(1);
 /// How long a peer is dialled to deliver a statement.
 pub const DELIVERY_MAX: Duration = Duration::from_secs(30 * 24 * 3_600);
-/// Initial delay before an unconfirmed statement is resent on a live link; doubles each time.
-pub const TRUST_REPEAT_FIRST: Duration = Duration::from_secs(2);
+/// The delays before an unconfirmed statement is resent on a live link.
+pub const TRUST_REPEAT: Backoff = Backoff::new(Duration::from_secs(2), REDIAL.max);
 /// Time after a draining peer has stopped, during which calls to it wait for its successor.
 pub const SUCCESSOR_WAIT: Duration = Duration::from_secs(10);
 /// Time after that successor has appeared, during which its programs may expose their services.
@@ -248,10 +248,8 @@ pub const DHT_UNREACHABLE_MAX: usize = 256;
 pub const DHT_CONTACTS_MAX: usize = 64;
 /// New servers queued for the check that they belong to the same network.
 pub const DHT_NEWCOMERS_MAX: usize = 8;
-/// First delay before bootstrapping is retried; doubles each time.
-pub const DHT_REJOIN_FIRST: Duration = Duration::from_secs(2);
-/// Maximum delay between bootstrap retries.
-pub const DHT_REJOIN_MAX: Duration = Duration::from_secs(60);
+/// The delays before bootstrapping is retried.
+pub const DHT_REJOIN: Backoff = Backoff::from_secs(2, 60);
 /// Minimum interval between checks of new servers; two networks must merge within a minute, hop by
 /// hop.
 pub const DHT_NEWCOMERS_INTERVAL: Duration = Duration::from_secs(4);

@@ -6,8 +6,8 @@ use homing_base::{InstanceId, Mono};
 
 use crate::first_bytes::FirstBytes;
 use crate::limits::{
-    ACCEPT_MIN, BREAKS_MAX, LATENESS_MAX, OVERLOAD_SILENCE_MAX, PAUSE_FIRST, PAUSE_MAX, PERIOD_MAX,
-    SILENCE_MAX, USEFUL_MIN,
+    ACCEPT_MIN, BREAKS_MAX, LATENESS_MAX, OVERLOAD_SILENCE_MAX, PAUSE, PERIOD_MAX, SILENCE_MAX,
+    USEFUL_MIN,
 };
 
 /// Why a peer has not accepted a call yet.
@@ -62,7 +62,7 @@ impl Attempt {
             period_ends: now.after(period).min(ends),
             ends,
             last_progress: now,
-            pause: PAUSE_FIRST,
+            pause: PAUSE.first,
             breaks: 0,
             has_rivals,
             first_bytes: None,
@@ -141,7 +141,7 @@ impl Attempt {
         // An answer that came at once would come at once again.
         if self.period(now) > USEFUL_MIN {
             pause = self.pause;
-            self.pause = PAUSE_MAX.min(2 * pause);
+            self.pause = PAUSE.after(pause);
         }
         let resumes = now.after(pause);
         // Each period ends with questions, which a waiting crowd would add to the load.

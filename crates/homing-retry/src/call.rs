@@ -8,8 +8,8 @@ use crate::attempt::{Attempt, Setback};
 use crate::call_limit::CallLimit;
 use crate::first_bytes::FirstBytes;
 use crate::limits::{
-    DIALS_MAX, HEAD_START, HEARD_HEAD_START, PAUSE_FIRST, PAUSE_MAX, RACERS_MAX, REPEATS_MAX,
-    SENDS_MAX, SUCCESSOR_WAIT_MAX, USEFUL_MIN,
+    DIALS_MAX, HEAD_START, HEARD_HEAD_START, PAUSE, RACERS_MAX, REPEATS_MAX, SENDS_MAX,
+    SUCCESSOR_WAIT_MAX, USEFUL_MIN,
 };
 
 /// Who may take a call.
@@ -273,7 +273,7 @@ impl Call {
             let since = *self.search.awaits_successor_since.get_or_insert(now);
             ends = ends.min(since.after(self.limit.timeout.max(SUCCESSOR_WAIT_MAX)));
         }
-        let pause = (2 * self.search.pause).clamp(PAUSE_FIRST, PAUSE_MAX);
+        let pause = PAUSE.after(self.search.pause);
         self.search.pause = pause;
         (ends.since(now) > pause + USEFUL_MIN).then_some(pause)
     }

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use homing_base::backoff::Backoff;
+
 /// How long a call waits for a sign of life: enough to find a peer that has moved, yet under 2 s.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_millis(1_800);
 /// The longest silence that is excused after a call has been held up for long.
@@ -21,10 +23,8 @@ pub(crate) const ACCEPT_MIN: Duration = Duration::from_secs(1);
 pub(crate) const BREAKS_MAX: u8 = 2;
 /// Nothing is begun with less time than this.
 pub(crate) const USEFUL_MIN: Duration = Duration::from_millis(200);
-/// The first pause before a peer is asked again. It doubles each time.
-pub(crate) const PAUSE_FIRST: Duration = Duration::from_millis(25);
-/// The longest such pause.
-pub(crate) const PAUSE_MAX: Duration = Duration::from_millis(400);
+/// The pauses before a peer is asked again.
+pub(crate) const PAUSE: Backoff = Backoff::from_millis(25, 400);
 /// How long a member may take before the next is dialled too, or a third of a shorter timeout.
 pub(crate) const HEAD_START: Duration = Duration::from_millis(400);
 /// The same for a member that shows signs of life, or half of a user's timeout.

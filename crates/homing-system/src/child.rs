@@ -10,6 +10,7 @@ use std::process::{ExitStatus, Stdio};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use homing_base::backoff::Backoff;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -141,13 +142,14 @@ impl Group {
     /// Waits for the leader to exit without reaping it, and returns the signal that killed it, if
     /// any.
     pub async fn leader_ended(self) -> Option<Signal> {
-        let mut pause = POLL_PERIOD / 16;
+        let backoff = Backoff::new(POLL_PERIOD / 16, POLL_PERIOD);
+        let mut pause = backoff.first;
         loop {
             if let Some(ProcessExit(signal)) = ended(self.0) {
                 return signal;
             }
             tokio::time::sleep(pause).await;
-            pause = POLL_PERIOD.min(2 * pause);
+            pause = backoff.after(pause);
         }
     }
 

@@ -7,15 +7,15 @@ use std::io;
 use std::pin::Pin;
 use std::time::Duration;
 
+use homing_base::backoff::Backoff;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::net::TcpStream;
 use tokio::time::{Sleep, sleep, timeout};
 
 use crate::{boxed, sockets};
 
-/// The pauses between checks, which double.
-const PAUSE_MIN: Duration = Duration::from_millis(1);
-const PAUSE_MAX: Duration = Duration::from_millis(100);
+/// The pauses between checks.
+const PAUSE: Backoff = Backoff::from_millis(1, 100);
 /// How long the reader may take nothing.
 const STALL_MAX: Duration = Duration::from_secs(60);
 /// The same for one that writes [`FLOOD_BYTES`] meanwhile, and so needs to hear of the failure.
@@ -44,8 +44,8 @@ impl Linger {
     #[must_use]
     pub fn start() -> Self {
         Self {
-            timer: Box::pin(sleep(PAUSE_MIN)),
-            pause: PAUSE_MIN,
+            timer: Box::pin(sleep(PAUSE.first)),
+            pause: PAUSE.first,
             stalled: Duration::ZERO,
             position: None,
             discarded: 0,
@@ -56,7 +56,7 @@ impl Linger {
     pub async fn tick(&mut self) {
         self.timer.as_mut().await;
         self.stalled += self.pause;
-        self.pause = PAUSE_MAX.min(2 * self.pause);
+        self.pause = PAUSE.after(self.pause);
         self.timer.set(sleep(self.pause));
     }
 

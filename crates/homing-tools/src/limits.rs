@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use homing_base::backoff::Backoff;
+
 /// How long searches wait for a server, from when it was first asked.
 pub(crate) const ANSWER_WAIT: Duration = Duration::from_secs(3);
 /// How long a server has to start, and again to list its tools. `npx` may download it first.
@@ -53,10 +55,8 @@ pub(crate) const ASIDE_TIMEOUT: Duration = Duration::from_secs(10);
 pub const REDIRECTS_MAX: usize = 3;
 /// The delay before an event stream is reopened, unless the server sets one with `retry:`.
 pub const RESUME_DELAY: Duration = Duration::from_secs(1);
-/// Prevents a busy loop when a server sends `retry: 0`.
-pub(crate) const RESUME_DELAY_MIN: Duration = Duration::from_millis(20);
-/// The longest delay before an event stream is reopened.
-pub const RESUME_DELAY_MAX: Duration = Duration::from_secs(60);
+/// The bounds of that delay. The lower one prevents a busy loop when a server sends `retry: 0`.
+pub const RESUME: Backoff = Backoff::from_millis(20, 60_000);
 /// The messages of an HTTP+SSE server that a call may fall behind by. It then fails.
 pub(crate) const FEED_QUEUE_MAX: usize = 1_024;
 /// The reports of progress that wait for a slow reader. Further ones are dropped.

@@ -17,6 +17,7 @@ mod cosigning;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+use homing_base::backoff::Backoff;
 use homing_base::derived::Delegation;
 use homing_base::{Generation, IdentityKey, Mono, NodeId, Now, Wall};
 
@@ -34,8 +35,8 @@ pub use crate::io::{CosignError, StoredCheckpoint, WitnessWrite};
 
 /// How long a log waits for its witnesses at startup.
 pub const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
-/// The delay before an unanswered query is repeated. It doubles up to [`SUBMIT_AGAIN`].
-const QUERY_AGAIN: Duration = Duration::from_secs(2);
+/// The delays before an unanswered query is repeated.
+const QUERY_AGAIN: Backoff = Backoff::new(Duration::from_secs(2), SUBMIT_AGAIN);
 /// How long entries are batched before their checkpoint is submitted.
 pub const SUBMIT_DELAY: Duration = Duration::from_secs(2);
 /// Replaces [`SUBMIT_DELAY`] on a node with more than [`FANOUT`] peers.
@@ -206,7 +207,7 @@ impl Witness {
             self.outputs.push_back(WitnessOutput::Release);
         }
         let up: Vec<NodeId> = self.up.keys().copied().collect();
-        up.into_iter().for_each(|peer| self.query(now, peer, QUERY_AGAIN));
+        up.into_iter().for_each(|peer| self.query(now, peer, QUERY_AGAIN.first));
     }
 
     /// Schedules a new checkpoint of the local log for submission.
@@ -224,7 +225,7 @@ impl Witness {
     /// been lost.
     pub fn peer_up(&mut self, now: Now, peer: NodeId, link: LinkId) {
         if self.up.insert(peer, link) != Some(link) {
-            self.query(now, peer, QUERY_AGAIN);
+            self.query(now, peer, QUERY_AGAIN.first);
             for fork in self.forks.clone() {
                 self.outputs.push_back(WitnessOutput::Send(peer, WitnessMessage::Fork(fork)));
             }
@@ -300,7 +301,7 @@ impl Witness {
         }
         let due: Vec<_> = self.pending_queries().filter(|(_, (at, _))| *at <= now.mono).collect();
         for (peer, (_, delay)) in due {
-            self.query(now, peer, (delay * 2).min(SUBMIT_AGAIN));
+            self.query(now, peer, QUERY_AGAIN.after(delay));
         }
         let Some(own) = &mut self.own else { return };
         if matches!(own.gate, Gate::Asking { until } if until <= now.mono) {

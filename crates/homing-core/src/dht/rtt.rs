@@ -5,6 +5,8 @@
 
 use std::time::Duration;
 
+use homing_base::backoff::Backoff;
+
 use super::limits::{RTO_MAX, RTO_MIN, RTO_UNKNOWN};
 
 /// A smoothed round-trip time in microseconds; zero means unmeasured.
@@ -43,6 +45,6 @@ impl Rtt {
                 Duration::from_micros(u64::from(srtt) + 4 * u64::from(measured.var_us) + 10_000)
             }
         };
-        (base * (1 << failures.min(5))).clamp(RTO_MIN, RTO_MAX)
+        Backoff::new(base, RTO_MAX).nth(failures.min(5).into()).max(RTO_MIN)
     }
 }

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use homing_base::Mono;
+use homing_base::backoff::Backoff;
 
 use super::limits::{HAVE_QUEUE_MAX, ITEMS_MAX};
 
@@ -116,10 +117,8 @@ impl Announcements {
         if made >= waiting.most {
             self.remove(place);
         } else {
-            self.put(
-                place,
-                Announcement { due: now.after(timeout * (1 << made)), made, ..waiting },
-            );
+            let wait = Backoff::unlimited(timeout).nth(made.into());
+            self.put(place, Announcement { due: now.after(wait), made, ..waiting });
         }
     }
 }

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use homing_base::Mono;
+use homing_base::backoff::Backoff;
 use homing_base::rate::Bucket;
 
 use super::announcements::{Announcement, Announcements};
@@ -42,7 +43,7 @@ impl AckDelay {
 
     /// Backs off after a missing acknowledgement.
     pub(super) fn missed(&mut self) {
-        self.timeout = (self.timeout * 2).min(RETURN_MAX);
+        self.timeout = Backoff::new(RETURN_MIN, RETURN_MAX).after(self.timeout);
     }
 }
 

@@ -11,6 +11,7 @@
 //! the intersection of their horizons. A message that assumed another scope is answered with a new
 //! sum over the correct one.
 
+use homing_base::backoff::Backoff;
 use homing_base::limits::CLOCK_SKEW_MAX;
 use homing_base::{NodeId, Now, Wall};
 use rand_core::Rng;
@@ -81,8 +82,8 @@ impl<V: Value> Gossip<V> {
         }
         (peer.salt, peer.pulled) = (Some(salt), 0);
         peer.begins += 1;
-        peer.due = (peer.begins < BEGINS_MAX)
-            .then(|| now.mono.after(peer.returns.timeout() * (1 << peer.begins)));
+        let wait = Backoff::unlimited(peer.returns.timeout()).nth(peer.begins.into());
+        peer.due = (peer.begins < BEGINS_MAX).then(|| now.mono.after(wait));
         if peer.due.is_none() {
             peer.begins = 0;
         }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use homing_base::{Mono, NodeId};
 
 use crate::io::{DialId, DialTarget};
-use crate::limits::{DIAL_STALE, REDIAL_FIRST, REDIAL_MAX};
+use crate::limits::{DIAL_STALE, REDIAL};
 
 /// The purpose of a dial.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -61,8 +61,7 @@ pub(crate) struct Redial {
 
 /// Returns the delay after `failures` failed attempts, without jitter.
 pub(crate) fn backoff(failures: u32) -> Duration {
-    let doubled = REDIAL_FIRST.saturating_mul(1 << failures.saturating_sub(1).min(16));
-    if failures == 0 { Duration::ZERO } else { doubled.min(REDIAL_MAX) }
+    if failures == 0 { Duration::ZERO } else { REDIAL.nth(failures - 1) }
 }
 
 impl Redial {

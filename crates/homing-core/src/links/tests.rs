@@ -11,7 +11,7 @@ use super::rate::Bucket;
 use super::redial::{Redial, backoff};
 use super::{Link, Links, PeerIdentity, hello};
 use crate::io::{DialId, DialTarget, Door, LinkId, LinkUp};
-use crate::limits::{DRAIN, PROBES_PER_SECOND_MAX, REDIAL_MAX};
+use crate::limits::{DRAIN, PROBES_PER_SECOND_MAX, REDIAL};
 
 fn at(millis: u64) -> Mono {
     Mono(millis * 1_000)
@@ -184,7 +184,7 @@ fn attempts_come_ever_more_rarely() {
     assert_eq!(backoff(0), Duration::ZERO);
     assert_eq!(backoff(1), Duration::from_millis(200));
     assert_eq!(backoff(2), Duration::from_millis(400));
-    assert_eq!(backoff(40), REDIAL_MAX);
+    assert_eq!(backoff(40), REDIAL.max);
 }
 
 #[test]

@@ -130,7 +130,7 @@ impl Copies {
                 && link.ask_at.take_if(|at| *at <= now).is_some()
                 && let Some(inbox) = copies.values().find_map(inbox_of)
             {
-                let wait = CHECK_RETRY.saturating_mul(1 << link.attempts);
+                let wait = CHECK_RETRY.nth(link.attempts);
                 link.attempts += 1;
                 link.ask_at = (link.attempts < CHECKS_MAX).then(|| now.after(wait));
                 let held = copies.values().filter(|copy| inbox_of(copy) == Some(inbox));

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use homing_base::backoff::Backoff;
 use homing_base::limits::MESSAGE_BYTES_MAX;
 
 /// The maximum body size; larger data is sent as a file.
@@ -61,16 +62,14 @@ pub const LIFETIME: Duration = Duration::from_secs(7 * 24 * 3_600);
 pub const LIFETIME_MAX: Duration = Duration::from_secs(30 * 24 * 3_600);
 /// The lifetime of a non-persistent event.
 pub const LIVE_EVENT_LIFETIME: Duration = Duration::from_secs(30);
-/// The initial retransmission delay, which doubles with each attempt.
-pub const RETRY_FIRST: Duration = Duration::from_secs(2);
-/// Longest wait between two attempts on one link.
-pub const RETRY_MAX: Duration = Duration::from_secs(60);
+/// The delays between retransmissions on one link.
+pub const RETRY: Backoff = Backoff::from_secs(2, 60);
 /// How often a file is offered again until its final receipt arrives.
 pub const REOFFER_INTERVAL: Duration = Duration::from_secs(300);
 /// The longest interval between expiry checks, in case the wall clock jumps.
 pub const SWEEP: Duration = Duration::from_secs(60);
 /// The initial delay before a question about copies is repeated, which doubles with each attempt.
-pub const CHECK_RETRY: Duration = Duration::from_millis(500);
+pub const CHECK_RETRY: Backoff = Backoff::unlimited(Duration::from_millis(500));
 /// How long messages for a new instance wait for its answer, so that the copies can go first.
 pub const CHECK_WAIT: Duration = Duration::from_secs(3);
 /// The shortest interval between two reports of taken messages, which share a budget with receipts.
@@ -81,10 +80,8 @@ pub const CALL: Duration = Duration::from_secs(20);
 pub const CALL_LINKED: Duration = Duration::from_secs(5);
 /// How long some members are dialled before others get their turn, if messages wait for too many.
 pub const TURN: Duration = Duration::from_secs(10);
-/// The first interval between lookups of the recipients of copies, which then doubles.
-pub const LOOK_FIRST: Duration = Duration::from_secs(30);
-/// The longest interval between those lookups.
-pub const LOOK_MAX: Duration = Duration::from_secs(600);
+/// The intervals between lookups of the recipients of copies.
+pub const LOOK: Backoff = Backoff::from_secs(30, 600);
 /// How long a message for a tag waits for a link to its member before another may get it.
 pub const MEMBER_WAIT: Duration = Duration::from_secs(5);
 

@@ -10,14 +10,13 @@
 //! reaches two.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use homing_base::fleet::MemberName;
 use homing_base::{MessageId, Mono, NodeId, Now, Wall};
 
 use super::limits::{
     BATCH_BYTES_MAX, BATCH_MAX, LIVE_EVENTS_PEER_MAX, MEMBER_WAIT, OUTBOX_BYTES_MAX, OUTBOX_MAX,
-    OUTBOX_PEER_BYTES_MAX, OUTBOX_PEER_MAX, REOFFER_INTERVAL, RETRY_FIRST, RETRY_MAX,
+    OUTBOX_PEER_BYTES_MAX, OUTBOX_PEER_MAX, REOFFER_INTERVAL, RETRY,
 };
 use super::wire::Receipt;
 use super::wire::cost;
@@ -298,7 +297,7 @@ impl Outbox {
                 self.changed.extend(held.set_transmissions(held.transmissions.saturating_add(1)));
             }
         }
-        pending.retry_at = Some(now.mono.after(backoff(pending.attempts)));
+        pending.retry_at = Some(now.mono.after(RETRY.nth(pending.attempts)));
         pending.attempts += 1;
         batch.into_iter().map(|(_, parcel)| parcel).collect()
     }
@@ -469,13 +468,9 @@ impl PeerQueue {
     fn on_answer(&mut self, now: Now, refused: Option<Verdict>) {
         self.in_flight.clear();
         self.refused = refused;
-        self.retry_at = refused.map(|_| now.mono.after(backoff(self.attempts)));
+        self.retry_at = refused.map(|_| now.mono.after(RETRY.nth(self.attempts)));
         if refused.is_none() {
             self.attempts = 0;
         }
     }
-}
-
-fn backoff(attempts: u32) -> Duration {
-    RETRY_FIRST.saturating_mul(1 << attempts.min(8)).min(RETRY_MAX)
 }

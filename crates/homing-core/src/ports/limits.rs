@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use homing_base::backoff::Backoff;
+
 /// The head start for ordinary hole punching, which succeeds quickly or not at all.
 pub const RELAYED_FOR: Duration = Duration::from_secs(2);
 /// Sockets that the symmetric side opens.
@@ -33,11 +35,9 @@ pub const PUNCHES_PER_HOUR: usize = 512;
 /// Hop-limited punches per hour with one peer.
 pub const PUNCHES_PER_PEER_AND_HOUR: usize = 16;
 /// Minimum delay after a peer declines a punch, usually because it is busy; doubles each time.
-pub const RETRY_DECLINED: Duration = Duration::from_secs(1);
-/// The delay after the first failed attempt; it quadruples with each further failure.
-pub const RETRY_FIRST: Duration = Duration::from_secs(30);
-/// The maximum retry delay.
-pub const RETRY_MAX: Duration = Duration::from_secs(3_600);
+pub const RETRY_DECLINED: Backoff = Backoff::new(Duration::from_secs(1), RETRY.max);
+/// The delays after failed attempts.
+pub const RETRY: Backoff = Backoff::from_secs(30, 3_600).with_factor(4);
 /// A path that ends sooner counts as a failed attempt. Detecting its end takes 20 s of silence.
 pub const GOOD_PATH: Duration = Duration::from_secs(30);
 /// The window for the hourly limits.

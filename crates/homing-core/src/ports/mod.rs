@@ -32,8 +32,8 @@ use crate::io::{PortCounts, PortEvent, PortRequest};
 use crate::ip;
 use limits::{
     ANSWER_MAX, ATTEMPTS_PER_HOUR, ATTEMPTS_PER_PEER_AND_HOUR, GOOD_PATH, HOUR, PORT_MIN,
-    PREPARE_MAX, PUNCHES_PER_HOUR, PUNCHES_PER_PEER_AND_HOUR, RELAYED_FOR, RETRY_DECLINED,
-    RETRY_FIRST, RETRY_MAX, WORK_MAX,
+    PREPARE_MAX, PUNCHES_PER_HOUR, PUNCHES_PER_PEER_AND_HOUR, RELAYED_FOR, RETRY, RETRY_DECLINED,
+    WORK_MAX,
 };
 use wire::{Accept, ForwarderReady, Offer, PortMessage, Ready};
 
@@ -315,9 +315,9 @@ impl Ports {
         self.give_up(now, true);
         // When a fleet starts, most peers are busy with another attempt for a moment.
         if punch && let Some(retry) = self.retries.get_mut(&peer) {
-            let wait = RETRY_DECLINED.saturating_mul(2_u32.saturating_pow(retry.failures - 1));
+            let wait = RETRY_DECLINED.nth(retry.failures - 1);
             let jitter = 1.0 + f64::from(self.rng.next_u32()) / f64::from(u32::MAX);
-            retry.next = now.after(wait.mul_f64(jitter).min(RETRY_MAX));
+            retry.next = now.after(wait.mul_f64(jitter).min(RETRY.max));
         }
     }
 
@@ -441,7 +441,7 @@ impl Ports {
         retry.failures = if good { 0 } else { retry.failures.saturating_add(1) };
         let wait = match retry.failures {
             0 => Duration::ZERO,
-            n => RETRY_FIRST.saturating_mul(4_u32.saturating_pow(n - 1)).min(RETRY_MAX),
+            n => RETRY.nth(n - 1),
         };
         retry.next = now.after(wait);
     }

@@ -26,6 +26,7 @@ pub mod wire;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use homing_base::backoff::Backoff;
 use homing_base::{Generation, IdentityKey, Mono, NodeId, Now, Reference, Wall};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
@@ -440,7 +441,7 @@ impl Replication {
     /// Returns the delay before the next attempt if this one fails.
     fn retry(&mut self, announce: Duration) -> Duration {
         let wait = self.backoff.max(limits::RETRY_FIRST).min(announce);
-        self.backoff = (wait * 2).min(announce);
+        self.backoff = Backoff::new(limits::RETRY_FIRST, announce).after(wait);
         wait
     }
 }

@@ -9,13 +9,12 @@
 use std::time::Duration;
 
 use homing_base::Mono;
+use homing_base::backoff::Backoff;
 
 /// The failures in a row from which a replica gets only trial calls.
 const FAILURES_MAX: u32 = 3;
-/// The length of the first pause. Each further one is twice as long.
-const PAUSE_MIN: Duration = Duration::from_millis(250);
-/// The longest pause, and how long a trial without an outcome holds up the next.
-const PAUSE_MAX: Duration = Duration::from_secs(8);
+/// The pauses. A trial without an outcome holds up the next for as long as the longest.
+const PAUSE: Backoff = Backoff::from_millis(250, 8_000);
 /// The most calls that go to others between two trials. Time alone would let trials fail a large
 /// share of a slow caller's requests.
 const TRIAL_SPACING_MAX: u64 = 40;
@@ -61,7 +60,7 @@ impl Failures {
     /// Returns whether the call of this turn should go elsewhere.
     pub(super) fn is_paused(&self, now: Mono, turn: u64) -> bool {
         let Some(pause) = self.pause else { return false };
-        let is_on_trial = pause.trial.is_some_and(|began| now.since(began) < PAUSE_MAX);
+        let is_on_trial = pause.trial.is_some_and(|began| now.since(began) < PAUSE.max);
         now < pause.until || (self.is_failing(now) && (is_on_trial || turn < pause.trial_turn))
     }
 
@@ -87,9 +86,8 @@ impl Failures {
     }
 
     pub(super) fn pause(&mut self, now: Mono, turn: u64) {
-        let factor = 1_u32 << self.doublings;
-        let until = now.after(PAUSE_MAX.min(factor * PAUSE_MIN));
-        let trial_turn = turn + TRIAL_SPACING_MAX.min(factor.into());
+        let until = now.after(PAUSE.nth(self.doublings));
+        let trial_turn = turn + TRIAL_SPACING_MAX.min(1 << self.doublings);
         self.pause = Some(Pause { since: now, until, trial_turn, trial: None });
         self.doublings = DOUBLINGS_MAX.min(self.doublings + 1);
     }

@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
+use homing_base::backoff::Backoff;
+
 /// The time for one request.
 pub(super) const REQUEST_MAX: Duration = Duration::from_secs(5);
 /// How often an unchanged pointer is stored again; iroh does the same.
 pub(super) const REPUBLISH: Duration = Duration::from_secs(300);
 /// The least time between two stored pointers. iroh's server takes one in 4 s from an address.
 pub(super) const PUBLISH_PAUSE: Duration = Duration::from_secs(4);
-/// The pause after a round of requests, which doubles with each failure.
-pub(super) const PAUSE_MIN: Duration = Duration::from_millis(500);
-/// The longest such pause.
-pub(super) const PAUSE_MAX: Duration = Duration::from_secs(16);
+/// The pause after a round of requests, which grows with each failure.
+pub(super) const PAUSE: Backoff = Backoff::from_millis(500, 16_000);
 /// The pointers that are fetched in one round.
 pub(super) const FETCHES_MAX: usize = 8;
 /// The peers that wait for a round. The core asks again for any that find no room.

@@ -24,7 +24,7 @@ use tokio::sync::Notify;
 use tokio::time::sleep;
 use tracing::debug;
 
-use limits::{FETCHES_MAX, PAUSE_MAX, PAUSE_MIN, WANTED_MAX};
+use limits::{FETCHES_MAX, PAUSE, WANTED_MAX};
 use server::Server;
 
 /// An agent's dealings with the lookup server.
@@ -74,7 +74,7 @@ impl Pointers {
     }
 
     async fn fetch_wanted(self: Arc<Self>) {
-        let mut pause = PAUSE_MIN;
+        let mut pause = PAUSE.first;
         loop {
             let round = self.next_round();
             if round.is_empty() {
@@ -83,7 +83,7 @@ impl Pointers {
             }
             let fetches = round.into_iter().map(|(peer, key)| self.fetch(peer, key));
             let failure = join_all(fetches).await.into_iter().find_map(Result::err);
-            pause = if failure.is_some() { (pause * 2).min(PAUSE_MAX) } else { PAUSE_MIN };
+            pause = if failure.is_some() { PAUSE.after(pause) } else { PAUSE.first };
             if let Some(error) = failure {
                 debug!(%error, "cannot fetch a pointer");
             }

@@ -9,7 +9,7 @@ use tokio::time::{sleep, timeout};
 use tracing::{debug, info};
 
 use super::Pointers;
-use super::limits::{PAUSE_MAX, PAUSE_MIN, PUBLISH_PAUSE, REPUBLISH};
+use super::limits::{PAUSE, PUBLISH_PAUSE, REPUBLISH};
 
 const UNPUBLISHED: &str = "pointer_unpublished";
 
@@ -17,13 +17,13 @@ pub(super) async fn run(pointers: Arc<Pointers>, identity: IdentityKey, health: 
     pointers.until_other_than(None).await;
     info!("{}", pointers.servers.notice());
     let mut is_first = true;
-    let mut pause = PAUSE_MIN;
+    let mut pause = PAUSE.first;
     loop {
         let published = pointers.publish(&identity, is_first).await;
         health.set_all(UNPUBLISHED, published.clone().err().into_iter());
         match published {
             Ok(pointer) => {
-                pause = PAUSE_MIN;
+                pause = PAUSE.first;
                 is_first &= pointer.is_none();
                 sleep(PUBLISH_PAUSE).await;
                 let _ = timeout(REPUBLISH, pointers.until_other_than(pointer)).await;
@@ -31,7 +31,7 @@ pub(super) async fn run(pointers: Arc<Pointers>, identity: IdentityKey, health: 
             Err(error) => {
                 debug!(%error, "cannot publish the pointer");
                 sleep(pause).await;
-                pause = (pause * 2).min(PAUSE_MAX);
+                pause = PAUSE.after(pause);
             }
         }
     }

@@ -16,8 +16,7 @@ use zeroize::Zeroizing;
 
 use super::application::Application;
 use super::limits::{
-    CHECK_IDLE_INTERVAL, CHECK_INTERVAL, LINK_TIMEOUT, REAPPLY_MAX, REFUSAL_RETRY, RETRY_MIN,
-    RETURN_WAIT,
+    CHECK_IDLE_INTERVAL, CHECK_INTERVAL, LINK_TIMEOUT, REAPPLY, REFUSAL_RETRY, RETURN_WAIT,
 };
 use super::saved;
 use super::workload::{Setback, Workload, merge};
@@ -189,7 +188,7 @@ impl Applicant {
         }
         let before = attempts.cause();
         attempts.standing = self.attempt(application, held.as_ref(), attempts).await;
-        attempts.pause = (attempts.pause * 2).clamp(RETRY_MIN, REAPPLY_MAX);
+        attempts.pause = REAPPLY.after(attempts.pause);
         attempts.next = agent.now().mono.after(attempts.pause);
         let is_asking = matches!(attempts.standing, Standing::Asking);
         if let Some(cause) = attempts.cause().filter(|it| !is_asking && Some(it) != before.as_ref())

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use homing_base::backoff::Backoff;
 use homing_base::fleet::limits::LEDGER_BYTES_MAX;
 
 /// Maximum size of an OIDC token; those of Kubernetes, GitHub and Google have less than 3 KiB.
@@ -30,10 +31,8 @@ pub const DECISION_TIMEOUT: Duration = Duration::from_secs(15);
 pub(crate) const RELAY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Minimum interval between polls, which limits a signer to 160 applications per relay and second.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// The first delay after a failed attempt or poll, which then doubles.
-pub(crate) const RETRY_MIN: Duration = Duration::from_millis(250);
-/// The longest such delay.
-pub(crate) const RETRY_MAX: Duration = Duration::from_secs(4);
+/// The delays after failed attempts or polls.
+pub(crate) const RETRY: Backoff = Backoff::from_millis(250, 4_000);
 /// How long an agent that is running, or is a member already, waits for an admission.
 pub const SHORT_WAIT: Duration = Duration::from_secs(20);
 /// How far an issuer's clock may be from a signer's.
@@ -74,8 +73,8 @@ pub(crate) const START_POLL_INTERVAL: Duration = Duration::from_millis(100);
 pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// The further time between looks while it is a member and its fleets have no news.
 pub(crate) const CHECK_IDLE_INTERVAL: Duration = Duration::from_secs(15);
-/// The longest delay between the attempts of a running workload.
-pub(crate) const REAPPLY_MAX: Duration = Duration::from_secs(10);
+/// The delays between the attempts of a running workload.
+pub(crate) const REAPPLY: Backoff = Backoff::new(RETRY.first, Duration::from_secs(10));
 /// The time after which it sends a refused token again, because the rule may have changed.
 pub(crate) const REFUSAL_RETRY: Duration = Duration::from_secs(60);
 /// Maximum size of the file with the saved join codes.

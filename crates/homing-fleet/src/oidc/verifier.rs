@@ -20,7 +20,7 @@ use super::authority::Authority;
 use super::cache::{Caches, source_of};
 use super::code::audience;
 use super::jwt::{Jwt, UnverifiedJwt};
-use super::limits::{POLL_HOLD, POLL_INTERVAL, RELAY_TIMEOUT, RETRY_MAX, RETRY_MIN};
+use super::limits::{POLL_HOLD, POLL_INTERVAL, RELAY_TIMEOUT, RETRY};
 use super::wire::{Candidate, Channel, Decision, Parcel, Poll, Reply, Request};
 use super::{claims, uses};
 use crate::relays::for_token;
@@ -106,16 +106,16 @@ struct Verifier {
 
 impl Verifier {
     async fn run(self, fleet: FleetId, relay: RelayRef) {
-        let (mut decisions, mut delay, mut reported) = (Vec::new(), RETRY_MIN, None);
+        let (mut decisions, mut delay, mut reported) = (Vec::new(), RETRY.first, None);
         loop {
             match self.poll(fleet, &relay, std::mem::take(&mut decisions)).await {
                 Ok(made) => {
-                    (decisions, delay, reported) = (made, RETRY_MIN, None);
+                    (decisions, delay, reported) = (made, RETRY.first, None);
                     tokio::time::sleep(POLL_INTERVAL).await;
                 }
                 Err(cause) => {
                     // The first attempts can precede the relay's copy of the ledger.
-                    if delay == RETRY_MAX && reported.as_ref() != Some(&cause) {
+                    if delay == RETRY.max && reported.as_ref() != Some(&cause) {
                         warn!(
                             relay = relay.authority(),
                             cause, "cannot take OIDC joins at a relay"
@@ -123,7 +123,7 @@ impl Verifier {
                         reported = Some(cause);
                     }
                     tokio::time::sleep(delay).await;
-                    delay = RETRY_MAX.min(delay * 2);
+                    delay = RETRY.after(delay);
                 }
             }
         }

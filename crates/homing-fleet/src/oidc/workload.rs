@@ -16,9 +16,7 @@ use tracing::{info, warn};
 use zeroize::Zeroizing;
 
 use super::application::Application;
-use super::limits::{
-    DECISION_TIMEOUT, RELAY_TIMEOUT, RETRY_MAX, RETRY_MIN, SHORT_WAIT, SIGNERS_MAX,
-};
+use super::limits::{DECISION_TIMEOUT, RELAY_TIMEOUT, RETRY, SHORT_WAIT, SIGNERS_MAX};
 use super::wire::{Candidate, Channel, Decision, Reply, Request};
 use crate::relays::for_token;
 
@@ -138,7 +136,7 @@ impl Workload<'_> {
     }
 
     async fn keep_trying(&self, last: &mut Setback) -> Result<Token, ApiError> {
-        let (mut delay, mut used) = (RETRY_MIN, None::<Zeroizing<String>>);
+        let (mut delay, mut used) = (RETRY.first, None::<Zeroizing<String>>);
         loop {
             let token = self.application.token()?;
             if used.as_ref() != Some(&token) {
@@ -160,7 +158,7 @@ impl Workload<'_> {
                 *last = latest;
             }
             tokio::time::sleep(delay).await;
-            delay = RETRY_MAX.min(delay * 2);
+            delay = RETRY.after(delay);
         }
     }
 

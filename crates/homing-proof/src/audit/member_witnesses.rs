@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use homing_base::Service;
+use homing_base::backoff::Backoff;
 use homing_control::agent::AgentHandle;
 use homing_core::audit::{Checkpoint, SignedNote};
 use homing_core::io::PeerRef;
@@ -19,9 +20,8 @@ use tokio::time::{sleep, timeout};
 
 use super::AuditLog;
 
-/// The pause after a round. It doubles with each failure.
-const PAUSE: Duration = Duration::from_secs(1);
-const PAUSE_MAX: Duration = Duration::from_secs(60);
+/// The pause after a round, which grows with each failure.
+const PAUSES: Backoff = Backoff::from_secs(1, 60);
 const LINK_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time allowed for a cosignature. An idle link closes soon after it.
 const COSIGN_TIMEOUT: Duration = Duration::from_secs(8);
@@ -50,14 +50,14 @@ pub(super) fn spawn(audit: &AuditLog, agent: &AgentHandle, names: &[PeerRef]) {
 impl Witness {
     /// The first round does not wait for an entry, because the log waits for its witnesses.
     async fn follow(self, mut head: watch::Receiver<Option<SignedNote>>) {
-        let mut pause = PAUSE;
+        let mut pause = PAUSES.first;
         loop {
             let note = head.borrow_and_update().clone();
             let latest = note.and_then(|note| Checkpoint::parse(&note.text).ok());
             let cause = self.cosign(latest.map_or(0, |latest| latest.size)).await.err();
             let has_failed = cause.is_some();
             self.report(cause);
-            pause = if has_failed { (pause * 2).min(PAUSE_MAX) } else { PAUSE };
+            pause = if has_failed { PAUSES.after(pause) } else { PAUSES.first };
             sleep(pause).await;
             if !has_failed && head.changed().await.is_err() {
                 return;

@@ -2,12 +2,12 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use futures_util::future::join_all;
 use homing_anchor::witness::{WitnessClient, WitnessReply};
 use homing_audit::Reader;
+use homing_base::backoff::Backoff;
 use homing_core::audit::note::NoteSignature;
 use homing_core::audit::{Checkpoint, ConsistencyProof, Cosignature, NoteKey, SignedNote};
 use homing_home::health::Health;
@@ -17,9 +17,8 @@ use tokio::task::spawn_blocking;
 
 use super::AuditLog;
 
-/// The minimum time between submissions. It doubles after each failure.
-const INTERVAL: Duration = Duration::from_secs(2);
-const INTERVAL_MAX: Duration = Duration::from_secs(60);
+/// The minimum time between submissions, which grows with each failure.
+const PAUSE: Backoff = Backoff::from_secs(2, 60);
 
 /// Starts a task that runs until the log closes, if any witness is configured.
 pub(crate) fn spawn(audit: &AuditLog, configured: &[(String, NoteKey)]) {
@@ -38,7 +37,7 @@ async fn run(
     mut head: watch::Receiver<Option<SignedNote>>,
     health: Arc<Health>,
 ) {
-    let mut pause = INTERVAL;
+    let mut pause = PAUSE.first;
     while head.changed().await.is_ok() {
         tokio::time::sleep(pause).await;
         if head.has_changed().is_err() {
@@ -48,10 +47,10 @@ async fn run(
         if let Err(error) = collect(&mut witnesses, &dir, note).await {
             health.raise("audit_witness_failed", format!("{error:#}"));
             head.mark_changed();
-            pause = (pause * 2).min(INTERVAL_MAX);
+            pause = PAUSE.after(pause);
         } else {
             health.clear("audit_witness_failed");
-            pause = INTERVAL;
+            pause = PAUSE.first;
         }
     }
 }

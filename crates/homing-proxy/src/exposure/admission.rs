@@ -21,8 +21,8 @@ use tokio::time::{sleep, timeout};
 
 use super::address::TargetAddress;
 use super::limits::{
-    BUSY_PAUSE_FIRST, BUSY_PAUSE_MAX, CONNECTIONS_MAX, DESCRIPTORS_RESERVED_MIN, HANDSHAKE_SPACING,
-    NEAR_HANDSHAKE_MAX, NEAR_HANDSHAKE_TIMEOUT, NEAR_STANDSTILL_MAX, STANDSTILL_MAX,
+    BUSY_PAUSE, CONNECTIONS_MAX, DESCRIPTORS_RESERVED_MIN, HANDSHAKE_SPACING, NEAR_HANDSHAKE_MAX,
+    NEAR_HANDSHAKE_TIMEOUT, NEAR_STANDSTILL_MAX, STANDSTILL_MAX,
 };
 use super::places::{Place, Places};
 use super::probe::Upstream;
@@ -67,7 +67,7 @@ impl Admission {
         let overrun = || io::Error::other("too many connections are waiting for the target");
         let place = self.connections.take(peer).await.ok_or_else(overrun)?;
         let mut turn = None;
-        let mut pause = BUSY_PAUSE_FIRST;
+        let mut pause = BUSY_PAUSE.first;
         loop {
             if turn.is_none() {
                 turn = Some(self.turn.take(peer).await.ok_or_else(overrun)?);
@@ -76,7 +76,7 @@ impl Admission {
                 return Ok((local, place));
             }
             sleep(pause).await;
-            pause = BUSY_PAUSE_MAX.min(2 * pause);
+            pause = BUSY_PAUSE.after(pause);
         }
     }
 
@@ -146,7 +146,7 @@ mod tests {
         let calls = try_join_all((0..50).map(|_| admission.connect(NodeId([1; 32]))));
         let server = async {
             while admission.busy_since.lock().is_none() {
-                sleep(BUSY_PAUSE_FIRST).await;
+                sleep(BUSY_PAUSE.first).await;
             }
             for _ in 0..50 {
                 accept().await;

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use homing_base::backoff::Backoff;
+
 /// Exposed services per node. Each hold of a shared service counts as one.
 pub(super) const SERVICES_MAX: usize = 256;
 /// The maximum size of `services.json`, enough for every service to have the longest command.
@@ -32,10 +34,8 @@ pub(super) const NEAR_HANDSHAKE_MAX: Duration = Duration::from_millis(3);
 pub(super) const NEAR_HANDSHAKE_TIMEOUT: Duration = Duration::from_millis(25);
 /// How long one call repeats such handshakes for all. Then each finds out whether the host is dead.
 pub(super) const NEAR_STANDSTILL_MAX: Duration = Duration::from_secs(2);
-/// The first pause before another look at a full listen queue. It then doubles.
-pub(super) const BUSY_PAUSE_FIRST: Duration = Duration::from_millis(1);
-/// The longest such pause.
-pub(super) const BUSY_PAUSE_MAX: Duration = Duration::from_millis(50);
+/// The pauses before another look at a full listen queue.
+pub(super) const BUSY_PAUSE: Backoff = Backoff::from_millis(1, 50);
 /// A server whose full listen queue has not moved for this long is hung rather than busy.
 pub(super) const STANDSTILL_MAX: Duration = Duration::from_secs(30);
 /// MCP sessions of web servers whose peers are remembered, about 1 MB.

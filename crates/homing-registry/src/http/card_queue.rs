@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use homing_base::backoff::Backoff;
 use homing_base::{Mono, NodeId, Record};
 use parking_lot::Mutex;
 
@@ -18,6 +19,7 @@ const QUEUE_MAX: usize = 131_072;
 const FETCHES_MAX: usize = super::FLIGHTS_MAX / 2;
 /// Retries per card, after 1, 2, 4, … 128 seconds.
 const RETRIES_MAX: u32 = 8;
+const RETRY: Backoff = Backoff::unlimited(Duration::from_secs(1));
 
 #[derive(Default)]
 pub(super) struct CardQueue(Mutex<State>);
@@ -76,7 +78,7 @@ pub(super) fn start_due(app: &App) {
             if let Err(problem) = fetch(&app, id).await {
                 tracing::debug!(peer = %id.fmt_short(), ?problem, "cannot fetch the agent card");
                 if failures < RETRIES_MAX {
-                    let due = clock::mono().after(Duration::from_secs(1 << failures));
+                    let due = clock::mono().after(RETRY.nth(failures));
                     app.card_queue.0.lock().schedule(id, due, failures + 1);
                 }
             }

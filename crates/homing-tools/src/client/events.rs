@@ -10,7 +10,7 @@ use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper::header::HeaderValue;
 
-use crate::limits::{RESUME_DELAY, RESUME_DELAY_MAX, RESUME_DELAY_MIN};
+use crate::limits::{RESUME, RESUME_DELAY};
 
 /// An event that MCP defines.
 pub enum Event {
@@ -50,7 +50,7 @@ impl EventStream {
     /// Returns how long to wait before the next response is requested.
     pub fn resume_delay(&self) -> Duration {
         let delay = self.decoder.retry_ms().map_or(RESUME_DELAY, Duration::from_millis);
-        delay.clamp(RESUME_DELAY_MIN, RESUME_DELAY_MAX)
+        delay.clamp(RESUME.first, RESUME.max)
     }
 
     /// Returns the next event, or `None` when the current response ends or breaks.

@@ -6,4 +6,4 @@ pub(crate) mod link;
 pub mod reply;
 pub(crate) mod session;
 
-pub use crate::limits::{REDIRECTS_MAX, RESUME_DELAY, RESUME_DELAY_MAX};
+pub use crate::limits::{REDIRECTS_MAX, RESUME, RESUME_DELAY};

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use homing_base::backoff::Backoff;
+
 /// The maximum number of ranges per request; the rest go into later requests.
 pub(super) const RANGES_MAX: usize = 256;
 /// The maximum frame size, enough for 256 ranges and a CID.
@@ -31,9 +33,8 @@ pub(super) const FETCHED_MAX: usize = 4;
 pub(super) const HOLDERS_MAX: usize = 32;
 /// How long holders are retried after the last byte arrived.
 pub(super) const RETRY_WINDOW: Duration = Duration::from_secs(60);
-/// The first pause before a holder is asked again, which doubles.
-pub(super) const RETRY_FIRST: Duration = Duration::from_millis(250);
-pub(super) const RETRY_MAX: Duration = Duration::from_secs(2);
+/// The pauses before a holder is asked again.
+pub(super) const RETRY: Backoff = Backoff::from_millis(250, 2_000);
 /// The maximum number of entries in a listing.
 pub(super) const LISTED_MAX: usize = 10_000;
 /// The holders that one download uses at once.

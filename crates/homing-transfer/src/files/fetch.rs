@@ -9,6 +9,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use homing_base::backoff::Backoff;
 use homing_base::{MessageId, Mono, NodeId, Service};
 use homing_core::io::{FileOffer, Incoming, MessageCommand, Verdict};
 use homing_core::messages::wire::file_offer;
@@ -31,8 +32,8 @@ use crate::message_state::MessageState;
 /// How often pending offers are checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Longest wait between two attempts.
-const RETRY_MAX: Duration = Duration::from_secs(60);
+/// The waits between attempts.
+const RETRY: Backoff = Backoff::from_secs(1, 60);
 /// The retry interval while the local disk blocks a download.
 const BLOCKED_RETRY: Duration = Duration::from_secs(2);
 
@@ -132,7 +133,7 @@ impl Files {
             Outcome::Interrupted { why, progress } => {
                 debug!(peer = %from.fmt_short(), error = %why, "download interrupted");
                 attempt.failures = if progress { 0 } else { attempt.failures + 1 };
-                let wait = Duration::from_secs(1 << attempt.failures.min(6)).min(RETRY_MAX);
+                let wait = RETRY.nth(attempt.failures);
                 attempt.retry_at = self.dialer.agent.clock.mono().after(wait);
                 return;
             }

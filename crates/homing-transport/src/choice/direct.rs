@@ -12,6 +12,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use homing_base::Mono;
+use homing_base::backoff::Backoff;
 use homing_congestion::Traffic;
 
 use super::PathFault;
@@ -41,9 +42,8 @@ const STAY_MAX: Duration = Duration::from_secs(32);
 const STAY_SILENCE_MAX: Duration = Duration::from_millis(800);
 /// A path that fails this soon after the return has not healed, so the next stay is twice as long.
 const RELAPSE: Duration = Duration::from_secs(4);
-/// How long a slow path is kept after the detour was just as slow. It doubles each time.
-const TRIAL_PAUSE_MIN: Duration = Duration::from_secs(60);
-const TRIAL_PAUSE_MAX: Duration = Duration::from_secs(1_800);
+/// How long a slow path is kept after the detour was just as slow.
+const TRIAL_PAUSE: Backoff = Backoff::from_secs(60, 1_800);
 /// The pauses between punches for a lost path. They grow with the time since the loss.
 const SEARCH_PAUSE_MIN: Duration = Duration::from_secs(2);
 const SEARCH_PAUSE_MAX: Duration = Duration::from_secs(60);
@@ -298,7 +298,7 @@ impl Choice {
             let is_as_slow =
                 !is_silent && rates.is_some_and(|(before, rate)| rate < before * 3 / 2);
             if is_as_slow {
-                self.trial_pause = (2 * self.trial_pause).clamp(TRIAL_PAUSE_MIN, TRIAL_PAUSE_MAX);
+                self.trial_pause = TRIAL_PAUSE.after(self.trial_pause);
                 self.next_trial = now.after(self.trial_pause);
                 self.actions.push(Action::Tell(fault, Duration::ZERO));
             }

@@ -11,6 +11,7 @@
 use std::time::Duration;
 
 use homing_base::Mono;
+use homing_base::backoff::Backoff;
 use homing_congestion::Traffic;
 
 use super::gauge::{Gauge, SAMPLE_PERIOD};
@@ -29,8 +30,8 @@ const RACE_SILENCE: Duration = Duration::from_secs(1);
 const RACE_BYTES_MIN: u64 = 64 << 10;
 /// The most padding in a race.
 pub(crate) const RACE_BYTES_MAX: u64 = LEAD_MIN * FAST_ENOUGH * RACE_TIME_MAX.as_secs();
-/// How long lanes are kept after QUIC has lost. It grows fourfold with each further race.
-const KEEP_MIN: Duration = Duration::from_secs(4);
+/// How long lanes are kept after QUIC has lost. It grows with each further race.
+const KEEP: Backoff = Backoff::new(Duration::from_secs(4), PAUSE_MAX).with_factor(4);
 /// The pause after a first failure. It grows fourfold with each further one.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 /// The same after a slow lane, which holds up its stream for a second at each attempt.
@@ -158,7 +159,7 @@ impl Choice {
         self.raced_rate = rate;
         // Padding slows the lanes if they share a bottleneck, which must not look like a slump.
         self.racing_until = now.after(time + 2 * (GAP_MAX + 2 * rtt));
-        self.keep = (4 * self.keep).clamp(KEEP_MIN, PAUSE_MAX);
+        self.keep = KEEP.after(self.keep);
         let bytes = LEAD_MIN * rate * time.as_millis() as u64 / 1_000;
         Verdict::Race(bytes.max(RACE_BYTES_MIN), time)
     }
@@ -172,7 +173,8 @@ impl Choice {
         };
         let since = self.setback.map_or(now, |setback| setback.since);
         let last = self.setback.map_or(Duration::ZERO, |setback| setback.pause);
-        let pause = (4 * last).clamp(least, (now.since(since) / 12).clamp(usual, PAUSE_MAX));
+        let most = (now.since(since) / 12).clamp(usual, PAUSE_MAX);
+        let pause = Backoff::new(least, most).with_factor(4).after(last);
         self.setback = Some(Setback { fault, since, pause, until: now.after(pause) });
     }
 }

@@ -10,6 +10,7 @@ mod tests;
 use std::time::Duration;
 
 use homing_base::Mono;
+use homing_base::backoff::Backoff;
 
 use crate::limits::{
     PROBE_AGAIN, PROBE_DENIED, PROBE_PERIOD, PROBE_PERIOD_IDLE, PROBE_TIMEOUT,
@@ -35,8 +36,7 @@ const SPAN: Duration = Duration::from_secs(2);
 const THROTTLED_BYTES: std::ops::Range<usize> = 32_000..3_000_000;
 /// How long a relay that has lost to another is avoided and not judged again. It doubles each time,
 /// because the traffic may have no other way.
-const RESPITE: Duration = Duration::from_secs(10);
-const RESPITE_MAX: Duration = Duration::from_secs(600);
+const RESPITE: Backoff = Backoff::from_secs(10, 600);
 /// How long a handshake may take before full segments are suspected.
 const FULL_HANDSHAKE_TIMEOUT: Duration = Duration::from_millis(2_500);
 /// The longest pause for each connection attempt. Less its jitter, it allows under two a second.
@@ -127,9 +127,8 @@ impl Judge {
 
     /// Notes that the connection has given way to another relay.
     pub(crate) fn on_outrun(&mut self, now: Mono) {
-        let is_repeated = now.since(self.respite_ends) < RESPITE_MAX;
-        let doubled = if is_repeated { self.respite * 2 } else { Duration::ZERO };
-        self.respite = doubled.clamp(RESPITE, RESPITE_MAX);
+        let is_repeated = now.since(self.respite_ends) < RESPITE.max;
+        self.respite = if is_repeated { RESPITE.after(self.respite) } else { RESPITE.first };
         self.respite_ends = now.after(self.respite);
     }
 
@@ -275,7 +274,7 @@ impl Setback {
             }
             Self::Unreachable { .. } => ATTEMPT_PAUSE,
         };
-        let pause = (PROBE_AGAIN * 2_u32.pow(failures.min(8))).min(longest);
+        let pause = Backoff::new(PROBE_AGAIN, longest).nth(failures);
         pause * (1_024 - u32::from(jitter)) / 1_024
     }
 }

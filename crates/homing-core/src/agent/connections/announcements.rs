@@ -5,7 +5,7 @@ use homing_base::{Mono, NodeId};
 use super::Connections;
 use crate::agent::context::Context;
 use crate::io::LinkId;
-use crate::limits::{REDIAL_MAX, TRUST_REPEAT_FIRST};
+use crate::limits::TRUST_REPEAT;
 use crate::links::Link;
 use crate::message::Message;
 use crate::trust::is_undelivered;
@@ -75,7 +75,7 @@ impl Context<'_, Connections> {
     pub(super) fn trust_repeat_at(&self, link: &Link) -> Option<Mono> {
         link.last_sent.trust.as_ref()?;
         self.statements.trust.pair(link.peer()?).filter(|pair| is_undelivered(self.now, pair))?;
-        let wait = TRUST_REPEAT_FIRST.saturating_mul(1 << link.last_sent.trust_repeats.min(8));
-        Some(link.last_sent.trust_at.after(wait.min(REDIAL_MAX)))
+        let wait = TRUST_REPEAT.nth(link.last_sent.trust_repeats);
+        Some(link.last_sent.trust_at.after(wait))
     }
 }

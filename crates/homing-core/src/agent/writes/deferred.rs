@@ -2,19 +2,18 @@
 //!
 //! The DHT saves its contacts on every table change, which does not justify a disk sync. The latest
 //! list joins the next urgent batch, or is written alone after a delay that doubles from
-//! [`WAIT_FIRST`] to [`WAIT_MAX`]. The delay starts short so that an agent killed soon after
+//! the first [`WAIT`] to the last. The delay starts short so that an agent killed soon after
 //! starting has more than its bootstrap contacts.
 
 use std::time::Duration;
 
 use homing_base::Mono;
+use homing_base::backoff::Backoff;
 
 use crate::{Batch, Write};
 
-/// The initial delay between deferred writes.
-const WAIT_FIRST: Duration = Duration::from_millis(100);
-/// The maximum delay between deferred writes.
-const WAIT_MAX: Duration = Duration::from_secs(60);
+/// The delays between deferred writes.
+const WAIT: Backoff = Backoff::from_millis(100, 60_000);
 
 /// Holds back a write that is safe to lose, to save a disk sync.
 #[derive(Debug, Default)]
@@ -56,7 +55,7 @@ impl DeferredWrite {
     pub(super) fn take(&mut self, now: Mono) -> Option<Write> {
         let taken = self.waiting.take()?;
         self.written = Some(now);
-        self.wait = (self.wait * 2).clamp(WAIT_FIRST, WAIT_MAX);
+        self.wait = WAIT.after(self.wait);
         Some(taken)
     }
 }

@@ -176,7 +176,7 @@ fn run_with_crashes(seed: u8, loses_disks: bool) {
     }
     relink(&mut pair);
     for _ in 0..4 {
-        pair.wait(RETRY_MAX.as_secs());
+        pair.wait(RETRY.max.as_secs());
         pair.fetch_all();
         taken.last_mut().unwrap().extend(pair.take(usize::MAX));
         pair.settle();

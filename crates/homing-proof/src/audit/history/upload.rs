@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use homing_audit::{LogKeys, Reader};
 use homing_base::NodeId;
+use homing_base::backoff::Backoff;
 use homing_control::agent::blocking;
 use homing_core::audit::history::Link;
 use homing_core::audit::history::wire::{Refusal, Reply, Request};
@@ -19,10 +20,9 @@ use super::History;
 use super::exchange::objection;
 
 /// The pause after an upload, which batches entries, and after each of the first failures.
-const PAUSE: Duration = Duration::from_millis(200);
+const PAUSES: Backoff = Backoff::from_millis(200, 60_000);
 /// The failures after which the pause doubles. At a start, the keeper may not know the agent yet.
 const QUICK_RETRIES: u32 = 25;
-const PAUSE_MAX: Duration = Duration::from_secs(60);
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Head = watch::Receiver<Option<SignedNote>>;
@@ -92,8 +92,8 @@ impl History {
             stored = result.as_ref().ok().map(|peer| (*peer, latest.size));
             failures = if result.is_ok() { 0 } else { failures.saturating_add(1) };
             self.report(keeper, result.map(|_| latest.size));
-            let pause = PAUSE * (1 << failures.saturating_sub(QUICK_RETRIES).min(16));
-            let _ = timeout(pause.min(PAUSE_MAX), hurry.changed()).await;
+            let pause = PAUSES.nth(failures.saturating_sub(QUICK_RETRIES));
+            let _ = timeout(pause, hurry.changed()).await;
         }
     }
 

@@ -10,7 +10,7 @@ use homing_api::Code;
 use homing_base::Mono;
 
 use super::receive::FetchError;
-use crate::content::limits::{HOLDERS_MAX, RETRY_FIRST, RETRY_MAX, RETRY_WINDOW, SPARING_TIME};
+use crate::content::limits::{HOLDERS_MAX, RETRY, RETRY_WINDOW, SPARING_TIME};
 
 /// Why a peer is a candidate, from the best reason to the worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -70,7 +70,7 @@ impl Sources {
             }
         } else if self.all.len() < HOLDERS_MAX * if reason == Reason::Listed { 2 } else { 1 } {
             let state = State::ReadyAt(now);
-            self.all.push(Source { holder, reason, state, pause: RETRY_FIRST, miss: None });
+            self.all.push(Source { holder, reason, state, pause: RETRY.first, miss: None });
         }
     }
 
@@ -102,7 +102,7 @@ impl Sources {
             }
             _ => State::Dropped,
         };
-        source.pause = (2 * source.pause).min(RETRY_MAX);
+        source.pause = RETRY.after(source.pause);
         match miss {
             FetchError::Queued => self.last_hope = Some(now),
             FetchError::Busy => self.last_hope = self.last_hope.or(Some(now)),

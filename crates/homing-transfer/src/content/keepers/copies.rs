@@ -19,7 +19,7 @@ use super::spread::{Outcome, Version};
 use super::state::Held;
 use super::value::content_of;
 use crate::content::holdings::Subject;
-use crate::content::limits::{RECHECK_PAUSE, RETRY_MAX, RETRY_WINDOW};
+use crate::content::limits::{RECHECK_PAUSE, RETRY, RETRY_WINDOW};
 use crate::content::meter::Meter;
 use crate::content::role::Content;
 use crate::content::store::versions::Label;
@@ -155,7 +155,7 @@ impl Content {
             }
             meter.set_note(outcome.failure.map(|error| error.message));
             holders = outcome.holders;
-            sleep(RETRY_MAX / 2).await;
+            sleep(RETRY.max / 2).await;
         }
     }
 

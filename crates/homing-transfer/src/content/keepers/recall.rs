@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use homing_base::backoff::Backoff;
 use homing_base::{ContentId, NodeId, Reference};
 use homing_core::Command;
 use homing_core::io::{ReferenceCommand, ReferenceKey};
@@ -19,13 +20,13 @@ use tokio::time::{sleep, timeout};
 
 use super::wire::{NO_CONTENT, Recalled};
 use crate::content::holdings::Subject;
-use crate::content::limits::{IDLE_TIMEOUT, RECALL_TIMEOUT, RETRY_FIRST};
+use crate::content::limits::{IDLE_TIMEOUT, RECALL_TIMEOUT, RETRY};
 use crate::content::role::{Content, service};
 use crate::content::store::versions::{Book, Label};
 use crate::content::wire::{Request, read_frame, write_frame};
 
-/// The longest pause between an owner's searches for keepers that were away.
-const RECOVERY_PAUSE_MAX: Duration = Duration::from_secs(3_600);
+/// The pauses between an owner's searches for keepers that were away.
+const RECOVERY_PAUSE: Backoff = Backoff::new(RETRY.first, Duration::from_secs(3_600));
 
 impl Content {
     /// Passes what an owner's keepers have to the core. Returns, for each name, a version that one of
@@ -77,10 +78,10 @@ impl Content {
 
     /// Looks for this agent's keepers after a start, until one has answered.
     pub(crate) async fn keep_recovering(self: Arc<Self>) {
-        let mut pause = RETRY_FIRST;
+        let mut pause = RECOVERY_PAUSE.first;
         while !self.has_recalled.load(Ordering::Relaxed) {
             sleep(pause).await;
-            pause = (2 * pause).min(RECOVERY_PAUSE_MAX);
+            pause = RECOVERY_PAUSE.after(pause);
             if self.has_fleet().await {
                 self.recover().await;
             }

@@ -8,6 +8,7 @@ use homing_api::client::RawStream;
 use homing_api::streams::StreamState;
 use homing_api::trust::TrustState;
 use homing_api::{ApiError, Code};
+use homing_base::backoff::Backoff;
 use homing_node::spelling::is_tag;
 use homing_tools::client::headers::ToolHeaders;
 use parking_lot::Mutex;
@@ -73,7 +74,7 @@ impl Remote {
             }
             output::inform(&format!("{error}; retrying"));
             tokio::time::sleep(delay).await;
-            delay = (delay * 2).min(RETRY_DELAY_MAX);
+            delay = Backoff::new(RETRY_DELAY, RETRY_DELAY_MAX).after(delay);
         }
     }
 
@@ -96,7 +97,7 @@ impl Remote {
     /// Returns whether the other end of a stream is about to stop, or has just done so.
     pub(super) async fn is_leaving(&self, stream_id: u64) -> bool {
         let report = self.tunnel.client.show_stream(stream_id).await;
-        report.is_ok_and(|it| it.peer_is_leaving || it.outcome.state != StreamState::Open)
+        report.is_ok_and(|it| it.peer_is_leaving || it.state != StreamState::Open)
     }
 
     /// Returns whether a stream's service was exposed with `--sticky`.

@@ -15,6 +15,7 @@ use std::sync::{Arc, OnceLock};
 
 use homing_api::client::RawStream;
 use homing_api::{ApiError, Code};
+use homing_base::backoff::Backoff;
 use homing_mcp::handshake::Handshake;
 use homing_mcp::headers::{LAST_EVENT_ID, SESSION_ID, VERSION};
 use homing_mcp::message::{Frame, Message, Part};
@@ -22,7 +23,7 @@ use homing_mcp::methods::Effect;
 use homing_mcp::wire::{HEADER_MISMATCH, LIST_TOOLS};
 use homing_tools::client::events::EventStream;
 use homing_tools::client::reply::Reply;
-use homing_tools::client::{RESUME_DELAY, RESUME_DELAY_MAX, headers};
+use homing_tools::client::{RESUME, RESUME_DELAY, headers};
 use hyper::{HeaderMap, Method, StatusCode};
 use serde_json::json;
 use tokio::task::{AbortHandle, JoinSet};
@@ -406,14 +407,14 @@ impl Streamable {
                         // The event may have expired.
                         feed.lock().last_id = None;
                     }
-                    delay = (delay * 2).min(RESUME_DELAY_MAX);
+                    delay = RESUME.after(delay);
                 }
                 Err(Failure::Unread(error)) if self.leg.remote.looks_elsewhere(&error) => {
                     // The next leg may fare no better.
                     sleep(RESUME_DELAY).await;
                     return Some(error);
                 }
-                _ => delay = (delay * 2).min(RETRY_DELAY_MAX),
+                _ => delay = Backoff::new(RESUME.first, RETRY_DELAY_MAX).after(delay),
             }
             sleep(delay).await;
         }

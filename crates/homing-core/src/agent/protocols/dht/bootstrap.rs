@@ -17,9 +17,7 @@ use crate::agent::context::Context;
 use crate::agent::{dialer, overload};
 use crate::dht::{Contact, DhtCommand, DhtInput, Item, Outcome, Reach, Report};
 use crate::io::LinkId;
-use crate::limits::{
-    DHT_NEWCOMERS_INTERVAL, DHT_NEWCOMERS_MAX, DHT_REJOIN_FIRST, DHT_REJOIN_MAX, DHT_ROLE_DELAY,
-};
+use crate::limits::{DHT_NEWCOMERS_INTERVAL, DHT_NEWCOMERS_MAX, DHT_REJOIN, DHT_ROLE_DELAY};
 
 /// How often in one run a linked seed is asked again after a join that it did not answer.
 const SEED_RETRIES_MAX: u8 = 8;
@@ -57,7 +55,7 @@ impl Bootstrap {
             rejoin: false,
             under_way: false,
             retry_at: None,
-            retry_after: DHT_REJOIN_FIRST,
+            retry_after: DHT_REJOIN.first,
             slow_seeds: Vec::new(),
             seed_retries: 0,
             newcomers_at: None,
@@ -185,9 +183,9 @@ impl Context<'_, DhtState> {
         if contacts == 0 {
             bootstrap.retry_at =
                 Some(now.mono.after(bootstrap.retry_after.mul_f64(jitter.as_secs_f64())));
-            bootstrap.retry_after = (bootstrap.retry_after * 2).min(DHT_REJOIN_MAX);
+            bootstrap.retry_after = DHT_REJOIN.after(bootstrap.retry_after);
         } else {
-            (bootstrap.retry_at, bootstrap.retry_after) = (None, DHT_REJOIN_FIRST);
+            (bootstrap.retry_at, bootstrap.retry_after) = (None, DHT_REJOIN.first);
             dht.put_soon(now.mono);
         }
         for (purpose, command) in std::mem::take(&mut dht.held) {

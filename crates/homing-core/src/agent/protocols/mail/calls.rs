@@ -18,7 +18,7 @@ use crate::deadlines::Deadlines;
 use crate::fleets::limits::MAIL_LINKS_MAX;
 use crate::io::LinkId;
 use crate::message::LookupKey;
-use crate::messages::limits::{CALL, CALL_LINKED, LOOK_FIRST, LOOK_MAX, LOOKS_PER_SECOND, TURN};
+use crate::messages::limits::{CALL, CALL_LINKED, LOOK, LOOKS_PER_SECOND, TURN};
 
 #[derive(Default)]
 pub(super) struct Calls {
@@ -143,7 +143,7 @@ impl Context<'_, MailState> {
     /// Calls a holder that has moved, and looks for it again soon in case that fails.
     pub(super) fn on_record(&mut self, peer: NodeId) {
         if self.call_successor(peer) {
-            let (soon, calls) = (self.now.mono.after(LOOK_FIRST), &mut self.own().calls);
+            let (soon, calls) = (self.now.mono.after(LOOK.first), &mut self.own().calls);
             (calls.look_at, calls.interval) = (calls.look_at.min(soon), Duration::ZERO);
         }
     }
@@ -195,7 +195,7 @@ impl Context<'_, MailState> {
         if calls.position.is_some() {
             calls.look_at = now.after(Duration::from_secs(1));
         } else {
-            calls.interval = (calls.interval * 2).clamp(LOOK_FIRST, LOOK_MAX);
+            calls.interval = LOOK.after(calls.interval);
             calls.look_at = now.after(calls.interval);
         }
     }
