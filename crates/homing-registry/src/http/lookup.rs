@@ -41,27 +41,49 @@ pub(super) struct PendingLookups {
 
 #[derive(Default)]
 struct LookupState {
-    in_progress: BTreeMap<EntityKey, Arc<tokio::sync::Mutex<()>>>,
+    in_progress: BTreeMap<EntityKey, Flight>,
     missed: BTreeMap<EntityKey, Mono>,
 }
 
+/// The lookups of one key, which take turns.
+#[derive(Default)]
+struct Flight {
+    turn: Arc<tokio::sync::Mutex<()>>,
+    lookups: usize,
+}
+
+/// One lookup's part in a flight. It ends on drop, because a client can hang up at any time.
+struct FlightGuard<'a> {
+    pending: &'a PendingLookups,
+    key: &'a EntityKey,
+    turn: Arc<tokio::sync::Mutex<()>>,
+}
+
+impl Drop for FlightGuard<'_> {
+    fn drop(&mut self) {
+        let mut state = self.pending.state.lock();
+        let Some(flight) = state.in_progress.get_mut(self.key) else { return };
+        flight.lookups -= 1;
+        if flight.lookups == 0 {
+            state.in_progress.remove(self.key);
+        }
+    }
+}
+
 impl PendingLookups {
-    fn of(&self, key: &EntityKey) -> Arc<tokio::sync::Mutex<()>> {
+    fn join<'a>(&'a self, key: &'a EntityKey) -> FlightGuard<'a> {
         let mut state = self.state.lock();
-        Arc::clone(state.in_progress.entry(key.clone()).or_default())
+        let flight = state.in_progress.entry(key.clone()).or_default();
+        flight.lookups += 1;
+        FlightGuard { pending: self, key, turn: flight.turn.clone() }
     }
 
-    fn finish(&self, key: &EntityKey, missed: Option<Mono>) {
+    fn note_miss(&self, key: &EntityKey, now: Mono) {
         let mut state = self.state.lock();
-        if state.in_progress.get(key).is_some_and(|f| Arc::strong_count(f) <= 2) {
-            state.in_progress.remove(key);
+        if state.missed.len() >= MISSES_MAX {
+            state.missed.clear();
         }
-        if let Some(at) = missed {
-            if state.missed.len() >= MISSES_MAX {
-                state.missed.clear();
-            }
-            state.missed.insert(key.clone(), at);
-        }
+        state.missed.insert(key.clone(), now);
     }
 
     fn missed_recently(&self, key: &EntityKey, now: Mono) -> bool {
@@ -189,18 +211,15 @@ async fn beyond(
     key: &EntityKey,
     taken: Vec<SpentView>,
 ) -> Outcome<Found> {
-    let flight = app.flights.of(key);
-    let _alone = flight.lock().await;
+    let flight = app.flights.join(key);
+    let _alone = flight.turn.lock().await;
     if app.flights.missed_recently(key, clock::mono()) {
         return Err(Problem::not_found(text).into());
     }
     let Ok(_slot) = app.outside.try_acquire() else {
-        app.flights.finish(key, None);
         return Err(Problem::busy("too many concurrent network lookups").into());
     };
-    let outcome = ask(app, text, key, taken).await;
-    app.flights.finish(key, outcome.is_err().then(clock::mono));
-    outcome
+    ask(app, text, key, taken).await.inspect_err(|_| app.flights.note_miss(key, clock::mono()))
 }
 
 async fn ask(
@@ -285,4 +304,34 @@ impl Shared {
 pub(super) async fn known(app: &Reader, text: &str, now: Now) -> Outcome<Entity> {
     let key = key(text)?;
     local(app, &key, now).await?.ok_or_else(|| Problem::not_found(text).into())
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+    use crate::http::audience::Audience;
+    use crate::http::testing;
+
+    #[tokio::test]
+    async fn a_flight_ends_with_its_last_lookup_even_if_that_is_cancelled() {
+        for is_cancelled in [false, true] {
+            let (registry, _folder) = testing::registry();
+            let app = Reader::among(&registry.shared, Audience::Local, Arc::default());
+            let flights = || app.flights.state.lock().in_progress.len();
+            let key = key("nowhere").unwrap();
+            let first = app.flights.join(&key);
+            let turn = first.turn.lock().await;
+            let mut waiting = [(); 2].map(|()| Box::pin(beyond(&app, "nowhere", &key, Vec::new())));
+            assert!(waiting.iter_mut().all(|it| it.now_or_never().is_none()));
+            drop(turn);
+            drop(first);
+            for lookup in waiting {
+                assert_eq!(flights(), 1);
+                assert!(is_cancelled || lookup.await.is_err());
+            }
+            assert_eq!(flights(), 0);
+        }
+    }
 }

@@ -44,6 +44,8 @@ mod role;
 mod search;
 mod serve;
 mod settings;
+#[cfg(test)]
+mod testing;
 mod views;
 mod witness;
 
