@@ -71,7 +71,9 @@ pub(super) async fn fetch_and_store(app: &App, record: &Record) -> Outcome<Store
             "the downloaded card does not match the signed digest",
         ));
     }
-    let listing = describe::checked_listing(app, now, record, Some(&card)).await?;
+    let earlier = app.storage.entity(&id).await?;
+    let listing =
+        describe::checked_listing(app, now, record, Some(&card), earlier.as_ref()).await?;
     if app.storage.set_card(&id, card.clone(), listing).await? {
         app.changed(&id, None);
     }

@@ -6,7 +6,7 @@ use super::Shared;
 use super::problem::Outcome;
 use crate::cards::Card;
 use crate::cards::signature::{self, Keys};
-use crate::entity::StoredCard;
+use crate::entity::{Entity, StoredCard};
 use crate::listing::Listing;
 use crate::members::Members;
 use crate::proof::{OwnerProof, generation_of};
@@ -32,21 +32,20 @@ pub(super) fn listing(
     listing
 }
 
-/// Works like [`listing`] for an entity that is about to be stored. It leaves out an owner whose
-/// proof was signed by a stolen key.
+/// Works like [`listing`] for an entity that is about to replace `earlier`. It leaves out an owner
+/// whose proof was signed by a stolen key.
 pub(super) async fn checked_listing(
     app: &Shared,
     now: Now,
     record: &Record,
     card: Option<&StoredCard>,
+    earlier: Option<&Entity>,
 ) -> Outcome<Listing> {
     let members = app.members().await?;
     let mut listing = listing(now, &members, record, card.map(|card| card.bytes.as_slice()));
     // A former member drops its membership from its record, but its card and history stay stored.
-    if members.has_fleets()
-        && let Some(earlier) = app.storage.entity(&record.node_id()).await?
-        && members.is_private(&record.node_id(), &earlier.listing)
-    {
+    // They stay private even if the registry has left the fleet since.
+    if earlier.is_some_and(|it| members.is_private(&record.node_id(), &it.listing)) {
         listing.make_private();
     }
     if let Some(card) = card.filter(|_| listing.owner.is_some())

@@ -177,7 +177,9 @@ async fn keep(app: &Reader, now: Now, incoming: Incoming) -> Outcome {
     {
         return Err(too_many("updates for this identity", ms));
     }
-    let listing = describe::checked_listing(app, now, &record, card.as_ref()).await?;
+    let earlier = app.storage.entity(&id).await?;
+    let listing =
+        describe::checked_listing(app, now, &record, card.as_ref(), earlier.as_ref()).await?;
     let has_card = card.is_some();
     let source = Source::Registered;
     let registration = Registration { record: record.clone(), listing, card, source };
@@ -454,4 +456,38 @@ pub(super) async fn history(
         next: page.next.as_ref().map(request::cursor_text),
     };
     Ok(uncached(&view))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use homing_base::{AgentRecord, IdentityKey, InstanceId, Seq};
+
+    use super::*;
+    use crate::http::audience::Audience;
+    use crate::http::{role, testing};
+
+    #[tokio::test]
+    async fn a_private_entity_stays_so_after_the_registry_has_left_its_fleet() {
+        let (registry, _folder) = testing::registry();
+        let app = Reader::among(&registry.shared, Audience::Local, Arc::default());
+        let now = clock::now();
+        let key = IdentityKey::from_seed([2; 32]);
+        let [record, received, registered] = [1, 2, 3].map(|sequence| {
+            let content =
+                AgentRecord::new(key.public(), InstanceId([3; 32]), Seq(sequence), now.wall);
+            content.sign(&key).unwrap()
+        });
+        let mut listing = Listing::of(&record, None);
+        listing.make_private();
+        let member = Registration { record, listing, card: None, source: Source::Gossip };
+        app.storage.put(now, member).await.unwrap();
+
+        role::store(&app, received, Source::Gossip).await.unwrap();
+        keep(&app, now, Incoming { record: registered, card: None }).await.unwrap();
+        let stored = app.storage.entity(&key.node_id()).await.unwrap().unwrap();
+        assert_eq!(stored.record.sequence, Seq(3));
+        assert!(stored.listing.is_private());
+    }
 }

@@ -110,16 +110,15 @@ pub(super) async fn store(app: &App, record: Record, source: Source) -> Outcome<
     if !is_current && record.certificate().is_none() {
         return Ok(());
     }
-    let earlier = app.storage.entity(&id).await.ok().flatten();
-    let was_private = earlier.as_ref().is_some_and(|entity| entity.listing.is_private());
+    let earlier = app.storage.entity(&id).await?;
     // Keep the stored card if the new record has the same digest.
     let named = record.card.as_ref().map(|named| named.sha256);
-    let card = earlier.and_then(|entity| entity.card).filter(|card| Some(card.sha256) == named);
-    let mut listing = describe::checked_listing(app, now, &record, card.as_ref()).await?;
+    let card =
+        earlier.as_ref().and_then(|it| it.card.clone()).filter(|card| Some(card.sha256) == named);
+    let mut listing =
+        describe::checked_listing(app, now, &record, card.as_ref(), earlier.as_ref()).await?;
     // Other fleets on the same relay have not asked a fleet's registry to list their members.
-    let is_overheard = listing.claims_fleet() && app.members().await?.has_fleets();
-    // A private entity stays so even if the registry has left the fleet since.
-    if was_private || is_overheard {
+    if listing.claims_fleet() && app.members().await?.has_fleets() {
         listing.make_private();
     }
     let wanted = card.is_none() && is_current;
