@@ -34,6 +34,10 @@ impl FullWindow {
         self.is_full = false;
     }
 
+    pub(crate) fn last_answer(&self) -> Option<Instant> {
+        self.last_answer
+    }
+
     pub(crate) fn stuck_for(&self, now: Instant) -> Duration {
         let since = self.waiting_since.filter(|_| self.is_full);
         since.map_or(Duration::ZERO, |it| now.saturating_duration_since(it))

@@ -56,7 +56,6 @@ struct Readings {
     full_window: FullWindow,
     is_being_left: bool,
     first_unanswered: Option<Instant>,
-    answered: Option<Instant>,
     busy_since: Option<Instant>,
     shortest_round_trip: Option<Duration>,
     round_trip: Duration,
@@ -93,7 +92,7 @@ impl Meter {
     #[must_use]
     pub fn silent_for(&self, now: Instant) -> Option<Duration> {
         let readings = self.0.lock();
-        let since = readings.first_unanswered.or(readings.answered)?;
+        let since = readings.first_unanswered.or(readings.full_window.last_answer())?;
         (readings.in_flight > 0).then(|| now.saturating_duration_since(since))
     }
 
@@ -238,7 +237,6 @@ impl Controller for Metered {
     ) {
         self.meter.update(|readings| {
             readings.in_flight = in_flight;
-            readings.answered = Some(now);
             readings.full_window.on_answer(now, readings.round_trip, in_flight > 0);
             if in_flight == 0 {
                 readings.last_packets.clear();

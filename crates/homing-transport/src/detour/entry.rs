@@ -3,7 +3,7 @@
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 
-use iroh::endpoint::{Connection, Path};
+use iroh::endpoint::{Connection, Path, PathList};
 use iroh::{EndpointId, TransportAddr};
 use rustix::net::{AddressFamily, SocketType, sockopt};
 use tokio::net::UdpSocket;
@@ -24,6 +24,16 @@ pub(crate) fn address(endpoint: EndpointId) -> SocketAddr {
 #[must_use]
 pub fn is_direct(connection: &Connection, path: &Path<'_>) -> bool {
     matches!(path.remote_addr(), TransportAddr::Ip(it) if *it != address(connection.remote_id()))
+}
+
+/// Returns a connection's first direct path with its remote address, whether or not it is in use.
+pub(crate) fn first_direct<'a>(
+    connection: &Connection,
+    paths: &'a PathList<'_>,
+) -> Option<(Path<'a>, SocketAddr)> {
+    let path = paths.iter().find(|it| is_direct(connection, it))?;
+    let TransportAddr::Ip(address) = *path.remote_addr() else { return None };
+    Some((path, address))
 }
 
 pub(super) struct Entry {

@@ -125,9 +125,10 @@ impl Watcher {
         if route == Route::Relay && !self.peer.choice.lock().has_alternative() {
             return;
         }
-        let (traffic, rtt) = self.read_meters(&open);
+        let meters: Vec<_> = open.iter().filter_map(meter_of).collect();
+        let (traffic, rtt) = self.read_meters(&meters);
         let actions = self.peer.choice.lock().sample(now, route, traffic, rtt);
-        self.share_meters(route, &open);
+        self.share_meters(route, &meters);
         self.log_change(route);
         self.arrange_paths(now, &open);
         self.save_data(&open);
@@ -145,11 +146,11 @@ impl Watcher {
     }
 
     /// Returns the sum of the traffic on the route in use, and its round trip.
-    fn read_meters(&self, open: &[Connection]) -> (Traffic, Duration) {
+    fn read_meters(&self, meters: &[(Meter, Duration)]) -> (Traffic, Duration) {
         let bell = Waker::from(self.bell.clone());
         let mut sum = Traffic::default();
         let mut rtt = Duration::ZERO;
-        for (meter, round_trip) in open.iter().filter_map(meter_of) {
+        for (meter, round_trip) in meters {
             let traffic = meter.read(clock::instant(), &bell);
             sum.delivered += traffic.delivered;
             sum.lost += traffic.lost;
@@ -157,13 +158,13 @@ impl Watcher {
             sum.stuck = sum.stuck.max(traffic.stuck);
             sum.busy = sum.busy.max(traffic.busy);
             sum.unanswered = sum.unanswered.max(traffic.unanswered);
-            rtt = rtt.max(round_trip);
+            rtt = rtt.max(*round_trip);
         }
         (sum, rtt)
     }
 
     /// Gives the selector the meters of a direct route, in place of those of the route so far.
-    fn share_meters(&self, route: Route, open: &[Connection]) {
+    fn share_meters(&self, route: Route, meters: &[(Meter, Duration)]) {
         let selector = &self.shared.detours.selector;
         if let Route::Direct(left) = self.route
             && route != self.route
@@ -171,8 +172,7 @@ impl Watcher {
             selector.forget_meters(left);
         }
         if let Route::Direct(address) = route {
-            let meters = open.iter().filter_map(meter_of).map(|(meter, _)| meter);
-            selector.set_meters(address, meters.collect());
+            selector.set_meters(address, meters.iter().map(|(meter, _)| meter.clone()).collect());
         }
     }
 

@@ -6,7 +6,7 @@ use homing_congestion::Meter;
 use iroh::TransportAddr;
 use iroh::endpoint::{Connection, Path};
 
-use super::entry::is_direct;
+use super::entry::{first_direct, is_direct};
 use crate::choice::agreement::PeersPath;
 use crate::choice::direct::Route;
 use crate::in_use;
@@ -27,8 +27,7 @@ pub(super) fn peers_path(open: &[Connection]) -> Option<PeersPath> {
     let accepted = open.iter().filter(|it| it.side().is_server() && route_of(it).is_none());
     let paths = accepted.filter_map(|connection| {
         let paths = connection.paths();
-        let path = paths.iter().find(|it| is_direct(connection, it))?;
-        let TransportAddr::Ip(address) = *path.remote_addr() else { return None };
+        let (path, address) = first_direct(connection, &paths)?;
         let stats = path.stats();
         Some(PeersPath { address, packets_received: stats.udp_rx.datagrams, rtt: stats.rtt })
     });

@@ -14,8 +14,9 @@ use homing_system::{clock, task};
 use iroh::endpoint::{Connection, Path, PathEvent, WeakConnectionHandle};
 use tokio::time::sleep;
 
+use super::readings::route_of;
+use crate::choice::direct::Route;
 use crate::doors::remote_of;
-use crate::in_use;
 use crate::queries::handover;
 use crate::shared::Shared;
 
@@ -85,5 +86,5 @@ impl Rescue {
 }
 
 fn has_left_relay(connection: &Connection) -> bool {
-    in_use::path(&connection.paths()).is_some_and(|it| it.is_selected() && !it.is_relay())
+    route_of(connection).is_some_and(|route| route != Route::Relay)
 }

@@ -13,14 +13,13 @@ use std::sync::{Arc, Weak};
 use homing_base::InstanceId;
 use homing_congestion::Meter;
 use homing_system::{clock, task};
-use iroh::TransportAddr;
 use iroh::endpoint::Connection;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 use tracing::info;
 
 use self::verdict::{Counts, Evidence, History, Verdict};
-use crate::detour::entry::is_direct;
+use crate::detour::entry::first_direct;
 use crate::doors::remote_of;
 use crate::link_handle::LinkHandle;
 use crate::shared::Shared;
@@ -173,8 +172,6 @@ fn counts(connection: &Connection) -> Counts {
 
 /// Returns the address of a direct path, unless it is that of a forwarder in this process.
 fn direct_address(shared: &Shared, connection: &Connection) -> Option<SocketAddr> {
-    let paths = connection.paths();
-    let path = paths.iter().find(|path| is_direct(connection, path))?;
-    let TransportAddr::Ip(address) = *path.remote_addr() else { return None };
+    let (_, address) = first_direct(connection, &connection.paths())?;
     (!shared.ports.entries(remote_of(connection)).contains(&address)).then_some(address)
 }
