@@ -130,6 +130,13 @@ impl Meter {
         });
     }
 
+    /// Returns whether the room that [`Self::allow_probe`] has made is still free.
+    #[must_use]
+    pub fn has_room_for_probe(&self) -> bool {
+        let readings = self.0.lock();
+        readings.window_min >= readings.in_flight + PACKET_BYTES
+    }
+
     fn update(&self, change: impl FnOnce(&mut Readings)) {
         let mut readings = self.0.lock();
         change(&mut readings);

@@ -6,12 +6,12 @@
 
 use std::future::ready;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::StreamExt;
 use homing_congestion::Meter;
 use homing_system::{clock, task};
-use iroh::endpoint::{Connection, Path, PathEvent, WeakConnectionHandle};
+use iroh::endpoint::{Connection, Path, PathEvent, PathEventStream, WeakConnectionHandle};
 use tokio::time::sleep;
 
 use super::readings::route_of;
@@ -26,21 +26,11 @@ const SILENCE_MAX: Duration = Duration::from_millis(500);
 const CHECKS_MAX: u8 = 40;
 
 /// Looks at the relayed path after each change of path, until the connection closes.
+///
+/// This needs a task of its own, because the peer's task pauses while the node is overloaded.
 pub(super) fn watch(shared: &Arc<Shared>, connection: &Connection) {
-    let mut changes = connection.path_events().filter(|event| {
-        ready(matches!(event, PathEvent::Selected { .. } | PathEvent::Lagged { .. }))
-    });
     let rescue = Rescue { shared: Arc::downgrade(shared), connection: connection.weak_handle() };
-    shared.detours.tasks.spawn(async move {
-        let mut is_open = changes.next().await.is_some();
-        while is_open {
-            let change = tokio::select! {
-                change = changes.next() => change,
-                _ = rescue.run() => changes.next().await,
-            };
-            is_open = change.is_some();
-        }
-    });
+    shared.detours.tasks.spawn(rescue.follow(connection.path_events()));
 }
 
 struct Rescue {
@@ -50,6 +40,20 @@ struct Rescue {
 }
 
 impl Rescue {
+    async fn follow(self, events: PathEventStream) {
+        let mut changes = events.filter(|event| {
+            ready(matches!(event, PathEvent::Selected { .. } | PathEvent::Lagged { .. }))
+        });
+        let mut is_open = changes.next().await.is_some();
+        while is_open {
+            let change = tokio::select! {
+                change = changes.next() => change,
+                _ = self.run() => changes.next().await,
+            };
+            is_open = change.is_some();
+        }
+    }
+
     /// Runs until the relayed path is answered, or in use again.
     async fn run(&self) -> Option<()> {
         for _ in 0..CHECKS_MAX {
@@ -67,12 +71,9 @@ impl Rescue {
         let connection = self.connection.upgrade().filter(has_left_relay)?;
         let path = connection.paths().iter().find(Path::is_relay)?.id();
         let meter = Meter::of(connection.congestion_state(path)?)?;
-        if meter.silent_for(clock::instant()).is_some_and(|time| time >= SILENCE_MAX) {
-            // A full window would hold the keep-alive back.
-            meter.allow_probe();
-            if let Some(carrier) = self.carrier(&connection) {
-                task::spawn(handover::send(carrier, meter.take_last_packets()));
-            }
+        let overdue = take_overdue(clock::instant(), &meter, || self.carrier(&connection));
+        if let Some((carrier, packets)) = overdue {
+            task::spawn(handover::send(carrier, packets));
         }
         Some(meter)
     }
@@ -85,6 +86,85 @@ impl Rescue {
     }
 }
 
+/// Takes the last packets of a silent path if they have a carrier, and makes room for the next one.
+fn take_overdue<C>(
+    now: Instant,
+    meter: &Meter,
+    carrier: impl FnOnce() -> Option<C>,
+) -> Option<(C, Vec<Vec<u8>>)> {
+    meter.silent_for(now).filter(|time| *time >= SILENCE_MAX)?;
+    // A full window would hold the keep-alive back. Any more room would strand more data.
+    if !meter.has_room_for_probe() {
+        meter.allow_probe();
+    }
+    let carrier = carrier()?;
+    let packets = meter.take_last_packets();
+    (!packets.is_empty()).then_some((carrier, packets))
+}
+
 fn has_left_relay(connection: &Connection) -> bool {
     route_of(connection).is_some_and(|route| route != Route::Relay)
+}
+
+#[cfg(test)]
+mod tests {
+    use homing_congestion::{Congestion, last_packets};
+    use noq::congestion::Controller;
+
+    use super::*;
+
+    fn send(path: &mut dyn Controller, now: Instant, number: u8) {
+        last_packets::on_encrypted(number.into(), &[], &[number; 1_200], &[]);
+        path.on_packet_sent(now, 1_200, number.into());
+    }
+
+    /// Returns a path with sixty unanswered packets, which is more than its window.
+    fn full_path(now: Instant) -> (Box<dyn Controller>, Meter) {
+        let mut path = Congestion::Auto.factory().build(now, 1_200);
+        (0..60).for_each(|number| send(&mut *path, now, number));
+        let meter = Meter::of(path.clone_box()).unwrap();
+        (path, meter)
+    }
+
+    /// Returns the numbers of the packets that are handed over.
+    fn check(now: Instant, meter: &Meter) -> Option<Vec<u8>> {
+        let ((), packets) = take_overdue(now, meter, || Some(()))?;
+        Some(packets.iter().map(|packet| packet[0]).collect())
+    }
+
+    #[test]
+    fn packets_are_handed_over_once_when_they_are_overdue_and_have_a_carrier() {
+        let start = clock::instant();
+        let due = start + SILENCE_MAX;
+        let (mut path, meter) = full_path(start);
+        assert_eq!(check(start + SILENCE_MAX / 2, &meter), None);
+        assert_eq!(take_overdue(due, &meter, || None::<()>), None);
+        assert_eq!(check(due, &meter), Some(vec![57, 58, 59]));
+        assert_eq!(check(due, &meter), None);
+        send(&mut *path, due, 60);
+        assert_eq!(check(due, &meter), Some(vec![60]));
+    }
+
+    #[test]
+    fn a_dead_path_has_room_for_one_packet_however_often_it_is_checked() {
+        let start = clock::instant();
+        let due = start + SILENCE_MAX;
+        let (mut path, meter) = full_path(start);
+        for in_flight in 60..63 {
+            for _ in 0..CHECKS_MAX {
+                check(due, &meter);
+                assert_eq!(path.window() / 1_200, u64::from(in_flight) + 1);
+            }
+            send(&mut *path, due, in_flight);
+        }
+    }
+
+    #[test]
+    fn the_task_is_small_enough_for_each_connection_of_a_hub() {
+        fn size<F>(_: fn(Rescue, PathEventStream) -> F) -> usize {
+            size_of::<F>()
+        }
+        let bytes = size(Rescue::follow);
+        assert!(bytes <= 1_024, "{bytes} bytes");
+    }
 }
