@@ -4,15 +4,16 @@
 
 use std::time::Duration;
 
+use homing_base::Mono;
 use homing_system::clock;
-use iroh::endpoint::{Connection, Path, RecvStream};
+use iroh::endpoint::{Connection, Path, PathId, RecvStream};
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 
 use super::wire::Query;
 use crate::limits::HANDSHAKE_TIMEOUT;
 use crate::shared::Shared;
-use crate::stale_acks::exemptions::EXEMPTIONS;
+use crate::stale_acks::exemptions::{EXEMPTIONS, Exemptions};
 
 const PACKET_BYTES_MAX: usize = 1_500;
 /// More than a handover takes, and less than the outage after which a direct path times out.
@@ -23,11 +24,23 @@ const PAUSE_MIN: Duration = Duration::from_millis(40);
 
 /// Sends each packet behind a query of its own.
 pub(crate) async fn send(connection: Connection, packets: Vec<Vec<u8>>) {
-    let query = Query { bytes: 0, stream: None, has_packet: Some(true) };
+    let query = &Query { bytes: 0, stream: None, has_packet: Some(true) };
+    let connection = &connection;
+    send_apart(packets, |packet| async move {
+        timeout(HANDSHAKE_TIMEOUT, query.send(connection, &packet)).await.is_ok()
+    })
+    .await;
+}
+
+/// Passes the packets to `send` with growing pauses, until that returns `false`.
+async fn send_apart<F: Future<Output = bool>>(
+    packets: Vec<Vec<u8>>,
+    mut send: impl FnMut(Vec<u8>) -> F,
+) {
     let mut pause = PAUSE_MIN;
     for packet in packets {
         debug!(bytes = packet.len(), "handing over a packet of the relayed path");
-        if timeout(HANDSHAKE_TIMEOUT, query.send(&connection, &packet)).await.is_err() {
+        if !send(packet).await {
             return;
         }
         sleep(pause).await;
@@ -37,11 +50,43 @@ pub(crate) async fn send(connection: Connection, packets: Vec<Vec<u8>>) {
 
 pub(super) async fn receive(shared: &Shared, connection: &Connection, mut recv: RecvStream) {
     if let Ok(Ok(packet)) = timeout(HANDSHAKE_TIMEOUT, recv.read_to_end(PACKET_BYTES_MAX)).await {
-        // The probe that found the direct path counts as a later packet of the relayed one. The
-        // acknowledgement is dated by that probe, so it may look stale.
         for path in connection.paths().iter().filter(Path::is_relay) {
-            EXEMPTIONS.add(clock::since_boot(), path.id(), ACKNOWLEDGEMENT_AGE_MAX);
+            exempt(&EXEMPTIONS, clock::since_boot(), path.id());
         }
         shared.relays.deliver_packet(connection.remote_id(), &packet);
+    }
+}
+
+/// Lets the acknowledgement of a handover pass. The probe that found the direct path counts as a
+/// later packet of the relayed one. The acknowledgement is dated by that probe, so it may look stale.
+fn exempt(exemptions: &Exemptions, now: Mono, relayed: PathId) {
+    exemptions.add(now, relayed, ACKNOWLEDGEMENT_AGE_MAX);
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::ready;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn packets_go_in_order_with_growing_pauses_until_one_is_stuck() {
+        let mut times = Vec::new();
+        send_apart((0..4).map(|number| vec![number]).collect(), |packet| {
+            assert_eq!(usize::from(packet[0]), times.len());
+            times.push(clock::instant());
+            ready(packet != [2])
+        })
+        .await;
+        let [first, second, third] = times[..] else { panic!("{times:?}") };
+        assert!(second >= first + PAUSE_MIN && third >= second + 2 * PAUSE_MIN);
+    }
+
+    #[test]
+    fn an_acknowledgement_passes_after_a_keep_alive_but_not_after_an_outage() {
+        let exemptions = Exemptions::default();
+        exempt(&exemptions, Mono(0), PathId::ZERO);
+        let passes = |seconds| exemptions.contains(Mono(0), 0, Duration::from_secs(seconds));
+        assert_eq!([1, 6, 15].map(passes), [true, true, false]);
     }
 }

@@ -27,7 +27,7 @@ impl Exemptions {
         ends.insert((path, age_max), now.after(LENGTH));
     }
 
-    pub(super) fn contains(&self, now: Mono, path: u64, age: Duration) -> bool {
+    pub(crate) fn contains(&self, now: Mono, path: u64, age: Duration) -> bool {
         let Ok(path) = u32::try_from(path) else { return false };
         let covering = (path.into(), age)..=(path.into(), Duration::MAX);
         self.0.lock().range(covering).any(|(_, end)| now < *end)
