@@ -16,6 +16,8 @@ const TURN_MIN: Duration = Duration::from_millis(500);
 const AVOIDED_FOR: Duration = Duration::from_secs(3);
 /// The longest pause between two attempts.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
+/// The silence of a path that is only idle, with a turn on top. It is iroh's keep-alive interval.
+const SILENCE_MAX: Duration = Duration::from_secs(5);
 
 /// The direct path that the peer has selected, if it is not this end's.
 #[derive(Clone, Copy)]
@@ -35,8 +37,10 @@ pub(crate) struct Agreement {
 }
 
 struct Split {
-    /// The peer's path as it was at `since`.
+    /// The peer's path at the latest sample.
     path: PeersPath,
+    /// The latest sample that found new packets on it.
+    heard: Option<Mono>,
     since: Mono,
     due: Mono,
     is_followed: bool,
@@ -72,13 +76,18 @@ impl Agreement {
         // In an ordinary change, one end is ahead of the other for less than half a turn.
         let due = now.after(turn / 2 + turn * turns);
         self.split.take_if(|it| it.path.address != path.address);
-        let split = self.split.get_or_insert(Split { path, since: now, due, is_followed: false });
+        let new = Split { path, heard: None, since: now, due, is_followed: false };
+        let split = self.split.get_or_insert(new);
+        if path.packets_received > split.path.packets_received {
+            split.heard = Some(now);
+        }
+        split.path = path;
         if now < split.due {
             return false;
         }
         split.due = now.after((now.since(split.since) / 2).max(turn).min(PAUSE_MAX));
         // An idle peer keeps a dead path until it times out.
-        split.is_followed = path.packets_received > split.path.packets_received;
+        split.is_followed = split.heard.is_some_and(|at| now.since(at) < SILENCE_MAX + turn);
         split.is_followed
     }
 
@@ -148,6 +157,22 @@ mod tests {
         let mut agreement = Agreement::new(true);
         assert!(attempts(&mut agreement, 0).is_empty());
         assert_eq!(agreement.followed(), None);
+    }
+
+    #[test]
+    fn an_idle_path_is_followed_until_its_keep_alives_stop() {
+        for (keep_alives, last_followed) in [(1, 7), (9, 14)] {
+            let mut agreement = Agreement::new(true);
+            for second in 0..15_u64 {
+                let now = Mono(0).after(Duration::from_secs(second));
+                let packets_received = second.div_ceil(5).min(keep_alives);
+                let path =
+                    PeersPath { address: address(PEERS), packets_received, rtt: Duration::ZERO };
+                agreement.sample(now, Some(address(OWN)), Some(path));
+                let is_followed = agreement.followed().is_some();
+                assert_eq!(is_followed, (1..=last_followed).contains(&second), "at {second} s");
+            }
+        }
     }
 
     #[test]
