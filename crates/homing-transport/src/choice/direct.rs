@@ -103,6 +103,8 @@ struct Doubt {
     next_search: Mono,
     /// When the relay brought the first answer, and its round trip.
     answer: Option<(Mono, Duration)>,
+    /// When the path is left if the fault stays, once there is an answer.
+    leave_at: Option<Mono>,
 }
 
 #[derive(Debug)]
@@ -210,8 +212,7 @@ impl Choice {
             Some(doubt) => self.gauge.due().max(Some(doubt.next_ask.min(doubt.next_search))),
             None => self.gauge.due(),
         };
-        let is_answered = self.doubt.as_ref().is_some_and(|it| it.answer.is_some());
-        let verdict = is_answered.then(|| self.gauge.sampled().after(LEAD_MIN));
+        let verdict = self.doubt.as_ref().and_then(|it| it.leave_at);
         next_step.into_iter().chain(sample).chain(verdict).chain(self.saving_until).min()
     }
 
@@ -243,12 +244,17 @@ impl Choice {
             next_ask: now,
             next_search,
             answer: None,
+            leave_at: None,
         });
         let age = now.since(doubt.since);
         if let Some((answered, rtt)) = doubt.answer {
             // What has delayed this answer, such as a busy peer, may be delaying the other too.
-            let has_lead = now.since(answered) >= LEAD_MIN + rtt.saturating_sub(2 * direct_rtt);
-            if has_lead && (fault != PathFault::Lossy || age >= REPAIR_TIME + direct_rtt) {
+            let mut leave_at = answered.after(LEAD_MIN + rtt.saturating_sub(2 * direct_rtt));
+            if fault == PathFault::Lossy {
+                leave_at = leave_at.max(doubt.since.after(REPAIR_TIME + direct_rtt));
+            }
+            doubt.leave_at = Some(leave_at);
+            if now >= leave_at {
                 self.leave(now, fault, rtt);
             }
             return;

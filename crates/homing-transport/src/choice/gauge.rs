@@ -78,11 +78,6 @@ impl Gauge {
         self.silent_since.map_or(Duration::ZERO, |since| now.since(since))
     }
 
-    /// Returns the time of the latest sample.
-    pub(crate) fn sampled(&self) -> Mono {
-        self.sampled
-    }
-
     /// Returns whether the latest sample found over a second of silence.
     pub(crate) fn is_long_silent(&self) -> bool {
         self.silence(self.sampled) >= Duration::from_secs(1)

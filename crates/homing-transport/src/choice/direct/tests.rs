@@ -218,3 +218,19 @@ fn a_stuck_window_is_silence_although_another_connection_gets_answers() {
     assert_eq!(due, answered.after(LEAD_MIN));
     assert!(world.choice.sample(due, DIRECT, traffic, RTT).contains(&Action::Move));
 }
+
+#[test]
+fn a_verdict_comes_on_time_and_needs_one_sample_of_its_own() {
+    let World { mut choice, now: asked, .. } = World::new();
+    let traffic = Path::BlackHole.traffic();
+    assert_eq!(choice.sample(asked, DIRECT, traffic, RTT), [Action::Ask]);
+    let mut now = asked.after(2 * RTT);
+    choice.on_answer(now, asked);
+    let mut times = Vec::new();
+    while choice.sample(now, DIRECT, traffic, RTT).is_empty() && times.len() < 20 {
+        now = choice.due().unwrap();
+        times.push(now.since(asked).as_millis());
+    }
+    assert_eq!(times, [90, 140, 190, 240, 290, (REPAIR_TIME + RTT).as_millis()]);
+    assert!(choice.prefers_detour());
+}
