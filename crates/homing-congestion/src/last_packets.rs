@@ -2,6 +2,9 @@
 //!
 //! Only the packet keys see a packet's bytes, and only the congestion controller knows its path.
 //! QUIC calls them one after the other on one thread, so the copy waits in that thread.
+//!
+//! Every packet is copied, because a path is found dead only after its last ones have filled the
+//! window. A busy path reuses its buffers. An idle one frees them, since a hub has thousands.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;

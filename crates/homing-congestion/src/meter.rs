@@ -110,11 +110,15 @@ impl Meter {
 
     /// While this is set, a path that loses its full packets sends only probes. Otherwise the oldest
     /// data would be lost again, just before the path closes and can no longer show that.
+    /// [`Self::hold`] cannot prevent this, since the acknowledgement of any small packet ends it.
     pub fn set_being_left(&self, is_being_left: bool) {
         self.0.lock().is_being_left = is_being_left;
     }
 
     /// Keeps new data off the path until its next acknowledgement, if one is outstanding.
+    ///
+    /// Handing over the last packets would free that data too. But that takes another round trip
+    /// through the relay and is tried only once, after which the data waits for three timeouts.
     pub fn hold(&self) {
         self.update(|readings| readings.is_held = readings.first_unanswered.is_some());
     }
@@ -317,6 +321,33 @@ mod tests {
         }
         Meter::of(controller.clone_box()).unwrap().allow_probe();
         assert_eq!(controller.window() / 1_200, 61);
+    }
+
+    #[test]
+    fn a_silent_path_takes_new_data_until_it_is_held() {
+        let now = Instant::now();
+        let mut controller = Congestion::Auto.factory().build(now, 1_200);
+        let meter = Meter::of(controller.clone_box()).unwrap();
+        controller.on_packet_sent(now, 1_200, 0);
+        assert!(controller.window() >= 2 * 1_200);
+        meter.hold();
+        meter.allow_probe();
+        assert!(controller.window() < 2 * 1_200);
+    }
+
+    #[test]
+    fn a_path_that_is_being_left_takes_no_data_once_it_loses_full_packets() {
+        let now = Instant::now();
+        let mut controller = Congestion::Cubic.factory().build(now, 1_200);
+        let meter = Meter::of(controller.clone_box()).unwrap();
+        meter.set_being_left(true);
+        for number in 1..=3 {
+            assert!(controller.window() >= 1_200);
+            controller.on_packet_lost(1_200, number, now);
+        }
+        assert_eq!(controller.window(), 0);
+        meter.set_being_left(false);
+        assert!(controller.window() >= 1_200);
     }
 
     #[test]
