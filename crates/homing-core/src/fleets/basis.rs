@@ -53,10 +53,10 @@ pub(super) fn choose<'a>(
     staying.max_by_key(|notice| rank(notice))
 }
 
-/// Returns whether a removed member has signed this membership with a token.
-pub(super) fn is_refused_join(ledger: &Ledger, membership: &Membership) -> bool {
-    let standing = || ledger.check_standing(membership.node_id(), membership.notice());
-    !membership.is_confirmed() && matches!(standing(), Err(FleetError::Removed { .. }))
+/// Returns whether a removed member has signed this membership with a token. `validity` is what
+/// [`Ledger::check`] says of it.
+pub(super) fn is_refused_join(membership: &Membership, validity: &Result<(), FleetError>) -> bool {
+    !membership.is_confirmed() && matches!(validity, Err(FleetError::Removed { .. }))
 }
 
 /// Returns what a token offers: its confirmation, or the latest version of its invitation.

@@ -98,7 +98,8 @@ impl Fleets {
         let directory = &self.fleets[&id].directory;
         let Some(current) = directory.member(node).map(|member| &member.membership) else { return };
         // A removed member may come with a new key. It needs its confirmation after a readmission.
-        let is_refused = basis::is_refused_join(&directory.ledger, current);
+        let is_refused =
+            basis::is_refused_join(current, &directory.ledger.check(now.wall, current));
         let is_awaited = |notice: &&Notice| {
             let is_same = notice.invitation().is_some_and(|it| it.key == current.invitation().key);
             let is_earlier = notice.issued() < current.notice().issued();

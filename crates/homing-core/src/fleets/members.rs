@@ -151,15 +151,17 @@ impl Fleets {
         }
         let is_better = match directory.member(node).map(|known| &known.membership) {
             Some(known) => {
-                let rank = |it: &Membership| {
-                    let is_valid = directory.ledger.check(now.wall, it).is_ok();
+                let rank = |it: &Membership, is_valid: bool| {
                     let can_return = is_valid || directory.ledger.can_return(now.wall, it);
                     (it.generation(), is_valid, can_return, !is_provisional(it), it.from)
                 };
                 // A join that is refused must not replace what a readmission gives back.
-                let is_refused = basis::is_refused_join(&directory.ledger, membership)
+                let is_refused = basis::is_refused_join(membership, &validity)
                     && membership.generation() == known.generation();
-                known != membership && !is_refused && rank(membership) > rank(known)
+                known != membership
+                    && !is_refused
+                    && rank(membership, validity.is_ok())
+                        > rank(known, directory.ledger.check(now.wall, known).is_ok())
             }
             None => {
                 let contested = directory.holder_for(now.wall, membership).is_some();
