@@ -33,7 +33,8 @@ use crate::limits::{
 pub(crate) struct OwnRecord {
     /// The record of this run.
     record: Option<Record>,
-    /// The same without memberships, for tickets.
+    /// The same without memberships, for tickets. It is signed with the record and not on demand,
+    /// because every `info` asks for it, and one sequence must never get two contents.
     short: Option<Record>,
     /// The record's content before it was trimmed to fit.
     wanted: Option<AgentRecord>,

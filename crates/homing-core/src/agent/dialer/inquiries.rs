@@ -103,7 +103,7 @@ impl Context<'_, Dialer> {
             .collect()
     }
 
-    /// Returns `false` if the peer is already being looked up there, or a limit is reached.
+    /// Asks a relay about a peer, unless that is under way or over a limit. Returns whether it asks.
     fn add_question(&mut self, relay: RelayRef, peer: NodeId) -> bool {
         let dial = match self.dialer.inquiries.iter().find(|(_, it)| it.relay == relay) {
             Some((_, it)) if it.is_about(peer) || it.next_id >= INQUIRY_PEERS_MAX => return false,
