@@ -44,8 +44,7 @@ impl Renaming<'_> {
 
     /// Completes "the rule would …", unless the name makes no difference to it.
     fn effect(&self, policy: &Policy, rule: &Rule) -> Option<&'static str> {
-        let restricts = rule.denies() || rule.has_limits() || rule.require.is_some();
-        let name = self.member.name.filter(|_| self.holds_name || restricts);
+        let name = self.member.name.filter(|_| self.holds_name || rule.restricts());
         let before = Party { name, ..self.member };
         let after = Party { name: Some(self.new_name), ..self.member };
         [&rule.from, &rule.to].into_iter().find_map(|side| {

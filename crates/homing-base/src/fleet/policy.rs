@@ -320,6 +320,13 @@ impl Rule {
         self.action == Some(Action::Deny)
     }
 
+    /// Returns whether the rule can make a verdict [stricter](Verdict::and) than a plain "allow".
+    #[must_use]
+    #[doc(hidden)]
+    pub fn restricts(&self) -> bool {
+        self.denies() || self.has_limits() || self.require.is_some()
+    }
+
     fn verdict(&self, number: usize) -> Verdict {
         let reason = Reason::Rule { number, rule: Box::new(self.clone()) };
         match self.require.as_deref().map(Requirement::from_str).transpose() {
