@@ -4,12 +4,11 @@
 //! until the fleet has been heard, and then goes out together with the repairs.
 
 use futures_util::future::join_all;
-use homing_api::documents::ApplyUpdate;
 use homing_api::fleet_admin::CheckUpdate;
 use homing_api::fleets::FleetChange;
 use homing_api::{ApiError, Code};
-use homing_base::RelayRef;
 use homing_base::fleet::{Ledger, Notice};
+use homing_base::{IdentityKey, RelayRef};
 use homing_core::io::RosterEntry;
 use homing_system::boxed;
 
@@ -151,9 +150,11 @@ impl Admin<'_> {
     }
 
     async fn send_to_relays(&self, ledger: &Ledger, confirmations: &[Notice]) -> Vec<Receipt> {
-        let publish =
-            async |mut desk: Desk| desk.publish(ledger, confirmations).await.ok().map(|()| desk);
-        let desks = join_all(self.recipients(ledger).await.into_iter().map(publish)).await;
+        let Ok(key) = self.keyring.key(ledger.name()) else { return Vec::new() };
+        let publish = async |mut desk: Desk| {
+            desk.publish(ledger, confirmations, key.clone()).await.ok().map(|()| desk)
+        };
+        let desks = join_all(self.recipients(ledger, &key).await.into_iter().map(publish)).await;
         let desks: Vec<_> = desks.into_iter().flatten().collect();
         let latest = ledger.notices().max_by_key(|notice| notice.signed()).map(Notice::id);
         let served = desks.iter().filter(|it| latest.is_some_and(|id| it.ledger.contains(id)));
@@ -170,13 +171,8 @@ impl Admin<'_> {
     }
 
     /// Lists the relays that have answered, or else those that are new to the fleet.
-    async fn recipients(&self, ledger: &Ledger) -> Vec<Desk> {
+    async fn recipients(&self, ledger: &Ledger, key: &IdentityKey) -> Vec<Desk> {
         let Hearing { mut desks, silences, .. } = self.ask_relays(ledger).await;
-        let Ok(key) = self.keyring.key(ledger.name()) else { return desks };
-        // Once a relay has a rotation, it refuses the key with which it was first asked.
-        for desk in &mut desks {
-            desk.key = key.clone();
-        }
         // A relay that has lost its store could not tell what a rotation would undo.
         if ledger.notices().any(Notice::retires_key) {
             return desks;

@@ -43,7 +43,7 @@ pub(crate) struct Desk {
     /// How far this machine's clock is behind the relay's, if that is more than nodes tolerate.
     pub lag: Duration,
     /// The key that signs the requests.
-    pub key: IdentityKey,
+    key: IdentityKey,
 }
 
 /// What the relays have told one command, by fleet.
@@ -84,13 +84,16 @@ impl Desk {
         Ok(desk)
     }
 
-    /// Hands over what the relay lacks of `ours`, and these confirmations.
+    /// Hands over what the relay lacks of `ours`, and these confirmations. `key` signs from now on,
+    /// because a relay that has a rotation refuses the key with which it was first asked.
     #[boxed]
     pub(crate) async fn publish(
         &mut self,
         ours: &Ledger,
         confirmations: &[Notice],
+        key: IdentityKey,
     ) -> Result<(), Silence> {
+        self.key = key;
         let missing: Vec<_> = ours.notices().filter(|it| !self.ledger.contains(it.id())).collect();
         let mut batch = Vec::new();
         let mut size = 0;
