@@ -6,12 +6,12 @@
 use std::time::Duration;
 
 use homing_api::ApiError;
-use homing_base::fleet::FleetId;
+use homing_base::fleet::{FleetError, FleetId};
 use homing_control::agent::AgentHandle;
 use homing_control::problem::fleet as problem;
 use homing_core::Command;
 use homing_core::fleets::is_provisional;
-use homing_core::io::FleetCommand;
+use homing_core::io::{FleetCommand, FleetView};
 use homing_home::home::Home;
 
 use crate::routes::{self, Route};
@@ -22,6 +22,34 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// How long after the ledgers agree a confirmation may still be on its way.
 const AFTERMATH: Duration = Duration::from_millis(750);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// What becomes of a join when the wait for the fleet is over.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    /// The fleet has taken it up, or may still do so.
+    Stands,
+    /// It fails, but the agent goes on following the fleet that it administers.
+    Refused,
+    /// It fails, and the agent leaves the fleet.
+    Undone,
+}
+
+/// Decides on a join. `is_reachable` tells whether a fleet that has not answered could do so later.
+pub(crate) fn outcome(fleet: &FleetView, is_reachable: bool) -> Outcome {
+    if provisional_error(fleet).is_none() || (fleet.synced == 0 && is_reachable) {
+        Outcome::Stands
+    } else if fleet.administered {
+        Outcome::Refused
+    } else {
+        Outcome::Undone
+    }
+}
+
+/// Returns why the agent's membership is invalid, if it is a provisional one.
+fn provisional_error(fleet: &FleetView) -> Option<&FleetError> {
+    let error = fleet.validity.as_ref()?.as_ref().err();
+    error.filter(|_| fleet.membership.as_ref().is_some_and(is_provisional))
+}
 
 /// Waits for the fleet's word on a provisional membership. If it refuses, this undoes the join.
 /// `is_refused` tells whether a relay has turned the agent away.
@@ -36,8 +64,7 @@ pub(crate) async fn settle(
     let has_route = !(route.relays.is_empty() && route.peers.is_empty());
     loop {
         let Some(fleet) = view::fetch(agent, id).await? else { return Ok(()) };
-        let is_open = fleet.membership.as_ref().is_some_and(is_provisional);
-        let Some(Err(error)) = fleet.validity.as_ref().filter(|_| is_open) else { return Ok(()) };
+        let Some(error) = provisional_error(&fleet) else { return Ok(()) };
         let now = agent.now().mono;
         if fleet.synced > 0 {
             deadline = deadline.min(now.after(AFTERMATH));
@@ -46,10 +73,11 @@ pub(crate) async fn settle(
             tokio::time::sleep(POLL_INTERVAL).await;
             continue;
         }
-        if fleet.synced == 0 && has_route && !is_refused() {
+        let outcome = outcome(&fleet, has_route && !is_refused());
+        if outcome == Outcome::Stands {
             return Ok(());
         }
-        if !fleet.administered {
+        if outcome == Outcome::Undone {
             agent.command("the fleet", Command::Fleet(FleetCommand::Leave(id))).await?;
             routes::save(home, id, None)?;
         }

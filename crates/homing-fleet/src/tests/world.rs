@@ -7,11 +7,12 @@ use std::time::Duration;
 use homing_base::fleet::{FleetId, Ledger, Token};
 use homing_base::{IdentityKey, Mono, Name, NodeId, Now, Wall, cbor};
 use homing_core::fleets::wire::FleetMessage;
-use homing_core::fleets::{Fleets, FleetsOutput, PeerInfo, is_provisional};
+use homing_core::fleets::{Fleets, FleetsOutput, PeerInfo};
 use homing_core::io::FleetView;
 
 use crate::desk::server;
 use crate::desk::wire::{Reply, Request};
+use crate::late_join::{self, Outcome};
 
 /// The number of the relay's host.
 pub(crate) const RELAY: u32 = 0;
@@ -125,7 +126,7 @@ impl World {
     /// Undoes a join with an expired token that the fleet has not taken up, as a daemon does.
     pub(crate) fn undo_late_join(&mut self, host: u32) {
         let Some(view) = self.view(host) else { return };
-        if view.synced > 0 && view.membership.as_ref().is_some_and(is_provisional) {
+        if late_join::outcome(&view, true) == Outcome::Undone {
             self.fleets(host).leave(view.ledger.id());
             self.settle();
         }
