@@ -5,9 +5,7 @@
 
 mod agent;
 mod clusters;
-mod congestion;
 mod daemon;
-mod dht;
 mod fleet;
 mod forecast;
 mod replicas;
@@ -61,21 +59,12 @@ const OPTIONAL: &[Benchmark] = &[
     }),
 ];
 
-/// Runs the named benchmarks; `fleet`, `replicas`, `dht` and `congestion [SECONDS [ROUNDS]]` take
-/// arguments.
+/// Runs the named benchmarks; `fleet` and `replicas` take arguments.
 pub fn all(root: &Path, args: &[String]) -> Result<bool> {
     let selected = match args {
         [] => DEFAULT.to_vec(),
         [name, rest @ ..] if name == "fleet" => return fleet::measure(root, rest),
         [name, rest @ ..] if name == "replicas" => return replicas::measure(root, rest),
-        [name, rest @ ..] if name == "dht" => {
-            println!("== dht: ours, libp2p-kad and mainline in one process, interleaved rounds");
-            return dht::measure(root, rest);
-        }
-        [name, rest @ ..] if name == "congestion" => {
-            println!("== congestion: controllers over links with delay, loss and a bottleneck");
-            return congestion::measure(root, rest);
-        }
         names => names.iter().map(|name| find(name)).collect::<Result<_>>()?,
     };
     let mut success = true;
@@ -90,10 +79,7 @@ fn find(name: &str) -> Result<Benchmark> {
     let all = || DEFAULT.iter().chain(OPTIONAL).copied();
     all().find(|(known, ..)| *known == name).with_context(|| {
         let names: Vec<_> = all().map(|(name, ..)| name).collect();
-        format!(
-            "unknown benchmark `{name}`; expected {}, fleet, replicas, dht or congestion",
-            names.join(", ")
-        )
+        format!("unknown benchmark `{name}`; expected {}, fleet or replicas", names.join(", "))
     })
 }
 

@@ -1,4 +1,4 @@
-//! QUIC endpoint configurations shared by this test and `bench/congestion`.
+//! The configurations of the two QUIC endpoints.
 
 use std::sync::Arc;
 
