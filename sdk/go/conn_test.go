@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"agent.internal/homing"
+	"agent.internal/homing/internal/launch"
 )
 
 var kinds = map[string][]homing.StreamOption{"plain": nil, "resumable": {homing.Resumable()}}
@@ -30,6 +31,11 @@ func TestMain(m *testing.M) {
 	}
 	kind := os.Getenv("UPLOAD_KIND")
 	if kind == "" {
+		// A daemon that WithStart starts inherits these.
+		for _, variable := range launch.TestVariables {
+			name, value, _ := strings.Cut(variable, "=")
+			os.Setenv(name, value)
+		}
 		os.Exit(m.Run())
 	}
 	me, err := homing.Connect(context.Background())

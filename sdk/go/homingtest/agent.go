@@ -46,7 +46,7 @@ func (a *Agent) Env() []string {
 	env := slices.DeleteFunc(os.Environ(), func(entry string) bool {
 		return strings.HasPrefix(entry, "HOMING_") && !strings.HasPrefix(entry, "HOMING_BIN=")
 	})
-	return append(env, "HOMING_HOME="+a.Home, "NO_PROXY=127.0.0.1", "no_proxy=127.0.0.1")
+	return slices.Concat(env, launch.TestVariables, []string{"HOMING_HOME=" + a.Home})
 }
 
 // Command prepares "homing ARGS" to run as this agent.
