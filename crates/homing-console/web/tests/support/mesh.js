@@ -1,74 +1,33 @@
 // Real daemons on loopback, run from the binary in HOMING_BIN.
 
 import assert from "node:assert/strict";
-import { execFile, spawn } from "node:child_process";
-import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
-import { promisify } from "node:util";
+import { Daemon, eventually, PATIENCE_MS } from "../../../../../sdk/typescript/tests/harness.js";
 
-/** The time after which a test counts as hung. It is not a claim about speed. */
-export const PATIENCE_MS = 120_000;
+export { eventually, PATIENCE_MS };
+
 const LOOPBACK = "127.0.0.1:0";
-const BINARY = process.env.HOMING_BIN ?? assert.fail("set HOMING_BIN to the homing binary");
 
-/** Repeats `attempt` until it stops throwing. */
-export async function eventually(attempt) {
-  const deadline = Date.now() + PATIENCE_MS;
-  for (;;) {
-    try {
-      return await attempt();
-    } catch (error) {
-      if (Date.now() > deadline) throw error;
-      await sleep(100);
-    }
-  }
-}
+assert(process.env.HOMING_BIN, "set HOMING_BIN to the homing binary");
 
-class Agent {
+class Agent extends Daemon {
   constructor(mesh, name, args, env) {
-    Object.assign(this, { mesh, name, args });
-    const home = join(mesh.dir, name);
-    this.env = {
-      PATH: process.env.PATH,
-      HOMING_HOME: home,
-      HOMING_LISTEN: LOOPBACK,
-      HOMING_GATEWAY_LISTEN: LOOPBACK,
-      ...env,
-    };
+    super(join(mesh.dir, name), args, env);
+    Object.assign(this, { mesh, name });
   }
 
   async start() {
-    this.daemon = this.spawn(...this.args);
-    await eventually(async () => {
-      this.info = await this.json("info");
-      assert(this.info.online && this.info.record);
-    });
+    this.info = await this.launch();
     this.id = this.info.node_id;
     return this;
   }
 
-  async stop() {
-    this.daemon.kill();
-    await once(this.daemon, "exit");
-  }
-
   spawn(...args) {
-    const child = spawn(BINARY, args, { env: this.env, stdio: "ignore" });
+    const child = super.spawn(...args);
     this.mesh.children.push(child);
     return child;
-  }
-
-  async run(...args) {
-    const running = promisify(execFile)(BINARY, args, { env: this.env, timeout: PATIENCE_MS });
-    running.child.stdin.end();
-    return (await running).stdout;
-  }
-
-  async json(...args) {
-    return JSON.parse(await this.run("--json", ...args));
   }
 
   /** Asks `owner` for trust and waits until the request has arrived. */
