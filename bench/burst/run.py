@@ -6,7 +6,6 @@ Usage: bench/burst/run.py target/release/homing
 
 import asyncio
 import collections
-import json
 import os
 import resource
 import statistics
@@ -17,27 +16,11 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
+from harness import LOOPBACK, Daemon
+
 ROUNDS = 3
 CONNECTIONS, SECONDS = 2_000, 5
 STREAMS, FILE_BYTES, SETTLE_SECONDS = 900, 200_000, 60
-
-
-@dataclass
-class Agent:
-    binary: str
-    home: Path
-
-    def command(self, *args: str) -> list[str]:
-        return [self.binary, "--home", str(self.home), *args]
-
-    def run(self, *args: str) -> str:
-        return subprocess.run(
-            self.command(*args), capture_output=True, text=True, check=True
-        ).stdout
-
-    @property
-    def pid(self) -> int:
-        return int((self.home / "daemon.pid").read_text())
 
 
 @dataclass
@@ -55,8 +38,8 @@ def cpu_seconds(pids: list[int]) -> float:
     return sum(int(stat[11]) + int(stat[12]) for stat in stats) / os.sysconf("SC_CLK_TCK")
 
 
-def memory_mb(agent: Agent) -> float:
-    status = Path(f"/proc/{agent.pid}/status").read_text()
+def memory_mb(agent: Daemon) -> float:
+    status = Path(f"/proc/{agent.process.pid}/status").read_text()
     return round(int(status.partition("RssAnon:")[2].split()[0]) / 1_024, 1)
 
 
@@ -82,13 +65,13 @@ async def burst(route: Route, file: str, count: int, seconds: float) -> dict[str
     return dict(collections.Counter(results))
 
 
-async def measure_cpu(route: Route, caller: Agent) -> float:
+async def measure_cpu(route: Route, caller: Daemon) -> float:
     """Returns the caller's CPU time per connection in microseconds, closing included."""
     before, slowest = cpu_seconds(route.pids), 0.0
     running = asyncio.create_task(burst(route, "small", CONNECTIONS, SECONDS))
     while not (await asyncio.wait([running], timeout=0.5))[0]:
         began = time.monotonic()
-        await asyncio.to_thread(caller.run, "status")
+        await asyncio.to_thread(caller.json, "status")
         slowest = max(slowest, time.monotonic() - began)
     await asyncio.sleep(2)
     cost = (cpu_seconds(route.pids) - before) / CONNECTIONS * 1e6
@@ -96,7 +79,7 @@ async def measure_cpu(route: Route, caller: Agent) -> float:
     return cost
 
 
-async def measure(caller: Agent, server: Agent, gateway: Route, forward: Route) -> None:
+async def measure(caller: Daemon, server: Daemon, gateway: Route, forward: Route) -> None:
     print("memory at the start, in MB:", memory_mb(caller), memory_mb(server))
     for route in forward, gateway:
         print(f"{route.name}: {await burst(route, 'large', STREAMS, 0)}")
@@ -110,47 +93,34 @@ async def measure(caller: Agent, server: Agent, gateway: Route, forward: Route) 
     print(f"CPU of the gateway over that of forward: {statistics.median(ratios):.2f}")
 
 
-def connect(caller: Agent, server: Agent, site: Path) -> None:
+def connect(caller: Daemon, server: Daemon, site: Path) -> None:
     """Starts both agents, and has the server offer two files to the caller."""
-    flags = "--listen=127.0.0.1:0", "--set=gateway.listen=127.0.0.1:0"
-    server.run("up", "--hostname=server", *flags)
-    caller.run("up", "--hostname=caller", *flags, "--peer", server.run("info", "--ticket").strip())
-    caller.run("handshake", "server")
-    while not server.run("pending", "-o", "name"):
-        time.sleep(0.1)
-    server.run("approve", "caller")
-    caller.run("wait", "trusted", "server")
+    for agent in caller, server:
+        agent.env |= LOOPBACK
+    ticket = server.start("--hostname=server")["ticket"]
+    caller.start("--hostname=caller", "--peer", ticket)
+    caller.befriend(server)
     site.mkdir()
     (site / "small").write_text("hello")
     (site / "large").write_bytes(bytes(FILE_BYTES))
-    server.run("expose", str(site), "--name=web")
-    caller.run("ping", "server", "-c1")
+    server.json("expose", str(site), "--name=web")
+    caller.json("ping", "server", "-c1")
 
 
 def main(binary: str, folder: Path) -> None:
-    caller, server = Agent(binary, folder / "caller"), Agent(binary, folder / "server")
-    try:
+    with Daemon(binary, folder / "caller") as caller, Daemon(binary, folder / "server") as server:
         connect(caller, server, folder / "site")
-        address = json.loads(caller.run("info", "--json"))["gateway"]["listen"]
-        gateway = Route("gateway", address, "/@server/web", [caller.pid])
-        command = caller.command("forward", "0", "server:web", "-o", "name")
-        with subprocess.Popen(
-            command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True
-        ) as process:
-            try:
-                assert process.stdout
-                address = process.stdout.readline().strip()
-                forward = Route("forward", address, "", [caller.pid, process.pid])
-                asyncio.run(measure(caller, server, gateway, forward))
-            finally:
-                process.terminate()
-    finally:
-        caller.run("down")
-        server.run("down")
+        address = caller.json("info")["gateway"]["listen"]
+        gateway = Route("gateway", address, "/@server/web", [caller.process.pid])
+        process = caller.spawn("forward", "0", "server:web", "-o", "name", stdout=subprocess.PIPE)
+        assert process.stdout
+        address = process.stdout.readline().decode().strip()
+        forward = Route("forward", address, "", [caller.process.pid, process.pid])
+        asyncio.run(measure(caller, server, gateway, forward))
 
 
 if __name__ == "__main__":
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     with tempfile.TemporaryDirectory() as directory:
-        main(os.path.abspath(sys.argv[1]), Path(directory))
+        main(sys.argv[1], Path(directory))

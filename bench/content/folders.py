@@ -20,7 +20,8 @@ import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from run import Daemon, free_port, make
+from harness import Daemon
+from run import daemon_in, free_port, make
 
 QUIET = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
 
@@ -28,32 +29,26 @@ QUIET = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
 class Fleet:
     """A relay, an administrator, and members that have never been linked."""
 
-    def __init__(self, program: str, scratch: Path) -> None:
+    def __init__(self, program: str, scratch: Path, cleanup: contextlib.ExitStack) -> None:
         self.program = program
         self.scratch = scratch
-        self.daemons: list[Daemon] = []
-        listen = f"127.0.0.1:{free_port()}"
-        relay = self.spawn("relay", "serve", "--listen", listen, "--quic-port", "0")
-        url = relay.until("info")["serving_relay"]["relay"]
-        self.admin = self.spawn("daemon", "run", "--hostname", "laptop", "--relay", url)
+        self.cleanup = cleanup
+        self.admin = self.new_home()
+        self.admin.start("--hostname", "laptop", "--relay", self.new_home().start_relay())
         self.admin.until("fleet", "create", "research")
 
-    def spawn(self, *args: str, key: Path | None = None) -> Daemon:
-        daemon = Daemon(self.program, tempfile.mkdtemp(dir=self.scratch))
-        if key:
-            shutil.copy(key, daemon.home)
-        daemon.env["HOMING_CONTENT_MAX_BYTES"] = "20000000000"
-        daemon.process = subprocess.Popen([self.program, *args], env=daemon.env, **QUIET)
-        self.daemons.append(daemon)
-        daemon.until("info")
-        return daemon
+    def new_home(self) -> Daemon:
+        return self.cleanup.enter_context(daemon_in(self.program, str(self.scratch)))
 
     def member(self, name: str, tag: str, key: Path | None = None) -> Daemon:
         token = self.scratch / f"{tag}.token"
         if not token.exists():
             token.write_text(self.admin.json("fleet", "invite", "research", "--tag", tag)["token"])
-        flags = ["--hostname", name, "--join", str(token), "--listen", "127.0.0.1:0"]
-        return self.spawn("daemon", "run", *flags, key=key)
+        daemon = self.new_home()
+        if key:
+            shutil.copy(key, daemon.home)
+        daemon.start("--hostname", name, "--join", token)
+        return daemon
 
 
 def served_bytes(daemon: Daemon) -> int:
@@ -149,8 +144,7 @@ def crowd(fleet: Fleet, _: argparse.Namespace) -> None:
     publisher.json("publish", "model", "--file", str(folder))
     readers = [fleet.member(f"reader-{number}", "worker") for number in range(20)]
     began = time.monotonic()
-    command = [fleet.program, "fetch", "trainer.research/model", "-o", "out"]
-    fetches = [subprocess.Popen(command, env=it.env, cwd=it.home, **QUIET) for it in readers]
+    fetches = [it.spawn("fetch", "trainer.research/model", "-o", it.home / "out") for it in readers]
     failed = sum(fetch.wait() != 0 for fetch in fetches)
     took = time.monotonic() - began
     assert all(is_same(folder, Path(reader.home, "out")) for reader in readers), failed
@@ -172,7 +166,7 @@ def trainer(fleet: Fleet, options: argparse.Namespace) -> None:
             (folder / entry.name).symlink_to(entry)
         make(str(folder / "optimizer"), 40)
         publish = ["publish", "model", "--file", str(folder), "--keepers", "tag:store", "--wait"]
-        return subprocess.Popen([fleet.program, *publish], env=host.env, **QUIET)
+        return host.spawn(*publish)
 
     while save(0).wait():
         shutil.rmtree(fleet.scratch / "step-0")
@@ -203,13 +197,8 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--model", help="a folder, such as a Hugging Face snapshot")
     options = parser.parse_args()
-    with tempfile.TemporaryDirectory(prefix="hbf-") as scratch:
-        fleet = Fleet(os.path.abspath(options.homing), Path(scratch))
-        try:
-            modes[options.mode](fleet, options)
-        finally:
-            for daemon in fleet.daemons:
-                daemon.kill()
+    with tempfile.TemporaryDirectory(prefix="hbf-") as scratch, contextlib.ExitStack() as cleanup:
+        modes[options.mode](Fleet(options.homing, Path(scratch), cleanup), options)
 
 
 if __name__ == "__main__":

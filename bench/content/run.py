@@ -6,65 +6,29 @@
 Each round streams the file from memory, then fetches it into an empty store with verification and disk writes.
 The script also checks that a killed fetch resumes and that a corrupted byte is detected.
 
-Requires Linux and Python 3.9. The script removes everything it creates.
+Requires Linux and Python 3.10. The script removes everything it creates.
 """
 
 import argparse
 import hashlib
 import json
 import os
-import shutil
-import signal
 import socket
 import statistics
-import subprocess
-import sys
 import tempfile
 import threading
 import time
-from typing import Any, Sequence
+
+from harness import LOOPBACK, Daemon
 
 CHUNK = 1 << 20
 
 
-class Daemon:
-    """One daemon with its own home directory."""
-
-    def __init__(self, program: str, home: str) -> None:
-        self.program, self.home, self.process = program, home, None
-        self.env = {k: v for k, v in os.environ.items() if not k.startswith("HOMING_")}
-        self.env["HOMING_HOME"] = home
-
-    def run(self, *args: str) -> subprocess.CompletedProcess[str]:
-        return subprocess.run([self.program, *args], env=self.env, capture_output=True, text=True)
-
-    def json(self, *args: str) -> Any:
-        done = self.run(*args, "--json")
-        if done.returncode:
-            sys.exit(f"homing {' '.join(args)}: {done.stderr}")
-        return json.loads(done.stdout)
-
-    def until(self, *args: str, seconds: float = 60) -> Any:
-        end = time.monotonic() + seconds
-        while (done := self.run(*args, "--json")).returncode:
-            if time.monotonic() > end:
-                sys.exit(f"homing {' '.join(args)}: {done.stderr}")
-            time.sleep(0.05)
-        return json.loads(done.stdout)
-
-    def start(self, name: str, peers: Sequence[str] = ()) -> None:
-        flags = [flag for peer in peers for flag in ("--peer", peer)]
-        log = open(os.path.join(self.home, "bench.log"), "a")
-        size = ["--set", "content.max_bytes=20000000000"]
-        args = ["daemon", "run", "--hostname", name, "--listen", "127.0.0.1:0", *flags, *size]
-        self.process = subprocess.Popen([self.program, *args], env=self.env, stdout=log, stderr=log)
-        self.until("info")
-
-    def kill(self) -> None:
-        if self.process:
-            self.process.send_signal(signal.SIGKILL)
-            self.process.wait()
-            self.process = None
+def daemon_in(program: str, scratch: str) -> Daemon:
+    """Creates a home with room for large files."""
+    daemon = Daemon(program, tempfile.mkdtemp(dir=scratch))
+    daemon.env |= {**LOOPBACK, "HOMING_CONTENT_MAX_BYTES": "20000000000"}
+    return daemon
 
 
 def make(path: str, mib: int) -> None:
@@ -119,28 +83,21 @@ def main() -> None:
     options.add_argument("--mib", type=int, default=1024)
     options.add_argument("--rounds", type=int, default=3)
     options = options.parse_args()
-    program = os.path.abspath(options.homing)
-    scratch = tempfile.mkdtemp(prefix="hbc-")
-    homes = [os.path.join(scratch, name) for name in ("a", "b")]
-    for home in homes:
-        os.mkdir(home)
-    holder, fetcher = (Daemon(program, home) for home in homes)
-    forward = None
-    try:
+    with (
+        tempfile.TemporaryDirectory(prefix="hbc-") as scratch,
+        daemon_in(options.homing, scratch) as holder,
+        daemon_in(options.homing, scratch) as fetcher,
+    ):
         path = os.path.join(scratch, "model.bin")
         make(path, options.mib)
         size, wanted = os.path.getsize(path), digest(path)
-        holder.start("holder")
-        ticket = holder.run("info", "--ticket").stdout.strip().splitlines()[-1]
-        fetcher.start("fetcher", [ticket])
-        fetcher.until("handshake", "holder")
-        holder.until("approve", fetcher.json("info")["node_id"])
-        fetcher.json("wait", "trusted", "holder", "--timeout", "30s")
+        ticket = holder.start("--hostname", "holder")["ticket"]
+        fetcher.start("--hostname", "fetcher", "--peer", ticket)
+        fetcher.befriend(holder)
         cid = holder.json("content", "add", path)["cid"]
         holder.json("expose", str(serve(path)), "--name", "bulk")
         port = free_port()
-        forward = subprocess.Popen([program, "forward", str(port), "holder:bulk"], env=fetcher.env,
-                                   stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        fetcher.spawn("forward", port, "holder:bulk")
         time.sleep(2)
         bare, fetched = [], []
         for n in range(options.rounds):
@@ -156,13 +113,12 @@ def main() -> None:
         ratios = [f / b for f, b in zip(fetched, bare)]
         print(f"fetch / stream: median {statistics.median(ratios):.2f}, all {' '.join(f'{r:.2f}' for r in ratios)}")
 
-        part = subprocess.Popen([program, "fetch", cid], env=fetcher.env, stdout=subprocess.DEVNULL,
-                                stderr=subprocess.DEVNULL)
+        part = fetcher.spawn("fetch", cid)
         time.sleep(size / statistics.median(fetched) / 1e6 / 2)
         fetcher.kill()
         part.wait()
-        fetcher.start("fetcher")
-        done = fetcher.until("fetch", cid, seconds=120)
+        fetcher.start("--hostname", "fetcher")
+        done = fetcher.until("fetch", cid)
         assert digest(done["path"]) == wanted, "the resumed copy differs from the original"
         print(f"killed half way and resumed: {done['fetched_bytes'] / size:.2f} of the file came after it")
         assert 0 < done["fetched_bytes"] < size, done
@@ -180,12 +136,6 @@ def main() -> None:
         print(f"one byte flipped on the holder's disk: exit {failed.returncode}, "
               f"{json.loads(failed.stderr.splitlines()[-1])['code']}; the holder says {health}")
         assert "content_damaged" in health
-    finally:
-        if forward:
-            forward.kill()
-        holder.kill()
-        fetcher.kill()
-        shutil.rmtree(scratch)
 
 
 if __name__ == "__main__":

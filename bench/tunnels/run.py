@@ -18,7 +18,6 @@ import os
 import random
 import re
 import shutil
-import signal
 import sys
 from collections.abc import Callable
 from functools import partial
@@ -26,7 +25,7 @@ from statistics import median
 
 import ways
 from ends import SINK
-from stage import ADDR, ENDS, FIREWALLS, LINKS, A, B, Stage, retry
+from stage import ADDR, ENDS, FIREWALLS, LINKS, A, B, Stage, retry, staged
 
 Figures = dict[str, float]
 # wrk builds this request once, so it costs the client no more than a GET.
@@ -123,11 +122,7 @@ def print_table(rounds: list[dict[str, Figures]]) -> None:
 
 def main() -> None:
     options = parse_options()
-    # Exit by an exception, so that the namespaces are removed.
-    signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
-    stage = Stage(options.path)
-    try:
-        stage.up()
+    with staged(options.path) as stage:
         chosen, rounds = trials(stage, options), []
         for number in range(options.rounds):
             print(f"round {number + 1} of {options.rounds}", end="\r", file=sys.stderr)
@@ -136,8 +131,6 @@ def main() -> None:
             figures = {name: chosen[name]() for name in order}
             rounds.append({name: figures[name] for name in chosen})
         print_table(rounds)
-    finally:
-        stage.down()
 
 
 if __name__ == "__main__":

@@ -2,13 +2,17 @@
 
 import os
 import shutil
+import signal
 import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import TypeVar
+
+from harness import Daemon
 
 A, B = f"hbench-{os.getpid()}-a", f"hbench-{os.getpid()}-b"
 ADDR = {A: "10.213.0.1", B: "10.213.0.2"}
@@ -29,16 +33,21 @@ class Stage:
         self.path = path
         self.dir = Path(tempfile.mkdtemp(prefix="hbench-"))
         self.children: list[subprocess.Popen[bytes]] = []
+        self.daemons = ExitStack()
         self.last_port = 6000
 
+    def daemon(self, where: str, program: str) -> Daemon:
+        home = tempfile.mkdtemp(dir=self.dir)
+        return self.daemons.enter_context(Daemon(program, home, wrapper=inside(where)))
+
     def run(self, where: str, *command: object, stdin: str = "") -> str:
-        words = ["ip", "netns", "exec", where, *map(str, command)]
+        words = [*inside(where), *map(str, command)]
         return subprocess.run(
             words, input=stdin, check=True, capture_output=True, text=True, timeout=600
         ).stdout.strip()
 
     def start(self, where: str, *command: object) -> None:
-        words = ["ip", "netns", "exec", where, *map(str, command)]
+        words = [*inside(where), *map(str, command)]
         with open(self.dir / f"{len(self.children)}.log", "w") as log:
             child = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         self.children.append(child)
@@ -73,6 +82,7 @@ class Stage:
         self.start(B, *ENDS, "serve")
 
     def down(self) -> None:
+        self.daemons.close()
         for child in reversed(self.children):
             child.terminate()
         for child in self.children:
@@ -83,6 +93,22 @@ class Stage:
         for name in A, B:
             subprocess.run(["ip", "netns", "del", name], capture_output=True, check=False)
         shutil.rmtree(self.dir, ignore_errors=True)
+
+
+@contextmanager
+def staged(path: str) -> Iterator[Stage]:
+    # Exit by an exception, so that the namespaces are removed.
+    signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
+    stage = Stage(path)
+    try:
+        stage.up()
+        yield stage
+    finally:
+        stage.down()
+
+
+def inside(namespace: str) -> list[str]:
+    return ["ip", "netns", "exec", namespace]
 
 
 def retry(action: Callable[[], T]) -> T:

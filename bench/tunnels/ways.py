@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-import json
 import os
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 from ends import ECHO, SINK
+from harness import Daemon
 from stage import ADDR, FIREWALLS, A, B, Stage, retry
 
 WEB = 5003
@@ -30,43 +29,36 @@ def targets(port: int) -> list[tuple[int, int]]:
     return list(enumerate((SINK, ECHO, WEB), port))
 
 
+def agents(stage: Stage, program: str, *flags: str) -> tuple[Daemon, Daemon]:
+    """Starts `agent-a` in A and `agent-b` in B, which trust each other."""
+    a, b = (stage.daemon(name, program) for name in (A, B))
+    ticket = b.start("--hostname", "agent-b", "--listen", f"{ADDR[B]}:0", *flags)["ticket"]
+    a.start("--hostname", "agent-a", "--listen", f"{ADDR[A]}:0", "--peer", ticket, *flags)
+    a.befriend(b)
+    return a, b
+
+
 def homing(stage: Stage, program: str, *settings: str) -> Way:
     port = stage.ports()
-
-    def command(home: str) -> list[str]:
-        return ["env", f"HOMING_HOME={stage.dir}/{port}{home[-1]}", os.path.abspath(program)]
-
-    def ask(where: str, *args: object) -> Any:
-        return json.loads(retry(lambda: stage.run(where, *command(where), *args, "--json")))
-
     settings += (f"gateway.listen=127.0.0.1:{port + 2}", "content.max_bytes=99000000000")
     flags = [word for setting in settings for word in ("--set", setting)]
     if stage.path in FIREWALLS:
-        place = ["--listen", f"{ADDR[B]}:{port + 1000}", "--quic-port", "0", "--hostname", ADDR[B]]
-        stage.start(B, *command("r"), "relay", "serve", *place)
-        info = json.loads(retry(lambda: stage.run(B, *command("r"), "info", "--json")))
-        flags += ["--relay", info["serving_relay"]["relay"]]
-    for name in B, A:
-        own = ["--hostname", f"agent-{name[-1]}", "--listen", f"{ADDR[name]}:0"]
-        stage.start(name, *command(name), "daemon", "run", *own, *flags)
-        flags += ["--peer", ask(name, "info")["ticket"]]
-    ask(A, "handshake", "agent-b")
-    ask(B, "approve", ask(A, "info")["node_id"])
-    ask(A, "wait", "trusted", "agent-b", "--timeout", "30s")
-    ask(B, "expose", WEB, "--name", "web", "--http")
+        flags += ["--relay", stage.daemon(B, program).start_relay(ADDR[B], port + 1000)]
+    a, b = agents(stage, program, *flags)
+    b.json("expose", WEB, "--name", "web", "--http")
     for local, remote in targets(port)[:2]:
-        ask(B, "expose", remote, "--name", f"port-{remote}", "--tcp")
-        stage.start(A, *command(A), "forward", local, f"agent-b:port-{remote}")
+        b.json("expose", remote, "--name", f"port-{remote}", "--tcp")
+        a.spawn("forward", local, f"agent-b:port-{remote}")
 
     def fetch(cid: str) -> float:
         began = time.monotonic()
-        ask(A, "fetch", cid)
+        a.json("fetch", cid)
         seconds = time.monotonic() - began
-        ask(A, "content", "rm", cid)
+        a.json("content", "rm", cid)
         return seconds
 
     return Way(
-        "127.0.0.1", port, lambda file: partial(fetch, ask(B, "content", "add", file)["cid"])
+        "127.0.0.1", port, lambda file: partial(fetch, b.json("content", "add", file)["cid"])
     )
 
 

@@ -2,14 +2,19 @@
 
 import gc
 import itertools
+import os
 from collections.abc import AsyncIterator, Generator, Iterator
 
 import pytest
 
 import homing
+from homing._harness import VARIABLES
 from homing.testing import Mesh
 
 SERVICE_NUMBERS = itertools.count()
+
+# A daemon that `connect(start=True)` starts inherits these.
+os.environ.update(VARIABLES)
 
 
 @pytest.hookimpl(wrapper=True)

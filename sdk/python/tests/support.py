@@ -10,13 +10,13 @@ from pathlib import Path
 from typing import TypeVar
 
 import homing
+from homing._harness import LOOPBACK, environment
 from homing.testing import Agent
 
 T = TypeVar("T")
 PACKAGE = Path(__file__).resolve().parent.parent
 ROOT = PACKAGE.parent.parent
 WAIT = 60
-LOOPBACK_ONLY = {"HOMING_LISTEN": "127.0.0.1:0", "HOMING_GATEWAY_LISTEN": "127.0.0.1:0"}
 
 
 async def echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -76,7 +76,7 @@ async def running(
     agent: Agent | None, *command: object
 ) -> AsyncIterator[asyncio.subprocess.Process]:
     """Runs a program as an agent or as none, and kills it afterwards."""
-    env = agent.env if agent else {**os.environ, **LOOPBACK_ONLY, "HOMING_HOME": ""}
+    env = agent.env if agent else environment("", os.environ) | LOOPBACK
     process = await asyncio.create_subprocess_exec(
         *map(str, command),
         env={**env, "PYTHONPATH": str(PACKAGE / "src")},

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from fleet import Agent, Caller
-from processes import HERE, WAIT_LIMIT_SECONDS, attempts, kill, kill_all, script, start
+from processes import HERE, WAIT_LIMIT_SECONDS, attempts, kill_all, script, start
 
 READY_MS_MAX = 2_000
 COLD_MS_MAX = 4_000
@@ -81,7 +81,7 @@ def plain(generation: str, tool: str) -> list[str]:
 async def join(admin: Caller, name: str, tag: str, home: str | None = None) -> Agent:
     token = (await admin.run("fleet", "invite", "lab", "--tag", tag)).strip()
     agent = Agent(home or name)
-    await agent.start("daemon", "run", "--hostname", name, "--join", token)
+    await agent.start("--hostname", name, "--join", token)
     await agent.until_ok("wait", "online")
     return agent
 
@@ -196,7 +196,7 @@ async def join_move_and_remove(admin: Caller, assistants: list[Assistant]) -> No
             await assistant.until_found(tool, ["late.lab"])
             await assistant.ok("call_tool", server="late.lab", tool=tool)
         if home == "old-host":
-            await kill(late.daemon)
+            late.daemon.kill()
             shutil.copy("old-host/identity.json", "new-host")
     await admin.run("fleet", "remove", "late", "--yes")
     for assistant in assistants:
@@ -209,7 +209,7 @@ async def run() -> None:
     await admin.create_fleet()
     Path("policy.toml").write_text(POLICY)
     await admin.run("fleet", "policy", "set", "policy.toml")
-    await kill((await start_servers(admin)).daemon)
+    (await start_servers(admin)).daemon.kill()
     kinds = product(("py", "js"), ("2025", "2026"), ("stdio", "url"))
     assistants = [Assistant(*kind) for kind in kinds]
     agents = [await measure(admin, assistant) for assistant in assistants]
@@ -217,9 +217,9 @@ async def run() -> None:
         await use_all_tools(assistant, assistants[at - 1])
     await see_fewer_tools(admin)
     await join_move_and_remove(admin, assistants)
-    await kill(agents[0].daemon)
+    agents[0].daemon.kill()
     assert (await assistants[0].use("find_tools"))["isError"]
-    await agents[0].start("daemon", "run")
+    await agents[0].start()
     await assistants[0].until_found("render", ["tag:render.lab"])
     assert not Path("started").exists(), "a service that is not MCP was started"
 

@@ -1,5 +1,6 @@
 """A relay, a caller and replicas on loopback, each with a real daemon."""
 
+import asyncio
 import json
 import os
 import shlex
@@ -7,39 +8,34 @@ import sys
 from asyncio.subprocess import Process
 from typing import Any
 
-from processes import HERE, attempts, kill, output, script, start
-
-BINARY = os.path.abspath(os.environ.get("HOMING_BIN", "target/debug/homing"))
+from processes import BINARY, HERE, attempts, daemon_in, kill, output, script, start
 
 
 class Agent:
     def __init__(self, home: str) -> None:
         self.home = home
+        self.daemon = daemon_in(home)
         self.command = [BINARY, "--home", os.path.abspath(home)]
 
     async def run(self, *args: str) -> str:
-        printed = await output([*self.command, *args])
+        printed = await output([*self.command, *args], **self.daemon.env)
         assert printed is not None, f"{self.home}: homing {shlex.join(args)}; see commands.log"
         return printed
 
     async def until_ok(self, *args: str) -> Any:
         """Repeats a command until it succeeds, and returns its JSON."""
         async for _ in attempts(f"homing {shlex.join(args)} succeeds on {self.home}"):
-            if printed := await output([*self.command, *args, "--json"]):
+            if printed := await output([*self.command, *args, "--json"], **self.daemon.env):
                 return json.loads(printed)
 
-    async def start(self, *args: str) -> None:
-        self.daemon = await start(self.home, [*self.command, *args])
-        await self.until_ok("info")
+    async def start(self, *flags: str) -> None:
+        await asyncio.to_thread(self.daemon.start, *flags)
 
 
 class Caller(Agent):
     async def create_fleet(self) -> None:
-        relay = Agent("relay")
-        place = ["--listen", "127.0.0.1:0", "--quic-port", "0", "--hostname", "127.0.0.1"]
-        await relay.start("relay", "serve", *place)
-        url = (await relay.until_ok("info"))["serving_relay"]["relay"]
-        await self.start("daemon", "run", "--hostname", "caller", "--relay", url)
+        url = daemon_in("relay").start_relay()
+        await self.start("--hostname", "caller", "--relay", url)
         await self.until_ok("wait", "online")
         await self.run("fleet", "create", "lab")
         await self.run("fleet", "policy", "set", str(HERE / "policy.toml"))
@@ -83,14 +79,12 @@ class Replica(Agent):
 
     async def join(self, token: str, *flags: str) -> None:
         exposed = [f"--expose={name}={target}" for name, target in self.services.items()]
-        await self.start(
-            "daemon", "run", "--hostname", self.name, "--join", token, *exposed, *flags
-        )
+        await self.start("--hostname", self.name, "--join", token, *exposed, *flags)
 
     async def stop(self) -> str:
         """Stops the daemon and then its servers, and returns what `down` printed."""
         printed = await self.run("down")
-        await self.daemon.wait()
+        await asyncio.to_thread(self.daemon.process.wait)
         for server in self.servers:
             await kill(server)
         return printed

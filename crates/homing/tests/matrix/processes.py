@@ -7,15 +7,19 @@ import sys
 import time
 from asyncio.subprocess import PIPE, Process
 from collections.abc import AsyncIterator
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import TextIO
 
+from harness import LOOPBACK, Daemon
+
 HERE = Path(__file__).resolve().parent
+BINARY = os.path.abspath(os.environ.get("HOMING_BIN", "target/debug/homing"))
 # This only detects a hang.
 WAIT_LIMIT_SECONDS = float(os.environ.get("HOMING_TEST_WAIT", "240"))
 
 _started: list[Process] = []
+_daemons = ExitStack()
 
 
 def environment() -> dict[str, str]:
@@ -25,8 +29,7 @@ def environment() -> dict[str, str]:
         "HOME": os.getcwd(),
         "LANG": "C.UTF-8",
         "HOMING_LOG_LEVEL": os.environ.get("HOMING_LOG_LEVEL", "debug"),
-        "HOMING_LISTEN": "127.0.0.1:0",
-        "HOMING_GATEWAY_LISTEN": "127.0.0.1:0",
+        **LOOPBACK,
         "HOMING_DRAIN_GRACE": "10m",
         "NODE_PATH": f"{sys.prefix}/node_modules",
         "NODE_COMPILE_CACHE": f"{sys.prefix}/node-cache",
@@ -39,6 +42,13 @@ def environment() -> dict[str, str]:
         "OTEL_INSTRUMENTATION_A2A_SDK_ENABLED": "false",
         "GRPC_ENABLE_FORK_SUPPORT": "0",
     }
+
+
+def daemon_in(home: str) -> Daemon:
+    daemon = Daemon(BINARY, home, environment())
+    # A failed test keeps only the logs in this folder.
+    daemon.log = Path(f"{home}.log")
+    return _daemons.enter_context(daemon)
 
 
 def script(name: str) -> list[str]:
@@ -64,9 +74,9 @@ async def start(log: str, command: list[str], **variables: str) -> Process:
     return process
 
 
-async def output(command: list[str]) -> str | None:
+async def output(command: list[str], **variables: str) -> str | None:
     """Returns what a command prints. If it fails, that goes to `commands.log` instead."""
-    process = await start("commands", command)
+    process = await start("commands", command, **variables)
     printed, _ = await process.communicate()
     if process.returncode == 0:
         return printed.decode()
@@ -83,6 +93,7 @@ async def kill(process: Process) -> None:
 
 
 async def kill_all() -> None:
+    _daemons.close()
     await asyncio.gather(*map(kill, _started), return_exceptions=True)
 
 

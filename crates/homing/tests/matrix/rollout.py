@@ -99,7 +99,7 @@ class Rollout:
         if not stop.done():
             # The stop then names what it was still waiting for.
             self.faults.append(f"{old.name} went on draining after its work had ended")
-            old.daemon.terminate()
+            old.daemon.process.terminate()
         printed = await asyncio.wait_for(stop, WAIT_LIMIT_SECONDS)
         say(printed.strip())
         if not printed.startswith("✓"):

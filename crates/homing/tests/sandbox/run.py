@@ -18,6 +18,7 @@ from subprocess import PIPE
 from threading import Thread
 from typing import Any
 
+from harness import Daemon, environment
 from provider import Provider
 
 HERE = Path(__file__).resolve().parent
@@ -26,6 +27,8 @@ PRIVATE = Path(os.environ["ISOLATED"])
 SANDBOX = [f"{sys.prefix}/node_modules/.bin/srt", "--settings", "sandbox.json", "--"]
 KEYS = [f"sk-{secrets.token_hex(20)}" for _ in range(3)]
 ANSWER = "Hello from the model|end"
+# The hosts that the vault reaches without its proxy.
+DIRECT = dict.fromkeys(["NO_PROXY", "no_proxy"], "127.0.0.1,api.openai.com")
 # This only detects a hang.
 RUN_LIMIT_SECONDS = 900
 POLICY = """
@@ -43,15 +46,17 @@ def keep(text: str, file: str = "output.log") -> str:
     return text
 
 
-def run(*command: str, fails: bool = False) -> str:
-    done = subprocess.run(command, input="", capture_output=True, text=True, check=False)
+def run(*command: str, fails: bool = False, env: dict[str, str] | None = None) -> str:
+    done = subprocess.run(command, input="", env=env, capture_output=True, text=True, check=False)
     said = keep(done.stdout + done.stderr)
     assert (done.returncode != 0) == fails, f"{command}: {said}"
     return said if fails else done.stdout
 
 
-def homing(home: str, line: str) -> str:
-    return run(BINARY, "--home", home, *line.split())
+def homing(home: str, line: str, **variables: str) -> str:
+    return run(
+        BINARY, *line.split(), env=environment(Path(home).absolute(), os.environ) | variables
+    )
 
 
 def report(home: str, line: str) -> Any:
@@ -61,11 +66,6 @@ def report(home: str, line: str) -> Any:
 def start(*command: str) -> "subprocess.Popen[str]":
     with open("output.log", "a") as log:
         return subprocess.Popen(command, stdin=PIPE, stdout=PIPE, stderr=log, text=True, bufsize=1)
-
-
-def until(holds: Callable[[], object]) -> None:
-    while not holds():
-        time.sleep(0.1)
 
 
 def set_key(key: str) -> None:
@@ -96,17 +96,16 @@ class Agent:
 
 
 def create_fleet() -> None:
-    place = ["--listen", "127.0.0.1:0", "--quic-port", "0", "--hostname", "127.0.0.1"]
-    start(BINARY, "--home", "relay", "relay", "serve", *place)
-    until(lambda: start(BINARY, "--home", "relay", "info").wait() == 0)
-    relay = report("relay", "info")["serving_relay"]["relay"]
+    server = Daemon(BINARY, "relay", os.environ)
+    server.log = Path("output.log")
+    relay = server.start_relay()
     # The vault reaches one API through a proxy, and the other directly.
     log = Path("proxy.log").resolve()
     Path("proxy.conf").write_text(f'Port 3128\nListen 127.0.0.1\nLogFile "{log}"\n')
     run("tinyproxy", "-c", "proxy.conf")
-    variables = ["HTTPS_PROXY=http://127.0.0.1:3128", "NO_PROXY=127.0.0.1,api.openai.com"]
     homing("vault", "config set gateway.listen 127.0.0.1:0")
-    run("env", *variables, BINARY, "--home", "vault", "up", "--hostname", "vault", "--relay", relay)
+    up = f"up --hostname vault --relay {relay}"
+    homing("vault", up, HTTPS_PROXY="http://127.0.0.1:3128", **DIRECT)
     homing("vault", "fleet create research")
     set_key(KEYS[0])
     (PRIVATE / "anthropic").write_text(f"x-api-key: {KEYS[0]}\r\n", encoding="utf-16")
@@ -169,7 +168,7 @@ def change_key(agent: Agent, provider: Provider) -> None:
     assert "Incorrect API key: ****" in refusal, refusal
     assert "cookie" not in refusal, refusal
     set_key(KEYS[1])
-    homing("vault", "restart")
+    homing("vault", "restart", **DIRECT)
     assert agent.ask("openai") == ANSWER
     assert KEYS[1] in provider.heads[-1]
 

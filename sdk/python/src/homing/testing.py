@@ -20,7 +20,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, TypeVar
 
-from . import _binary, _client, errors, models, sync
+from . import _binary, _client, _harness, errors, models, sync
 from ._descriptors import temporary_directory
 from ._operations.base import strings
 from ._tasks import Opening, backoff
@@ -58,9 +58,7 @@ class Agent:
     @property
     def env(self) -> dict[str, str]:
         """The environment for a subprocess that acts as this agent."""
-        env = {key: value for key, value in os.environ.items() if not key.startswith("HOMING_")}
-        env |= {"HOMING_HOME": str(self.home), "HOMING_BIN": str(_binary.find_binary())}
-        return env | dict.fromkeys(["NO_PROXY", "no_proxy"], "127.0.0.1,localhost")
+        return _harness.environment(self.home) | {"HOMING_BIN": str(_binary.find_binary())}
 
     def connect(self) -> Opening[_client.Client]:
         """Returns an asyncio client. For a blocking one, use `homing.sync.connect(agent.home)`."""
@@ -76,20 +74,14 @@ class Agent:
 
     def start(self) -> None:
         """Starts the daemon if it is stopped, and waits until it is online."""
-        log = self.home / "output.log"
+        daemon = _harness.Daemon(_binary.find_binary(), self.home, self.env)
         if not self._process or self._process.poll() is not None:
-            with log.open("wb") as output:
-                self._process = subprocess.Popen(
-                    [_binary.find_binary(), "--json", "daemon", "run"],
-                    env=self.env,
-                    stdin=subprocess.DEVNULL,
-                    stdout=output,
-                    stderr=output,
-                )
+            daemon.log.write_bytes(b"")
+            self._process = daemon.spawn("--json", "daemon", "run")
 
         def online() -> models.Info | None:
             if self._process and (status := self._process.poll()) is not None:
-                raise _binary.failure(log.read_text(errors="replace"), status)
+                raise _binary.failure(daemon.log.read_text(errors="replace"), status)
             with sync.connect(self.home, restart_timeout=0) as me:
                 info = me.info()
             return info if info.online and info.ticket else None
