@@ -1,4 +1,4 @@
-//! What the tests of several crates share. No product crate depends on this one.
+//! What the tests and benchmarks share. No product crate depends on this one.
 //!
 //! This crate is internal: its public items may change in any release.
 
@@ -6,8 +6,11 @@
 
 pub mod anvil;
 pub mod clock;
+pub mod daemon;
+pub mod exec;
 pub mod load;
 pub mod logs;
+pub mod namespace;
 mod polling;
 mod port;
 pub mod postgres;

@@ -1,6 +1,4 @@
 //! Callers that keep calling while a test stops and starts what they call.
-//!
-//! `xtask` includes this file, so it uses only the standard library.
 
 use std::collections::BTreeMap;
 use std::fmt;

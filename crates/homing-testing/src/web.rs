@@ -6,7 +6,6 @@
 //! POST /hold   the same, but answers only after `Server::release`
 //! POST /mcp    Streamable HTTP with sessions; the tool `work` acts like POST /work
 //! ```
-//! `xtask` includes this file, so it uses only the standard library and `serde_json`.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read, Write};

@@ -3,9 +3,8 @@
 use std::process::Command;
 
 use anyhow::Result;
-use homing_testing::WAIT_LIMIT;
+use homing_testing::{WAIT_LIMIT, exec};
 
-use crate::exec;
 use crate::nat::Nat;
 use crate::topology::Lab;
 

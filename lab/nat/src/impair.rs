@@ -8,10 +8,10 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use anyhow::Result;
+use homing_testing::namespace::Namespace;
 
 use crate::agent::Lines;
 use crate::ipv6::ipv6_of;
-use crate::namespace::Namespace;
 use crate::topology::Lab;
 
 /// Where a host or a router is attached to the public network.

@@ -1,8 +1,6 @@
 //! The NAT lab: the real `homing` binary in real network namespaces behind real NATs.
 //!
 //! ```text
-//! exec       bounded child processes
-//! namespace  one network namespace: create, configure, run inside
 //! nat        NAT flavours: expected behaviour and nftables rules
 //! topology   a public network, routers behind routers, hosts; moves, cable cuts, rebinding
 //! ipv6       public IPv6-only and dual-stack hosts
@@ -19,10 +17,8 @@
 pub mod agent;
 pub mod capability;
 pub mod delay;
-pub mod exec;
 pub mod impair;
 pub mod ipv6;
-pub mod namespace;
 pub mod nat;
 pub mod natcheck;
 pub mod sockets;

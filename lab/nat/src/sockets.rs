@@ -12,12 +12,11 @@ use std::process::Child;
 use std::sync::{Mutex, PoisonError};
 
 use homing_testing::WAIT_LIMIT;
+use homing_testing::namespace::Namespace;
 use rustix::net::{
     self, AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
     SendAncillaryMessage, SendFlags, SocketType,
 };
-
-use crate::namespace::Namespace;
 
 const BACKLOG: i32 = 128;
 

@@ -15,11 +15,10 @@ use std::process::Command;
 use std::rc::Rc;
 
 use anyhow::{Result, bail};
-use homing_testing::{WAIT_LIMIT, within};
+use homing_testing::namespace::Namespace;
+use homing_testing::{WAIT_LIMIT, exec, within};
 
-use crate::exec;
 use crate::impair::Site;
-use crate::namespace::Namespace;
 use crate::nat::Nat;
 
 /// A host's position in the network.
@@ -284,7 +283,7 @@ impl Router {
         let setting = "/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_established";
         let mut tee = self.uplink.namespace.command("tee");
         tee.arg(setting);
-        crate::exec::must(tee, &seconds.to_string()).map(drop)
+        exec::must(tee, &seconds.to_string()).map(drop)
     }
 
     /// Changes the external address and drops all mappings, without notifying the hosts inside.

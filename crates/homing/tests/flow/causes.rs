@@ -4,7 +4,6 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 
@@ -158,10 +157,9 @@ fn agent_with_full_log(relay: &str, words: &str) -> (Home, String) {
 
 #[test]
 fn udp_is_not_called_blocked_on_a_host_with_only_loopback() {
-    if !super::disks::in_namespace(&["--map-root-user", "--net"]) {
+    if !homing_testing::namespace::in_namespace(&["--map-root-user", "--net"]) {
         return;
     }
-    assert!(Command::new("ip").args(["link", "set", "lo", "up"]).status().unwrap().success());
     let (_relay, url) = relay();
     let (home, _) = agent_with_full_log(&url, "net_report generated");
     let check = home.json(&["netcheck"]);

@@ -5,7 +5,8 @@ use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
-use homing_testing::{skip, until};
+use homing_testing::namespace::in_namespace;
+use homing_testing::until;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
@@ -14,25 +15,6 @@ use crate::support::{Home, converse_with, establish_trust, finished, listening};
 const CAN_MOUNT: &[&str] = &["--map-root-user", "--mount"];
 const UNPRIVILEGED: &[&str] = &["--map-user=1000", "--map-group=1000"];
 const SEED: u64 = 2026;
-
-/// Runs the calling test again under `unshare FLAGS`. Returns true only in that second run.
-pub(super) fn in_namespace(flags: &[&str]) -> bool {
-    if std::env::var_os("IN_TEST_NAMESPACE").is_some() {
-        return true;
-    }
-    let name = std::thread::current().name().unwrap().to_owned();
-    if !Command::new("unshare").args(flags).arg("true").status().is_ok_and(|s| s.success()) {
-        skip(&name, "user namespaces are unavailable");
-        return false;
-    }
-    let temporary = tempfile::tempdir().unwrap();
-    let mut command = Command::new("unshare");
-    command.args(flags).arg(std::env::current_exe().unwrap()).args(["--exact", &name]);
-    command.env("IN_TEST_NAMESPACE", "1").env("TMPDIR", temporary.path());
-    let done = finished(command.output().unwrap());
-    assert!(done.stdout.contains("ok. 1 passed"), "{}{}", done.stdout, done.stderr);
-    false
-}
 
 fn home_on_small_disk() -> Home {
     let home = Home::new();

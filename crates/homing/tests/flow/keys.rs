@@ -168,8 +168,8 @@ fn an_unwritable_home_is_a_permission_error() {
     let home = Home::new();
     // Root ignores permissions, and another user may be unable to enter the build directory.
     shell(&home, &format!("ln '{0}' . || cp '{0}' .; chmod 555 .", env!("CARGO_BIN_EXE_homing")));
-    let mut command = Command::new(home.path("homing"));
-    command.args(["up", "--json"]).env_clear().env("HOMING_HOME", home.dir());
+    let mut command = home.program(home.path("homing"));
+    command.args(["up", "--json"]);
     if nix::unistd::geteuid().is_root() {
         command.uid(65_534);
     }

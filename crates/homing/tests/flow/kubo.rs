@@ -6,10 +6,10 @@
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
+use homing_testing::namespace::in_namespace;
 use homing_testing::{skip, until};
 use serde_json::{Value, json};
 
-use super::disks::in_namespace;
 use super::fleet::{invite, text};
 use crate::support::{Finished, Home, agent, finished, relay};
 
@@ -76,7 +76,6 @@ fn kubo_follows_a_members_reference_through_the_fleets_registry() {
     if !in_namespace(&["--map-root-user", "--net"]) {
         return;
     }
-    assert!(Command::new("ip").args(["link", "set", "lo", "up"]).status().unwrap().success());
     let (_relay, url) = relay();
     let trainer = agent("trainer", &url);
     trainer.json(&["fleet", "create", "research"]);

@@ -29,8 +29,8 @@ fn as_process_1_it_reaps_orphans_and_still_stops_on_sigterm() {
     }
     let (_relay, url) = relay();
     let (caller, home) = (agent("caller", &url), Home::new());
-    let mut command = Command::new("unshare");
-    command.args(flags).arg(binary()).arg("--home").arg(home.dir()).stderr(Stdio::null());
+    let mut command = home.program("unshare");
+    command.args(flags).arg(binary()).stderr(Stdio::null());
     command.args([
         "daemon",
         "run",

@@ -1,16 +1,16 @@
-//! Runs the real binary in temporary home directories. Dropping a home stops its processes.
+//! Homes whose commands fail by panicking. Dropping a home stops its processes.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "tests fail by panicking")]
 #![allow(dead_code, reason = "the benchmark uses only a part")]
 
-use std::ffi::OsString;
 use std::io::{BufRead, BufReader};
+use std::ops::{Deref, DerefMut};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 
-use homing_testing::{logs, until};
+use homing_testing::daemon::{Daemon, LOG, LOOPBACK_RELAY};
+use homing_testing::until;
 use serde_json::Value;
-use tempfile::TempDir;
 
 #[derive(Debug)]
 pub(crate) struct Finished {
@@ -34,15 +34,22 @@ pub(crate) fn binary() -> PathBuf {
 
 /// One agent's directory.
 pub(crate) struct Home {
-    dir: TempDir,
-    child: Option<Child>,
-    /// The program that this home's commands run.
-    pub(crate) binary: PathBuf,
-    /// The soft limit on open files for this home's commands, if it is not the test's own.
-    pub(crate) open_files: Option<u64>,
+    daemon: Daemon,
     signs_offline: bool,
-    /// Additional variables for this home's commands.
-    pub(crate) variables: Vec<(&'static str, OsString)>,
+}
+
+impl Deref for Home {
+    type Target = Daemon;
+
+    fn deref(&self) -> &Daemon {
+        &self.daemon
+    }
+}
+
+impl DerefMut for Home {
+    fn deref_mut(&mut self) -> &mut Daemon {
+        &mut self.daemon
+    }
 }
 
 impl Home {
@@ -52,15 +59,7 @@ impl Home {
 
     /// Creates a home for another build of the program.
     pub(crate) fn of(binary: &Path) -> Self {
-        let dir = tempfile::Builder::new().prefix("hc-").tempdir().unwrap();
-        Self {
-            dir,
-            child: None,
-            binary: binary.into(),
-            open_files: None,
-            signs_offline: false,
-            variables: Vec::new(),
-        }
+        Self { daemon: Daemon::temporary(binary, "home").unwrap(), signs_offline: false }
     }
 
     /// Creates a home whose fleet commands contact nobody.
@@ -71,32 +70,18 @@ impl Home {
     }
 
     pub(crate) fn path(&self, file: &str) -> PathBuf {
-        self.dir.path().join(file)
+        self.home().join(file)
     }
 
     pub(crate) fn dir(&self) -> &Path {
-        self.dir.path()
+        self.home()
     }
 
     /// Builds a command for this home that ignores the developer's own settings.
     pub(crate) fn command(&self, args: &[&str]) -> Command {
-        let mut command = Command::new(&self.binary);
-        if let Some(limit) = self.open_files {
-            command = Command::new("sh");
-            command
-                .args(["-c", &format!("ulimit -Sn {limit} && exec \"$@\""), "sh"])
-                .arg(&self.binary);
-        }
-        for (name, _) in std::env::vars_os() {
-            if name.to_string_lossy().starts_with("HOMING_") {
-                command.env_remove(name);
-            }
-        }
+        let mut command = self.daemon.command(args);
         let is_offline = self.signs_offline && args.first() == Some(&"fleet");
-        command.args(args).args(is_offline.then_some("--offline"));
-        command.env("HOMING_HOME", self.dir.path()).env("NO_COLOR", "1");
-        command.envs(self.variables.iter().cloned());
-        command.env_remove("COLUMNS").stdin(Stdio::null());
+        command.args(is_offline.then_some("--offline"));
         command
     }
 
@@ -164,30 +149,25 @@ impl Home {
 
     /// Runs `args` in the background until the home is dropped; stderr goes to `run.log`.
     pub(crate) fn spawn(&mut self, args: &[&str]) {
-        let log = std::fs::File::create(self.path("run.log")).unwrap();
-        let mut command = self.command(args);
-        // A level among the home's own variables wins.
-        command.env(logs::LEVEL_VARIABLE, logs::level()).envs(self.variables.iter().cloned());
-        self.child = Some(command.stdout(Stdio::null()).stderr(log).spawn().unwrap());
+        // A test that waits for a line must not find that of an earlier run.
+        std::fs::write(self.path(LOG), "").unwrap();
+        self.daemon.spawn(args).unwrap();
     }
 
     /// Starts a foreground daemon as a child process and waits until it is online.
     pub(crate) fn start(&mut self, args: &[&str]) {
         self.spawn(&[&["daemon", "run"], args].concat());
-        self.until_ok(&["wait", "online", "--timeout", "1s"]);
+        self.wait_online().unwrap();
     }
 
     pub(crate) fn kill(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            child.kill().unwrap();
-            child.wait().unwrap();
-        }
+        self.daemon.kill().unwrap();
     }
 
     /// Creates a new home that contains only this one's key.
     pub(crate) fn with_same_key(&self) -> Self {
         let next = Self::new();
-        std::fs::copy(self.path("identity.json"), next.path("identity.json")).unwrap();
+        next.copy_key_of(self).unwrap();
         next
     }
 
@@ -206,7 +186,6 @@ impl Drop for Home {
                 self.run(&["down", "--timeout", "5s"]);
             }
         }
-        logs::collect("home", self.dir());
     }
 }
 
@@ -253,10 +232,7 @@ pub(crate) fn relay() -> (Home, String) {
 
 /// Works like [`relay`] in a given home.
 pub(crate) fn relay_in(mut home: Home) -> (Home, String) {
-    let place = ["--listen", "127.0.0.1:0", "--quic-port", "0", "--hostname", "127.0.0.1"];
-    home.spawn(&[&["relay", "serve"], place.as_slice()].concat());
-    let info = home.until_ok(&["info"]);
-    let url = info["serving_relay"]["relay"].as_str().unwrap().to_owned();
+    let url = home.start_relay(&LOOPBACK_RELAY).unwrap();
     (home, url)
 }
 

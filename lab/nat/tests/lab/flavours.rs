@@ -5,10 +5,9 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use homing_lab::agent::Lines;
-use homing_lab::exec;
 use homing_lab::nat::{Filtering, Mapping, Nat};
 use homing_lab::topology::{Host, Lab, Place, Router};
-use homing_testing::WAIT_LIMIT;
+use homing_testing::{WAIT_LIMIT, exec};
 
 use crate::harness::{Notes, Scenario};
 

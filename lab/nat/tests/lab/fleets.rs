@@ -119,7 +119,7 @@ impl Fleet {
         let digest = Lines::serve(digest)?;
         let listener = Lines::listen(server, &["bulk", "--to", "9000"])?;
         let forward = ["forward", "0", "server-0.lab:bulk", "-o", "name"];
-        let forward = Lines::start(caller.command(&forward)?)?;
+        let forward = Lines::start(caller.command(&forward))?;
         let (_, place) = forward.next(WAIT_LIMIT).context("`forward` printed no address")?;
         let mut pour = caller.program(probe);
         pour.args(["pour", &place, "1000000000"]);

@@ -9,8 +9,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, ensure};
-use homing_lab::{agent, capability, namespace};
-use homing_testing::logs;
+use homing_lab::{agent, capability};
+use homing_testing::{logs, namespace};
 
 /// The prefix of the scenarios that run alone.
 const TIMED: &str = "timed::";

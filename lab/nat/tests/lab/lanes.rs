@@ -12,10 +12,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use homing_lab::agent::{Agent, Lines};
-use homing_lab::exec;
 use homing_lab::nat::Nat::{PortRestricted, UdpBlocked};
 use homing_lab::topology::Place::{Behind, Public};
-use homing_testing::WAIT_LIMIT;
+use homing_testing::{WAIT_LIMIT, exec};
 
 use crate::harness::{Notes, Scenario};
 use crate::members::sockets;
@@ -82,7 +81,7 @@ pub(crate) fn connect(
     from: &Machine,
     listener: &TcpListener,
 ) -> Result<(TcpStream, TcpStream, Lines)> {
-    let forward = from.agent.command(&["forward", "0", "agent-b:bulk", "-o", "name"])?;
+    let forward = from.agent.command(&["forward", "0", "agent-b:bulk", "-o", "name"]);
     let forward = Lines::start(forward)?;
     let (_, place) = forward.next(WAIT_LIMIT).context("`forward` printed no address")?;
     let mut client = sockets(from)?.connect(place.parse()?)?;

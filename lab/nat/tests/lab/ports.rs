@@ -6,11 +6,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use homing_lab::agent::Lines;
-use homing_lab::exec;
 use homing_lab::nat::Nat::{PortRestricted, Symmetric};
 use homing_lab::topology::Host;
 use homing_lab::topology::Place::{self, Behind, Carrier};
-use homing_testing::WAIT_LIMIT;
+use homing_testing::{WAIT_LIMIT, exec};
 
 use crate::harness::{Notes, Scenario};
 use crate::matrix::{both_say, explained, goes_direct};
@@ -89,7 +88,7 @@ fn send(from: &Machine, to: &Machine) -> Result<Duration> {
     let _digest = Lines::serve(digest)?;
     let _listener = Lines::listen(&to.agent, &["backup", "--to", "9000"])?;
     let target = format!("{}:backup", to.agent.name());
-    let forward = Lines::start(from.agent.command(&["forward", "0", &target, "-o", "name"])?)?;
+    let forward = Lines::start(from.agent.command(&["forward", "0", &target, "-o", "name"]))?;
     let (_, place) = forward.next(WAIT_LIMIT).context("`forward` printed no address")?;
     let mut pour = from.host.namespace().command(probe);
     pour.args(["pour", &place, &BYTES.to_string()]);

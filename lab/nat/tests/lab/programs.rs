@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use homing_lab::agent::{Agent, Lines, Relay, binary};
-use homing_lab::exec::{self, Finished};
 use homing_lab::nat::Nat::PortRestricted;
 use homing_lab::topology::{Lab, Place::Behind};
+use homing_testing::exec::{self, Finished};
 use homing_testing::{WAIT_LIMIT, postgres};
 use tempfile::TempDir;
 
@@ -177,7 +177,7 @@ impl Pair {
     /// Runs a client that posts `hello` to the URL given as its last argument.
     fn posts(&self, words: &[&str], named: bool) -> Result<()> {
         let (command, url) = if named {
-            let command = self.a.command(&[&["run", "--"], words].concat())?;
+            let command = self.a.command(&[&["run", "--"], words].concat());
             (command, self.url("proxied_url")?)
         } else {
             let mut command = self.a.program(words[0]);
@@ -264,7 +264,7 @@ fn grpc(pair: &mut Pair) -> Row {
     pair.serve(server, "grpc")?;
     let (python, client) = (python.to_str().context("path")?, source("clients/grpc_client.py"));
     let target = "dns:///grpc.agent-b.agent.internal:80";
-    let done = finished(pair.a.command(&["run", "--", python, &client, target])?)?;
+    let done = finished(pair.a.command(&["run", "--", python, &client, target]))?;
     ensure!(done.stdout == "hello again\nhello again\nOK word\n", "{}", done.stdout);
     Ok(Ok("by name, a stream each way".to_owned()))
 }
@@ -283,7 +283,7 @@ fn a2a(pair: &mut Pair) -> Row {
     pair.b.json(&["a2a", "expose", &place])?;
     let (python, client) = (python.to_str().context("path")?, source("python/a2a_client.py"));
     let card = "http://a2a.agent-b.agent.internal";
-    let done = finished(pair.a.command(&["run", "--", python, &client, card, "hello"])?)?;
+    let done = finished(pair.a.command(&["run", "--", python, &client, card, "hello"]))?;
     ensure!(done.stdout == "you said hello\nand that is all\n", "{}", done.stdout);
     Ok(Ok("by the name in the agent's card".to_owned()))
 }
@@ -296,7 +296,7 @@ fn psql(pair: &mut Pair) -> Row {
     };
     let target = format!("unix:{}/.s.PGSQL.5432", folder.display());
     pair.b.json(&["expose", &target, "--name", "db"])?;
-    let forward = Lines::start(pair.a.command(&["forward", "0", "agent-b:db", "-o", "name"])?)?;
+    let forward = Lines::start(pair.a.command(&["forward", "0", "agent-b:db", "-o", "name"]))?;
     let (_, place) = forward.next(WAIT_LIMIT).context("`forward` printed no address")?;
     let (host, port) = place.rsplit_once(':').context("HOST:PORT")?;
     let mut client = pair.a.program(program);

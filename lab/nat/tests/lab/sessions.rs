@@ -10,11 +10,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use homing_lab::agent::Lines;
-use homing_lab::exec;
 use homing_lab::nat::Nat::{PortRestricted, Symmetric};
 use homing_lab::topology::Place::Behind;
 use homing_lab::topology::Segment;
-use homing_testing::WAIT_LIMIT;
+use homing_testing::{WAIT_LIMIT, exec};
 
 use crate::harness::{Notes, Scenario};
 use crate::world::{Machine, World, ms, until_direct};
@@ -68,7 +67,7 @@ fn resumed(notes: &mut Notes) -> Result<()> {
     let mut arrivals = Arrivals { lines: Lines::serve(digest)?, seen: Vec::new() };
     let _listener = Lines::listen(&b.agent, &["backup", "--resume", "--to", "9000"])?;
     let forward = ["forward", "0", "agent-b:backup", "--resume", "-o", "name"];
-    let forward = Lines::start(a.agent.command(&forward)?)?;
+    let forward = Lines::start(a.agent.command(&forward))?;
     let (_, place) = forward.next(WAIT_LIMIT).context("`forward` printed no address")?;
     let mut pour = a.host.namespace().command(probe);
     pour.args(["pour", &place, &BYTES.to_string()]);
@@ -114,7 +113,7 @@ fn forget(home: &Path) -> Result<()> {
     for entry in fs::read_dir(home)? {
         let path = entry?.path();
         match path.file_name().and_then(|name| name.to_str()) {
-            Some("identity.json" | "lab.log") => {}
+            Some("identity.json" | homing_testing::daemon::LOG) => {}
             Some(_) if path.is_dir() => fs::remove_dir_all(&path)?,
             Some(_) => fs::remove_file(&path)?,
             None => bail!("a strange file in a home: {}", path.display()),

@@ -1,13 +1,12 @@
 //! A DHT whose nodes all have addresses in one public /24.
 
-use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use homing_lab::agent::{Agent, binary};
-use homing_lab::exec;
+use homing_lab::agent::Agent;
 use homing_lab::topology::Lab;
+use homing_testing::exec;
 
 use crate::harness::{Notes, Scenario};
 use crate::relays::ticket;
@@ -77,11 +76,8 @@ fn one_subnet(notes: &mut Notes) -> Result<()> {
     Ok(())
 }
 
-/// Runs a command outside the namespace: it only uses the daemon's Unix socket, and entering the
-/// namespace every time would distort the measurement.
 fn query(agent: &Agent, arguments: &[&str]) -> Result<serde_json::Value> {
-    let mut command = Command::new(binary().map_err(anyhow::Error::msg)?);
-    command.env("HOMING_HOME", agent.home()).args(arguments).arg("--json");
+    let command = agent.command_outside(&[arguments, &["--json"]].concat());
     Ok(serde_json::from_str(&exec::must(command, "")?)?)
 }
 

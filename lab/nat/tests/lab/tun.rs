@@ -7,10 +7,9 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, bail, ensure};
 use homing_lab::agent::Agent;
-use homing_lab::exec;
 use homing_lab::nat::Nat::PortRestricted;
 use homing_lab::topology::{Host, Place, Place::Behind, Place::Public};
-use homing_testing::WAIT_LIMIT;
+use homing_testing::{WAIT_LIMIT, exec};
 
 use crate::harness::{Notes, Scenario, Skip};
 use crate::world::{Machine, World, introduce, until, until_direct};
@@ -253,10 +252,9 @@ fn leaves(_: &mut Notes) -> Result<()> {
     ensure!(has_device(&a.host)?, "it is there again");
     a.agent.kill()?;
     until("it is gone after kill -9", || Ok(!has_device(&a.host)?))?;
-    let binary = homing_lab::agent::binary().map_err(anyhow::Error::msg)?;
-    let mut powerless = a.host.namespace().command("setpriv");
-    powerless.args(["--bounding-set=-net_admin", "--inh-caps=-net_admin"]).arg(binary);
-    powerless.args(["daemon", "run", "--tun", "--json"]).env("HOMING_HOME", a.agent.home());
+    let mut powerless = a.agent.program("setpriv");
+    powerless.args(["--bounding-set=-net_admin", "--inh-caps=-net_admin"]).arg(&a.agent.binary);
+    powerless.args(["daemon", "run", "--tun", "--json"]);
     let refused = exec::run(powerless, "", WAIT_LIMIT)?;
     ensure!(!refused.ok() && !refused.timed_out, "it started without the right to");
     let error = refused.stderr.lines().last().unwrap_or_default();

@@ -68,8 +68,7 @@ impl Workload {
         host.agent.json(&["expose", &port, "--name", "transfer", "--tcp"])?;
         host.agent.json(&["expose", &port, "--name", "feed", "--http"])?;
         let target = format!("{}:transfer", host.agent.name());
-        let forward =
-            Lines::start(caller.agent.command(&["forward", "0", &target, "-o", "name"])?)?;
+        let forward = Lines::start(caller.agent.command(&["forward", "0", &target, "-o", "name"]))?;
         let (_, place) = forward.next(WAIT_LIMIT).context("`forward` printed no address")?;
         let mut outside = SocketAddr::from((host.host.address(), server.port));
         for router in routers {

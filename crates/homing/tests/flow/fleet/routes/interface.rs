@@ -1,16 +1,16 @@
 //! Puts the caller's TUN device into a network namespace of its own. Beside the host's, the kernel
 //! would deliver its packets itself.
 
-use std::io::{BufRead, BufReader};
 use std::process::Command;
 
+use homing_testing::namespace::{Namespace, PrivateRun};
 use homing_testing::skip;
 
 use crate::flow::fleet::text;
-use crate::support::{Home, Running, converse_with};
+use crate::support::Home;
 
 /// The flags of `unshare` for the test itself.
-pub(super) const NAMESPACE: [&str; 2] = ["--map-root-user", "--net"];
+pub(super) const NAMESPACE: [&str; 3] = ["--map-root-user", "--net", "--mount"];
 
 /// Returns whether a namespace can have a TUN device, and reports a skip otherwise.
 pub(super) fn is_available() -> bool {
@@ -23,35 +23,25 @@ pub(super) fn is_available() -> bool {
     works
 }
 
-pub(super) fn ip(arguments: &str) {
-    assert!(Command::new("ip").args(arguments.split(' ')).status().unwrap().success());
-}
-
-/// The process that keeps the namespace.
-pub(super) struct Interface(Running);
+pub(super) struct Interface(Namespace);
 
 impl Interface {
     pub(super) fn of(caller: &Home) -> Self {
-        let mut keeper =
-            converse_with(Command::new("unshare").args(["--net", "sh", "-c", "echo; read _"]));
-        BufReader::new(keeper.stdout.take().unwrap()).read_line(&mut String::new()).unwrap();
-        ip(&format!("link set homing0 netns {}", keeper.id()));
-        let interface = Self(Running(keeper));
+        let namespace = PrivateRun::mount().unwrap().namespace("caller").unwrap();
+        namespace.enable_ipv6().unwrap();
+        let hand_over = ["link", "set", "homing0", "netns", namespace.name()];
+        assert!(Command::new("ip").args(hand_over).status().unwrap().success());
         let address = text(&caller.json(&["info"])["address"]);
-        let script =
-            format!("ip link set homing0 up && ip address add {address}/8 dev homing0 nodad");
-        assert!(interface.shell(&script).status().unwrap().success());
-        interface
+        let lines = format!("link set homing0 up\naddress add {address}/8 dev homing0 nodad");
+        namespace.ip(&lines).unwrap();
+        Self(namespace)
     }
 
     /// Returns a command that joins its stdin and stdout to a port of a peer.
     pub(super) fn connect(&self, address: &str, port: &str) -> Command {
-        self.shell(&format!("exec 3<>/dev/tcp/{address}/{port} || exit; cat <&3 & exec cat >&3"))
-    }
-
-    fn shell(&self, script: &str) -> Command {
-        let mut command = Command::new("nsenter");
-        command.arg(format!("--net=/proc/{}/ns/net", self.0.0.id())).args(["bash", "-c", script]);
+        let script = format!("exec 3<>/dev/tcp/{address}/{port} || exit; cat <&3 & exec cat >&3");
+        let mut command = self.0.command("bash");
+        command.args(["-c", &script]);
         command
     }
 }

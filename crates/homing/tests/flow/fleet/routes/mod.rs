@@ -11,9 +11,10 @@ mod targets;
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader};
 
+use homing_testing::namespace::in_namespace;
+
 use self::cases::{Case, Generator, Payload, ROUTES, Route, Rule, Rules};
 use self::stage::Stage;
-use crate::flow::disks::in_namespace;
 
 #[test]
 fn a_few_cases_get_one_verdict() {

@@ -11,7 +11,7 @@ use homing_testing::{WAIT_LIMIT, until};
 use serde_json::{Value, json};
 
 use super::cases::{Case, FILES, FORWARDED, Route, Rules};
-use super::interface::{self, Interface};
+use super::interface::Interface;
 use super::targets::{STDIO_SERVER, Seen, read_head};
 use crate::flow::fleet::{LOOPBACK, invite, ping, set_policy, text};
 use crate::flow::forward::forward;
@@ -33,9 +33,6 @@ pub(super) struct Stage {
 impl Stage {
     /// With `has_tun`, the test must run in a network namespace of its own.
     pub(super) fn new(has_tun: bool) -> Self {
-        if has_tun {
-            interface::ip("link set lo up");
-        }
         let start = |args: &[&str]| {
             let mut home = Home::new();
             home.start(&[args, &LOOPBACK[..], has_tun.then_some("--tun").as_slice()].concat());

@@ -7,11 +7,13 @@
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use homing_testing::exec;
+use homing_testing::namespace::{Namespace, PrivateRun};
 
 use super::script::Script;
 
@@ -25,14 +27,16 @@ const NO_IPV6: &str = "f=/proc/sys/net/ipv6/conf/default/disable_ipv6; [ ! -e $f
 /// The namespace of this process, as a router.
 pub struct Network {
     scratch: PathBuf,
+    run: PrivateRun,
     hosts: AtomicU16,
 }
 
 #[derive(Clone)]
 pub struct Host {
-    /// The name of its namespace, its port on the router and its home.
+    /// The name of its port on the router and its home.
     pub name: String,
     pub address: Ipv4Addr,
+    pub namespace: Namespace,
 }
 
 /// Bytes on a host's interface, including Ethernet headers.
@@ -46,8 +50,8 @@ impl Network {
     /// Sets up the router. The process must have network and mount namespaces of its own.
     pub fn new(scratch: PathBuf) -> Result<Self> {
         let forward = "echo 1 > /proc/sys/net/ipv4/ip_forward";
-        shell(&format!("mount -t tmpfs none /run; ip link set lo up; {NO_IPV6}; {forward}"))?;
-        Ok(Self { scratch, hosts: AtomicU16::new(0) })
+        shell(&format!("ip link set lo up; {NO_IPV6}; {forward}"))?;
+        Ok(Self { scratch, run: PrivateRun::mount()?, hosts: AtomicU16::new(0) })
     }
 
     /// Returns the directory for the hosts' homes.
@@ -82,35 +86,26 @@ impl Network {
         let [high, low] = number.to_be_bytes();
         let [gateway, address] = [1, 2].map(|end| Ipv4Addr::new(198, 18, low, 4 * high + end));
         let name = format!("host{number}");
-        let host = Host { name: name.clone(), address };
-        // Showing a link makes recent kernels notice its carrier at once, not within a second.
+        let namespace = self.run.namespace(&name)?;
         shell(&format!(
             "ip -batch - <<END
-netns add {name}
-link add {name} address {ROUTER_MAC} type veth peer name eth0 address {HOST_MAC} netns {name}
+link add {name} address {ROUTER_MAC} type veth peer name eth0 address {HOST_MAC} netns {}
 address add {gateway}/30 dev {name}
 link set {name} up
 neighbour add {address} lladdr {HOST_MAC} dev {name} nud permanent
-END
-nsenter --net={} sh -ec '{NO_IPV6}; [ ! -e $f ] || echo 1 > ${{f%default/*}}eth0/disable_ipv6
-exec ip -batch -' <<END
-link set lo up
-address add {address}/30 dev eth0
+END",
+            namespace.name()
+        ))?;
+        // Showing a link makes recent kernels notice its carrier at once, not within a second.
+        namespace.ip(&format!(
+            "address add {address}/30 dev eth0
 link set eth0 up
 neighbour add {gateway} lladdr {ROUTER_MAC} dev eth0 nud permanent
 route add default via {gateway}
-link show dev eth0
-END
-ip link show dev {name}",
-            host.namespace().display()
+link show dev eth0"
         ))?;
-        Ok(host)
-    }
-}
-
-impl Host {
-    pub fn namespace(&self) -> PathBuf {
-        Path::new("/run/netns").join(&self.name)
+        shell(&format!("ip link show dev {name}"))?;
+        Ok(Host { name, address, namespace })
     }
 }
 
@@ -127,9 +122,7 @@ fn parse_port(line: &str) -> Option<(String, Traffic)> {
 }
 
 fn shell(script: &str) -> Result<()> {
-    let output = Command::new("sh").args(["-ec", script]).stdin(Stdio::null()).output();
-    let output = output.context("starting a shell")?;
-    let error = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "setting up the network failed: {error}");
-    Ok(())
+    let mut shell = Command::new("sh");
+    shell.args(["-ec", script]);
+    exec::must(shell, "").map(drop).context("setting up the network")
 }

@@ -10,8 +10,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use homing_testing::daemon::Daemon;
 
-use super::daemon::{Daemon, agents_or, in_scratch};
+use super::setup::{agents_or, enter, in_scratch};
 
 /// Default number of agents; `HOMING_SWARM` overrides it.
 pub(super) const AGENTS: usize = 40;
@@ -28,7 +29,6 @@ const PHASES: [(&str, &str, Duration); 3] = [
 ];
 /// Minimum age of a lookup target, so that its record has been published.
 pub(super) const SETTLED: Duration = Duration::from_secs(30);
-pub(super) const JOIN_MAX: Duration = Duration::from_secs(120);
 /// Number of concurrent lookup processes.
 const ASKERS: usize = 2;
 
@@ -103,7 +103,7 @@ impl Spawner<'_> {
     fn spawn_agent(&self, name: &str) -> Result<Agent> {
         let mut daemon = Daemon::new(self.binary, self.scratch, name)?;
         daemon.configure(&config(self.key))?;
-        let info = daemon.enter(Some(self.ticket), JOIN_MAX)?;
+        let info = enter(&mut daemon, Some(self.ticket))?;
         let id = info["node_id"].as_str().context("an ID")?.to_owned();
         Ok(Agent { daemon, id, born: Instant::now() })
     }

@@ -1,27 +1,20 @@
 //! `cargo xtask bench replicas` measures three replicas behind one tag, with real daemons on
 //! loopback. The servers and callers are those of the tests.
 
-#[allow(dead_code, reason = "the benchmark uses only a part")]
-#[path = "../../../crates/homing-testing/src/load.rs"]
-mod load;
-#[allow(dead_code, reason = "the benchmark uses only a part")]
-#[path = "../../../crates/homing-testing/src/web.rs"]
-mod web;
-
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use homing_testing::daemon::{Daemon, LOOPBACK_RELAY};
+use homing_testing::load::{Call, Load, describe, failures, repeated, share_percent};
+use homing_testing::web::{Client, Server};
 use serde_json::{Value, json};
 
-use self::load::{Call, Load, describe, failures, repeated, share_percent};
-use self::web::{Client, Server};
-use super::daemon::{Daemon, in_scratch};
 use super::fleet::hosts::until;
 use super::fleet::results::{Results, figure, maximum, median};
-use crate::run;
+use super::setup::{self, in_scratch};
 
 const USAGE: &str = "\
 usage: cargo xtask bench replicas [--binary PATH] [--json]
@@ -53,7 +46,7 @@ const NAME_MS_MAX: f64 = 2_000.0;
 const LOOPBACK: [&str; 4] = ["--listen", "127.0.0.1:0", "--set", "dht.server=never"];
 
 /// Runs the benchmark and returns whether all limits were kept.
-pub fn measure(root: &Path, args: &[String]) -> Result<bool> {
+pub fn measure(args: &[String]) -> Result<bool> {
     let (mut binary, mut is_json) = (None, false);
     let mut args = args.iter().map(String::as_str);
     while let Some(arg) = args.next() {
@@ -70,7 +63,7 @@ pub fn measure(root: &Path, args: &[String]) -> Result<bool> {
             _ => bail!("invalid argument `{arg}`; see `cargo xtask bench replicas --help`"),
         }
     }
-    let binary = binary.map_or_else(|| run::binary(root, "release"), Ok)?;
+    let binary = binary.map_or_else(setup::binary, Ok)?;
     let mut results = Results::new();
     let outcome = in_scratch(|scratch| {
         let fleet = Fleet::create(&binary, scratch)?;
@@ -248,9 +241,7 @@ struct Member {
 impl Fleet {
     fn create(binary: &Path, scratch: &Path) -> Result<Self> {
         let mut relay = Daemon::new(binary, scratch, "relay")?;
-        let place = ["--listen", "127.0.0.1:0", "--quic-port", "0", "--hostname", "127.0.0.1"];
-        relay.spawn(&[&["relay", "serve"], &place[..]].concat())?;
-        let url = until(|| text(&relay.read("/v1/info")?["serving_relay"]["relay"]))?;
+        let url = relay.start_relay(&LOOPBACK_RELAY)?;
         let mut caller = Daemon::new(binary, scratch, "caller")?;
         caller.start(&[&["--hostname", "caller", "--relay", &url], &LOOPBACK[..]].concat())?;
         caller.json(&["fleet", "create", "bench"])?;
@@ -288,7 +279,7 @@ impl Fleet {
 impl Member {
     fn start(&mut self) -> Result<()> {
         let flags: Vec<_> = self.flags.iter().map(String::as_str).collect();
-        self.daemon.start(&flags).map(drop).with_context(|| self.daemon.log())
+        self.daemon.start(&flags)
     }
 
     fn stop(&mut self) -> Result<()> {

@@ -86,7 +86,7 @@ fn first_answer(fleet: &mut Fleet, host: Host) -> Result<Duration> {
 /// Kills a member with an open, silent stream.
 fn death(fleet: &mut Fleet, quiet: Duration) -> Result<Death> {
     let start = |index: usize, args: &[&str]| {
-        let mut command = fleet.members[index].daemon.command(args);
+        let mut command = fleet.members[index].daemon.command_outside(args);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()
     };
     let mut server = start(MOVER, &["listen", "echo", "--exec", "cat", "-o", "jsonl"])?;

@@ -52,7 +52,7 @@ impl Load {
     pub fn serve(&mut self, members: &[Member], status: u16) -> Result<()> {
         for Member { daemon, host, .. } in members {
             let server = json!({
-                "namespace": host.namespace(),
+                "namespace": host.namespace.path(),
                 "port": WEB_PORT,
                 "name": host.name,
                 "status": status,
@@ -114,7 +114,7 @@ impl Load {
 impl Plan {
     /// Plans one call. `work` is empty, the seconds that the server takes, or `hold`.
     pub fn new(from: &Member, peer: &str, work: &str) -> Self {
-        let namespace = from.host.namespace();
+        let namespace = from.host.namespace.path();
         let path = format!("/@{peer}/web/{work}");
         Self { namespace, path, calls: 1, delay: 0.0, pause: 0.0, patience: 60.0 }
     }

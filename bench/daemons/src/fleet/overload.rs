@@ -4,6 +4,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use homing_testing::daemon::Signal;
 use serde_json::json;
 
 use super::hosts::{Fleet, Relay};
@@ -64,9 +65,9 @@ fn throttle(relay: &Relay, options: &Options) -> Result<()> {
     let running = CYCLE * options.share_percent / 100;
     let began = Instant::now();
     while began.elapsed() < options.window {
-        relay.daemon.signal("STOP")?;
+        relay.daemon.signal(Signal::SIGSTOP)?;
         thread::sleep(CYCLE - running);
-        relay.daemon.signal("CONT")?;
+        relay.daemon.signal(Signal::SIGCONT)?;
         thread::sleep(running);
     }
     Ok(())

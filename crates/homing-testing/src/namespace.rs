@@ -1,19 +1,19 @@
-//! One network namespace: created, configured, used and removed through `ip`.
+//! Namespaces: one for each host of a test network, or some around a whole test.
 //!
 //! Names are `homing-lab-PID-NUMBER-LABEL`, so that namespaces left by a killed run can be identified.
-//! Everything the lab builds lives inside such namespaces; the machine's own network is not touched.
+//! Everything a test builds lives inside such namespaces; the machine's own network is not touched.
 
 use std::ffi::OsString;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use anyhow::{Context, Result};
-use homing_testing::clock::Clock;
 
-use crate::exec;
+use crate::clock::Clock;
+use crate::{exec, skip};
 
 /// The prefix of every namespace name.
 const PREFIX: &str = "homing-lab-";
@@ -24,13 +24,61 @@ const REGISTRY: &str = "/run/netns";
 /// The directory of per-namespace overrides for `/etc`.
 const FILES: &str = "/etc/netns";
 
-/// A live namespace. Dropping the last clone kills its processes and removes it.
+/// Marks the run of a test that [`in_namespace`] has started.
+const INSIDE_VARIABLE: &str = "IN_TEST_NAMESPACE";
+
+/// Runs the calling test again under `unshare FLAGS`. Returns true only in that second run, in
+/// which a new network has loopback up.
+pub fn in_namespace(flags: &[&str]) -> bool {
+    if std::env::var_os(INSIDE_VARIABLE).is_some() {
+        if flags.contains(&"--net") {
+            exec::must(ip(&["link", "set", "lo", "up"]), "").unwrap();
+        }
+        return true;
+    }
+    let name = std::thread::current().name().unwrap().to_owned();
+    if !Command::new("unshare").args(flags).arg("true").status().is_ok_and(|s| s.success()) {
+        skip(&name, "user namespaces are unavailable");
+        return false;
+    }
+    let temporary = tempfile::tempdir().unwrap();
+    let mut command = Command::new("unshare");
+    command.args(flags).arg(std::env::current_exe().unwrap()).args(["--exact", &name]);
+    let done = command.env(INSIDE_VARIABLE, "1").env("TMPDIR", temporary.path()).output().unwrap();
+    let printed = String::from_utf8_lossy(&done.stdout);
+    assert!(printed.contains("ok. 1 passed"), "{printed}{}", String::from_utf8_lossy(&done.stderr));
+    false
+}
+
+/// A `/run` for a process that has a mount namespace of its own. The network namespaces in it need
+/// no real root, and the kernel removes them when that process ends.
+#[derive(Debug)]
+pub struct PrivateRun(());
+
+impl PrivateRun {
+    /// Hides the machine's `/run` behind an empty one.
+    pub fn mount() -> Result<Self> {
+        let mut mount = Command::new("mount");
+        mount.args(["-t", "tmpfs", "none", "/run"]);
+        exec::must(mount, "").map(|_| Self(()))
+    }
+
+    /// Works like [`Namespace::create`], but its programs share this process's `/sys` and `/etc`.
+    /// Otherwise each of a thousand hosts would hold a copy of a thousand mounts.
+    pub fn namespace(&self, label: &str) -> Result<Namespace> {
+        Namespace::add(label, true)
+    }
+}
+
+/// A live network namespace. Dropping the last clone kills its processes and removes it.
 #[derive(Clone, Debug)]
 pub struct Namespace(Arc<Owned>);
 
 #[derive(Debug)]
 struct Owned {
     name: String,
+    /// Whether it belongs to a [`PrivateRun`].
+    is_private: bool,
     /// The variables that put its programs on a moved clock.
     clock: OnceLock<Vec<(&'static str, OsString)>>,
 }
@@ -41,12 +89,16 @@ impl Namespace {
     /// # Errors
     /// When `ip` refuses: no permission, or the name exists.
     pub fn create(label: &str) -> Result<Self> {
+        Self::add(label, false)
+    }
+
+    fn add(label: &str, is_private: bool) -> Result<Self> {
         // Scenarios that run side by side use the same labels.
         static NUMBERS: AtomicU32 = AtomicU32::new(0);
         let number = NUMBERS.fetch_add(1, Ordering::Relaxed);
         let name = format!("{PREFIX}{}-{number}-{label}", std::process::id());
         exec::must(ip(&["netns", "add", &name]), "")?;
-        let namespace = Self(Arc::new(Owned { name, clock: OnceLock::new() }));
+        let namespace = Self(Arc::new(Owned { name, is_private, clock: OnceLock::new() }));
         let mut shell = namespace.command("sh");
         shell.args(["-c", SYSCTLS]);
         exec::must(shell, "")?;
@@ -60,11 +112,22 @@ impl Namespace {
         &self.0.name
     }
 
-    /// Builds a command that runs in the namespace. `ip` execs it, so the child's PID is the
-    /// program's.
+    /// Returns the file that `setns` takes.
+    #[must_use]
+    pub fn path(&self) -> PathBuf {
+        Path::new(REGISTRY).join(self.name())
+    }
+
+    /// Builds a command that runs in the namespace. The child's PID is the program's.
     #[must_use]
     pub fn command(&self, program: impl AsRef<Path>) -> Command {
-        let mut command = ip(&["netns", "exec", self.name()]);
+        let mut command = if self.0.is_private {
+            let mut nsenter = Command::new("nsenter");
+            nsenter.arg(format!("--net={}", self.path().display()));
+            nsenter
+        } else {
+            ip(&["netns", "exec", self.name()])
+        };
         command.arg(program.as_ref()).envs(self.0.clock.get().into_iter().flatten().cloned());
         command
     }
@@ -79,7 +142,9 @@ impl Namespace {
     /// # Errors
     /// When one fails.
     pub fn ip(&self, lines: &str) -> Result<()> {
-        exec::must(ip(&["-n", self.name(), "-batch", "-"]), lines).map(drop)
+        let mut batch = self.command("ip");
+        batch.args(["-batch", "-"]);
+        exec::must(batch, lines).map(drop)
     }
 
     /// Enables IPv6 without router advertisements or duplicate address detection.
@@ -132,7 +197,9 @@ echo 1 > all/forwarding";
 
 impl Drop for Owned {
     fn drop(&mut self) {
-        remove(&self.name);
+        if !self.is_private {
+            remove(&self.name);
+        }
     }
 }
 

@@ -3,15 +3,9 @@
 //! Benchmarks of whole daemons measure `$HOMING_BIN` if it is set, so that two builds can be
 //! compared. Results depend on machine load, so only `fleet` and `replicas` have limits.
 
-mod agent;
-mod clusters;
-mod daemon;
-mod fleet;
-mod forecast;
-mod replicas;
-mod swarm;
-
+use std::os::unix::process::CommandExt;
 use std::path::Path;
+use std::process::Command;
 
 use anyhow::{Context, Result};
 
@@ -25,7 +19,7 @@ const DEFAULT: &[Benchmark] = &[
     ("streams", "one process, loopback, interleaved rounds, medians", |root| {
         cargo_bench(root, "homing-node", "streams")
     }),
-    ("agent", "real daemons on loopback", |root| daemons(root, agent::measure)),
+    ("agent", "real daemons on loopback", |root| daemons(root, "agent")),
     ("sdk", "Go and Python streams through two daemons, interleaved rounds, medians", sdk::bench),
     ("audit", "a million entries, compared with raw disk and CPU speed", |root| {
         cargo_bench(root, "homing-audit", "log")
@@ -50,12 +44,12 @@ const DEFAULT: &[Benchmark] = &[
 const OPTIONAL: &[Benchmark] = &[
     ("anchor", "gas used by 10,000 updates on a development chain", anchor),
     ("console", "10,000 agents in the table, in headless Chromium", console::bench),
-    ("swarm", "real daemons in one DHT on loopback", |root| daemons(root, swarm::measure)),
+    ("swarm", "real daemons in one DHT on loopback", |root| daemons(root, "swarm")),
     ("clusters", "real daemons change mode twice at 400 % turnover per hour", |root| {
-        daemons(root, clusters::measure)
+        daemons(root, "clusters")
     }),
     ("forecast", "forty daemons at 400 % turnover per hour, and their simulation", |root| {
-        daemons(root, forecast::measure)
+        daemons(root, "forecast")
     }),
 ];
 
@@ -63,8 +57,14 @@ const OPTIONAL: &[Benchmark] = &[
 pub fn all(root: &Path, args: &[String]) -> Result<bool> {
     let selected = match args {
         [] => DEFAULT.to_vec(),
-        [name, rest @ ..] if name == "fleet" => return fleet::measure(root, rest),
-        [name, rest @ ..] if name == "replicas" => return replicas::measure(root, rest),
+        [name, rest @ ..] if name == "fleet" || name == "replicas" => {
+            let mut program = program(root)?;
+            if !rest.iter().any(|arg| ["--binary", "--help", "-h"].contains(&arg.as_str())) {
+                program.env("HOMING_BIN", run::binary(root, "release")?);
+            }
+            // In the place of this process, the program gets its signals and gives the exit code.
+            return Err(program.args(args).exec()).context("starting the benchmark");
+        }
         names => names.iter().map(|name| find(name)).collect::<Result<_>>()?,
     };
     let mut success = true;
@@ -87,8 +87,15 @@ fn cargo_bench(root: &Path, package: &str, name: &str) -> Result<bool> {
     Ok(run::cargo(root, &["bench", "--quiet", "-p", package, "--bench", name]).stream()?.success)
 }
 
-fn daemons(root: &Path, measure: fn(&Path) -> Result<()>) -> Result<bool> {
-    measure(&run::binary(root, "release")?).map(|()| true)
+fn daemons(root: &Path, name: &str) -> Result<bool> {
+    let binary = run::binary(root, "release")?;
+    Ok(program(root)?.arg(name).env("HOMING_BIN", binary).status()?.success())
+}
+
+/// Builds the program in `bench/daemons`.
+fn program(root: &Path) -> Result<Command> {
+    run::cargo(root, &["build", "--quiet", "--package", "homing-bench"]).text()?;
+    Ok(Command::new(root.join(run::target_dir(root)).join("debug/homing-bench")))
 }
 
 fn anchor(root: &Path) -> Result<bool> {

@@ -4,8 +4,10 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use homing_testing::daemon::{Daemon, LOOPBACK_RELAY};
 
-use super::daemon::{Daemon, in_scratch};
+use super::process::memory_bytes;
+use super::setup::{in_scratch, until_ok};
 
 const STARTS: usize = 9;
 const MOVES: usize = 11;
@@ -19,21 +21,11 @@ pub fn measure(binary: &Path) -> Result<()> {
 fn measure_in(binary: &Path, scratch: &Path) -> Result<()> {
     println!("{:<52} {:>10} {:>10}", "what", "median", "worst");
     let mut relay = Daemon::new(binary, scratch, "relay")?;
-    let url = serve_relay(&mut relay)?;
+    let url = relay.start_relay(&LOOPBACK_RELAY)?;
     starts(binary, scratch, &url)?;
     idle_memory(binary, scratch, &url)?;
     peer_memory(binary, scratch, &url)?;
     moves(binary, scratch, &url)
-}
-
-/// Starts a relay on loopback and returns what to pass to `--relay`.
-fn serve_relay(relay: &mut Daemon) -> Result<String> {
-    let flags = ["--listen", "127.0.0.1:0", "--quic-port", "0", "--hostname", "127.0.0.1"];
-    relay.spawn(&[&["relay", "serve"], flags.as_slice()].concat())?;
-    relay.until_ok(&["info"], Duration::from_secs(10))?;
-    let info = relay.json(&["info"])?;
-    let url = info["serving_relay"]["relay"].as_str().context("reading the relay's URL")?;
-    Ok(url.to_owned())
 }
 
 fn starts(binary: &Path, scratch: &Path, url: &str) -> Result<()> {
@@ -56,12 +48,12 @@ fn idle_memory(binary: &Path, scratch: &Path, url: &str) -> Result<()> {
     let mut daemon = Daemon::new(binary, scratch, "idle")?;
     daemon.start(&["--hostname", "idle", "--relay", url])?;
     std::thread::sleep(Duration::from_secs(5));
-    let with_relay = daemon.memory_bytes()?;
+    let with_relay = memory_bytes(&daemon)?;
     row("idle daemon with one relay (MB)", with_relay as f64 / 1e6);
     let mut alone = Daemon::new(binary, scratch, "alone")?;
     alone.start(&["--hostname", "alone"])?;
     std::thread::sleep(Duration::from_secs(5));
-    row("idle daemon without relay (MB)", alone.memory_bytes()? as f64 / 1e6);
+    row("idle daemon without relay (MB)", memory_bytes(&alone)? as f64 / 1e6);
     Ok(())
 }
 
@@ -69,7 +61,7 @@ fn peer_memory(binary: &Path, scratch: &Path, url: &str) -> Result<()> {
     let mut hub = Daemon::new(binary, scratch, "hub")?;
     hub.start(&["--hostname", "hub", "--relay", url])?;
     std::thread::sleep(Duration::from_secs(2));
-    let before = hub.memory_bytes()?;
+    let before = memory_bytes(&hub)?;
     let mut peers = Vec::new();
     for i in 0..IDLE_PEERS {
         let name = format!("peer-{i}");
@@ -79,7 +71,7 @@ fn peer_memory(binary: &Path, scratch: &Path, url: &str) -> Result<()> {
         peers.push(peer);
     }
     std::thread::sleep(Duration::from_secs(5));
-    let grown = hub.memory_bytes()?.saturating_sub(before);
+    let grown = memory_bytes(&hub)?.saturating_sub(before);
     row("memory per idle trusted peer (kB)", grown as f64 / 1e3 / IDLE_PEERS as f64);
     Ok(())
 }
@@ -91,14 +83,15 @@ fn moves(binary: &Path, scratch: &Path, url: &str) -> Result<()> {
     let mut mover = Daemon::new(binary, scratch, "mover-0")?;
     mover.start(&["--hostname", "mover", "--relay", url])?;
     establish_trust(&mover, &watcher, "watcher")?;
-    watcher.until_ok(&["ping", "mover", "-c", "1"], Duration::from_secs(10))?;
+    until_ok(&watcher, &["ping", "mover", "-c", "1"], Duration::from_secs(10))?;
     let mut gaps = Vec::new();
     for i in 1..=MOVES {
         mover.kill()?;
-        let mut next = mover.replace_agent(scratch, &format!("mover-{i}"))?;
+        let mut next = Daemon::new(binary, scratch, &format!("mover-{i}"))?;
+        next.copy_key_of(&mover)?;
         let began = Instant::now();
         next.spawn(&["daemon", "run", "--hostname", "mover", "--relay", url])?;
-        watcher.until_ok(&["ping", "mover", "-c", "1"], Duration::from_secs(30))?;
+        until_ok(&watcher, &["ping", "mover", "-c", "1"], Duration::from_secs(30))?;
         gaps.push(began.elapsed());
         mover = next;
         std::thread::sleep(Duration::from_millis(500));
@@ -109,9 +102,9 @@ fn moves(binary: &Path, scratch: &Path, url: &str) -> Result<()> {
 
 /// Sends a trust request from `asker` and approves it on `owner`.
 fn establish_trust(asker: &Daemon, owner: &Daemon, owner_name: &str) -> Result<()> {
-    asker.until_ok(&["handshake", owner_name], Duration::from_secs(10))?;
+    until_ok(asker, &["handshake", owner_name], Duration::from_secs(10))?;
     let id = asker.json(&["info"])?["node_id"].as_str().context("a node ID")?.to_owned();
-    owner.until_ok(&["approve", &id], Duration::from_secs(10))?;
+    until_ok(owner, &["approve", &id], Duration::from_secs(10))?;
     asker.json(&["wait", "trusted", owner_name, "--timeout", "10s"])?;
     Ok(())
 }

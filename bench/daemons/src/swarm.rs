@@ -9,8 +9,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use homing_testing::daemon::Daemon;
 
-use super::daemon::{Daemon, agents_or, in_scratch};
+use super::process::{cpu_seconds, memory_bytes};
+use super::setup::{agents_or, in_scratch, until_ok};
 
 /// Default number of agents; `HOMING_SWARM` overrides it.
 const AGENTS: usize = 50;
@@ -56,7 +58,7 @@ fn join(binary: &Path, scratch: &Path, count: usize) -> Result<Vec<Agent>> {
         }
         daemon.spawn(&args)?;
         if i < BOOTSTRAPS {
-            daemon.until_ok(&["wait", "online", "--timeout", "10s"], JOIN_MAX)?;
+            daemon.wait_online()?;
             let info = daemon.json(&["info"])?;
             tickets.push(info["ticket"].as_str().context("a ticket")?.to_owned());
         }
@@ -93,7 +95,7 @@ fn idle(agents: &[Agent]) -> Result<()> {
         Ok(all?.into_iter().fold((0.0, 0.0), |(s, r), (sent, received)| (s + sent, r + received)))
     };
     let cpu =
-        |agents: &[Agent]| -> Result<f64> { agents.iter().map(|a| a.daemon.cpu_seconds()).sum() };
+        |agents: &[Agent]| -> Result<f64> { agents.iter().map(|a| cpu_seconds(&a.daemon)).sum() };
     let (before, cpu_before, began) = (sums()?, cpu(agents)?, Instant::now());
     std::thread::sleep(IDLE);
     let (after, cpu_after) = (sums()?, cpu(agents)?);
@@ -101,7 +103,7 @@ fn idle(agents: &[Agent]) -> Result<()> {
     number("idle: DHT bytes sent per node-second", (after.0 - before.0) / node_seconds);
     number("idle: DHT bytes received per node-second", (after.1 - before.1) / node_seconds);
     number("idle: CPU per node (% of one core)", (cpu_after - cpu_before) / node_seconds * 100.0);
-    let memory: Result<Vec<_>> = agents.iter().map(|a| a.daemon.memory_bytes()).collect();
+    let memory: Result<Vec<_>> = agents.iter().map(|a| memory_bytes(&a.daemon)).collect();
     let mut memory = memory?;
     memory.sort_unstable();
     number("idle: resident memory, median (MB)", memory[memory.len() / 2] as f64 / 1e6);
@@ -157,7 +159,7 @@ fn everybody_finds_the_next(agents: &[Agent]) -> Result<Duration> {
 
 fn find(daemon: &Daemon, id: &str) -> Result<Duration> {
     let began = Instant::now();
-    daemon.until_ok(&["dht", "lookup", id], FIND_MAX)?;
+    until_ok(daemon, &["dht", "lookup", id], FIND_MAX)?;
     Ok(began.elapsed())
 }
 

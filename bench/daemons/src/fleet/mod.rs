@@ -1,9 +1,9 @@
 //! `cargo xtask bench fleet` measures a fleet of real daemons with default settings.
 //!
 //! ```text
-//! xtask ─► sh ─► unshare ─► xtask (process 1, the router) ─► a namespace for each daemon
+//! bench ─► sh ─► unshare ─► bench (process 1, the router) ─► a namespace for each daemon
 //! ```
-//! The inner xtask has its own processes, mounts and network. It exits when the outer one does, for
+//! The inner bench has its own processes, mounts and network. It exits when the outer one does, for
 //! whatever reason. The kernel then ends every daemon, and the shell removes their homes.
 
 mod churn;
@@ -25,7 +25,7 @@ mod trips;
 mod usage;
 
 use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -33,13 +33,13 @@ use anyhow::{Context, Result, bail, ensure};
 use self::network::Network;
 use self::options::{Measurement, Options, USAGE};
 use self::results::Results;
-use crate::{run, system};
+use crate::setup;
 
 /// Marks the inner process, and names the directory for the homes.
-const SCRATCH_VARIABLE: &str = "XTASK_FLEET_SCRATCH";
+const SCRATCH_VARIABLE: &str = "BENCH_FLEET_SCRATCH";
 
 /// Runs the measurements that `args` select, and returns whether all limits were kept.
-pub fn measure(root: &Path, args: &[String]) -> Result<bool> {
+pub fn measure(args: &[String]) -> Result<bool> {
     if args.iter().any(|arg| arg == "--help" || arg == "-h") {
         println!("{USAGE}");
         return Ok(true);
@@ -47,36 +47,30 @@ pub fn measure(root: &Path, args: &[String]) -> Result<bool> {
     let options = Options::parse(args)?;
     match std::env::var_os(SCRATCH_VARIABLE) {
         Some(scratch) => measure_inside(&options, scratch.into()),
-        None => isolate(root, args, &options),
+        None => isolate(args, &options),
     }
 }
 
 /// Runs this program again in new namespaces.
-fn isolate(root: &Path, args: &[String], options: &Options) -> Result<bool> {
+fn isolate(args: &[String], options: &Options) -> Result<bool> {
     for (tool, package) in
         [("ip", "iproute2"), ("unshare", "util-linux"), ("nsenter", "util-linux")]
     {
-        ensure!(run::is_installed(tool), "`{tool}` is missing; install {package}");
+        let is_installed = Command::new(tool).arg("-V").output().is_ok();
+        ensure!(is_installed, "`{tool}` is missing; install {package}");
     }
     let scratch = std::env::temp_dir().join(format!("fleet-{}", std::process::id()));
     let cleanup = if options.keep { r#"echo "the homes are in $0" >&2"# } else { r#"rm -rf "$0""# };
     let script = format!(r#"mkdir -m 700 "$0" || exit 2; "$@"; code=$?; {cleanup}; exit $code"#);
     let mut command = Command::new("sh");
     command.args(["-c", &script]).arg(&scratch).arg("unshare");
-    if !system::is_root() {
+    if !nix::unistd::geteuid().is_root() {
         command.args(["--user", "--map-root-user"]);
     }
     command.args(["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]);
-    command.arg(std::env::current_exe()?).args(["bench", "fleet"]).args(args);
+    command.arg(std::env::current_exe()?).arg("fleet").args(args);
     if options.binaries.is_empty() {
-        command.arg("--binary").arg(run::binary(root, "release")?);
-    }
-    for (name, _) in std::env::vars_os() {
-        let upper = name.to_string_lossy().to_uppercase();
-        if upper.ends_with("_PROXY") || upper.starts_with("HOMING_") && upper != "HOMING_LOG_LEVEL"
-        {
-            command.env_remove(name);
-        }
+        command.arg("--binary").arg(setup::binary()?);
     }
     // In a process group of its own, the shell outlives a Ctrl-C.
     command.env(SCRATCH_VARIABLE, &scratch).process_group(0).stdin(Stdio::piped());

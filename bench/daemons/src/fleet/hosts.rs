@@ -4,12 +4,12 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use serde_json::{Value, json};
+use homing_testing::daemon::{Daemon, Signal};
+use serde_json::json;
 
 use super::network::{Host, Network};
 use super::options::Options;
 use super::usage::Meter;
-use crate::bench::daemon::Daemon;
 
 /// The name that stands for all of a fleet's `members`.
 pub const TAG: &str = "tag:worker";
@@ -106,9 +106,10 @@ impl<'a> Fleet<'a> {
     /// time of that start.
     pub fn relocate(&mut self, index: usize, host: Host) -> Result<Instant> {
         let member = &mut self.members[index];
-        let next = member.daemon.replace_agent(self.network.scratch(), &host.name)?;
+        let next = Daemon::new(&member.daemon.binary, self.network.scratch(), &host.name)?;
+        next.copy_key_of(&member.daemon)?;
         member.daemon.kill()?;
-        (member.daemon, member.host) = (next.in_namespace(host.namespace()), host);
+        (member.daemon, member.host) = (next.in_namespace(&host.namespace), host);
         let started = Instant::now();
         self.start(index)?;
         Ok(started)
@@ -131,11 +132,12 @@ impl<'a> Fleet<'a> {
     pub fn ephemeral(&self, host: &Host, number: usize) -> Result<Member> {
         let name = format!("job{number}");
         let daemon = Daemon::new(self.binary_of(number), self.network.scratch(), &name)?;
-        let daemon = daemon.in_namespace(host.namespace());
+        let daemon = daemon.in_namespace(&host.namespace);
         let mut member = Member { daemon, host: host.clone(), name };
         member.spawn(&["--join", &self.token, "--ephemeral"])?;
         let answer = until(|| member.daemon.request("/v1/info", None));
-        answer.with_context(|| format!("starting {}\n{}", member.name, member.daemon.log()))?;
+        answer
+            .with_context(|| format!("starting {}\n{}", member.name, member.daemon.log_tail()))?;
         Ok(member)
     }
 
@@ -161,8 +163,8 @@ impl Member {
 
     /// Stops the daemon cleanly, and starts it again without waiting for it.
     pub fn restart(&mut self) -> Result<()> {
-        self.daemon.signal("TERM")?;
-        until(|| self.daemon.has_exited()?.then_some(()).context("the daemon does not stop"))?;
+        self.daemon.signal(Signal::SIGTERM)?;
+        self.daemon.wait_exit()?;
         self.spawn(&[])
     }
 
@@ -175,7 +177,7 @@ impl Member {
             ensure!(self.daemon.read("/v1/info")?["online"] == true, "it is offline");
             Ok(())
         });
-        online.with_context(|| format!("starting {}\n{}", self.host.name, self.daemon.log()))
+        online.with_context(|| format!("starting {}\n{}", self.host.name, self.daemon.log_tail()))
     }
 
     /// Returns the name by which other members call this one.
@@ -203,17 +205,10 @@ impl Relay {
         Ok(relay)
     }
 
-    /// Starts the relay and waits until it prints its URL.
+    /// Starts the relay and waits for its URL.
     pub fn start(&mut self) -> Result<()> {
         let address = self.host.address.to_string();
-        self.daemon.spawn(&["relay", "serve", "--hostname", &address, "-o", "jsonl"])?;
-        self.url = until(|| {
-            let log = self.daemon.log();
-            let mut objects =
-                log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
-            let url = objects.find_map(|object| object["relay"].as_str().map(str::to_owned));
-            url.with_context(|| format!("the relay printed no URL\n{log}"))
-        })?;
+        self.url = self.daemon.start_relay(&["--hostname", &address])?;
         Ok(())
     }
 
@@ -227,7 +222,7 @@ impl Relay {
 
 fn place(network: &Network, binary: &Path) -> Result<(Daemon, Host)> {
     let host = network.host()?;
-    Ok((Daemon::new(binary, network.scratch(), &host.name)?.in_namespace(host.namespace()), host))
+    Ok((Daemon::new(binary, network.scratch(), &host.name)?.in_namespace(&host.namespace), host))
 }
 
 /// Repeats a step of the set-up until it succeeds, or returns its last error.

@@ -1,11 +1,10 @@
 //! Runs the Python scripts that make the system calls which the standard library lacks.
 
 use std::io::{BufRead, BufReader, Write};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result};
-
-use crate::run;
 
 /// A running Python script. Dropping it ends the process.
 pub struct Script(Child);
@@ -14,7 +13,7 @@ impl Script {
     /// Starts the script at `path` in the repository.
     pub fn start(path: &str, args: &[&str]) -> Result<Self> {
         let mut command = Command::new("python3");
-        command.arg(run::workspace_root().join(path)).args(args);
+        command.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path)).args(args);
         let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
         Ok(Self(child.context("starting `python3`; install Python 3.9 or later")?))
     }

@@ -10,10 +10,11 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use homing_testing::daemon::Daemon;
 use serde_json::Value;
 
-use super::clusters::{AGENTS, JOIN_MAX, SETTLED, TURNOVER};
-use super::daemon::{Daemon, agents_or, in_scratch};
+use super::clusters::{AGENTS, SETTLED, TURNOVER};
+use super::setup::{agents_or, enter, in_scratch};
 
 const LENGTH: Duration = Duration::from_secs(300);
 /// Pause between two lookups of one agent.
@@ -113,7 +114,7 @@ impl Fleet<'_> {
         let mut daemon = Daemon::new(self.binary, self.scratch, &name)?;
         daemon.configure(CONFIG)?;
         let born = Instant::now();
-        let info = daemon.enter(ticket, JOIN_MAX)?;
+        let info = enter(&mut daemon, ticket)?;
         let text = |field: &str| info[field].as_str().map(str::to_owned).context("no such field");
         let (id, own) = (text("node_id")?, text("ticket")?);
         self.note(born, "join", &name)?;

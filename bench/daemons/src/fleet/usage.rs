@@ -6,9 +6,10 @@ use std::fs;
 use std::time::Instant;
 
 use anyhow::{Context, Result};
+use homing_testing::daemon::Daemon;
 
 use super::network::{self, Host, Traffic};
-use crate::bench::daemon::Daemon;
+use crate::process::cpu_seconds;
 
 /// The most by which a process's CPU time in ticks is rounded down: one user and one system tick.
 const ROUNDING_SECONDS: f64 = 0.02;
@@ -62,7 +63,7 @@ pub fn read(daemons: &[(&Daemon, &Host)]) -> Result<Vec<Counters>> {
             at,
             traffic: *traffic.get(&host.name).context("its interface is missing")?,
             thread_ns,
-            process_seconds: daemon.cpu_seconds()?,
+            process_seconds: cpu_seconds(daemon)?,
             written_bytes: field(&fs::read_to_string(format!("/proc/{pid}/io"))?, "write_bytes:")?,
         })
     };
@@ -80,7 +81,7 @@ pub fn since(daemons: &[(&Daemon, &Host)], before: &[Counters]) -> Result<Vec<Us
 /// Returns the resident memory that a daemon shares with no other process.
 pub fn private_mb(daemon: &Daemon) -> Result<f64> {
     let text = fs::read_to_string(format!("/proc/{}/smaps_rollup", daemon.pid()?));
-    let text = text.with_context(|| format!("a daemon has exited\n{}", daemon.log()))?;
+    let text = text.with_context(|| format!("a daemon has exited\n{}", daemon.log_tail()))?;
     let kib = field(&text, "Private_Clean:")? + field(&text, "Private_Dirty:")?;
     Ok(kib as f64 * 1_024.0 / 1e6)
 }

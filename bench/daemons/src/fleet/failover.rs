@@ -5,6 +5,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use homing_testing::daemon::Signal;
 use serde_json::json;
 
 use super::hosts::{Fleet, Member, Relay, SETTLE};
@@ -79,7 +80,7 @@ pub fn measure(network: &Network, options: &Options, results: &mut Results) -> R
             let event = format!("{} relay {number}", fault.name());
             callers.observe(&event, victims.pop(), results, || match spare {
                 Some(spare) => replace(&fleet.admin, relay, spare),
-                None if fault == Fault::Stop => relay.daemon.signal("TERM"),
+                None if fault == Fault::Stop => relay.daemon.signal(Signal::SIGTERM),
                 None => relay.daemon.kill(),
             })?;
             if fault != Fault::Replace {

@@ -4,6 +4,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use homing_testing::daemon::Daemon;
 use serde_json::json;
 
 use super::hosts::{Fleet, Relay};
@@ -11,7 +12,6 @@ use super::network::{Host, Network};
 use super::options::Options;
 use super::results::{Results, figure, maximum, median};
 use super::usage::{self, Usage};
-use crate::bench::daemon::Daemon;
 
 const SIZES: [usize; 3] = [15, 150, 500];
 /// The figures of each daemon, with their limits for the median member.

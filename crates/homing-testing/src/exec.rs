@@ -7,7 +7,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use homing_testing::WAIT_LIMIT;
+
+use crate::polling::WAIT_LIMIT;
 
 /// The interval for polling a child process.
 const POLL: Duration = Duration::from_millis(2);
