@@ -38,7 +38,7 @@ pub fn all(root: &Path) -> Result<bool> {
 /// Runs the checks that take seconds. A failure here ends the run.
 pub fn quick(root: &Path, report: &mut Report) {
     report.part("fmt", || whole(run::cargo(root, &["fmt", "--all", "--check"])));
-    report.part("tidy", || tidy::check(root));
+    tidy::check(root, report);
     if report.has_failure() {
         return;
     }

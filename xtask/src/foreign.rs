@@ -32,17 +32,18 @@ const API: Environment = Environment {
     marks: &["bin/schemathesis", "bin/openapi-python-client", "bin/openapi-spec-validator"],
 };
 
-/// The formatter and linter for all Python code.
+/// The formatter and linter for all Python code, and the spelling checker.
 const LINTER: Environment = Environment {
     name: "lint-tools",
     variable: "HOMING_LINT_TOOLS",
-    packages: &["ruff==0.17.8"],
-    marks: &["bin/ruff"],
+    packages: &["ruff==0.17.8", "typos==1.53.0"],
+    marks: &["bin/ruff", "bin/typos"],
 };
 
-/// Installs ruff if necessary and returns its path.
-pub fn install_ruff(root: &Path) -> Option<PathBuf> {
-    Some(root.join(install_python(root, &LINTER)).join("bin/ruff")).filter(|ruff| ruff.is_file())
+/// Installs `ruff` or `typos` if necessary and returns its path.
+pub fn install_linter(root: &Path, name: &str) -> Option<PathBuf> {
+    let program = root.join(install_python(root, &LINTER)).join("bin").join(name);
+    program.is_file().then_some(program)
 }
 
 /// HTTP, WebSocket and gRPC clients that people use in Python, for the gateway.

@@ -56,7 +56,7 @@ usage: cargo xtask <command>
   mac                Lint for both Mac targets and link one, on Linux; runs nothing
   sdk                Test and lint only the SDKs, with $HOMING_BIN if it is set
   generate           Regenerate the OpenAPI documents and the SDKs' models
-  tidy               Check the repository's conventions
+  tidy               Check the repository's conventions and spelling
   public-names       Add new public Rust names to the lists of promised ones
   screenshots [DIR]  Save every screen of the web console in light and dark
   texts [--seed N]   Print 60 random texts for a wording review

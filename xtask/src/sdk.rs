@@ -113,7 +113,7 @@ pub fn check_formatting(root: &Path, report: &mut Report) {
     } else {
         report.skip("gofmt", NO_GO);
     }
-    let Some(program) = foreign::install_ruff(root) else {
+    let Some(program) = foreign::install_linter(root, "ruff") else {
         return report.skip("ruff", "it could not be installed");
     };
     let ruff = |from: &Path, args: &[&str], folders: &[&str]| {

@@ -1,4 +1,4 @@
-//! Extracts the repository's prose for the wording rules and for `cargo xtask texts`.
+//! Extracts the repository's prose for the rule on figures and for `cargo xtask texts`.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::Path;

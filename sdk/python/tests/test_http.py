@@ -92,7 +92,7 @@ async def test_responses_stream_until_the_client_leaves(
 
 
 @pytest.mark.parametrize("library", [httpx, httpx2])
-async def test_failures_are_the_librarys_errors_with_a_cause(
+async def test_failures_are_errors_of_the_library_with_a_cause(
     me: Client, library: ModuleType
 ) -> None:
     assert isinstance(me.transport(), httpx.AsyncBaseTransport)

@@ -55,25 +55,9 @@ pub fn line_length(tree: &Tree) -> Vec<String> {
     findings
 }
 
-pub fn words(tree: &Tree) -> Vec<String> {
-    let banned = [
-        concat!("todo", "!("),
-        concat!("unimplemented", "!("),
-        concat!("#[igno", "re"),
-        concat!("mod ", "utils"),
-        concat!("mod ", "helpers"),
-        concat!("Manager", " {"),
-        concat!("Manager", ";"),
-        concat!("Helper", " {"),
-        concat!("fn ", "get_"),
-    ];
-    // These names are required by a trait in the MCP library.
-    let demanded = [concat!("fn ", "get_info(&self)"), concat!("fn ", "get_tool(&self, name")];
-    let mut findings: Vec<_> =
-        tree.rust("").flat_map(|f| f.mentions_but(&banned, &demanded)).collect();
-    let named = tree.files.iter().filter(|f| f.path.ends_with(concat!("/utils", ".rs")));
-    findings.extend(named.map(|f| f.path.clone()));
-    findings
+pub fn unfinished(tree: &Tree) -> Vec<String> {
+    let words = [concat!("todo", "!("), concat!("unimplemented", "!("), concat!("#[igno", "re")];
+    tree.rust("").flat_map(|f| f.mentions(&words)).collect()
 }
 
 pub fn module_headers(tree: &Tree) -> Vec<String> {

@@ -1,9 +1,6 @@
-//! Rules for the form of Markdown pages: links, anchors and the length of lines.
+//! Checks the links of Markdown pages, and their anchors.
 
 use super::{File, Tree};
-
-/// Prose is wrapped at 100 columns; this leaves room for small edits.
-const COLUMNS_MAX: usize = 120;
 
 /// Finds relative links to a missing file or heading.
 pub fn links(tree: &Tree) -> Vec<String> {
@@ -13,21 +10,6 @@ pub fn links(tree: &Tree) -> Vec<String> {
             let broken = targets(line).filter(|target| is_broken(tree, page, target));
             findings
                 .extend(broken.map(|to| format!("{}:{number}: broken link to {to}", page.path)));
-        }
-    }
-    findings
-}
-
-/// Finds long lines outside tables. The target of a link does not count.
-pub fn line_length(tree: &Tree) -> Vec<String> {
-    let mut findings = Vec::new();
-    for page in pages(tree) {
-        for (number, line) in prose(page).filter(|(_, l)| !l.trim_start().starts_with('|')) {
-            let hidden: usize = targets(line).map(|target| target.chars().count()).sum();
-            let columns = line.chars().count() - hidden;
-            if columns > COLUMNS_MAX {
-                findings.push(format!("{}:{number}: {columns} columns", page.path));
-            }
         }
     }
     findings

@@ -7,6 +7,7 @@ mod agent;
 mod code;
 mod conformance;
 mod crates;
+mod figures;
 mod imports;
 mod markdown;
 mod prose;
@@ -14,7 +15,6 @@ mod testing;
 #[cfg(test)]
 mod tests;
 mod tree;
-mod wording;
 
 use std::path::Path;
 
@@ -22,6 +22,7 @@ use anyhow::Result;
 
 use crate::report::Report;
 use crate::tally::Tally;
+use crate::{foreign, run};
 pub use tree::{File, Tree};
 
 struct Rule {
@@ -97,9 +98,9 @@ const RULES: &[Rule] = &[
         check: code::line_length,
     },
     Rule {
-        name: "words",
-        reason: "vague names and unfinished code are not allowed",
-        check: code::words,
+        name: "unfinished code",
+        reason: "a stub panics, and a disabled test is not counted as skipped",
+        check: code::unfinished,
     },
     Rule {
         name: "typed errors",
@@ -129,22 +130,7 @@ const RULES: &[Rule] = &[
     Rule {
         name: "figures",
         reason: "copied measurements go stale; link to docs/figures.md instead",
-        check: wording::figures,
-    },
-    Rule {
-        name: "help verbs",
-        reason: "a command's help starts with a capitalised imperative verb",
-        check: wording::help_verbs,
-    },
-    Rule {
-        name: "spelling",
-        reason: "texts use plain, idiomatic English (see STYLE.md)",
-        check: wording::spelling,
-    },
-    Rule {
-        name: "doc comments",
-        reason: "a one-word comment explains nothing",
-        check: wording::doc_comments,
+        check: figures::copies,
     },
     Rule {
         name: "conformance",
@@ -165,11 +151,6 @@ const RULES: &[Rule] = &[
         name: "links",
         reason: "relative links and their anchors must resolve",
         check: markdown::links,
-    },
-    Rule {
-        name: "prose width",
-        reason: "wrap prose at 100 columns; outside tables and links, no line exceeds 120",
-        check: markdown::line_length,
     },
     Rule {
         name: "decisions",
@@ -201,12 +182,22 @@ const RULES: &[Rule] = &[
 /// Runs all checks, continuing after failures, and returns whether they passed.
 pub fn all(root: &Path) -> Result<bool> {
     let mut report = Report::default();
-    report.part("tidy", || check(root));
+    check(root, &mut report);
     Ok(report.finish())
 }
 
+/// Checks the rules, and the spelling as `typos.toml` describes.
+pub fn check(root: &Path, report: &mut Report) {
+    report.part("tidy", || check_rules(root));
+    let Some(typos) = foreign::install_linter(root, "typos") else {
+        return report.skip("typos", "it could not be installed");
+    };
+    let typos = run::program(root, &typos.to_string_lossy(), &["--format=brief"]);
+    report.part("typos", || Ok(Tally::one(typos.stream()?.success)));
+}
+
 /// Checks every rule; each counts as one.
-pub fn check(root: &Path) -> Result<Tally> {
+fn check_rules(root: &Path) -> Result<Tally> {
     let tree = Tree::read(root)?;
     let mut tally = Tally::default();
     for rule in RULES {

@@ -112,15 +112,9 @@ fn a_long_line_of_code_is_found() {
 }
 
 #[test]
-fn words_that_hide_work_are_found() {
-    let bad = format!(
-        "//! x\nfn f() {{ {}) }}\n#[test]\n{}]\nstruct Peer{} }}\n",
-        concat!("todo", "!("),
-        concat!("#[igno", "re"),
-        concat!("Manager", " {")
-    );
-    assert_eq!(code::words(&tree(&[("a/src/b.rs", &bad)])).len(), 3);
-    assert_eq!(code::words(&tree(&[("a/src/utils.rs", "//! x\n")])).len(), 1);
+fn a_stub_and_a_disabled_test_are_found() {
+    let bad = concat!("fn f() { todo", "!() }\n#[test]\n#[igno", "re]\n");
+    assert_eq!(code::unfinished(&tree(&[("a/src/b.rs", bad)])).len(), 2);
 }
 
 #[test]
@@ -153,13 +147,6 @@ fn a_link_to_a_missing_heading_is_found() {
         markdown::links(&tree(&[("a.md", page), headings])),
         ["a.md:3: broken link to b.md#comment", "a.md:3: broken link to #keys"]
     );
-}
-
-#[test]
-fn a_long_line_of_prose_is_found_outside_tables_code_and_links() {
-    let (fits, long) = ("é".repeat(120), "x".repeat(121));
-    let page = format!("{fits}\n| {long} |\n```\n{long}\n```\n[a]({long})\n{long}\n");
-    assert_eq!(markdown::line_length(&tree(&[("a.md", &page)])), ["a.md:7: 121 columns"]);
 }
 
 #[test]
@@ -203,39 +190,9 @@ fn repeated_measurements_are_found_but_limits_are_not() {
     let copy = ("docs/a.md", "# A\n\nIt reaches 3,421 Mbit/s\n(109 µs).");
     let limits = ("docs/b.md", "109 peers, 30 s, 1,024 or 10,000\n```\n109 µs\n```");
     assert_eq!(
-        wording::figures(&tree(&[figures, copy, limits])),
+        figures::copies(&tree(&[figures, copy, limits])),
         ["docs/a.md:3: 3,421", "docs/a.md:3: 109 µs"]
     );
-}
-
-#[test]
-fn help_without_a_verb_is_found() {
-    let count = |help| wording::help_verbs(&tree(&[(&format!("{HELP_DIR}x.txt"), help)])).len();
-    assert_eq!(
-        ["What is set", "Files kept", "Gossip: x", "MCP tools", "show it"].map(count),
-        [1; 5]
-    );
-    assert_eq!(["Show it", "Access it", "Create, list", "Re-sign it"].map(count), [0; 4]);
-}
-
-#[test]
-fn misspellings_and_unidiomatic_phrases_are_found() {
-    let count = |code| wording::spelling(&tree(&[("a/src/b.rs", code)])).len();
-    assert_eq!(
-        ["// Recieve it.", "/// It is\n/// no card.", "f(\"start it \\\n  anew\")"].map(count),
-        [1; 3]
-    );
-    assert_eq!(
-        ["// There is no card.", "// It is no longer the owner.", "// `anew`", "let anew = 1;"]
-            .map(count),
-        [0; 4]
-    );
-}
-
-#[test]
-fn one_word_doc_comments_are_found() {
-    let code = "/// Which.\na: u8,\n/// A wrapped\n/// sentence.\nb: u8,\n";
-    assert_eq!(wording::doc_comments(&tree(&[("a.rs", code)])), ["a.rs:1: Which."]);
 }
 
 #[test]

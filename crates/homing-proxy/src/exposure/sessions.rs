@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_peer_cannot_free_anothers_session_by_opening_many() {
+    fn a_peer_cannot_free_the_session_of_another_by_opening_many() {
         let [owner, other] = [1, 2].map(|byte| NodeId([byte; 32]));
         let server = Target::Url { url: "http://localhost:1/mcp".into() };
         let id = HeaderValue::from_static("a");

@@ -84,7 +84,7 @@ async fn an_owner_proof_survives_a_rotation_but_not_a_theft() {
 }
 
 #[tokio::test]
-async fn another_registrys_hit_is_dropped_once_its_key_is_replaced() {
+async fn a_hit_from_another_registry_is_dropped_once_its_key_is_replaced() {
     let (other, old) = (Server::start().await, successor(&key(1), false));
     let peers = vec![format!("http://{}", other.address).parse().unwrap()];
     let asker = Server::with(Settings { peers, ..settings() }).await;

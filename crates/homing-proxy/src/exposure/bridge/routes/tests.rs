@@ -92,7 +92,7 @@ fn pending_requests_are_limited() {
 }
 
 #[test]
-fn a_stateless_client_gets_no_notification_that_could_be_anothers() {
+fn a_stateless_client_gets_no_notification_that_could_be_for_another() {
     let mut routes = Routes::new(START, true);
     let ask = |routes: &mut Routes, number, level: &str| {
         let params = json!({ "_meta": { LOG_LEVEL: level } });
