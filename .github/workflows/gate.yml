@@ -37,6 +37,10 @@ jobs:
           persist-credentials: false
       - name: Install Rust
         run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
+      - uses: taiki-e/install-action@ba47c86ac325773530516bb756137ac718732518 # v2.86.5
+        with:
+          tool: cargo-deny@0.19.0
+          fallback: none
       - name: Test as root, because Ubuntu restricts user namespaces
         if: runner.os == 'Linux'
         run: sudo --preserve-env env "PATH=$PATH" .ci/run

@@ -46,6 +46,10 @@ jobs:
         run: grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - name: Install Rust
         run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
+      - uses: taiki-e/install-action@ba47c86ac325773530516bb756137ac718732518 # v2.86.5
+        with:
+          tool: cargo-deny@0.19.0
+          fallback: none
       - name: Make room for three builds and the tools
         run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
       - name: Test as root, which the NAT lab needs

@@ -10,7 +10,7 @@ use crate::platform::{Arch, Platform};
 use crate::report::Report;
 use crate::run::{self, Run};
 use crate::tally::Tally;
-use crate::{console, matrix, sdk, tidy};
+use crate::{console, deny, matrix, sdk, tidy};
 
 /// Selects the program without its tests. `homing-testing` adds the features that only tests need
 /// from shared dependencies, so that those are not compiled again.
@@ -65,12 +65,7 @@ pub fn rust(root: &Path, lints: Lints, report: &mut Report) {
         report.defer_stage("rustdoc");
         report.defer_stage("clippy with fewer features");
     }
-    if run::is_installed("cargo-deny") || home_has_cargo_deny() {
-        let args = ["deny", "check", "bans", "licenses", "sources"];
-        report.part("deny", || whole(run::cargo(root, &args)));
-    } else {
-        report.skip("deny", "cargo-deny is not installed");
-    }
+    deny::check(root, report);
 }
 
 /// Runs the slower checks of Go, Python and JavaScript.
@@ -128,8 +123,4 @@ fn rust_version(root: &Path) -> Result<Tally> {
 
 fn whole(run: Run) -> Result<Tally> {
     Ok(Tally::one(run.stream()?.success))
-}
-
-fn home_has_cargo_deny() -> bool {
-    std::env::home_dir().is_some_and(|home| home.join(".cargo/bin/cargo-deny").is_file())
 }

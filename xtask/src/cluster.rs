@@ -4,11 +4,11 @@
 
 use std::path::Path;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, bail};
 
 use crate::report::Report;
 use crate::tally::Tally;
-use crate::{package, run};
+use crate::{foreign, package, run};
 
 /// The tools that Debian lacks, from conda-forge.
 const TOOLS: [&str; 6] = [
@@ -50,8 +50,5 @@ fn install_tools(root: &Path, dir: &Path) -> Result<()> {
     if dir.join("bin/kube-apiserver").is_file() || run::is_installed("kube-apiserver") {
         return Ok(());
     }
-    ensure!(run::is_installed("micromamba"), "install micromamba, or put these on PATH: {TOOLS:?}");
-    let args =
-        [&["create", "--yes", "--channel", "conda-forge"], &TOOLS[..], &["--prefix"]].concat();
-    run::program(root, "micromamba", &args).arg(dir).text().map(drop)
+    foreign::conda_install(root, dir, &TOOLS)
 }

@@ -1,4 +1,4 @@
-//! Installs pinned third-party Python and Node packages for interoperability tests.
+//! Installs pinned third-party tools for the checks and the interoperability tests.
 //!
 //! They are cached in the target directory. Tests whose tools cannot be installed are reported as
 //! skipped.
@@ -6,6 +6,8 @@
 use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
+
+use anyhow::{Result, ensure};
 
 use crate::output::say;
 use crate::run;
@@ -259,6 +261,26 @@ pub fn pip_install(root: &Path, folder: &Path, packages: &[&str]) -> bool {
     is_installed
 }
 
+/// Installs programs from conda-forge into `folder`.
+pub fn conda_install(root: &Path, folder: &Path, packages: &[&str]) -> Result<()> {
+    ensure!(
+        run::is_installed("micromamba"),
+        "install micromamba, or put these on PATH: {packages:?}"
+    );
+    let args = [&["create", "--yes", "--channel", "conda-forge"], packages, &["--prefix"]].concat();
+    run::program(root, "micromamba", &args).arg(folder).text().map(drop)
+}
+
+/// Compiles a crate's programs into `folder`, and returns whether that worked.
+pub fn cargo_install(root: &Path, folder: &Path, package: &str) -> bool {
+    let install = run::cargo(root, &["install", "--debug", "--locked", package, "--root"]);
+    let is_installed = install.arg(folder).env("CARGO_PROFILE_DEV_DEBUG", "0").succeeds();
+    if !is_installed {
+        could_not(package);
+    }
+    is_installed
+}
+
 /// Installs the OpenAPI tools.
 pub fn install_api_tools(root: &Path) -> Tools {
     vec![(API.variable, install_python(root, &API).into())]
@@ -279,10 +301,7 @@ const PKARR_SERVER: &str = "iroh-dns-server@1.4.1";
 pub fn install_pkarr(root: &Path) -> Tools {
     let folder = run::target_dir(root).join("iroh-tools");
     if !folder.join("bin/iroh-dns-server").is_file() {
-        let install = run::cargo(root, &["install", "--debug", "--locked", PKARR_SERVER, "--root"]);
-        if !install.arg(&folder).env("CARGO_PROFILE_DEV_DEBUG", "0").succeeds() {
-            could_not(PKARR_SERVER);
-        }
+        cargo_install(root, &folder, PKARR_SERVER);
     }
     vec![("HOMING_IROH_TOOLS", folder.into())]
 }

@@ -8,6 +8,7 @@ mod ci;
 mod cluster;
 mod compat;
 mod console;
+mod deny;
 mod failures;
 mod foreign;
 mod jobs;
