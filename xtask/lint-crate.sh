@@ -3,8 +3,7 @@
 #
 # `cargo clippy` and `cargo doc` cannot use the dependencies that the build has compiled, and would
 # analyse them all again. `cargo build` uses them, with this script as its RUSTC_WORKSPACE_WRAPPER.
-# If DOCS_DIR is set, libraries and programs are also documented there, and the node is linted
-# without its features too. Warnings are errors.
+# If DOCS_DIR is set, libraries and programs are also documented there. Warnings are errors.
 set -euo pipefail
 
 # Cargo also asks the compiler questions, and build scripts have to run.
@@ -27,23 +26,6 @@ while (($#)); do
 done
 
 clippy-driver "$compiler" "${options[@]}" --emit=dep-info,metadata --out-dir "$out_dir" -Dwarnings
-
-# The node must also compile without its features. Cargo would compile the dependencies again for
-# that, so this drops the features and their crates instead, and the options that report to cargo.
-if [[ -n ${DOCS_DIR:-} && $CARGO_CRATE_NAME =~ ^homing_(discovery|home|node|proof)$ &&
-  " ${options[*]} " != *" --test "* ]]; then
-  bare=()
-  for option in "${options[@]}"; do
-    case $option in
-      feature=* | homing_anchor=* | homing_attest=* | homing_console=* | homing_registry=* | incremental=*)
-        unset 'bare[-1]' ;;
-      --json=* | --error-format=*) ;;
-      homing_discovery=* | homing_proof=*) bare+=("${option%%=*}=$out_dir/bare/${option##*/}") ;;
-      *) bare+=("$option") ;;
-    esac
-  done
-  clippy-driver "$compiler" "${bare[@]}" --emit=metadata --out-dir "$out_dir/bare" -Dwarnings
-fi
 
 # An empty output tells cargo that a test or library is done. A program gets none, because cargo
 # would put it in the place of the real one. CARGO_TARGET_TMPDIR marks tests and benchmarks.

@@ -23,16 +23,18 @@ pub enum Stage {
     Browser,
     DocTests,
     MacRules,
+    NoDefaultFeatures,
     Packages,
     SdkConformance,
     Sdks,
     Sweep,
 }
 
-pub const STAGES: [(&str, Stage); 7] = [
+pub const STAGES: [(&str, Stage); 8] = [
     ("browser", Stage::Browser),
     ("doc-tests", Stage::DocTests),
     ("mac-rules", Stage::MacRules),
+    ("no-default-features", Stage::NoDefaultFeatures),
     ("packages", Stage::Packages),
     ("sdk-conformance", Stage::SdkConformance),
     ("sdks", Stage::Sdks),
