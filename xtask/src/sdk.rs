@@ -22,7 +22,7 @@ const NO_PYTHON: &str = "the packages in sdk/python/requirements-dev.txt could n
 /// Which of an SDK's tests run.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Cases {
-    /// The cases that all SDKs share.
+    /// The cases that all SDKs share, and the comparison with `public-names.txt`.
     Conformance,
     All,
 }
@@ -56,7 +56,9 @@ pub fn test_go(root: &Path, binary: &Path, tools: &Tools, cases: Cases, report: 
     }
     let selected: &[&str] = match cases {
         // Validating the traffic needs the OpenAPI tools, and takes as long as all the cases.
-        Cases::Conformance => &["-run=^TestConformance$", "-skip=/OpenAPI_document", "."],
+        Cases::Conformance => {
+            &["-run=^Test(Conformance|PublicNamesAreKept)$", "-skip=/OpenAPI_document", "."]
+        }
         Cases::All => &["./..."],
     };
     // `go vet` is a stage of its own.
@@ -74,7 +76,7 @@ pub fn test_python(root: &Path, binary: &Path, tools: &Tools, cases: Cases, repo
         return report.skip("Python SDK", NO_PYTHON);
     };
     let selected: &[&str] = match cases {
-        Cases::Conformance => &["tests/test_conformance.py"],
+        Cases::Conformance => &["tests/test_conformance.py", "tests/test_public_names.py"],
         Cases::All => &[],
     };
     let pytest = ["-m", "pytest", "-q", "-ra", "--color=no", "--durations=0"];

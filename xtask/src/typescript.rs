@@ -37,8 +37,11 @@ pub fn check_types(root: &Path, report: &mut Report) {
     after_build(root, "tsc for the SDK", report, || Ok(Tally::one(true)));
 }
 
-/// Runs the conformance cases, or else every test from a package on Node and Bun.
+/// Checks the public names. Then runs the conformance cases, or else every test from a package on
+/// Node and Bun.
 pub fn test(root: &Path, binary: &Path, tools: &Tools, cases: Cases, report: &mut Report) {
+    let names = node_test(root, "build/public-names.js");
+    after_build(root, "TypeScript names", report, || Ok(console::tally(&names.stream()?)));
     let tests = match cases {
         Cases::Conformance => node_test(root, "build/conformance.test.js"),
         Cases::All => {
