@@ -1,16 +1,20 @@
 //! Homes that were written by an earlier version, moved, damaged or partly lost.
 //!
 //! `fixtures/home-v6` holds the first release's formats and a throwaway key, and `home-v7` adds a
-//! fleet. `home-protected` has a working key, the backup of its root, and an owner secret. Never
-//! regenerate them; add another fixture when a format changes.
+//! fleet. `home-protected` has a working key, the backup of its root, and an owner secret.
+//! `home-0.3.0` has services with every option, a retag, a folder, a backup of all its keys, and a
+//! short token of another fleet.
+//!
+//! Never regenerate them; add another fixture when a format changes.
 
 use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::process::Command;
 
+use homing_base::fleet::Token;
 use homing_base::{Mono, Now, Wall};
 use homing_node::store::Store;
 use homing_registry::storage::{SqliteStorage, Storage};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::flow::disks::{peer_of, start};
 use crate::support::Home;
@@ -31,6 +35,14 @@ fn fixture(name: &str) -> Home {
     assert!(Command::new("cp").args(["-R", &fixture]).arg(home.dir()).status().unwrap().success());
     std::fs::set_permissions(home.path("identity.json"), PermissionsExt::from_mode(0o600)).unwrap();
     home
+}
+
+/// A fixture's peer is gone, and another program may be using its port.
+fn forget_peers(home: &Home) {
+    let database = rusqlite::Connection::open(home.path("homing.db")).unwrap();
+    let forget = "DELETE FROM last_addresses; DELETE FROM dht_contacts;
+                  DELETE FROM gossip_entries; DELETE FROM agents WHERE own = 0";
+    database.execute_batch(forget).unwrap();
 }
 
 fn doctor(home: &Home, name: &str) -> Value {
@@ -65,11 +77,7 @@ async fn every_row_of_an_old_home_is_read_back() {
 #[test]
 fn a_daemon_runs_on_an_old_home_at_a_new_path() {
     let mut home = old_home();
-    // The fixture's peer is gone, and another program may be using its port.
-    let database = rusqlite::Connection::open(home.path("homing.db")).unwrap();
-    let forget = "DELETE FROM last_addresses; DELETE FROM dht_contacts;
-                  DELETE FROM gossip_entries; DELETE FROM agents WHERE own = 0";
-    database.execute_batch(forget).unwrap();
+    forget_peers(&home);
     start(&mut home, "keeper", &[]);
     let inbox = home.run(&["recv"]).stdout;
     let file = home.path("inbox/report.txt").display().to_string();
@@ -125,6 +133,60 @@ async fn a_protected_home_is_read_back_and_its_backups_give_the_same_addresses()
     let (secret, key) = (file("owner.secret"), file("worker-3.json"));
     let labelled = home.json(&["key", "issue", "worker-3", "--root", &secret, "-o", &key]);
     assert_eq!(labelled["node_id"], LABELLED);
+}
+
+#[test]
+fn the_options_of_services_and_a_folder_are_read_back() {
+    const FOLDER: &str = "bafkr4icdkkegwjun4pmgg65gi6kln7nbhkupomhtd6gbwjwmztc2nmzeii";
+    let mut home = fixture("home-0.3.0");
+    // A service names its header file by an absolute path.
+    let headers = home.path("headers").display().to_string();
+    let saved = std::fs::read_to_string(home.path("services.json")).unwrap();
+    let saved = saved.replace("/tmp/fixture/headers", &headers);
+    std::fs::write(home.path("services.json"), saved).unwrap();
+    std::fs::set_permissions(&headers, PermissionsExt::from_mode(0o600)).unwrap();
+    forget_peers(&home);
+    start(&mut home, "keeper", &[]);
+
+    let list = home.json(&["expose", "list"]);
+    let [raw, tools, web] = [0, 1, 2].map(|row| &list["services"][row]);
+    assert!(raw["mode"] == "tcp" && raw["listed"] == false, "{raw}");
+    assert_eq!(list["attestation"], json!([{"service": "raw", "require": "software"}]));
+    assert!(tools["sticky"] == true && tools["allow_roots"] == true, "{tools}");
+    assert_eq!(tools["header_file"]["path"], headers);
+    assert_eq!(web["keep_host"], true);
+
+    let model = home.path("model");
+    assert_eq!(home.json(&["fetch", FOLDER, "--to", model.to_str().unwrap()])["files"], 2);
+    assert_eq!(std::fs::read_to_string(model.join("layers/0.txt")).unwrap(), "weights\n");
+}
+
+#[test]
+fn a_retag_is_read_back_from_a_home_and_from_its_backup_of_all_keys() {
+    const AGENT: &str = "ffb3cdc2a89bdbce5c33daa6b02c32ce3282461a5bdaaef032777c5e2d4844da";
+    let written = Now { wall: Wall(1_798_766_220_000), ..WRITTEN };
+    let home = fixture("home-0.3.0");
+    let (_, contents) =
+        Store::open(&home.path("homing.db"), AGENT.parse().unwrap(), written).unwrap();
+    assert_eq!(contents.damaged_rows, 0);
+    assert_eq!(home.json(&["audit", "verify"])["entries"], 11);
+
+    let restored = Home::new();
+    let result = restored.json(&["key", "restore", home.path("backup.json").to_str().unwrap()]);
+    assert_eq!(result["keys"].as_array().unwrap().len(), 2);
+    for home in [&home, &restored] {
+        assert_eq!(home.node_id(), AGENT);
+        let log = home.run(&["fleet", "log"]);
+        assert!(log.stdout.contains("d8065adf09: tag:gpu"), "{log:?}");
+    }
+}
+
+#[test]
+fn a_short_token_is_read_back_with_both_its_relays() {
+    let token: Token = include_str!("../fixtures/home-0.3.0/short-token").parse().unwrap();
+    let mut urls: Vec<_> = token.relays.iter().map(|relay| relay.url.as_str()).collect();
+    urls.sort_unstable();
+    assert_eq!(urls, ["https://127.0.0.1:8101/", "https://127.0.0.1:8102/"]);
 }
 
 #[test]
