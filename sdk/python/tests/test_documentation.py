@@ -83,8 +83,8 @@ async def grpc_server() -> AsyncIterator[str]:
 
 
 @pytest.mark.own_mesh
-async def test_getting_started_calls_a_tool(mesh: Mesh) -> None:
-    page = (ROOT / "docs/guides/getting-started.md").read_text("utf-8")
+async def test_the_guide_to_clients_calls_a_tool(mesh: Mesh) -> None:
+    page = (ROOT / "docs/guides/clients.md").read_text("utf-8")
     server, client = re.findall(r"```python\n(.*?)```", page, re.DOTALL)
     async with running(mesh["worker"], sys.executable, "-c", server) as calculator:
         assert await calculator.stdout.readline() == b"serving agent://worker/mcp\n"

@@ -2,9 +2,8 @@
 //!
 //! Every `sh` and `console` block runs, line by line. A prompt such as `worker$`, or a comment such
 //! as `# on worker`, names the host; otherwise it is that of the previous command. Each host has its
-//! own `$HOME` and variables, and all share one working directory. A page that links to "trust each
-//! other" begins with [`PAIR`], and one that links to "one fleet" with [`FLEET`]. Comments in the page
-//! say the rest:
+//! own `$HOME` and variables, and all share one working directory. A page that links to "one fleet"
+//! begins with [`FLEET`], the agents of the tutorial. Comments in the page say the rest:
 //!
 //! | comment | meaning |
 //! |---|---|
@@ -35,13 +34,6 @@ use crate::flow::sandbox::{ISOLATED, isolated};
 use crate::support::{Home, binary, relay};
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
-const PAIR: &str = r#"
-<!-- worker$ homing up --hostname worker --relay "$RELAY_URL" -->
-<!-- planner$ homing up --hostname planner --relay "$RELAY_URL" -->
-<!-- planner$ homing handshake worker -->
-<!-- worker$ homing approve planner -->
-<!-- planner$ homing wait trusted worker -->
-"#;
 /// `laptop` administers the fleet `research`. `planner` and `worker` are ordinary members that have
 /// never been linked. Each has its name as its tag, and joined with the file `NAME.token`.
 const FLEET: &str = r#"
@@ -52,8 +44,6 @@ const FLEET: &str = r#"
 <!-- worker$ homing up --hostname worker --join ./worker.token -->
 <!-- planner$ homing up --hostname planner --join ./planner.token -->
 "#;
-/// The ends of the links by which a page asks for a set-up.
-const SETUPS: [(&str, &str); 2] = [("trust each other]", PAIR), ("one fleet]", FLEET)];
 /// The ports in the pages. Each is replaced with a free one.
 const PORTS: [&str; 14] = [
     "53", "5353", "5354", "5432", "7400", "7401", "7421", "7422", "8000", "8080", "8545", "9000",
@@ -83,9 +73,9 @@ macro_rules! guides {
 }
 
 guides! {
-    a2a anchoring attestation audit cards console content expose fleet_keys fleets
-    forward getting_started handshakes keys lab mcp messages monitoring public_https
-    registry replicas sandbox spot tool_rules troubleshooting tun
+    a2a anchoring attestation audit cards clients console content expose fleet_keys fleets
+    forward getting_started handshakes install keys lab mcp messages monitoring public_https
+    registry relays replicas sandbox spot tool_rules troubleshooting tun
 }
 
 #[test]
@@ -132,9 +122,7 @@ fn follow_guide(name: &str) {
 
 fn follow(file: &str) {
     let page = fs::read_to_string(Path::new(ROOT).join(file)).unwrap();
-    // A page may mention the other arrangement later, so its first link decides.
-    let linked = SETUPS.iter().filter_map(|(link, setup)| Some((page.find(link)?, *setup)));
-    let setup = linked.min().map_or("", |(_, setup)| setup);
+    let setup = if page.contains("one fleet]") { FLEET } else { "" };
     let page = format!("{setup}{page}");
     let is_isolated = std::env::var_os(ISOLATED).is_some();
     let steps = steps(&if is_isolated { page } else { with_free_ports(&page) });

@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::support::{Home, establish_trust};
 
-const GUIDE: &str = include_str!("../../../../docs/guides/relays.md");
+const GUIDE: &str = include_str!("../../../../docs/guides/relay-proxies.md");
 
 /// A relay, the directory with a proxy's files, and the ports of both.
 struct Site {
@@ -50,7 +50,7 @@ impl Site {
 
     /// Returns the guide's first block in `language` after `heading`, with this site's places.
     fn block(&self, heading: &str, language: &str) -> String {
-        let (_, section) = GUIDE.split_once(&format!("### {heading}")).unwrap();
+        let (_, section) = GUIDE.split_once(&format!("## {heading}")).unwrap();
         let (_, rest) = section.split_once(&format!("```{language}\n")).unwrap();
         let (public, private) = (self.public.address(), self.private.address());
         let (block, _) = rest.split_once("```").unwrap();

@@ -1,6 +1,6 @@
 """Serves an ASGI application with uvicorn, on a private Unix socket that the daemon proxies to.
 
-The daemon removes forged identity headers and sets the real ones (docs/guides/expose.md).
+The daemon removes forged identity headers and sets the real ones (docs/reference/services.md).
 """
 
 from __future__ import annotations
