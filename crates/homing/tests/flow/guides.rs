@@ -362,6 +362,7 @@ impl Hosts {
         let mut shell = Command::new("sh");
         shell.args(["-ec", &text]).current_dir(work).stdin(Stdio::null()).process_group(0);
         shell.env_clear().env("HOME", home).env("PATH", std::env::join_paths(&self.path).unwrap());
+        shell.envs(homing_testing::daemon::VARIABLES.iter().copied());
         shell.env("BROWSER", "true").env("EDITOR", "true").env("SCRIPTS", script(""));
         shell.env("HOMING_LISTEN", "127.0.0.1:0").env("HOMING_GATEWAY_LISTEN", "127.0.0.1:0");
         shell.env(logs::LEVEL_VARIABLE, logs::level());
