@@ -88,7 +88,7 @@ impl Dialer {
         began: Mono,
     ) -> Result<Result<Stream, StreamError>, Failed> {
         let clock = self.agent.clock;
-        let mut first_id = self.streams.next_id();
+        let first_id = self.streams.next_id();
         let answer = self.link(callee, service, attempt).await?;
         let Answer::Connected { peer, target, .. } = answer else {
             let message = format!("unexpected answer: {answer:?}");
@@ -104,10 +104,31 @@ impl Dialer {
         // The attempt ends first, since it knows more about the cause than the transport.
         let patience = attempt.left(clock.mono()) + SILENCE_MIN;
         // A stream that the peer is holding must not be opened a second time.
-        let mut opening = Box::pin(self.open(peer, &target, service, attempt.clone(), patience));
+        let opening = Box::pin(self.open(peer, &target, service, attempt.clone(), patience));
+        // The opening must be polled throughout. It queues for the peer's connection, and every
+        // later stream would wait while it does not take its turn.
+        tokio::select! {
+            biased;
+            opened = opening => opened.map_err(Failed::from),
+            failed = self.until_given_up(callee, peer, service, attempt, first_id, began) => {
+                Err(failed)
+            }
+        }
+    }
+
+    /// Looks for signs of life after each period, and returns the failure that ends the attempt.
+    async fn until_given_up(
+        &self,
+        callee: Callee<'_>,
+        peer: NodeId,
+        service: &Service,
+        attempt: &mut Attempt,
+        mut first_id: u64,
+        began: Mono,
+    ) -> Failed {
         let mut is_first_period = true;
         loop {
-            let period = sleep(attempt.period(clock.mono()));
+            let period = sleep(attempt.period(self.agent.clock.mono()));
             // The link may have ended since. The core dials again, and asks the relay about the
             // peer, only while a command waits.
             let relink = async {
@@ -116,18 +137,16 @@ impl Dialer {
                 }
                 Box::pin(self.ask_for_link(callee, service, attempt)).await.err()
             };
-            let unlinked = tokio::select! {
-                biased;
-                opened = &mut opening => return opened.map_err(Failed::from),
-                ((), unlinked) = join(period, relink) => unlinked,
-            };
+            let ((), unlinked) = join(period, relink).await;
             let failed = match unlinked.filter(|failed| failed.setback == Setback::Busy) {
                 Some(failed) => failed,
                 None => self.of_delay(callee, peer, first_id, began).await,
             };
             is_first_period = false;
             first_id = self.streams.next_id();
-            self.pause_after(callee, failed, attempt).await?;
+            if let Err(failed) = self.pause_after(callee, failed, attempt).await {
+                return failed;
+            }
         }
     }
 
