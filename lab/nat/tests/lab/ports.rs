@@ -14,7 +14,7 @@ use homing_testing::{WAIT_LIMIT, exec};
 use crate::harness::{Notes, Scenario};
 use crate::matrix::{both_say, explained, goes_direct};
 use crate::workload::Workload;
-use crate::world::{Machine, Pings, World, introduce, metric, ms, path_kind, status};
+use crate::world::{Machine, Pings, World, introduce, metric, ms, status};
 
 pub(crate) const SCENARIOS: &[Scenario] = &[
     Scenario {
@@ -69,7 +69,14 @@ fn predicted(notes: &mut Notes) -> Result<()> {
         // These transfers bypass the relay.
         let both = (send(&a, &b)?, send(&b, &a)?);
         notes.add(format!("{name}: {text}, {BYTES} bytes in {} and {}", ms(both.0), ms(both.1)));
-        ensure!(path_kind(&a.agent, "agent-b")? == "direct", "not direct any more");
+        let path = status(&a.agent, "agent-b")?["path"].clone();
+        if path["kind"] != "direct" {
+            // Below 12 Mbit/s an agent tries whether the relay is faster, and unoptimised daemons
+            // on a busy machine are that slow. Nothing else may end the path, and it must return.
+            ensure!(path["reason"] == "direct_slow", "not direct any more: {path}");
+            until_predicted(&a, &b)?;
+            notes.add(format!("{name}: direct again after a trial of the relay"));
+        }
         revoked(&a, &b)?;
     }
     Ok(())
