@@ -1,4 +1,4 @@
-//! The `[registry]` settings, described in `docs/guides/registry.md`.
+//! The `[registry]` settings, described in `docs/reference/registry.md`.
 //!
 //! The database URL may contain a password, which is redacted when displayed. Prefer
 //! `HOMING_REGISTRY_DATABASE` to a flag for such URLs.

@@ -5,7 +5,7 @@
 //! ```
 //! Each direction is authorised through a stream to the `tun` service, and packets travel as
 //! datagrams on its connection ([`frame`], `spec/13-tun.md`). The device disappears with the
-//! process. See `docs/guides/tun.md` for the design and `homing_discovery::dns` for names.
+//! process. See `docs/guides/tun.md`, and `homing_discovery::dns` for names.
 
 mod counts;
 mod device;

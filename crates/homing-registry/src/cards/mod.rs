@@ -34,7 +34,7 @@ pub const WELL_KNOWN_PATH: &str = "/.well-known/agent-card.json";
 pub const WELL_KNOWN_PATH_OLD: &str = "/.well-known/agent.json";
 /// The service that serves an agent's card through its tunnel.
 pub const CARD_SERVICE: &str = "card";
-/// The card extension whose `params` control the registry listing; see `docs/guides/cards.md`.
+/// The card extension whose `params` control the registry listing (`docs/reference/registry.md`).
 pub const LISTING_URI: &str = "urn:homing:listing:1";
 
 /// Which specification a card follows.

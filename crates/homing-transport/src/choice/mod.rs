@@ -4,7 +4,7 @@
 //! [`gauge`] says what is wrong with a path, and [`direct`] when a direct path is left and sought
 //! again. [`lane`] does the same for TCP lanes, and [`uplink`] for relay connections.
 //! [`agreement`] keeps both ends on the same direct path.
-//! `docs/design/paths.md` has the rules in words.
+//! `docs/design/paths.md` has the reasons.
 
 pub(crate) mod agreement;
 pub(crate) mod direct;
