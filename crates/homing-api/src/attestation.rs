@@ -11,6 +11,7 @@ use crate::agent::Done;
 pub use crate::compat::peers::AttestedResolution;
 #[allow(deprecated)]
 pub use crate::compat::trust::ConditionalApproval;
+use crate::documents::Exposed;
 use crate::error::{ApiError, Code};
 use crate::peers::PeerSummary;
 use crate::schema::{Schema, described};
@@ -205,23 +206,25 @@ pub fn parse_requirement(text: &str) -> Result<Option<Requirement>, ApiError> {
 }
 
 /// Sets a requirement before `expose` makes its service reachable, and restores the one in `status`
-/// if that fails.
+/// if that fails. `T` is whatever holds the service.
 #[doc(hidden)]
 pub async fn expose_requiring<T, Set: Future<Output = Result<Done, ApiError>>>(
     wanted: Option<ServiceRequirement>,
     status: impl Future<Output = Result<AttestationStatus, ApiError>>,
     set: impl Fn(ServiceRequirement) -> Set,
-    expose: impl Future<Output = Result<T, ApiError>>,
-) -> Result<T, ApiError> {
+    expose: impl Future<Output = Result<(Exposed, T), ApiError>>,
+) -> Result<(Exposed, T), ApiError> {
     let Some(wanted) = wanted else { return expose.await };
     let service = wanted.service.clone();
     let previous = status.await?.requirement_of(&service).cloned();
-    set(wanted).await?;
+    let is_changed = set(wanted).await?.changed;
     let exposed = expose.await;
     if exposed.is_err() {
         set(ServiceRequirement { service, require: previous }).await?;
     }
-    exposed
+    let (mut exposed, hold) = exposed?;
+    exposed.changed |= is_changed;
+    Ok((exposed, hold))
 }
 
 described! {

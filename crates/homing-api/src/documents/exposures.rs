@@ -26,8 +26,7 @@ pub struct ServiceOptions {
     /// Whether `Host` and `Origin` are forwarded unchanged.
     pub keep_host: bool,
     /// Whether to omit the service from the agent record.
-    // The rows of older daemons lack it, so the SDKs must not require it.
-    #[cfg_attr(test, schemars(skip_serializing_if = "Not::not"))]
+    #[serde(skip_serializing_if = "Not::not")]
     pub unlisted: bool,
     /// Whether an MCP server receives its callers' roots, which it takes for folders of this host.
     #[serde(skip_serializing_if = "Not::not")]

@@ -109,8 +109,11 @@ impl Declaration {
             arguments.flags()?.request(target, Some(name.clone()), base).map_err(reason)?;
         // This comes last, because any other fault also leaves the paths relative.
         request.target.check().map_err(reason)?;
-        let options = arguments.options.into_iter().filter(|option| option[0] != "--cwd");
-        Ok(Self { name, request, options: options.flatten().collect() })
+        let mut options = arguments.options;
+        options.retain(|option| option[0] != "--cwd");
+        // `up` compares this text with that of the running daemon, and 0.3.0 has the file last.
+        options.sort_by_key(|option| option[0] == "--header-file");
+        Ok(Self { name, request, options: options.concat() })
     }
 }
 

@@ -16,11 +16,11 @@ impl Node {
     pub(crate) async fn expose_service(&self, request: ExposeRequest) -> Result<Exposed, ApiError> {
         let node = self.clone();
         let requirement = request.requirement()?;
-        let exposing =
-            async move { node.requiring(requirement, node.shared.exposures.expose(request)).await };
-        let mut exposed = uninterrupted(exposing).await??;
-        self.add_requirements([&mut exposed.service]);
-        Ok(exposed)
+        let exposing = async move {
+            let expose = async { node.shared.exposures.expose(request).await.map(|it| (it, ())) };
+            node.requiring(requirement, expose).await
+        };
+        Ok(uninterrupted(exposing).await??.0)
     }
 
     /// Exposes a service until the returned guard is dropped.
@@ -34,18 +34,19 @@ impl Node {
         let exposing = async move {
             node.requiring(requirement, node.shared.exposures.expose_held(request, options)).await
         };
-        let (mut exposed, held) = uninterrupted(exposing).await??;
-        self.add_requirements([&mut exposed.service]);
-        Ok((exposed, held))
+        uninterrupted(exposing).await?
     }
 
     async fn requiring<T>(
         &self,
         requirement: Option<ServiceRequirement>,
-        expose: impl Future<Output = Result<T, ApiError>>,
-    ) -> Result<T, ApiError> {
-        expose_requiring(requirement, self.attestation(), |it| self.require_evidence(it), expose)
-            .await
+        expose: impl Future<Output = Result<(Exposed, T), ApiError>>,
+    ) -> Result<(Exposed, T), ApiError> {
+        let set = |requirement| self.require_evidence(requirement);
+        let (mut exposed, hold) =
+            expose_requiring(requirement, self.attestation(), set, expose).await?;
+        self.add_requirements([&mut exposed.service]);
+        Ok((exposed, hold))
     }
 
     fn add_requirements<'a>(&self, services: impl IntoIterator<Item = &'a mut ServiceView>) {

@@ -123,6 +123,11 @@ pub(super) fn read(path: &Path) -> Result<Vec<Entry>, ApiError> {
 pub(super) fn write(path: &Path, services: Vec<Entry>) -> Result<(), ApiError> {
     protocols::write(path, &services)?;
     let document = Document { schema: Schema::new(), services };
+    let mut document = serde_json::json!(document);
+    // Older releases require this option even where it is not set.
+    for service in document["services"].as_array_mut().into_iter().flatten() {
+        service["unlisted"] = (service["unlisted"] == true).into();
+    }
     let text = serde_json::to_vec_pretty(&document).expect("services serialise");
     homing_system::disk::save(path, &text)
 }
@@ -156,9 +161,12 @@ mod tests {
 
     #[test]
     fn default_options_are_stored_as_the_first_release_reads_them() {
-        let stored = serde_json::to_value(entry("a")).unwrap();
-        let fields: Vec<_> = stored.as_object().unwrap().keys().collect();
-        assert_eq!(fields, ["name", "target", "mode", "keep_host", "unlisted", "since"]);
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("services.json");
+        write(&path, vec![entry("a")]).unwrap();
+        let stored: serde_json::Value = std::fs::read_to_string(path).unwrap().parse().unwrap();
+        let fields: Vec<_> = stored["services"][0].as_object().unwrap().keys().collect();
+        assert_eq!(fields, ["name", "target", "mode", "keep_host", "since", "unlisted"]);
     }
 
     #[test]

@@ -175,9 +175,6 @@ async fn show(session: &Session, exposed: &Exposed) -> Result<(), ApiError> {
     if session.out.format.is_text()
         && let Ok(me) = own_name(session).await
     {
-        if let Some(requirement) = view::fetch(session).await.requirement_of(&service.name) {
-            output::print(&format!("  requires:   {requirement}\n"));
-        }
         output::print(&usage(&me, service));
     }
     full.warn(session);

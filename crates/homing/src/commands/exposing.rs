@@ -69,7 +69,13 @@ impl ExposingArgs {
             let message = format!("--protocol {other} cannot be used with `{protocol} expose`");
             return Err(ApiError::new(Code::Usage, message).hint("omit --protocol"));
         }
-        if matches!(request.target, Target::Url { .. }) && request.options.mode == Mode::Auto {
+        if request.options.mode == Mode::Tcp {
+            let message = format!("--tcp cannot be used with `{protocol} expose`");
+            return Err(ApiError::new(Code::Usage, message)
+                .why("its callers need Homing to read their requests")
+                .hint("omit --tcp"));
+        }
+        if matches!(request.target, Target::Url { .. }) {
             request.options.mode = Mode::Http;
         }
         if request.options.unlisted || request.protocol.is_some() {

@@ -10,6 +10,7 @@ use homing_api::{ApiError, Code, HOMING};
 use homing_system::text_file;
 use serde::Serialize;
 
+use super::attest::view;
 use crate::session::Session;
 
 /// The spenders that text output names. `--json` has them all.
@@ -41,27 +42,34 @@ pub(super) async fn check(session: &Session, path: &Path) -> Result<(), ApiError
     Ok(())
 }
 
-/// The result of exposing a service, with its header file.
+/// The result of exposing a service, with its header file and its requirement.
 #[derive(Serialize)]
 pub(super) struct ExposeOutput<'a> {
     #[serde(flatten)]
     exposed: &'a Exposed,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) header_file: Option<HeaderFileView>,
+    /// It is asked for separately, because the row of an older daemon lacks it.
+    #[serde(skip)]
+    requirement: Option<String>,
 }
 
 impl<'a> ExposeOutput<'a> {
     pub(super) async fn fetch(session: &Session, exposed: &'a Exposed) -> Self {
         let files = async { session.client().ok()?.list_services().await.ok()?.header_files };
         let mut files = files.await.into_iter().flatten();
-        Self { exposed, header_file: files.find(|it| it.service == exposed.service.name) }
+        let name = &exposed.service.name;
+        let requirement = view::fetch(session).await.requirement_of(name).map(ToString::to_string);
+        Self { exposed, header_file: files.find(|it| it.service == *name), requirement }
     }
 
-    /// Returns the lines that name the file, and those who can spend with it.
+    /// Returns the lines that name the file, those who can spend with it, and the requirement.
     pub(super) fn text(&self) -> String {
-        let Some(file) = &self.header_file else { return String::new() };
+        let required = self.requirement.as_ref().map(|it| format!("  requires:   {it}\n"));
+        let required = required.unwrap_or_default();
+        let Some(file) = &self.header_file else { return required };
         let spenders = spenders(file).join("\n              ");
-        format!("  headers:    from {}\n  can spend:  {spenders}\n", file.path.display())
+        format!("  headers:    from {}\n  can spend:  {spenders}\n{required}", file.path.display())
     }
 
     /// Points out a secret that is open to more than its owner may expect.

@@ -67,6 +67,27 @@ fn options_reach_the_row_however_they_were_given() {
 }
 
 #[test]
+fn a_changed_requirement_is_reported() {
+    let home = Home::offline();
+    home.json(&["up"]);
+    let args = ["mcp", "expose", "--url", URL, "--require"];
+    for (kind, changed) in [("none", true), ("tpm", true), ("tpm", false), ("none", true)] {
+        let said = home.run(&[&args[..], &[kind]].concat()).stdout;
+        assert_eq!(!said.starts_with("unchanged"), changed, "{said}");
+        assert_eq!(said.contains("requires:   tpm"), kind == "tpm", "{said}");
+    }
+}
+
+#[test]
+fn a_declaration_has_the_text_that_the_last_release_gives_it() {
+    let home = Home::offline();
+    let file = header_file(&home);
+    home.json(&["up", "--expose", &format!("web=1 --header-file {file} --sticky")]);
+    let settings = home.json(&["config", "list"]).to_string();
+    assert!(settings.contains(&format!("web=1 --sticky --header-file {file}")), "{settings}");
+}
+
+#[test]
 fn an_option_is_honoured_or_refused() {
     let home = Home::offline();
     home.json(&["up"]);
@@ -81,6 +102,7 @@ fn an_option_is_honoured_or_refused() {
         (&["a2a", "expose", URL, "--cwd", dir], "--cwd"),
         (&["a2a", "expose", URL, "--no-card", "--tcp"], "--tcp"),
         (&["mcp", "expose", "--url", URL, "--protocol", "a2a"], "--protocol"),
+        (&["mcp", "expose", "--tcp", "--", "cat"], "--tcp"),
         (&["mcp", "expose", "--keep-host", "--", "cat"], "--keep-host"),
     ] {
         let error = home.run(args).stderr;

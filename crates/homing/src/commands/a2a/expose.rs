@@ -171,7 +171,7 @@ async fn fetch(url: &Url, service: &ExposeRequest) -> Result<Card, ApiError> {
     let missing = |why: String| {
         ApiError::new(Code::NotFound, format!("no valid agent card at {card_url}"))
             .why(why)
-            .hint("start the agent first, or pass --no-card")
+            .hint("start the agent first, give its key with --header-file, or pass --no-card")
     };
     let mut got = get(&card_url).await;
     if got.is_err() && !is_card_url(url) {

@@ -66,6 +66,9 @@ async fn show(
             .out
             .advise("sticky: each caller stays with one replica, and its sessions do not move");
     }
+    if options.unlisted && exposed.service.name.as_str() != super::SERVICE {
+        session.out.advise("note: it is unlisted, so `mcp tools` and `mcp call` need --assume-mcp");
+    }
     warn_of_missing_script(session, &exposed.service);
     warn_of_other_names(session, &exposed.service).await;
     // With a header file, the daemon may go through a proxy that this process does not know.
