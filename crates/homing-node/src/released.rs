@@ -4,9 +4,11 @@
 
 /// Feeds the audit log into the anchor journal and adds the resulting evidence to proofs.
 pub mod anchoring {
+    #[cfg(feature = "evm")]
+    pub use homing_proof::anchoring::deploy;
     #[cfg(feature = "anchors")]
     pub use homing_proof::anchoring::{
-        Anchoring, AnchoringError, add_anchors, deploy, journal_path, read_authorities, update_of,
+        Anchoring, AnchoringError, add_anchors, journal_path, read_authorities, update_of,
     };
 }
 
