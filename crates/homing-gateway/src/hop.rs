@@ -14,6 +14,12 @@ pub const UNPROCESSED: HeaderName = HeaderName::from_static("homing-unprocessed"
 /// Marks the responses of a service that is exposed with `--sticky`.
 pub const STICKY: HeaderName = HeaderName::from_static("homing-sticky");
 
+/// Marks the responses of an MCP server that is exposed with `--interchangeable`.
+pub const INTERCHANGEABLE: HeaderName = HeaderName::from_static("homing-interchangeable");
+
+/// Marks the responses of an MCP server that its host starts for each session.
+pub const ON_DEMAND: HeaderName = HeaderName::from_static("homing-on-demand");
+
 /// Names the rule behind a refusal of a peer's daemon.
 pub(crate) const RULE: HeaderName = HeaderName::from_static("homing-rule");
 

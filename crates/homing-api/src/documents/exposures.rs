@@ -36,6 +36,9 @@ pub struct ServiceOptions {
     /// Whether each caller stays with one member of a tag, and is told when its session is lost.
     #[serde(skip_serializing_if = "Not::not")]
     pub sticky: bool,
+    /// Whether any member of a tag can answer for this MCP server, so that callers list them as one.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub interchangeable: bool,
     /// The absolute path of a file with `Name: value` lines, which are added to each request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub header_file: Option<PathBuf>,
@@ -71,6 +74,7 @@ impl ServiceOptions {
         let notes = [
             self.allow_roots.then_some("receives its callers' MCP roots"),
             self.sticky.then_some("sticky: each caller stays with one replica"),
+            self.interchangeable.then_some("interchangeable with its replicas"),
         ];
         let variables = self.variable_sources().map(|sources| format!("variables: {sources}"));
         notes.into_iter().flatten().map(str::to_owned).chain(variables).collect()

@@ -42,6 +42,9 @@ pub struct ServiceArgs {
     /// Keep each caller with one replica, and report lost MCP sessions
     #[arg(long)]
     sticky: bool,
+    /// Offer this MCP server and its replicas as one, because they work on the same data
+    #[arg(long)]
+    interchangeable: bool,
     /// Let `homing find --protocol` find the service: mcp or a2a
     #[arg(long, value_name = "PROTOCOL")]
     protocol: Option<ServiceProtocol>,
@@ -71,6 +74,7 @@ impl ServiceArgs {
             unlisted: self.unlisted,
             allow_roots: self.allow_roots,
             sticky: self.sticky,
+            interchangeable: self.interchangeable,
             header_file: self.header_file.as_deref().map(|file| absolute(base, file)),
             env: self.env.iter().map(|it| variable(it)).collect::<Result<_, _>>()?,
             env_files: self

@@ -27,7 +27,9 @@ pub(super) fn check(request: &ExposeRequest) -> Result<(), ApiError> {
 
 /// Refuses options that the target cannot honour, whatever the state of this host.
 pub(super) fn check_options(request: &ExposeRequest) -> Result<(), ApiError> {
-    check_allow_roots(request)?;
+    check_mcp_option(request, "--allow-roots", request.options.allow_roots)?;
+    check_mcp_option(request, "--interchangeable", request.options.interchangeable)?;
+    check_interchangeable(request)?;
     check_protocol(request)?;
     check_keep_host(request)?;
     Environment::new(&request.target, &request.options).check()?;
@@ -85,17 +87,32 @@ fn check_keep_host(request: &ExposeRequest) -> Result<(), ApiError> {
         .hint("omit --keep-host"))
 }
 
-/// Refuses `allow_roots` for a service whose MCP messages are never read.
-fn check_allow_roots(request: &ExposeRequest) -> Result<(), ApiError> {
+/// Refuses `interchangeable` for a service that no list of tools would show.
+fn check_interchangeable(request: &ExposeRequest) -> Result<(), ApiError> {
+    let other = match (request.protocol, request.options.mode) {
+        _ if !request.options.interchangeable => return Ok(()),
+        (Some(homing_base::ServiceProtocol::A2a), _) => "an A2A agent",
+        (_, Mode::Tcp) => "--tcp",
+        _ if request.options.unlisted => "--unlisted",
+        (None, _) if request.service()?.as_str() != "mcp" => "a service without --protocol mcp",
+        _ => return Ok(()),
+    };
+    Err(ApiError::new(Code::Usage, format!("--interchangeable cannot be used with {other}"))
+        .why("it lists MCP servers as one; any service can be called by its tag without it")
+        .hint("omit --interchangeable"))
+}
+
+/// Refuses an option for a service whose MCP messages are never read.
+fn check_mcp_option(request: &ExposeRequest, flag: &str, is_set: bool) -> Result<(), ApiError> {
     let other = match (&request.target, request.options.mode) {
-        _ if !request.options.allow_roots => return Ok(()),
+        _ if !is_set => return Ok(()),
         (Target::Directory { .. }, _) => "a directory",
         (Target::Tcp { .. } | Target::Unix { .. }, Mode::Tcp) => "--tcp",
         _ => return Ok(()),
     };
-    Err(ApiError::new(Code::Usage, format!("--allow-roots cannot be used with {other}"))
+    Err(ApiError::new(Code::Usage, format!("{flag} cannot be used with {other}"))
         .why("it only applies to an MCP server on stdio or HTTP")
-        .hint("omit --allow-roots"))
+        .hint(format!("omit {flag}")))
 }
 
 /// Refuses a protocol that the record cannot or should not state.

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures_util::{FutureExt, TryFutureExt};
 use homing_api::{ApiError, Code};
 use homing_gateway::downstream::{self, Close, DeferredError, FlushWatch, LastRequest};
-use homing_gateway::hop::{STICKY, UNPROCESSED};
+use homing_gateway::hop::{INTERCHANGEABLE, ON_DEMAND, STICKY, UNPROCESSED};
 use homing_gateway::received::Received;
 use homing_gateway::seldom;
 use homing_gateway::shared::{declining, is_upgrade, switching};
@@ -218,8 +218,17 @@ pub(super) async fn answer_counted(
             response = guard::unprocessed(response);
         }
     }
-    if context.host.entry.options.sticky {
-        response.headers_mut().insert(STICKY, HeaderValue::from_static("1"));
+    let options = &context.host.entry.options;
+    // Only the owner can say so, and not the program.
+    response.headers_mut().remove(INTERCHANGEABLE);
+    for (mark, applies) in [
+        (STICKY, options.sticky),
+        (INTERCHANGEABLE, options.interchangeable),
+        (ON_DEMAND, !had_session && matches!(context.host.content, Content::Command(_))),
+    ] {
+        if applies {
+            response.headers_mut().insert(mark, HeaderValue::from_static("1"));
+        }
     }
     run::name(&context.host.content, had_session, &mut response);
     farewell::on_response(&mut response, wants_farewell, activity);

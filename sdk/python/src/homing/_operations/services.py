@@ -109,12 +109,13 @@ class ServiceOperations(Operations):
         allow_roots: bool = False,
         sticky: bool = False,
         protocol: Literal["mcp", "a2a"] | None = None,
+        interchangeable: bool = False,
     ) -> Opening[Server]:
         """Serves an ASGI application, with the authenticated caller in `scope["peer"]`.
 
         `Host` is rewritten to `localhost` unless `keep_host` is set, which an application needs to
         build links to itself. See `serve` for `shared` and `shutdown_timeout`, and `expose` for
-        `allow_roots`, `sticky` and `protocol`. This needs the `asgi` extra.
+        `allow_roots`, `sticky`, `protocol` and `interchangeable`. This needs the `asgi` extra.
         """
         from .. import _asgi
 
@@ -124,6 +125,7 @@ class ServiceOperations(Operations):
         options = _options(
             "http", keep_host, unlisted, allow_roots=allow_roots, sticky=sticky, protocol=protocol
         )
+        options |= {"interchangeable": True} if interchangeable else {}
 
         @contextlib.asynccontextmanager
         async def running() -> AsyncIterator[asyncio.Task[None]]:
@@ -178,6 +180,7 @@ class ServiceOperations(Operations):
         env: Mapping[str, str] | None = None,
         env_files: Sequence[str | os.PathLike[str]] = (),
         replace: bool = False,
+        interchangeable: bool = False,
     ) -> models.Exposed:
         """Exposes a local port, URL or `models.Target` until `unexpose`, like `homing expose`.
 
@@ -188,10 +191,12 @@ class ServiceOperations(Operations):
         A command with `env` or `env_files` gets those, this program's `PATH`, and little else.
         `require` names the evidence that callers must present, such as `tpm`.
         With `replace`, it takes the place of a different service of that name.
+        With `interchangeable`, callers list an MCP server and its replicas as one.
         """
         options = _options(
             mode, keep_host, unlisted, allow_roots=allow_roots, sticky=sticky, protocol=protocol
         )
+        options |= {"interchangeable": True} if interchangeable else {}
         options |= _header_file(header_file) | _requirement(require) | _variables(env, env_files)
         options |= {"replace": True} if replace else {}
         request = _exposure("/v1/services", name, target, **options)
@@ -214,6 +219,7 @@ class ServiceOperations(Operations):
         require: str | None = None,
         env: Mapping[str, str] | None = None,
         env_files: Sequence[str | os.PathLike[str]] = (),
+        interchangeable: bool = False,
     ) -> Opening[Server]:
         """Works like `expose`, but only until the server is closed or this program exits.
 
@@ -223,6 +229,7 @@ class ServiceOperations(Operations):
         options = _options(
             mode, keep_host, unlisted, allow_roots=allow_roots, sticky=sticky, protocol=protocol
         )
+        options |= {"interchangeable": True} if interchangeable else {}
         options |= _header_file(header_file) | _requirement(require) | _variables(env, env_files)
         return serving(self._servers.start(offer, self._exposing(offer, target, options)))
 
