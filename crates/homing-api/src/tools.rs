@@ -1,5 +1,7 @@
 //! Types for listing and calling the MCP tools of peers.
 
+use std::ops::Not;
+
 use homing_base::{Name, NodeId, Service};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -14,7 +16,7 @@ use crate::schema::{Schema, described};
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct ToolQuery {
-    /// Words to look for in names and descriptions, at most 512 bytes.
+    /// Words to look for in descriptions and in the names of tools and servers, at most 512 bytes.
     pub query: String,
     /// Only the servers of `PEER` or `tag:TAG`; with `/SERVICE`, only that one.
     pub server: Option<String>,
@@ -30,6 +32,12 @@ pub struct ToolQuery {
     pub assume_mcp: bool,
     /// How long to wait for servers. By default, each has 3,000 ms from when it was first asked.
     pub timeout_ms: Option<u64>,
+    /// The ID of an open client, whose sessions and capabilities decide what is listed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub client: Option<String>,
+    /// Whether each server comes with its `offer`, and one that is away with its last known tools.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub offers: bool,
 }
 
 /// The MCP servers that this agent may use, with the tools that it may call.
@@ -76,7 +84,7 @@ pub struct Tool {
     pub definition: Option<Map<String, Value>>,
 }
 
-/// An MCP server, or the replicas behind a tag that all offer the same tools.
+/// An MCP server, or the replicas behind a tag that are exposed as interchangeable.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
@@ -90,16 +98,49 @@ pub struct ToolServer {
     pub hosts: Vec<ToolHost>,
     /// The number of its tools that this agent may call.
     pub tool_count: usize,
-    /// Why its tools are not known. The code is `timeout` if it has not answered yet.
+    /// Why its tools are unknown or may be outdated. The code is `timeout` if it has not answered yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<ApiError>,
+    /// Whether this agent or a member of its fleets runs it.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub trusted: bool,
+    /// What it tells a model about its use, if definitions were asked for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub instructions: Option<String>,
+    /// What it has besides tools, if offers were asked for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub offer: Option<ServerOffer>,
+}
+
+/// What an MCP server has besides tools, as it has written it.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct ServerOffer {
+    /// MCP's `ServerCapabilities`.
+    pub capabilities: Map<String, Value>,
+    /// Its `Prompt` objects.
+    pub prompts: Vec<Map<String, Value>>,
+    /// Its `Resource` objects.
+    pub resources: Vec<Map<String, Value>>,
+    /// Its `ResourceTemplate` objects.
+    pub resource_templates: Vec<Map<String, Value>>,
 }
 
 impl ToolServer {
     /// Creates a server without tools.
     #[must_use]
     pub fn new(server: String, service: Service, hosts: Vec<ToolHost>) -> Self {
-        Self { server, service, hosts, tool_count: 0, error: None }
+        Self {
+            server,
+            service,
+            hosts,
+            tool_count: 0,
+            error: None,
+            trusted: false,
+            instructions: None,
+            offer: None,
+        }
     }
 }
 
@@ -159,6 +200,13 @@ pub struct ToolResult {
     pub schema: Schema<ToolResult>,
     /// The server that was called.
     pub server: String,
+    /// The agent that has answered, such as `gpu-1.research`. An older daemon does not say.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub member: Option<String>,
+    /// That agent's node ID.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
+    pub node_id: Option<NodeId>,
     /// MCP's `CallToolResult`, unchanged. A tool that has failed sets `isError` in it.
     #[cfg_attr(test, schemars(with = "Map<String, Value>"))]
     pub result: Box<RawValue>,
