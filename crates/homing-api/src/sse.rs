@@ -1,5 +1,10 @@
 //! A decoder for Server-Sent Events (WHATWG HTML §9.2) with bounded memory.
 
+#[doc(hidden)]
+pub mod lexer;
+
+use self::lexer::{Field, Lexer, Token};
+
 /// A decoded event.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SseEvent {
@@ -16,8 +21,7 @@ const EVENT_BYTES_MAX: usize = 1_024 * 1_024;
 #[derive(Debug)]
 pub struct SseDecoder {
     current: PartialEvent,
-    /// Whether the last byte was a CR, in which case a following LF is part of the same line ending.
-    after_cr: bool,
+    lexer: Lexer,
     ready: std::collections::VecDeque<SseEvent>,
     bytes_max: usize,
     last_id: Option<String>,
@@ -27,7 +31,9 @@ pub struct SseDecoder {
 /// An event whose closing blank line has not arrived yet.
 #[derive(Debug, Default)]
 struct PartialEvent {
-    line: Vec<u8>,
+    /// The value and the length of the current line, unless that is data.
+    value: Vec<u8>,
+    line_bytes: usize,
     name: String,
     id: Option<String>,
     /// The `data:` lines so far, each followed by a line feed.
@@ -55,7 +61,7 @@ impl SseDecoder {
     pub fn with_limit(bytes_max: usize) -> Self {
         Self {
             current: PartialEvent::default(),
-            after_cr: false,
+            lexer: Lexer::default(),
             ready: std::collections::VecDeque::new(),
             bytes_max,
             last_id: None,
@@ -77,7 +83,8 @@ impl SseDecoder {
 
     /// Discards any partial event before decoding a new connection.
     pub fn restart(&mut self) {
-        (self.current, self.after_cr) = (PartialEvent::default(), false);
+        self.current = PartialEvent::default();
+        self.lexer = Lexer::default();
     }
 
     /// Decodes more bytes.
@@ -94,30 +101,27 @@ impl SseDecoder {
     ///
     /// `overflow` receives the data of such an event in pieces, followed by `None` at its end.
     pub fn push_with_overflow(&mut self, bytes: &[u8], mut overflow: impl FnMut(Option<&[u8]>)) {
-        for piece in bytes.split_inclusive(|byte| matches!(byte, b'\r' | b'\n')) {
-            if std::mem::replace(&mut self.after_cr, piece.ends_with(b"\r")) && piece == b"\n" {
-                continue;
+        let mut rest = bytes;
+        while let Some((token, text)) = self.lexer.read(&mut rest) {
+            if token == Token::EventEnd {
+                self.dispatch(&mut overflow);
             }
-            let complete = piece.strip_suffix(b"\n").or(piece.strip_suffix(b"\r"));
+            let Token::Line { field, value, is_complete } = token else { continue };
             let current = &mut self.current;
-            current.line.extend_from_slice(complete.unwrap_or(piece));
-            if current.line.len() + current.data.len() > self.bytes_max {
-                current.oversized = true;
-                overflow(Some(&std::mem::take(&mut current.data)));
-                match split_field(&current.line) {
-                    (b"data", value) if !value.is_empty() => {
-                        overflow(Some(value));
-                        current.line = b"data: ".to_vec();
-                    }
-                    // The rest of an overlong line is treated as a comment.
-                    _ if current.line.len() > self.bytes_max => current.line = b":".to_vec(),
-                    _ => {}
+            if field == Field::Data {
+                current.data.extend_from_slice(value);
+            } else {
+                current.line_bytes += text.len() - usize::from(is_complete);
+                if current.line_bytes <= self.bytes_max {
+                    current.value.extend_from_slice(value);
                 }
             }
-            match complete {
-                Some(_) if current.line.is_empty() => self.dispatch(&mut overflow),
-                Some(_) => self.on_line(),
-                None => {}
+            if current.line_bytes + current.data.len() > self.bytes_max {
+                current.oversized = true;
+                overflow(Some(&std::mem::take(&mut current.data)));
+            }
+            if is_complete {
+                self.on_line(field);
             }
         }
     }
@@ -143,29 +147,20 @@ impl SseDecoder {
         }
     }
 
-    fn on_line(&mut self) {
-        let line = std::mem::take(&mut self.current.line);
-        let (field, value) = split_field(&line);
-        let text = || String::from_utf8_lossy(value).into_owned();
+    fn on_line(&mut self, field: Field) {
+        let value = std::mem::take(&mut self.current.value);
+        if std::mem::take(&mut self.current.line_bytes) > self.bytes_max {
+            return;
+        }
+        let text = || String::from_utf8_lossy(&value).into_owned();
         match field {
-            b"event" => self.current.name = text(),
-            b"data" => {
-                self.current.data.extend_from_slice(value);
-                self.current.data.push(b'\n');
-            }
-            b"id" if !value.contains(&0) => self.current.id = Some(text()),
-            b"retry" => self.retry_ms = text().parse().ok().or(self.retry_ms),
+            Field::Event => self.current.name = text(),
+            Field::Data => self.current.data.push(b'\n'),
+            Field::Id if !value.contains(&0) => self.current.id = Some(text()),
+            Field::Retry => self.retry_ms = text().parse().ok().or(self.retry_ms),
             _ => {}
         }
     }
-}
-
-/// Splits a line into field name and value, ignoring the byte-order mark that may start a stream.
-fn split_field(line: &[u8]) -> (&[u8], &[u8]) {
-    let line = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line);
-    let mut parts = line.splitn(2, |byte| *byte == b':');
-    let (field, value) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
-    (field, value.strip_prefix(b" ").unwrap_or(value))
 }
 
 #[cfg(test)]

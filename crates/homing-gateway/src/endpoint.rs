@@ -4,18 +4,20 @@
 //! event: endpoint
 //! data: /messages/?session_id=1    becomes    data: /@PEER/SERVICE/messages/?session_id=1
 //! ```
-//! Only the first event is read, and no other kind of event is ever held back.
+//! Only the first event is read. Its type may follow its data, so data that begins like a URL is
+//! held until the event ends.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use homing_mcp::endpoint::ENDPOINT_EVENT;
+use homing_api::sse::lexer::{Field, Lexer, Token};
+use homing_mcp::endpoint::EndpointReader;
 use hyper::body::{Body, Frame, SizeHint};
 use hyper::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use hyper::{HeaderMap, Uri};
 
-use crate::forwarded::Forwarded;
+use crate::forwarded::{Content, Forwarded};
 use crate::limits::ENDPOINT_LINE_BYTES_MAX;
 use crate::received::BodyError;
 
@@ -28,9 +30,10 @@ pub(crate) struct EndpointBody {
 #[derive(Default)]
 struct Rewriter {
     prefix: String,
-    line: Vec<u8>,
-    /// Whether the event is an endpoint, so that `line` has not been passed on.
-    is_endpoint: bool,
+    lexer: Lexer,
+    reader: EndpointReader,
+    /// The first event from its data on, which has not been passed on.
+    held: Vec<u8>,
     is_done: bool,
 }
 
@@ -57,44 +60,49 @@ impl Rewriter {
             return data;
         }
         let mut output = Vec::with_capacity(data.len());
-        for piece in data.split_inclusive(|byte| matches!(byte, b'\r' | b'\n')) {
-            if self.is_done || !self.is_endpoint {
-                output.extend_from_slice(piece);
+        let mut rest = &data[..];
+        while let Some((token, text)) = self.lexer.read(&mut rest) {
+            let (passed, held) = text.split_at(text.len() - self.bytes_to_hold(token, text));
+            output.extend_from_slice(passed);
+            self.held.extend_from_slice(held);
+            if let Some(moved) = self.reader.push(text).and_then(|url| self.rewrite(&url)) {
+                self.held = moved;
             }
-            if self.is_done {
-                continue;
-            }
-            self.line.extend_from_slice(piece);
-            self.is_done = self.line.len() > ENDPOINT_LINE_BYTES_MAX;
-            if self.is_done || matches!(piece.last(), Some(b'\r' | b'\n')) {
-                self.on_line(&mut output);
+            if self.reader.is_done() || !self.may_hold_url() {
+                self.is_done = true;
+                output.extend(std::mem::take(&mut self.held));
+                output.extend_from_slice(rest);
+                break;
             }
         }
         output.into()
     }
 
-    fn on_line(&mut self, output: &mut Vec<u8>) {
-        let line = std::mem::take(&mut self.line);
-        if self.is_endpoint {
-            let rewritten = self.rewrite(&line).filter(|_| !self.is_done);
-            output.extend_from_slice(rewritten.as_ref().map_or(&line[..], String::as_bytes));
+    fn bytes_to_hold(&self, token: Token<'_>, text: &[u8]) -> usize {
+        match token {
+            _ if !self.held.is_empty() => text.len(),
+            Token::Line { field: Field::Data, value, is_complete } => {
+                let start = text.len() - value.len() - usize::from(is_complete);
+                text[start..].trim_ascii_start().len()
+            }
+            _ => 0,
         }
-        if let Some(name) = line.strip_prefix(b"event:") {
-            self.is_endpoint = name.trim_ascii() == ENDPOINT_EVENT;
-        }
-        self.is_done |= line.starts_with(b"data:");
     }
 
-    /// Returns `None` for a line that is right as it is, such as one with a relative URL.
-    fn rewrite(&self, line: &[u8]) -> Option<String> {
-        let line = str::from_utf8(line).ok()?;
-        let url = line.strip_prefix("data:")?.trim();
+    fn may_hold_url(&self) -> bool {
+        let fits =
+            |start: &[u8]| self.held.iter().zip(start).all(|(a, b)| a.eq_ignore_ascii_case(b));
+        (fits(b"/") || fits(b"http")) && self.held.len() <= ENDPOINT_LINE_BYTES_MAX
+    }
+
+    /// Returns what is held with its URL moved, or `None` if the URL is right as it is.
+    fn rewrite(&self, url: &str) -> Option<Vec<u8>> {
+        let end = self.held.strip_prefix(url.as_bytes())?;
         // A server names itself by an address that only its own host can use.
         let parsed: Uri = url.parse().ok()?;
         let path = parsed.path_and_query()?.as_str();
-        let end = &line[line.trim_end().len()..];
         (path.starts_with('/') && !path.starts_with(&self.prefix))
-            .then(|| format!("data: {}{path}{end}", self.prefix))
+            .then(|| [self.prefix.as_bytes(), path.as_bytes(), end].concat())
     }
 }
 
@@ -109,12 +117,18 @@ impl Body for EndpointBody {
         let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
         Poll::Ready(match (frame, &mut self.rewriter) {
             (Some(Ok(frame)), Some(rewriter)) => Some(Ok(frame.map_data(|it| rewriter.push(it)))),
+            (None, Some(rewriter)) if !rewriter.held.is_empty() => {
+                let held = std::mem::take(&mut rewriter.held);
+                self.body = Forwarded::of(Content::whole(held.into()));
+                self.rewriter = None;
+                return self.poll_frame(cx);
+            }
             (frame, _) => frame,
         })
     }
 
     fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
+        self.body.is_end_stream() && self.rewriter.as_ref().is_none_or(|it| it.held.is_empty())
     }
 
     fn size_hint(&self) -> SizeHint {
@@ -129,7 +143,17 @@ mod tests {
     fn rewritten(body: &str, piece_bytes: usize) -> String {
         let mut rewriter = Rewriter { prefix: "/@b/mcp".into(), ..Rewriter::default() };
         let pieces = body.as_bytes().chunks(piece_bytes).map(Bytes::copy_from_slice);
-        String::from_utf8(pieces.flat_map(|piece| rewriter.push(piece)).collect()).unwrap()
+        let passed: Vec<u8> = pieces.flat_map(|piece| rewriter.push(piece)).collect();
+        String::from_utf8([passed, rewriter.held].concat()).unwrap()
+    }
+
+    #[test]
+    fn the_type_may_follow_the_url_and_other_data_is_not_held() {
+        let body = |url| format!("\u{feff}data:{url}\rid: 1\revent:endpoint\r\r");
+        for size in 1..50 {
+            assert_eq!(rewritten(&body("/m"), size), body("/@b/mcp/m"));
+        }
+        assert_eq!(Rewriter::default().push("data: hello".into()), "data: hello");
     }
 
     #[test]

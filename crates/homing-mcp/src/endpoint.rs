@@ -17,6 +17,11 @@ impl Default for EndpointReader {
 }
 
 impl EndpointReader {
+    /// Returns whether the rest of the stream can announce nothing.
+    pub fn is_done(&self) -> bool {
+        self.0.is_none()
+    }
+
     /// Reads the next piece of the stream, and returns the URL if that piece completes it.
     pub fn push(&mut self, bytes: &[u8]) -> Option<String> {
         let mut events = self.0.take()?;

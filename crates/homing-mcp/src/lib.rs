@@ -3,6 +3,7 @@
 //! This crate is internal: its public items may change in any release.
 
 pub mod endpoint;
+pub mod event;
 pub mod handshake;
 pub mod headers;
 pub mod message;

@@ -14,9 +14,10 @@ mod scanner;
 mod seen;
 pub mod shared;
 
+use homing_api::sse::lexer::{Field, Lexer, Token};
 use hyper::HeaderMap;
 use hyper::header::{CONTENT_ENCODING, CONTENT_TYPE, TRANSFER_ENCODING};
-use memchr::{memchr, memchr2};
+use memchr::memchr;
 
 use self::parts::Parts;
 use self::scanner::Scanner;
@@ -25,7 +26,6 @@ pub use self::seen::{Handle, Refusal, Seen, TaskState};
 
 /// Longer names and IDs are cut.
 pub const TEXT_BYTES_MAX: usize = 512;
-const DATA_FIELD: &[u8] = b"data:";
 
 /// How messages are delimited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,23 +72,21 @@ pub fn is_encoded(headers: &HeaderMap) -> bool {
 pub struct Observer {
     framing: Framing,
     scanner: Scanner,
-    /// How much of `data:` the current line of an event begins with, or `None` for another field.
-    matched: Option<usize>,
-    after_cr: bool,
+    events: Lexer,
 }
 
 impl Observer {
     /// Creates an observer for the start of a body or stream with this framing.
     pub fn new(framing: Framing) -> Self {
-        Self { framing, scanner: Scanner::default(), matched: Some(0), after_cr: false }
+        Self { framing, scanner: Scanner::default(), events: Lexer::default() }
     }
 
     /// Reads more bytes, and passes each message that they complete to `found`.
-    pub fn push(&mut self, bytes: &[u8], mut found: impl FnMut(Seen)) {
+    pub fn push(&mut self, mut bytes: &[u8], mut found: impl FnMut(Seen)) {
         match self.framing {
             Framing::Json => self.scanner.push(bytes, &mut found),
             Framing::Lines => {
-                for piece in pieces(bytes, |rest| memchr(b'\n', rest)) {
+                for piece in lines(bytes) {
                     self.scanner.push(piece, &mut found);
                     if piece.ends_with(b"\n") {
                         self.scanner = Scanner::default();
@@ -96,8 +94,14 @@ impl Observer {
                 }
             }
             Framing::Events => {
-                for piece in pieces(bytes, |rest| memchr2(b'\r', b'\n', rest)) {
-                    self.on_event_piece(piece, &mut found);
+                while let Some((token, _)) = self.events.read(&mut bytes) {
+                    match token {
+                        Token::Line { field: Field::Data, value, .. } => {
+                            self.scanner.push(value, &mut found)
+                        }
+                        Token::EventEnd => self.scanner = Scanner::default(),
+                        _ => {}
+                    }
                 }
             }
         }
@@ -118,31 +122,12 @@ impl Observer {
         let seen = &self.scanner.draft.seen;
         seen.has_content && !seen.has_offer && !self.scanner.is_in_batch
     }
-
-    /// Reads a line of an event stream, or a part of one (WHATWG HTML §9.2.6).
-    fn on_event_piece(&mut self, piece: &[u8], found: &mut dyn FnMut(Seen)) {
-        if std::mem::replace(&mut self.after_cr, piece.ends_with(b"\r")) && piece == b"\n" {
-            return;
-        }
-        let complete = piece.strip_suffix(b"\n").or(piece.strip_suffix(b"\r"));
-        let text = complete.unwrap_or(piece);
-        if let Some(matched) = self.matched {
-            let (name, data) = text.split_at(text.len().min(DATA_FIELD.len() - matched));
-            self.matched = DATA_FIELD[matched..].starts_with(name).then_some(matched + name.len());
-            if self.matched.is_some() {
-                self.scanner.push(data, found);
-            }
-        }
-        if complete.is_some() && self.matched.replace(0) == Some(0) {
-            self.scanner = Scanner::default();
-        }
-    }
 }
 
-/// Splits bytes after each position that `find` returns.
-fn pieces(mut bytes: &[u8], find: impl Fn(&[u8]) -> Option<usize>) -> impl Iterator<Item = &[u8]> {
+/// Splits bytes after each line feed.
+fn lines(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
-        let length = find(bytes).map_or(bytes.len(), |at| at + 1);
+        let length = memchr(b'\n', bytes).map_or(bytes.len(), |at| at + 1);
         bytes.split_off(..length).filter(|piece| !piece.is_empty())
     })
 }

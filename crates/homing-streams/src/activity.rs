@@ -15,6 +15,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use homing_api::sse::lexer::{Field, Lexer, Token};
 use homing_base::Mono;
 use homing_mcp::endpoint::ENDPOINT_EVENT;
 use homing_system::clock;
@@ -229,23 +230,32 @@ impl RunningRequest {
     }
 
     /// Notes that a piece of the response is being sent.
-    pub fn on_data(&mut self, data: &[u8]) {
+    pub fn on_data(&mut self, mut data: &[u8]) {
         if self.kind != Kind::Feed {
             return;
         }
+        let mut lexer = Lexer::default();
         let mut is_ping = false;
-        for line in data.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii) {
-            match line.strip_prefix(b"event:").map(<[u8]>::trim_ascii) {
+        let mut has_content = false;
+        while let Some((token, _)) = lexer.read(&mut data) {
+            match token {
                 // This opens a session of MCP's HTTP+SSE transport.
-                Some(ENDPOINT_EVENT) => {
+                Token::Line { field: Field::Event, value: ENDPOINT_EVENT, .. } => {
                     self.kind = Kind::Subscription;
                     return;
                 }
-                Some(name) => is_ping = name == b"ping",
-                None if line.is_empty() => is_ping = false,
-                None if is_ping || line.starts_with(b":") => {}
-                None => return self.activity.fed_at.store(clock::since_boot().0, Relaxed),
+                Token::Line { field: Field::Event, value, .. } => is_ping = value == b"ping",
+                Token::Line { field: Field::Comment, .. } | Token::LineFeed => {}
+                Token::Line { .. } | Token::Name => has_content = true,
+                Token::EventEnd if has_content && !is_ping => break,
+                Token::EventEnd => {
+                    is_ping = false;
+                    has_content = false;
+                }
             }
+        }
+        if has_content && !is_ping {
+            self.activity.fed_at.store(clock::since_boot().0, Relaxed);
         }
     }
 }
@@ -295,7 +305,7 @@ mod tests {
         fall_silent(&activity);
         assert_eq!(load(&activity).running, 1);
         request.set_feed(false);
-        request.on_data(b": alive\r\n\r\nevent: ping\ndata: {}\n\n");
+        request.on_data(b": alive\r\n\r\nevent: ping\ndata: {}\n\ndata: 1\revent: ping\r\r");
         activity.on_bytes(false, 30);
         assert_eq!(load(&activity), Load::default());
         request.on_data(b"data: a token\n\n");

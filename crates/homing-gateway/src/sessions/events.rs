@@ -1,21 +1,21 @@
 //! Cuts a stream of Server-Sent Events between events, so that another can go on where it breaks.
 
 use bytes::{Bytes, BytesMut};
+use homing_api::sse::lexer::{Field, Lexer, Token};
+use homing_mcp::event;
 use homing_mcp::observe::Seen;
 use homing_mcp::renumber::{mark, marked_id};
-use memchr::memchr2;
 
 use crate::limits::EVENT_BYTES_MAX;
 
-/// Holds the start of an event until its end has come (WHATWG HTML §9.2.6).
+/// Holds the start of an event until its end has come.
 #[derive(Default)]
 pub(super) struct Splitter {
     held: BytesMut,
     /// How much of `held` is known to contain no end of an event.
     searched: usize,
-    is_in_line: bool,
+    lexer: Lexer,
     has_field: bool,
-    is_after_cr: bool,
     /// Whether a part of the current event has been passed on, because it is too large to hold.
     pub(super) is_torn: bool,
 }
@@ -27,20 +27,18 @@ impl Splitter {
 
     /// Takes the next event, or a comment between events, byte for byte.
     pub(super) fn next_event(&mut self) -> Option<Bytes> {
-        while let Some(&byte) = self.held.get(self.searched) {
-            let is_after_cr = std::mem::take(&mut self.is_after_cr);
-            let rest = &self.held[self.searched..];
-            if !matches!(byte, b'\r' | b'\n') {
-                self.has_field |= !self.is_in_line && byte != b':';
-                self.is_in_line = true;
-                self.searched += memchr2(b'\r', b'\n', rest).unwrap_or(rest.len());
-                continue;
+        let mut rest = &self.held[self.searched..];
+        while let Some((token, text)) = self.lexer.read(&mut rest) {
+            self.searched += text.len();
+            match token {
+                Token::Name | Token::Line { is_complete: false, .. } => continue,
+                Token::Line { field, .. } => self.has_field |= field != Field::Comment,
+                Token::EventEnd => self.has_field = false,
+                Token::LineFeed => {}
             }
-            self.searched += if rest.starts_with(b"\r\n") { 2 } else { 1 };
-            self.is_after_cr = rest == b"\r";
-            let ends_line = std::mem::take(&mut self.is_in_line) || (is_after_cr && byte == b'\n');
-            if !ends_line || !self.has_field {
-                self.has_field = false;
+            // Some clients wait for the LF, so it stays with its event.
+            let has_line_feed = text.ends_with(b"\r") && rest.starts_with(b"\n");
+            if !self.has_field && !has_line_feed {
                 self.is_torn = false;
                 return Some(self.take());
             }
@@ -60,50 +58,16 @@ impl Splitter {
     }
 }
 
-/// Returns an event's `id`.
-pub(super) fn id_of(event: &[u8]) -> Option<&[u8]> {
-    lines(event).filter_map(|line| field(line, b"id:")).last().filter(|id| !id.is_empty())
-}
-
 /// Rewrites an event of a later leg, so that its own ID and that of its question name the leg.
 pub(super) fn marked(event: Bytes, seen: Option<&Seen>, leg: u32) -> Bytes {
     let asks =
         |seen: &&Seen| seen.method.is_some() && (seen.id.is_some() || seen.cancels.is_some());
-    let data = seen.filter(asks).and_then(|seen| {
-        let parts: Vec<_> = lines(&event).filter_map(|line| field(line, b"data:")).collect();
-        mark(&String::from_utf8_lossy(&parts.join(&b' ')), seen, leg)
-    });
-    let id = id_of(&event).map(|id| marked_id(leg, &String::from_utf8_lossy(id)));
-    let changes = [("id:", id), ("data:", data)];
-    let changes: Vec<_> =
-        changes.into_iter().filter_map(|(name, new)| Some((name, new?))).collect();
-    if changes.is_empty() {
+    let data = seen.filter(asks).and_then(|seen| mark(&event::data(&event), seen, leg));
+    let id = event::id(&event).map(|id| marked_id(leg, &String::from_utf8_lossy(id)));
+    if id.is_none() && data.is_none() {
         return event;
     }
-    let mut new = Vec::new();
-    for line in lines(&event) {
-        if !changes.iter().any(|(name, _)| line.starts_with(name.as_bytes())) {
-            new.extend_from_slice(line);
-            new.push(b'\n');
-        }
-    }
-    for (name, value) in changes {
-        new.extend_from_slice(format!("{name} {value}\n").as_bytes());
-    }
-    new.push(b'\n');
-    new.into()
-}
-
-fn lines(event: &[u8]) -> impl Iterator<Item = &[u8]> {
-    let mut start = 0;
-    let ends = memchr::memchr2_iter(b'\r', b'\n', event);
-    let all = ends.map(move |end| &event[std::mem::replace(&mut start, end + 1)..end]);
-    all.filter(|line| !line.is_empty())
-}
-
-fn field<'a>(line: &'a [u8], name: &[u8]) -> Option<&'a [u8]> {
-    let value = line.strip_prefix(name)?;
-    Some(value.strip_prefix(b" ").unwrap_or(value))
+    event::with(&event, id.as_deref(), data.as_deref()).into()
 }
 
 #[cfg(test)]

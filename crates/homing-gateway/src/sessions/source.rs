@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use homing_mcp::event;
 use homing_mcp::observe::shared::SharedObserver;
 use homing_mcp::observe::{Framing, Seen};
 use http_body_util::BodyExt;
@@ -10,7 +11,7 @@ use hyper::Method;
 use hyper::header::HeaderValue;
 use hyper::http::response::Parts;
 
-use super::events::{Splitter, id_of, marked};
+use super::events::{Splitter, marked};
 use crate::affinity::{Owner, Owners};
 use crate::answer::{Answer, Place};
 use crate::forwarded::Forwarded;
@@ -96,7 +97,7 @@ impl Source {
         if is_whole && self.leg > 0 {
             bytes = marked(bytes, messages.first().map(Arc::as_ref), self.leg);
         }
-        if let Some(id) = id_of(&bytes) {
+        if let Some(id) = event::id(&bytes) {
             self.last_id = HeaderValue::from_bytes(id).ok();
         }
         Event { bytes, messages }

@@ -19,7 +19,7 @@ use std::ops::Range;
 use super::parts::Parts;
 use super::root_fields::{Field, Object, Role};
 use super::scanner::Scanner;
-use super::{Framing, Observer, Seen, TEXT_BYTES_MAX, pieces};
+use super::{Framing, Observer, Seen, TEXT_BYTES_MAX, lines};
 
 /// The most that is held back. A list of a thousand roots is far smaller.
 const HELD_BYTES_MAX: usize = 1_024 * 1_024;
@@ -81,7 +81,7 @@ impl RootsFilter {
             // Other data can have many short lines, and the passes never agree on it again.
             bytes = self.push_to_all(bytes, found)?;
         } else {
-            for line in pieces(&take(&mut bytes), |rest| Split::LineFeed.find(rest)) {
+            for line in lines(&take(&mut bytes)) {
                 bytes.append(&mut self.push_line(line, found)?);
             }
         }

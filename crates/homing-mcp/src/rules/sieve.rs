@@ -7,6 +7,7 @@
 use std::borrow::Cow;
 use std::mem::take;
 
+use homing_api::sse::lexer::{Lexer, Token};
 use homing_api::{ApiError, Code};
 use hyper::body::Bytes;
 use memchr::{memchr, memchr2};
@@ -14,6 +15,7 @@ use serde_json::value::RawValue;
 
 use super::listeners::Listeners;
 use super::{View, events, joined, keep, offers};
+use crate::event;
 use crate::message::Message;
 use crate::observe::{Framing, Observer, Seen};
 use crate::scan::replace_lone_surrogates;
@@ -45,8 +47,7 @@ pub struct Sieve {
     /// Whether the unit is too large to hold.
     is_oversized: bool,
     is_in_unit: bool,
-    is_in_line: bool,
-    after_cr: bool,
+    lexer: Lexer,
 }
 
 impl Sieve {
@@ -59,8 +60,7 @@ impl Sieve {
             seen: Vec::new(),
             is_oversized: false,
             is_in_unit: false,
-            is_in_line: false,
-            after_cr: false,
+            lexer: Lexer::default(),
         }
     }
 
@@ -197,9 +197,13 @@ impl Sieve {
 
     /// Returns the JSON of a unit on one line. Valid JSON has line breaks only between tokens.
     fn data(&self, unit: &[u8]) -> String {
-        let field = if self.framing == Framing::Events { "data:" } else { "" };
-        let text = String::from_utf8_lossy(unit);
-        lines(&text).filter_map(|line| line.strip_prefix(field)).collect::<Vec<_>>().join(" ")
+        if self.framing == Framing::Events {
+            return event::data(unit);
+        }
+        String::from_utf8_lossy(unit)
+            .trim_start_matches('\u{feff}')
+            .trim()
+            .replace(['\r', '\n'], " ")
     }
 
     /// Returns a unit with other JSON. An event keeps its other fields.
@@ -207,9 +211,7 @@ impl Sieve {
         if self.framing != Framing::Events {
             return self.framed(&[data]);
         }
-        let text = String::from_utf8_lossy(unit);
-        let others = lines(&text).filter(|line| !line.starts_with("data:"));
-        others.flat_map(|line| [line, "\n"]).chain(["data: ", &data, "\n\n"]).collect()
+        event::with(unit, None, Some(&data))
     }
 
     /// Reads to the end of the current unit or of `bytes`, and returns the number of bytes read.
@@ -223,28 +225,17 @@ impl Sieve {
         end.map_or(bytes.len(), |at| at + 1)
     }
 
-    fn find_event_end(&mut self, bytes: &[u8]) -> Option<usize> {
-        let mut at = 0;
-        while !self.ends_event(*bytes.get(at)?) {
-            at += if self.is_in_line { memchr2(b'\r', b'\n', &bytes[at..])? } else { 1 };
-        }
-        Some(at)
-    }
-
     /// An event ends with a blank line. If that is CR LF, the LF is a unit of its own.
-    fn ends_event(&mut self, byte: u8) -> bool {
-        let after_cr = std::mem::replace(&mut self.after_cr, byte == b'\r');
-        if after_cr && byte == b'\n' {
-            return !self.is_in_unit;
+    fn find_event_end(&mut self, bytes: &[u8]) -> Option<usize> {
+        let mut rest = bytes;
+        loop {
+            let (token, _) = self.lexer.read(&mut rest)?;
+            if token == Token::EventEnd || (token == Token::LineFeed && !self.is_in_unit) {
+                return Some(bytes.len() - rest.len() - 1);
+            }
+            self.is_in_unit = true;
         }
-        let is_break = matches!(byte, b'\r' | b'\n');
-        self.is_in_unit = true;
-        !std::mem::replace(&mut self.is_in_line, !is_break) && is_break
     }
-}
-
-fn lines(text: &str) -> impl Iterator<Item = &str> {
-    text.trim_start_matches('\u{feff}').split(['\r', '\n']).filter(|line| !line.is_empty())
 }
 
 /// Returns a message or batch as the caller may see it, or `None` if it has no offer.

@@ -7,8 +7,8 @@
 
 use std::sync::{Arc, OnceLock, Weak};
 
-use homing_api::sse::SseDecoder;
 use homing_base::NodeId;
+use homing_mcp::endpoint::EndpointReader;
 use http_body_util::combinators::BoxBody;
 use http_body_util::{BodyExt, Either};
 use hyper::body::{Bytes, Incoming};
@@ -18,9 +18,6 @@ use parking_lot::Mutex;
 use url::{Position, Url};
 
 use super::query::FixedQuery;
-
-/// A longer first event is not treated as an endpoint.
-const EVENT_BYTES_MAX: usize = 4_096;
 
 /// The server's response body. The second variant is scanned for an endpoint event, or masked.
 pub(super) type UpstreamBody = Either<Incoming, BoxBody<Bytes, hyper::Error>>;
@@ -116,16 +113,11 @@ impl AnnouncedPaths {
 impl RootRequest {
     /// Passes `body` through, filling `slot` if its first event is an endpoint.
     fn watch(self, body: Incoming, slot: Arc<OnceLock<Endpoint>>) -> BoxBody<Bytes, hyper::Error> {
-        let mut decoder = Some(SseDecoder::with_limit(EVENT_BYTES_MAX));
+        let mut reader = EndpointReader::default();
         let watched = body.map_frame(move |frame| {
-            if let (Some(mut events), Some(bytes)) = (decoder.take(), frame.data_ref()) {
-                let fits = events.push(bytes).is_ok();
-                let first = events.poll_event();
-                decoder = (fits && first.is_none()).then_some(events);
-                let first = first.filter(|event| event.event == "endpoint");
-                if let Some(endpoint) = first.and_then(|event| self.endpoint(&event.data)) {
-                    slot.get_or_init(|| endpoint);
-                }
+            let url = frame.data_ref().and_then(|bytes| reader.push(bytes));
+            if let Some(endpoint) = url.and_then(|url| self.endpoint(&url)) {
+                slot.get_or_init(|| endpoint);
             }
             frame
         });
