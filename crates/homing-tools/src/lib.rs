@@ -9,6 +9,8 @@
 //! ```
 //! The lists are merged at the caller, so each server sees who calls it and applies its own rules.
 
+#[cfg(feature = "a2a")]
+pub mod a2a;
 mod cache;
 mod calls;
 mod catalogue;
@@ -22,6 +24,7 @@ mod replicas;
 mod search;
 mod sessions;
 mod trial;
+pub mod tunnel;
 
 pub use calls::Calls;
 pub use catalogue::Catalogue;

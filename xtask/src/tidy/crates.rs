@@ -35,7 +35,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("discovery", &["registry", "streams"]),
     ("relay", &["fleet"]),
     ("monitoring", &["fleet"]),
-    ("tools", &["fleet", "gateway"]),
+    ("tools", &["fleet", "gateway", "registry"]),
     (
         "node",
         &["console", "discovery", "monitoring", "proof", "proxy", "relay", "tools", "transfer"],

@@ -4,6 +4,7 @@
 //! is ready at once and outlasts restarts. It speaks both generations of MCP, and passes JSON on as
 //! text, so that numbers keep their digits.
 
+#[cfg_attr(not(feature = "a2a"), path = "absent/agents.rs")]
 mod agents;
 mod http;
 mod messages;
@@ -155,7 +156,7 @@ impl Entry {
             "call_tool" => tools::call(&self.client, &params, &on_progress).await,
             "send_message" => messages::send(&self.client, &params).await,
             "read_messages" => messages::read(&self.client, &params).await,
-            "ask_agent" => agents::ask(self, &params).await,
+            "ask_agent" => agents::ask(&self.client, &params).await,
             _ => return Err(rpc_error(INVALID_PARAMS, "unknown tool; use call_tool for a peer's")),
         };
         // A model reads a tool's error, but may never see one of the protocol.

@@ -2,25 +2,18 @@
 //!
 //! ```text
 //! a2a expose URL   card of URL ──byte for byte──► this agent's record    its origin ──► service "a2a"
-//! a2a call PEER    card ◄── tunnel, checked against the record           SendMessage ──► tunnel ──► agent
 //! ```
-//! It supports A2A 1.0 (§9 JSON-RPC, §11 HTTP+JSON) and JSON-RPC of 0.3, but not gRPC or push
-//! notifications. Cards are created and signed in [`super::card`].
+//! The client is [`homing_tools::a2a`]. Cards are created and signed in [`super::card`].
 
-mod agent;
 mod call;
-mod dialect;
 mod expose;
-mod reply;
 mod transcript;
 
 use clap::Subcommand;
+use homing_tools::a2a::SERVICE;
 
 use super::Outcome;
 use crate::session::Session;
-
-/// The default service name.
-const SERVICE: &str = "a2a";
 
 /// Share an A2A agent with trusted peers, or call theirs
 #[derive(Debug, Subcommand)]

@@ -18,8 +18,6 @@ use homing_registry::cards::{Fetcher, FetcherConfig};
 pub(super) use claims::{
     local_fetcher, warn_about_unserved, warn_if_advertised, withdraw_if_advertised,
 };
-pub(crate) use view::of_trusted_peer;
-
 pub(super) use files::{hex, read, read_text, read_up_to, save, write_error};
 pub(super) use write::warn_about_local_urls;
 

@@ -72,7 +72,6 @@ pub(crate) mod tools;
 pub(crate) mod topic;
 mod trial;
 pub(crate) mod trust;
-pub(crate) mod tunnel;
 pub(crate) mod url;
 pub(crate) mod wait;
 

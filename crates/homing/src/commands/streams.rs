@@ -13,13 +13,14 @@ use homing_api::{ApiError, Client, Code};
 use homing_base::Service;
 use homing_core::session::{PREAMBLE, limits};
 use homing_streams::forward::expect_bytes;
+use homing_tools::tunnel::is_outage;
 use tokio::time::Instant;
 
 use super::{OK, Outcome, replica};
 use crate::output;
 use crate::pipes::address::PeerService;
 use crate::pipes::carry::carry;
-use crate::pipes::dial::{Dialer, Preamble, is_outage, is_transient};
+use crate::pipes::dial::{Dialer, Preamble, is_transient};
 use crate::pipes::end::End;
 use crate::pipes::stdio::{HANGUP_GRACE, Stdio, proxy_hangup};
 use crate::pipes::{ByteCounts, resume};

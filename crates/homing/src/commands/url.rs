@@ -7,10 +7,10 @@ use homing_api::{ApiError, Code, HOMING};
 use homing_base::Service;
 use homing_gateway::{Peer, Target};
 use homing_node::service_list;
+use homing_tools::tunnel::check_protocol;
 use serde::Serialize;
 
 use super::Outcome;
-use super::tunnel::check_protocol;
 use crate::output;
 use crate::session::Session;
 

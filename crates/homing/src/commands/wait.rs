@@ -10,11 +10,11 @@ use homing_api::{ApiError, Code, HOMING};
 use homing_base::Service;
 use homing_base::fleet::MemberName;
 use homing_node::spelling::is_tag;
+use homing_tools::tunnel::is_outage;
 use serde::Serialize;
 use tokio::time::Instant;
 
 use super::{Outcome, launch, replica, start, trust};
-use crate::pipes::dial::is_outage;
 use crate::render::words;
 use crate::session::Session;
 

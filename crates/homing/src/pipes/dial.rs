@@ -174,15 +174,6 @@ impl Preamble {
     }
 }
 
-/// Returns whether `--retry` waits for this failure of the peer, the path or the service to end.
-pub(crate) fn is_outage(error: &ApiError) -> bool {
-    use Code::{NoRoute, PeerOffline, RelayUnavailable, StreamBroken, TargetDown, Timeout};
-    matches!(
-        error.code,
-        NoRoute | PeerOffline | RelayUnavailable | StreamBroken | TargetDown | Timeout
-    )
-}
-
 /// Returns whether a retry may succeed because the peer or the daemon is only down or busy.
 pub(crate) fn is_transient(error: &ApiError) -> bool {
     error.retryable && error.code != Code::TargetDown

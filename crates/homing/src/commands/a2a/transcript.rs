@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use homing_tools::a2a::reply::{Kind, Reply, is_settled, part_texts};
 use serde_json::Value;
 
-use super::reply::{Kind, Reply, is_settled, part_texts};
 use crate::output;
 
 /// The maximum number of artifacts tracked; text from any others may be printed twice.

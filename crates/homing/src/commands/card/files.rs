@@ -5,8 +5,7 @@ use std::path::Path;
 
 use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code, HOMING};
-use homing_registry::cards::target::TargetError;
-use homing_registry::cards::{CardError, FetchError};
+use homing_registry::cards::CardError;
 use homing_registry::limits::CARD_BYTES_MAX;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
@@ -112,27 +111,6 @@ pub(super) fn print_raw(bytes: &[u8]) -> Outcome {
 pub(super) fn invalid_card(what: &str, error: &CardError) -> ApiError {
     let what = if what == "-" { "standard input" } else { what };
     ApiError::new(Code::Usage, format!("{what} is not a valid agent card")).why(error.to_string())
-}
-
-pub(super) fn fetch_error(what: &str, error: &FetchError) -> ApiError {
-    let code = match error {
-        FetchError::Timeout { .. } => Code::Timeout,
-        FetchError::Status { status: 404 } => Code::NotFound,
-        FetchError::Address { .. } => Code::PermissionDenied,
-        FetchError::Target(_) => Code::Usage,
-        _ => Code::NoRoute,
-    };
-    let failure =
-        ApiError::new(code, format!("cannot fetch the card from {what}")).why(error.to_string());
-    match error {
-        FetchError::Address { .. } => {
-            failure.hint("if you trust this address, add --allow-private NETWORK")
-        }
-        FetchError::Target(TargetError::Scheme { .. }) => {
-            failure.hint("use https, or add --allow-http")
-        }
-        _ => failure,
-    }
 }
 
 pub(crate) fn hex(bytes: &[u8]) -> String {

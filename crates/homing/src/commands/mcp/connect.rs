@@ -5,6 +5,7 @@ use std::sync::Arc;
 use clap::Args;
 use homing_api::Code;
 use homing_tools::client::reply::resolve;
+use homing_tools::tunnel::Tunnel;
 use tokio::time::timeout;
 
 use super::driver::Driver;
@@ -12,7 +13,6 @@ use super::limits::SHUTDOWN_TIMEOUT;
 use super::local::LocalClient;
 use super::remote::Remote;
 use super::{Target, entry};
-use crate::commands::tunnel::Tunnel;
 use crate::commands::{OK, Outcome};
 use crate::session::Session;
 use crate::signals;
@@ -46,7 +46,8 @@ fn parse_path(text: &str) -> Result<String, &'static str> {
 
 pub(super) async fn run(session: &Session, args: &ConnectArgs) -> Outcome {
     let Some(target) = &args.target else { return entry::run(session).await };
-    let tunnel = Tunnel::new(session, &target.peer, &target.service)?;
+    let tunnel =
+        Tunnel::new(session.client()?, &target.peer, &target.service, session.answer_timeout());
     let mut terminate = signals::terminate()?;
     let client = LocalClient::start();
     let remote = Arc::new(Remote::new(tunnel, client.clone(), args.retry, session.timeout));

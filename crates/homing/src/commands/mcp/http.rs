@@ -5,12 +5,12 @@ use homing_mcp::message::Message;
 use homing_tools::client::REDIRECTS_MAX;
 use homing_tools::client::events::{Event, EventStream};
 use homing_tools::client::reply::{Reply, redirect, request};
+use homing_tools::tunnel::{Holder, is_gone, is_unread};
 use hyper::body::Incoming;
 use hyper::{HeaderMap, Method, Response, StatusCode};
 
 use super::leg::Leg;
 use super::remote::Remote;
-use crate::commands::tunnel::{Holder, is_gone, is_unread};
 
 /// Why a request has no reply from the server.
 pub(super) enum Failure {

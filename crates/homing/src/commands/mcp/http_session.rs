@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock};
 
 use homing_api::client::RawStream;
 use homing_mcp::headers::SESSION_ID;
+use homing_tools::tunnel::Holder;
 use hyper::header::HeaderValue;
 use hyper::{HeaderMap, Method};
 use parking_lot::Mutex;
@@ -17,7 +18,6 @@ use tokio::time::timeout;
 use super::http::Route;
 use super::limits::SHUTDOWN_TIMEOUT;
 use super::remote::Remote;
-use crate::commands::tunnel::Holder;
 
 /// The paths tried without `--path`: the exposed URL itself, then the defaults of the SDKs.
 const DEFAULT_PATHS: [&str; 3] = ["/", "/mcp", "/sse"];

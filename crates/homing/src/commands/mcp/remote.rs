@@ -11,15 +11,14 @@ use homing_api::{ApiError, Code};
 use homing_base::backoff::Backoff;
 use homing_node::spelling::is_tag;
 use homing_tools::client::headers::ToolHeaders;
+use homing_tools::tunnel::{Holder, Tunnel, is_outage};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
 use super::limits::{APPROVAL_TIMEOUT, MEMBER_TIMEOUT, RETRY_DELAY, RETRY_DELAY_MAX};
 use super::local::LocalClient;
 use crate::commands::replica;
-use crate::commands::tunnel::{Holder, Tunnel};
 use crate::output;
-use crate::pipes::dial::is_outage;
 
 /// The peer's service, and the client on whose behalf it is used.
 #[derive(Debug)]

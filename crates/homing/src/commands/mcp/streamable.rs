@@ -24,6 +24,7 @@ use homing_mcp::wire::{HEADER_MISMATCH, LIST_TOOLS};
 use homing_tools::client::events::EventStream;
 use homing_tools::client::reply::Reply;
 use homing_tools::client::{RESUME, RESUME_DELAY, headers};
+use homing_tools::tunnel::Holder;
 use hyper::{HeaderMap, Method, StatusCode};
 use serde_json::json;
 use tokio::task::{AbortHandle, JoinSet};
@@ -38,7 +39,6 @@ use super::limits::{
 };
 use super::remote::is_fatal;
 use super::router::Letter;
-use crate::commands::tunnel::Holder;
 use crate::output;
 
 /// The tasks of a leg. One that fails ends the leg.

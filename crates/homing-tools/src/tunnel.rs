@@ -1,4 +1,4 @@
-//! An HTTP client for peers' services, used by [`super::mcp`] and [`super::a2a`].
+//! An HTTP client for peers' services, through the local API.
 //!
 //! Each request opens its own stream, which takes one round trip. Dropping the response cancels it.
 
@@ -15,58 +15,63 @@ use hyper::body::{Bytes, Incoming};
 use hyper::header::{HOST, HeaderValue};
 use hyper::{Request, Response};
 
-use crate::pipes::dial::is_outage;
-use crate::session::Session;
-
 /// The maximum size of a buffered body.
-pub(crate) const BODY_BYTES_MAX: usize = 16 * 1_024 * 1_024;
+pub const BODY_BYTES_MAX: usize = 16 * 1_024 * 1_024;
 
 /// An HTTP client for one service of one peer.
 #[derive(Clone, Debug)]
-pub(crate) struct Tunnel {
-    pub(crate) client: Client,
+pub struct Tunnel {
+    /// The local daemon.
+    pub client: Client,
     /// Name, address, node ID or tag.
-    pub(crate) peer: String,
-    pub(crate) service: String,
+    pub peer: String,
+    /// The service's name.
+    pub service: String,
     /// The timeout for opening a stream.
-    pub(crate) timeout: Duration,
+    pub timeout: Duration,
 }
 
 /// The run of an agent that holds a session or a task.
 #[derive(Debug)]
-pub(crate) struct Holder {
+pub struct Holder {
     /// The agent's node ID or name.
-    pub(crate) member: String,
+    pub member: String,
     /// The latest stream to it, by which the daemon knows the run. It forgets old streams.
     stream_id: AtomicU64,
 }
 
 impl Holder {
-    pub(crate) fn of(stream: &RawStream) -> Self {
+    /// Stands for the run at the other end of a stream.
+    pub fn of(stream: &RawStream) -> Self {
         Self { member: stream.peer.clone(), stream_id: stream.id.into() }
     }
 
     /// Stands for an agent's current run. No stream has this ID.
-    pub(crate) fn named(peer: &str) -> Self {
+    pub fn named(peer: &str) -> Self {
         Self { member: peer.to_owned(), stream_id: u64::MAX.into() }
     }
 }
 
 impl Tunnel {
-    pub(crate) fn new(session: &Session, peer: &str, service: &Service) -> Result<Self, ApiError> {
-        let (client, timeout) = (session.client()?.clone(), session.answer_timeout());
-        Ok(Self { client, peer: peer.to_owned(), service: service.to_string(), timeout })
+    /// Creates the client without opening a stream.
+    pub fn new(client: &Client, peer: &str, service: &Service, timeout: Duration) -> Self {
+        Self {
+            client: client.clone(),
+            peer: peer.to_owned(),
+            service: service.to_string(),
+            timeout,
+        }
     }
 
     /// Opens a stream to the service.
-    pub(crate) async fn open(&self) -> Result<RawStream, ApiError> {
+    pub async fn open(&self) -> Result<RawStream, ApiError> {
         let stream = self.client.connect(&self.peer, &self.service, self.timeout).await?;
         check_protocol(&self.peer, &self.service, stream.protocol)?;
         Ok(stream)
     }
 
     /// Opens a stream to a holder, even while it drains. It then leaves new work [unread](is_unread).
-    pub(crate) async fn open_at(&self, holder: &Holder) -> Result<RawStream, ApiError> {
+    pub async fn open_at(&self, holder: &Holder) -> Result<RawStream, ApiError> {
         let Self { client, service, timeout, .. } = self;
         let earlier = holder.stream_id.load(Ordering::Relaxed);
         let stream = client.connect_continuing(&holder.member, service, *timeout, earlier).await?;
@@ -76,13 +81,13 @@ impl Tunnel {
     }
 
     /// Builds the error for work that a draining host does not take.
-    pub(crate) fn host_is_leaving(&self) -> ApiError {
+    pub fn host_is_leaving(&self) -> ApiError {
         let message = format!("the host of the session with {} is stopping", self.peer);
         ApiError::new(Code::StreamBroken, message)
     }
 
     /// Sends a request on an open stream and waits for the response headers.
-    pub(crate) async fn exchange(
+    pub async fn exchange(
         &self,
         stream: RawStream,
         mut request: Request<Full<Bytes>>,
@@ -96,7 +101,7 @@ impl Tunnel {
     }
 
     /// Opens a stream and sends one request.
-    pub(crate) async fn send(
+    pub async fn send(
         &self,
         request: Request<Full<Bytes>>,
     ) -> Result<Response<Incoming>, ApiError> {
@@ -114,7 +119,7 @@ impl Tunnel {
     }
 
     /// Builds the error for an incomplete response.
-    pub(crate) fn broken(&self, error: &dyn std::fmt::Display) -> ApiError {
+    pub fn broken(&self, error: &dyn std::fmt::Display) -> ApiError {
         let message =
             format!("service {} on {} closed the connection early", self.service, self.peer);
         ApiError::new(Code::StreamBroken, message)
@@ -123,30 +128,35 @@ impl Tunnel {
     }
 
     /// Reads a body of at most [`BODY_BYTES_MAX`].
-    pub(crate) async fn whole(&self, response: Response<Incoming>) -> Result<Bytes, ApiError> {
+    pub async fn whole(&self, response: Response<Incoming>) -> Result<Bytes, ApiError> {
         let body = Limited::new(response.into_body(), BODY_BYTES_MAX).collect().await;
         body.map(http_body_util::Collected::to_bytes).map_err(|e| self.broken(&e))
     }
 }
 
+/// Returns whether `--retry` waits for this failure of the peer, the path or the service to end.
+pub fn is_outage(error: &ApiError) -> bool {
+    use Code::{NoRoute, PeerOffline, RelayUnavailable, StreamBroken, TargetDown, Timeout};
+    matches!(
+        error.code,
+        NoRoute | PeerOffline | RelayUnavailable | StreamBroken | TargetDown | Timeout
+    )
+}
+
 /// Returns whether a holder cannot be reached, or no longer serves this agent.
-pub(crate) fn is_gone(error: &ApiError) -> bool {
+pub fn is_gone(error: &ApiError) -> bool {
     is_outage(error)
         || error.code.denies_access()
         || matches!(error.code, Code::NoSuchService | Code::NotFound | Code::DaemonNotRunning)
 }
 
 /// Returns whether a host has not passed a request on, because it drains or its program is down.
-pub(crate) fn is_unread(response: &Response<Incoming>) -> bool {
+pub fn is_unread(response: &Response<Incoming>) -> bool {
     response.status().is_server_error() && response.headers().contains_key(UNPROCESSED)
 }
 
 /// Fails if a service has a protocol that no HTTP or MCP client speaks.
-pub(crate) fn check_protocol(
-    peer: &str,
-    service: &str,
-    protocol: Protocol,
-) -> Result<(), ApiError> {
+pub fn check_protocol(peer: &str, service: &str, protocol: Protocol) -> Result<(), ApiError> {
     let hint = match protocol {
         Protocol::Bytes | Protocol::Http => return Ok(()),
         Protocol::Sessions => format!("{HOMING} forward PORT {peer}:{service} --resume"),

@@ -8,9 +8,11 @@
 //!
 //! Only the path and query of an interface's URL are used, because the tunnel determines the host.
 
+use data_encoding::HEXLOWER;
 use homing_api::client::percent_encode;
 use homing_api::{ApiError, Code};
 use homing_registry::cards::{Card, Dialect};
+use homing_system::random::random_seed;
 use http_body_util::Full;
 use hyper::body::Bytes;
 use hyper::header::{ACCEPT, CONTENT_TYPE};
@@ -46,11 +48,13 @@ pub(super) struct Interface {
 
 /// The user's message.
 #[derive(Clone, Debug)]
-pub(super) struct Question {
-    pub(super) id: String,
-    pub(super) text: String,
-    pub(super) context: Option<String>,
-    pub(super) task: Option<String>,
+pub struct Question {
+    /// What to send. Without it, the call only waits for `task`.
+    pub text: Option<String>,
+    /// The conversation to continue.
+    pub context: Option<String>,
+    /// The task to continue.
+    pub task: Option<String>,
 }
 
 impl Interface {
@@ -133,7 +137,7 @@ impl Interface {
                 ("user", json!({ "kind": "text", "text": question.text }))
             }
         };
-        message.insert("messageId".into(), question.id.clone().into());
+        message.insert("messageId".into(), message_id().into());
         message.insert("role".into(), role.into());
         message.insert("parts".into(), json!([part]));
         for (key, value) in [("contextId", &question.context), ("taskId", &question.task)] {
@@ -180,6 +184,11 @@ impl Interface {
     }
 }
 
+/// Returns an ID that is unique for this sender, as A2A requires.
+fn message_id() -> String {
+    format!("homing-{}", HEXLOWER.encode(&random_seed()[..16]))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -192,7 +201,7 @@ mod tests {
     }
 
     fn question() -> Question {
-        Question { id: "m1".into(), text: "hi".into(), context: Some("c1".into()), task: None }
+        Question { text: Some("hi".into()), context: Some("c1".into()), task: None }
     }
 
     #[test]

@@ -5,7 +5,7 @@
 
 use homing_api::{ApiError, Code};
 use homing_mcp::observe::TaskState;
-use homing_node::mcp::scan::replace_lone_surrogates;
+use homing_mcp::scan::replace_lone_surrogates;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -17,18 +17,24 @@ const ID_BYTES_MAX: usize = 4_096;
 /// The type of a reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Kind {
+pub enum Kind {
+    /// A whole task.
     Task,
+    /// An answer without a task.
     Message,
+    /// A new state of a task.
     StatusUpdate,
+    /// A result of a task, or a part of one.
     ArtifactUpdate,
 }
 
 /// A response or stream event from an agent.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Reply {
-    pub(super) kind: Kind,
-    pub(super) body: Value,
+pub struct Reply {
+    /// What the body is.
+    pub kind: Kind,
+    /// The object as the agent sent it.
+    pub body: Value,
 }
 
 impl Reply {
@@ -71,27 +77,30 @@ impl Reply {
     }
 
     /// Returns the task state, such as `input_required`; messages and artifacts have none.
-    pub(super) fn state(&self) -> Option<String> {
+    pub fn state(&self) -> Option<String> {
         let state = self.body["status"]["state"].as_str()?;
         let state = state.strip_prefix("TASK_STATE_").unwrap_or(state);
         Some(state.to_ascii_lowercase().replace('-', "_"))
     }
 
-    pub(super) fn task_id(&self) -> Option<&str> {
+    /// Returns the ID with which the task can be polled or continued.
+    pub fn task_id(&self) -> Option<&str> {
         let key = if self.kind == Kind::Task { "id" } else { "taskId" };
         self.body[key].as_str().filter(|id| (1..=ID_BYTES_MAX).contains(&id.len()))
     }
 
-    pub(super) fn context_id(&self) -> Option<&str> {
+    /// Returns the ID with which the conversation can be continued.
+    pub fn context_id(&self) -> Option<&str> {
         self.body["contextId"].as_str().filter(|id| !id.is_empty())
     }
 
-    pub(super) fn status_text(&self) -> String {
+    /// Returns the text of the task's status message.
+    pub fn status_text(&self) -> String {
         parts(&self.body["status"]["message"]["parts"])
     }
 
     /// Returns the text to display; for a task, its artifacts or else its status message.
-    pub(super) fn text(&self) -> String {
+    pub fn text(&self) -> String {
         match self.kind {
             Kind::Message => parts(&self.body["parts"]),
             Kind::ArtifactUpdate => parts(&self.body["artifact"]["parts"]),
@@ -106,7 +115,7 @@ impl Reply {
 }
 
 /// Returns whether a task in this state has ended or is waiting for the user.
-pub(super) fn is_settled(state: &str) -> bool {
+pub fn is_settled(state: &str) -> bool {
     TaskState::named(state).is_some_and(|state| state != TaskState::Working)
 }
 
@@ -119,7 +128,8 @@ fn parts(list: &Value) -> String {
     part_texts(list).join("\n")
 }
 
-pub(super) fn part_texts(list: &Value) -> Vec<String> {
+/// Returns the text to display for each part in a list.
+pub fn part_texts(list: &Value) -> Vec<String> {
     list.as_array().into_iter().flatten().filter_map(part).collect()
 }
 

@@ -1,0 +1,263 @@
+//! Sends one message to an agent, and follows its task until it settles.
+
+use homing_api::peers::PeerSummary;
+use homing_api::sse::SseDecoder;
+use homing_api::{ApiError, Code, HOMING};
+use homing_mcp::observe::TaskState;
+use homing_registry::cards::Dialect;
+use homing_system::spelling::is_tag;
+use http_body_util::BodyExt;
+use hyper::Response;
+use hyper::body::Incoming;
+use serde_json::Value;
+use tokio::time::{Instant, sleep};
+
+use super::agent::Agent;
+use super::dialect::{Interface, Question};
+use super::limits::{OUTAGE_MAX, TASK_POLL_INTERVAL};
+use super::reply::{Reply, is_failure, is_settled};
+use crate::client::reply::media_type;
+use crate::tunnel::{BODY_BYTES_MAX, Tunnel};
+
+/// Learns what happens during a call. `()` ignores it.
+pub trait Observer {
+    /// Reports which member was chosen for a tag.
+    fn on_member(&mut self, _tag: &str, _member: &PeerSummary) {}
+    /// Reports a part of a streamed answer.
+    fn on_event(&mut self, _call: &Call, _event: &Reply) {}
+    /// Reports that the stream has broken, so that the task is polled.
+    fn on_lost_stream(&mut self, _task: &str) {}
+}
+
+impl Observer for () {}
+
+/// How a call has ended.
+pub struct Ending {
+    /// The answer, or the last event that had a state.
+    pub reply: Reply,
+    /// Whether the observer has received the answer as events.
+    pub is_streamed: bool,
+}
+
+impl Ending {
+    /// Returns whether the task has ended without success.
+    pub fn has_failed(&self) -> bool {
+        self.reply.state().as_deref().is_some_and(is_failure)
+    }
+}
+
+/// One call to an agent.
+pub struct Call {
+    agent: Agent,
+    interface: Interface,
+    has_streaming: bool,
+    /// Has no text once that is sent, and the task's ID as soon as it is known.
+    question: Question,
+}
+
+impl Call {
+    /// Finds the agent and its card, which determines the protocol.
+    ///
+    /// # Errors
+    /// If the agent is unreachable, or has no card with a supported interface.
+    pub async fn prepare(
+        tunnel: Tunnel,
+        question: Question,
+        observer: &mut impl Observer,
+    ) -> Result<Self, ApiError> {
+        if is_tag(&tunnel.peer) && (question.task.is_some() || question.context.is_some()) {
+            let message = format!("--task and --context need one member, not {}", tunnel.peer);
+            return Err(ApiError::new(Code::Usage, message)
+                .why("only the member that began a task or conversation knows it")
+                .hint("replace the tag with the node ID that the first call printed"));
+        }
+        let agent = Agent::find(tunnel, question.task.is_some(), observer).await?;
+        let card = agent.card().await?;
+        let has_streaming =
+            card.fields().get("capabilities").is_some_and(|c| c["streaming"] == true);
+        Ok(Self { agent, interface: Interface::choose(&card)?, has_streaming, question })
+    }
+
+    /// Returns whether the answer can be followed as it arrives.
+    pub fn can_stream(&self) -> bool {
+        self.has_streaming || self.question.text.is_none()
+    }
+
+    /// Returns the member that answers for a tag. Follow-ups must go to it.
+    pub fn member(&self) -> Option<&PeerSummary> {
+        self.agent.member.as_ref()
+    }
+
+    /// Returns the binding in use, as cards spell it.
+    pub fn binding(&self) -> &'static str {
+        self.interface.binding.as_str()
+    }
+
+    /// Returns the version of A2A in use.
+    pub fn version(&self) -> &'static str {
+        match self.interface.dialect {
+            Dialect::V1 => "1.0",
+            Dialect::V03 => "0.3",
+        }
+    }
+
+    /// Sends the text, unless it has been sent, and follows the task for as long as it runs.
+    ///
+    /// # Errors
+    /// If the agent rejects the request or stays unreachable. A failed task is not an error.
+    pub async fn run(
+        &mut self,
+        stream: bool,
+        observer: &mut impl Observer,
+    ) -> Result<Ending, ApiError> {
+        let request = match &self.question {
+            Question { text: None, task: Some(task), .. } => self.interface.task_request(task),
+            question => self.interface.message_request(question, stream),
+        };
+        let has_message = self.question.text.take().is_some();
+        let response = match self.question.task {
+            Some(_) => self.agent.send(request).await?,
+            None => self.agent.begin(request, observer).await?,
+        };
+        if media_type(&response) == "text/event-stream" {
+            return Ok(Ending { reply: self.follow(response, observer).await?, is_streamed: true });
+        }
+        let mut reply = self.read(response).await?;
+        self.question.task = reply.task_id().map(str::to_owned);
+        // Without a message there is no stream, so each change of the task is an event.
+        let is_streamed = stream && !has_message;
+        let mut reported = None;
+        let mut on_update = |reply: &Reply| {
+            if is_streamed && reported.as_ref() != Some(&reply.body) {
+                observer.on_event(self, reply);
+                reported = Some(reply.body.clone());
+            }
+        };
+        on_update(&reply);
+        if let Some(task) = &self.question.task
+            && is_running(&reply)
+        {
+            reply = self.poll(task, on_update).await?;
+        }
+        Ok(Ending { reply, is_streamed })
+    }
+
+    /// Polls a task until it settles, tolerating brief outages.
+    async fn poll(&self, task: &str, mut on_update: impl FnMut(&Reply)) -> Result<Reply, ApiError> {
+        let mut last_reply = Instant::now();
+        loop {
+            sleep(TASK_POLL_INTERVAL).await;
+            let response = self.agent.send(self.interface.task_request(task)).await;
+            let unavailable =
+                response.as_ref().is_ok_and(|r| matches!(r.status().as_u16(), 429 | 502..=504));
+            match async { self.read(response?).await }.await.inspect(&mut on_update) {
+                Ok(reply) if is_running(&reply) => last_reply = Instant::now(),
+                Err(error)
+                    if (unavailable || error.retryable) && last_reply.elapsed() < OUTAGE_MAX => {}
+                result => return result,
+            }
+        }
+    }
+
+    async fn read(&self, response: Response<Incoming>) -> Result<Reply, ApiError> {
+        let status = response.status();
+        let body = self.agent.tunnel.whole(response).await?;
+        Reply::read(self.interface.binding, &body).map_err(|error| {
+            if status.is_success() {
+                return error;
+            }
+            // The peer's daemon describes an unreachable agent in a problem document.
+            let problem: Value = serde_json::from_slice(&body).unwrap_or_default();
+            let why = problem["detail"].as_str().map(str::to_owned).or(error.why);
+            ApiError::new(Code::AgentFailed, format!("the request failed with HTTP {status}"))
+                .why(why.unwrap_or_default())
+        })
+    }
+
+    /// Follows a stream, and then its task, which outlives it (A2A 1.0 §3.5).
+    async fn follow(
+        &mut self,
+        response: Response<Incoming>,
+        observer: &mut impl Observer,
+    ) -> Result<Reply, ApiError> {
+        let mut last = None;
+        let error = match self.read_events(response, observer, &mut last).await {
+            Ok(()) => match last.take_if(|reply| !is_running(reply)) {
+                Some(reply) => return Ok(reply),
+                None => self.agent.tunnel.broken(&"the stream ended before the reply was complete"),
+            },
+            Err(error) => error,
+        };
+        match &self.question.task {
+            Some(task) if last.is_some() && error.code == Code::StreamBroken => {
+                observer.on_lost_stream(task);
+                let reply = self.poll(task, |_| {}).await?;
+                observer.on_event(self, &reply);
+                Ok(reply)
+            }
+            _ => Err(error),
+        }
+    }
+
+    /// Reports events until the stream or the task ends, and keeps the `last` that had a state.
+    async fn read_events(
+        &mut self,
+        response: Response<Incoming>,
+        observer: &mut impl Observer,
+        last: &mut Option<Reply>,
+    ) -> Result<(), ApiError> {
+        let (mut body, mut events) = (response.into_body(), SseDecoder::with_limit(BODY_BYTES_MAX));
+        while let Some(frame) = body.frame().await {
+            let frame = frame.map_err(|e| self.agent.tunnel.broken(&e))?;
+            let Some(bytes) = frame.data_ref() else { continue };
+            events.push(bytes).map_err(|e| self.agent.tunnel.broken(&e))?;
+            while let Some(event) = events.poll_event() {
+                let reply = Reply::read(self.interface.binding, event.data.as_bytes())?;
+                self.question.task =
+                    reply.task_id().map(str::to_owned).or(self.question.task.take());
+                observer.on_event(self, &reply);
+                let state = reply.state();
+                if state.is_some() || last.is_none() {
+                    *last = Some(reply);
+                }
+                if state.as_deref().and_then(TaskState::named).is_some_and(TaskState::is_final) {
+                    return Ok(());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the task's ID to an error, so that the task is not lost.
+    pub fn with_task(&self, mut error: ApiError) -> ApiError {
+        let Some(task) = &self.question.task else {
+            if error.code != Code::StreamBroken {
+                return error;
+            }
+            return error.hint(
+                "the task may have begun; with --stream, a call learns its ID and outlasts a break",
+            );
+        };
+        error.message += &format!(" (task {})", task.escape_debug());
+        if error.retryable || error.code == Code::Interrupted {
+            return error.hint(self.resume_command());
+        }
+        error
+    }
+
+    /// Returns the command that continues the task.
+    pub fn resume_command(&self) -> String {
+        // The ID comes from the peer, and the user will paste it into a shell.
+        let is_safe = |c: char| c.is_ascii_alphanumeric() || "-_.:/=+".contains(c);
+        let task =
+            self.question.task.as_deref().filter(|task| task.chars().all(is_safe)).unwrap_or("ID");
+        let Tunnel { peer, service, .. } = &self.agent.tunnel;
+        let flag =
+            if service == super::SERVICE { String::new() } else { format!(" --service {service}") };
+        format!("{HOMING} a2a call {peer}{flag} --task {task}")
+    }
+}
+
+fn is_running(reply: &Reply) -> bool {
+    reply.state().is_some_and(|state| !is_settled(&state))
+}
