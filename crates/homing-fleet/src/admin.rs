@@ -5,7 +5,7 @@ use homing_api::fleet_admin::CREATOR_LIFETIME;
 use homing_api::fleets::{CreateFleet, Fleet, FleetList, JoinFleet};
 use homing_api::peers::AliasKind;
 use homing_api::{ApiError, Code, HOMING, Schema};
-use homing_base::fleet::{Body, FleetId, Invitation, Ledger, Token};
+use homing_base::fleet::{ADMIN_TAG, Body, FleetId, Invitation, Ledger, Token};
 use homing_base::{Name, NodeId, RelayRef};
 use homing_control::agent::peer_ref;
 use homing_control::problem::fleet as problem;
@@ -173,7 +173,7 @@ impl<'a> Admin<'a> {
         let mut invitation =
             Invitation::new(secret.public(), clock::wall().after(CREATOR_LIFETIME));
         invitation.lasting = Some(true);
-        invitation.tags = vec!["admin".parse().expect("a valid tag")];
+        invitation.tags = vec![ADMIN_TAG.parse().expect("a valid tag")];
         self.keyring.sign(ledger, |_| Body::Invitation(invitation))?;
         let token =
             Token::new(ledger, secret).map_err(|e| problem::of_signing(ledger.name(), &e))?;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use homing_api::documents::FleetMember;
 use homing_api::fleet_services::FleetService;
 use homing_api::words::abridged;
-use homing_base::fleet::{Ledger, Policy, PolicyPart, Reason, Rule, Selector};
+use homing_base::fleet::{ADMIN_TAG, Ledger, Policy, PolicyPart, Reason, Rule, Selector};
 use homing_base::{NodeId, Service};
 use serde::Serialize;
 
@@ -237,7 +237,7 @@ impl PolicyReview {
         let wildcard = "all".parse().expect("a valid name");
         let mut services = policy.samples(&wildcard);
         services.extend(listed.filter(|s| s.is_console() || s.as_str() == "tun").cloned());
-        let is_admin = |m: &&FleetMember| m.membership.tags.iter().any(|tag| tag == "admin");
+        let is_admin = |m: &&FleetMember| m.membership.tags.iter().any(|tag| tag == ADMIN_TAG);
         for admin in members.iter().filter(is_admin).map(Subject::of_member) {
             let others = members.iter().filter(|member| member.node_id != admin.node_id);
             let mut targets: Vec<_> = others.map(Subject::of_member).collect();

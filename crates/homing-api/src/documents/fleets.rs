@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Not;
 use std::time::Duration;
 
+use homing_base::fleet::ADMIN_TAG;
 use homing_base::{Address, Name, NodeId, PublicKey, RelayRef, Service};
 use serde::{Deserialize, Serialize};
 
@@ -252,7 +253,7 @@ impl InvitationStatus {
         let left = invitation.expires.0.since(first.membership.since.0);
         let is_own = first.membership.invitation.as_ref() == Some(&invitation.id)
             && self.members == Some(1)
-            && invitation.tags == ["admin"]
+            && invitation.tags == [ADMIN_TAG]
             && (CREATOR_LIFETIME.saturating_sub(DAY * 30)..CREATOR_LIFETIME + DAY).contains(&left);
         is_own.then_some(first)
     }

@@ -8,6 +8,7 @@ use homing_api::fleets::Membership;
 use homing_api::peers::Presence;
 use homing_api::trust::TrustState;
 use homing_api::{ApiError, Code, HOMING};
+use homing_base::fleet::ADMIN_TAG;
 use homing_base::fleet::limits::NEVER;
 use homing_node::fleet::startup;
 use homing_node::identity_file;
@@ -59,7 +60,7 @@ pub(super) async fn list(context: &Context<'_>, tags: &[String]) -> Outcome {
     if is_missing && list.complete && may_have_lost_membership(context).await {
         context.advise(&format!(
             "note: this agent has the fleet key, but is not a member. To join: {HOMING} fleet \
-             invite {} --tag admin | {HOMING} fleet join -",
+             invite {} --tag {ADMIN_TAG} | {HOMING} fleet join -",
             list.fleet
         ));
     }
@@ -100,7 +101,7 @@ async fn may_have_lost_membership(context: &Context<'_>) -> bool {
     let key = identity_file::load(&context.admin.keyring().key_file(ledger.name()));
     context.has_own_keys
         && key.is_ok_and(|key| key.public() == ledger.root())
-        && ledger.invitations().any(|(_, it)| it.tags.iter().any(|tag| tag.as_str() == "admin"))
+        && ledger.invitations().any(|(_, it)| it.tags.iter().any(|tag| tag.as_str() == ADMIN_TAG))
         && !startup::has_left_fleet(&context.session.home, ledger.id())
 }
 
