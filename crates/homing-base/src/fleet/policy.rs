@@ -193,7 +193,7 @@ impl Policy {
     /// Decides whether `from` may make any request to a service of `to`.
     #[must_use]
     pub fn decide(&self, from: Party<'_>, to: Party<'_>, service: &Service) -> Verdict {
-        self.first_match(from, to, service, None)
+        self.first_match(from, to, service, None, self.default)
     }
 
     /// Decides for a service behind which `to` exposes `ports`.
@@ -208,8 +208,22 @@ impl Policy {
         service: &Service,
         ports: &[u16],
     ) -> Verdict {
-        let by_port = ports.iter().map(|port| self.first_match(from, to, service, Some(*port)));
-        by_port.fold(self.decide(from, to, service), Verdict::and)
+        self.decide_or(from, to, service, ports, self.default)
+    }
+
+    /// Works like [`Policy::decide_exposed`], with another default.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn decide_or(
+        &self,
+        from: Party<'_>,
+        to: Party<'_>,
+        service: &Service,
+        ports: &[u16],
+        default: Action,
+    ) -> Verdict {
+        let decide = |port| self.first_match(from, to, service, port, default);
+        ports.iter().map(|port| decide(Some(*port))).fold(decide(None), Verdict::and)
     }
 
     fn first_match(
@@ -218,6 +232,7 @@ impl Policy {
         to: Party<'_>,
         service: &Service,
         port: Option<u16>,
+        default: Action,
     ) -> Verdict {
         if service.is_for_all_trusted() {
             return Verdict::allow(Reason::BuiltIn);
@@ -232,10 +247,10 @@ impl Policy {
                 && self.selects(&rule.from, from)
                 && self.selects(&rule.to, to)
         };
-        let default = match self.default {
+        let default = match default {
             _ if services::is_sensitive(service) => Verdict::deny(Reason::Sensitive),
-            Action::Allow => Verdict::allow(Reason::Default(self.default)),
-            Action::Deny => Verdict::deny(Reason::Default(self.default)),
+            Action::Allow => Verdict::allow(Reason::Default(default)),
+            Action::Deny => Verdict::deny(Reason::Default(default)),
         };
         let matching = (1..).zip(&self.rules).filter(|(_, rule)| applies(rule));
         let verdict = limits::decide(matching, default);

@@ -215,9 +215,7 @@ impl Fleets {
             let me = Party { uses: None, offers: None, ..directory.party(now.wall, own) };
             let mut verdict = directory.ledger.decide_exposed(me, me, service, ports);
             if let Some((_, policy)) = directory.ledger.policy().filter(|_| !verdict.allowed) {
-                let mut open = policy.clone();
-                open.default = Action::Allow;
-                verdict = open.decide_exposed(me, me, service, ports);
+                verdict = policy.decide_or(me, me, service, ports, Action::Allow);
             }
             (directory.ledger.name(), verdict)
         })
