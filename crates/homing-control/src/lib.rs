@@ -13,3 +13,4 @@ pub mod network_health;
 pub mod own_record;
 pub mod problem;
 pub mod reference_watch;
+pub mod roster;

@@ -1,41 +1,13 @@
-//! Collects the pages of a fleet's member list.
+//! Checks and encodes a fleet's member list.
 
 use std::collections::BTreeMap;
 
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
-use homing_api::ApiError;
 use homing_api::fleet_upkeep::FleetMemberships;
-use homing_base::NodeId;
-use homing_base::fleet::{FleetId, Invitation, Ledger, Membership, Notice, NoticeId};
-use homing_control::agent::{AgentHandle, expect_answer};
-use homing_core::io::{FleetCommand, FleetView, Presence, Roster, RosterEntry};
-use homing_core::{Agent, Answer, Command};
-use homing_system::boxed;
-
-/// The most members listed, which keeps a response below the API's size limit.
-pub(crate) const MEMBERS_MAX: usize = 16_384;
-
-/// Returns the members, and whether other nodes answered for every page up to the last.
-#[boxed]
-pub async fn all(
-    agent: &AgentHandle,
-    fleet: FleetId,
-) -> Result<(Vec<RosterEntry>, bool), ApiError> {
-    let (mut entries, mut after, mut answered) = (Vec::new(), None, true);
-    for _ in 0..MEMBERS_MAX {
-        let page = page(agent, fleet, after).await?;
-        entries.extend(page.entries);
-        answered &= page.sources > 0;
-        if page.next <= after {
-            return Ok((entries, answered));
-        }
-        if entries.len() >= MEMBERS_MAX {
-            break;
-        }
-        after = page.next;
-    }
-    Ok((entries, false))
-}
+use homing_base::fleet::{Invitation, Ledger, Membership, Notice, NoticeId};
+pub use homing_control::roster::{MEMBERS_MAX, all, page};
+use homing_core::Agent;
+use homing_core::io::{FleetView, Presence, RosterEntry};
 
 /// Returns whether a roster says who runs. Only the node that all members link to knows that: a
 /// relay, or else the administrator.
@@ -43,18 +15,6 @@ pub async fn all(
 pub fn knows_presence(agent: &Agent, fleet: &FleetView, is_complete: bool) -> bool {
     let is_hub = fleet.administered && fleet.ledger.relays().is_empty();
     is_hub || (is_complete && agent.fleet_state().has_seed(fleet.ledger.id()))
-}
-
-/// Fetches one page of a fleet's roster, starting after the member `after`.
-#[boxed]
-pub async fn page(
-    agent: &AgentHandle,
-    fleet: FleetId,
-    after: Option<NodeId>,
-) -> Result<Roster, ApiError> {
-    let command = Command::Fleet(FleetCommand::Roster { fleet, after });
-    expect_answer!(Answer::Roster(page) = agent.command("the fleet", command).await?);
-    Ok(*page)
 }
 
 /// Returns the entry without whatever the ledger does not bear out. Its source may be dishonest.

@@ -7,7 +7,8 @@ use std::time::Duration;
 use bao_tree::blake3;
 use homing_base::fleet::FleetId;
 use homing_base::{ContentId, NodeId};
-use homing_core::io::{FleetCommand, Holding, RosterEntry};
+use homing_control::roster;
+use homing_core::io::{Holding, RosterEntry};
 use homing_core::references::limits::HOLDINGS_MAX;
 use homing_core::{Answer, Command};
 
@@ -75,18 +76,7 @@ impl Content {
 
     /// Lists a fleet's members, or returns `None` if the fleet cannot be asked.
     pub(super) async fn roster(&self, fleet: FleetId) -> Option<Vec<RosterEntry>> {
-        let (mut entries, mut after) = (Vec::new(), None);
-        loop {
-            let list = Command::Fleet(FleetCommand::Roster { fleet, after });
-            let Ok(Ok(Answer::Roster(page))) = self.dialer.agent.raw_command(list).await else {
-                return None;
-            };
-            entries.extend(page.entries);
-            if page.next <= after {
-                return Some(entries);
-            }
-            after = page.next;
-        }
+        roster::all(&self.dialer.agent, fleet).await.ok().map(|(entries, _)| entries)
     }
 
     /// Waits while an agent that has just started is still reaching its fleet. A job's first command
