@@ -161,19 +161,12 @@ async fn dispatch(session: &Session, command: Command) -> Outcome {
     }
 }
 
-/// Returns whether `peer` is a name, ID or tag of this agent, which is not among its own peers.
+/// Returns whether the daemon takes `peer` for this agent, which is not among its own peers.
 async fn is_this_agent(client: &homing_api::Client, peer: &str) -> bool {
-    let (Ok(info), Ok(list)) = (client.info().await, client.fleets().await) else { return false };
-    let mut names = vec![info.node_id.to_string(), info.address.to_string()];
-    names.extend(info.name.map(|name| name.to_string()));
-    for own in list.fleets.into_iter().filter_map(|fleet| fleet.membership) {
-        let tags = own.tags.iter().map(|tag| format!("tag:{tag}"));
-        for name in own.name.iter().map(ToString::to_string).chain(tags) {
-            names.extend([format!("{name}.{}", own.fleet), name]);
-        }
-    }
-    let peer = homing_node::spelling::peer(peer).to_ascii_lowercase();
-    names.contains(&peer)
+    /// Only a search for another agent takes this long.
+    const PATIENCE: std::time::Duration = std::time::Duration::from_secs(1);
+    let Ok(found) = client.resolve_agent(peer, PATIENCE).await else { return false };
+    client.info().await.is_ok_and(|info| info.node_id == found.peer.node_id)
 }
 
 /// Warns about an unknown peer. This is not an error, because the peer may appear later.

@@ -11,8 +11,9 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use homing_api::{ApiError, Code, HOMING};
+use homing_base::Name;
+use homing_base::fleet::TagRef;
 use homing_gateway::TOOLS_PATH;
-use homing_node::spelling::is_tag;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -132,19 +133,15 @@ fn write(
 /// Asks without starting the server. A no is not an error, because scripts install entries early.
 async fn is_offered(session: &Session, Target { peer, service }: &Target) -> Option<bool> {
     let client = session.client().ok()?;
-    let is_own = crate::commands::is_this_agent(client, peer).await;
-    let members = match client.peer_status(Some(peer)).await {
-        Ok(status) => status.peers,
-        Err(_) if is_own => Vec::new(),
-        Err(error) => return (error.code == Code::NotFound).then_some(false),
-    };
+    if let Err(error) = client.peer_status(Some(peer)).await
+        && !crate::commands::is_this_agent(client, peer).await
+    {
+        return (error.code == Code::NotFound).then_some(false);
+    }
     // Only one member of a tag answers below, and another may have the service.
-    if is_tag(peer) {
-        let all = client.fleet_services(None).await.ok()?.services;
-        let mut hosts = all.iter().filter(|it| it.service == *service).flat_map(|it| &it.replicas);
-        if hosts.any(|host| {
-            (is_own && host.is_self) || members.iter().any(|it| it.peer.node_id == host.node_id)
-        }) {
+    if let Some(Ok(TagRef { tag, fleet })) = TagRef::in_peer(&homing_node::spelling::peer(peer)) {
+        let all = client.fleet_services(fleet.as_ref().map(Name::as_str)).await.ok()?.services;
+        if all.iter().any(|it| it.service == *service && it.tags.contains(&tag.to_string())) {
             return Some(true);
         }
     }
