@@ -21,6 +21,9 @@ pub struct PreviewFleetChange {
     pub revoke: Option<String>,
     /// Stands for the removal of every member that has not been seen for this long.
     pub away_s: Option<u64>,
+    /// With `revoke`, declares a trusted relay's key stolen.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub stolen: bool,
 }
 
 impl std::fmt::Debug for PreviewFleetChange {

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 #[allow(deprecated)]
 pub use crate::compat::fleets::{
     ApplyUpdate, FleetDelegate, FleetDetails, FleetMember, FleetMembers, InvitationStatus,
-    InviteRequest, Invited,
+    InviteRequest, Invited, RevokeInvitation,
 };
 #[allow(deprecated)]
 pub use crate::compat::policy::{
@@ -182,18 +182,6 @@ pub struct RemoveMember {
     pub fleet: Option<String>,
     /// The member's name, address or node ID.
     pub member: String,
-}
-
-/// The request body of `POST /v1/fleets/revoke`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(deny_unknown_fields)]
-pub struct RevokeInvitation {
-    /// The fleet's name or ID.
-    #[serde(default)]
-    pub fleet: Option<String>,
-    /// The invitation's ID or token, or a delegate's name.
-    pub invitation: String,
 }
 
 /// The result of a change to a fleet.

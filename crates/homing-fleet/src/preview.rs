@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use homing_api::documents::RevokeInvitation;
 use homing_api::fleet_preview::{FleetPreview, PreviewFleetChange};
-use homing_api::fleets::RevokeInvitation;
 use homing_api::{ApiError, Code};
 use homing_system::boxed;
 
@@ -14,6 +14,10 @@ impl Admin<'_> {
     #[boxed]
     pub async fn preview(&self, request: &PreviewFleetChange) -> Result<FleetPreview, ApiError> {
         let (fleet, mut preview) = (request.fleet.as_deref(), FleetPreview::default());
+        if request.stolen && request.revoke.is_none() {
+            return Err(ApiError::new(Code::Usage, "stolen applies only to a revocation")
+                .hint("set revoke to the relay's name"));
+        }
         let plan = match (&request.policy, &request.remove, &request.revoke, request.away_s) {
             (Some(text), None, None, None) => {
                 let ledger = self.ledger(fleet).await?;
@@ -32,7 +36,12 @@ impl Admin<'_> {
             }
             (None, None, Some(invitation), None) => {
                 let (fleet, invitation) = (request.fleet.clone(), invitation.clone());
-                self.plan_revocation(&RevokeInvitation { fleet, invitation }).await?
+                self.plan_key_revocation(&RevokeInvitation {
+                    fleet,
+                    invitation,
+                    stolen: request.stolen,
+                })
+                .await?
             }
             (None, None, None, Some(away_s)) => {
                 self.plan_removal_of_absent(fleet, Duration::from_secs(away_s)).await?

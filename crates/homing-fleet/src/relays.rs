@@ -1,8 +1,9 @@
 //! Shows and changes a fleet's signed list of relays.
 
 use homing_api::agent::RelayLink;
+use homing_api::documents::RevokeInvitation;
 use homing_api::fleet_relays::{AddFleetRelay, FleetRelay, FleetRelays, RemoveFleetRelay};
-use homing_api::fleets::{FleetChange, RevokeInvitation};
+use homing_api::fleets::FleetChange;
 use homing_api::hint::shell_quote;
 use homing_api::{ApiError, Code, HOMING, Schema};
 use homing_base::fleet::limits::FLEET_RELAYS_MAX;
@@ -119,7 +120,8 @@ impl Admin<'_> {
             return Ok(change);
         }
         let fleet = Some(ledger.id().to_string());
-        self.revoke(&RevokeInvitation { fleet, invitation: name.to_string() }).await
+        self.revoke_key(&RevokeInvitation { fleet, invitation: name.to_string(), stolen: false })
+            .await
     }
 
     /// Lists a relay under the URL by which this agent reaches it, if its listed pin no longer works.

@@ -5,9 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use homing_api::documents::{FleetMember, FleetMembers};
+use homing_api::documents::{FleetMember, FleetMembers, RevokeInvitation};
 use homing_api::fleet_admin::ReadmitMember;
-use homing_api::fleets::{FleetChange, RemoveMember, RevokeInvitation};
+use homing_api::fleets::{FleetChange, RemoveMember};
 use homing_api::{ApiError, Code, HOMING, words};
 use homing_base::fleet::limits::REMOVAL_MEMBERS_MAX;
 use homing_base::fleet::{Body, Invitation, Ledger, Notice, NoticeId, short_key};
@@ -127,16 +127,18 @@ impl Admin<'_> {
     }
 
     /// Revokes an invitation or a delegate key, with every membership that depends on it.
-    /// The members that a trusted relay has confirmed stay.
+    /// The members that a trusted relay has confirmed stay, unless its key is declared stolen.
     #[boxed]
-    pub async fn revoke(&self, request: &RevokeInvitation) -> Result<FleetChange, ApiError> {
-        self.carry_out(&self.plan_revocation(request).await?).await
+    #[doc(hidden)]
+    pub async fn revoke_key(&self, request: &RevokeInvitation) -> Result<FleetChange, ApiError> {
+        self.carry_out(&self.plan_key_revocation(request).await?).await
     }
 
-    /// Works out what [`Admin::revoke`] does.
+    /// Works out what [`Admin::revoke_key`] does.
     #[boxed]
-    pub async fn plan_revocation(&self, request: &RevokeInvitation) -> Result<Plan, ApiError> {
-        if let Some(plan) = self.plan_relay_revocation(request, false).await? {
+    #[doc(hidden)]
+    pub async fn plan_key_revocation(&self, request: &RevokeInvitation) -> Result<Plan, ApiError> {
+        if let Some(plan) = self.plan_relay_revocation(request).await? {
             return Ok(plan);
         }
         let named = self.named(request.fleet.as_deref(), &request.invitation).await?;
@@ -162,8 +164,9 @@ impl Admin<'_> {
 
     /// Works out the revocation of a delegate whose members stay. Its tokens admit nobody else.
     #[boxed]
-    pub async fn plan_handover(&self, request: &RevokeInvitation) -> Result<Plan, ApiError> {
-        if let Some(plan) = self.plan_relay_revocation(request, false).await? {
+    #[doc(hidden)]
+    pub async fn plan_key_handover(&self, request: &RevokeInvitation) -> Result<Plan, ApiError> {
+        if let Some(plan) = self.plan_relay_revocation(request).await? {
             return Ok(plan);
         }
         let named = self.named(request.fleet.as_deref(), &request.invitation).await?;

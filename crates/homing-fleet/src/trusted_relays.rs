@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use homing_api::documents::RevokeInvitation;
 use homing_api::fleet_relays::AddFleetRelay;
-use homing_api::fleets::{FleetChange, RevokeInvitation};
+use homing_api::fleets::FleetChange;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::fleet::{Body, FleetError, Ledger, Token, confirmer_name, short_key};
 use homing_base::{Name, PublicKey, RelayRef};
@@ -99,7 +100,6 @@ impl Admin<'_> {
     pub async fn plan_relay_revocation(
         &self,
         request: &RevokeInvitation,
-        is_stolen: bool,
     ) -> Result<Option<Plan>, ApiError> {
         let text = request.invitation.trim().to_ascii_lowercase();
         if text.contains(Token::PREFIX) {
@@ -112,9 +112,9 @@ impl Admin<'_> {
         if named.is_empty() {
             return Ok(None);
         }
-        named.retain(|key, _| is_stolen || ledger.is_trusted_relay(key));
+        named.retain(|key, _| request.stolen || ledger.is_trusted_relay(key));
         let keys: Vec<_> = named.into_keys().collect();
-        self.plan_end(ledger, &keys, is_stolen).await.map(Some)
+        self.plan_end(ledger, &keys, request.stolen).await.map(Some)
     }
 
     /// Plans the end of relays' keys. A thief can backdate a confirmation, so after a theft only

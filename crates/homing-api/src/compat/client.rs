@@ -7,7 +7,7 @@ use super::exposures::{ExposeRequest, Exposed, FullExposeRequest, FullServices, 
 use super::find::{FindRequest, Found, FullFindRequest, FullFound};
 use super::fleets::{
     ApplyUpdate, FleetDetails, FleetMembers, FullApplyUpdate, FullFleetDetails, FullFleetMembers,
-    FullInviteRequest, FullInvited, InviteRequest, Invited,
+    FullInviteRequest, FullInvited, InviteRequest, Invited, RevokeInvitation,
 };
 use super::messages::{ExactInboxList, InboxList, SendRequest, WithExactJson};
 use super::peers::{
@@ -290,6 +290,14 @@ impl Client {
         request: &FullApplyUpdate,
     ) -> Result<FleetChange, ApiError> {
         self.apply_update(&document(request)?).await
+    }
+
+    /// Revokes an invitation and removes everyone who used it.
+    pub async fn revoke_invitation(
+        &self,
+        request: &RevokeInvitation,
+    ) -> Result<FleetChange, ApiError> {
+        self.revoke_key(&document(request)?).await
     }
 
     /// Returns a fleet's access policy.

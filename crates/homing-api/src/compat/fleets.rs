@@ -350,3 +350,14 @@ described! {
     FullFleetMembers => "homing.fleet_members/v1",
     FullFleetDetails => "homing.fleet_details/v1",
 }
+
+/// The request body of `POST /v1/fleets/revoke`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RevokeInvitation {
+    /// The fleet's name or ID.
+    #[serde(default)]
+    pub fleet: Option<String>,
+    /// The invitation's ID or token, or a delegate's name.
+    pub invitation: String,
+}

@@ -198,6 +198,22 @@ pub struct FleetDetails {
     pub ledger: Option<LedgerUsage>,
 }
 
+/// The request body of `POST /v1/fleets/revoke`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct RevokeInvitation {
+    /// The fleet's name or ID.
+    #[serde(default)]
+    pub fleet: Option<String>,
+    /// The invitation's ID or token, or the name of a delegate or a trusted relay.
+    pub invitation: String,
+    /// Declares a trusted relay's key stolen, so that of the members which it confirmed only the
+    /// listed ones stay. Anything else is always revoked as if it were stolen.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub stolen: bool,
+}
+
 /// A key that can invite and remove members and set the policy, or only confirm or invite members.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -215,6 +231,14 @@ pub struct FleetDelegate {
     /// but without `confirm_only` can only invite.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tags: Vec<String>,
+}
+
+impl FleetDelegate {
+    /// Returns whether it is the key of a trusted relay.
+    #[must_use]
+    pub fn is_relay(&self) -> bool {
+        self.confirm_only && self.tags == ["*"]
+    }
 }
 
 /// An invitation and its current state.

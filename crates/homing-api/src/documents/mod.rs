@@ -22,7 +22,7 @@ pub use self::exposures::{
 pub use self::find::{FindRequest, Found, FoundAgent};
 pub use self::fleets::{
     ApplyUpdate, FleetDelegate, FleetDetails, FleetMember, FleetMembers, InvitationStatus,
-    InviteRequest, Invited,
+    InviteRequest, Invited, RevokeInvitation,
 };
 pub use self::messages::{InboxList, InboxMessage, SendRequest};
 pub use self::peers::{AgentDetails, Netcheck, PeerDiagnosis, PeerStatus, Resolution, Status};

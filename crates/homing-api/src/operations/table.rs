@@ -360,7 +360,7 @@ operations! {
         fn readmit_member(request) { node.fleet_admin().readmit(&request).await }
     /// Revoke an invitation and remove everyone who used it
     FLEET_REVOKE = POST "/v1/fleets/revoke" RevokeInvitation -> FleetChange
-        fn revoke_invitation(request) { node.fleet_admin().revoke(&request).await }
+        fn revoke_invitation as revoke_key(request) { node.fleet_admin().revoke_key(&request).await }
     /// Give a member another name or other tags
     FLEET_ASSIGN = POST "/v1/fleets/assign" AssignMember -> FleetChange
         fn assign_member(request) { node.fleet_admin().assign(&request).await }

@@ -65,11 +65,16 @@ pub(super) async fn close(backend: &Backend, fleet: &str, id: &str) -> Result<Ma
 }
 
 pub(super) async fn revoke(backend: &Backend, form: &Fields) -> Result<Notice, ApiError> {
-    let request = json!({"fleet": form.text("fleet"), "invitation": form.text("id")});
+    let mut request = json!({"fleet": form.text("fleet"), "invitation": form.text("id")});
+    let is_stolen = form.optional("stolen").is_some();
+    if is_stolen {
+        request["stolen"] = true.into();
+    }
     let change: FleetChange = parse(&backend.post(op::FLEET_REVOKE, request).await?)?;
     let (name, members) = (form.text("name"), count(change.removed.len(), "known member"));
     let title = if change.changed {
-        format!("Revoked {name}, which removed {members}")
+        let manner = if is_stolen { " as stolen" } else { "" };
+        format!("Revoked {name}{manner}, which removed {members}")
     } else {
         format!("Already revoked: {name}")
     };

@@ -121,6 +121,10 @@ async fn removal(visit: &Visit, fleet: &Fleet, id: &str) -> Result<(String, Mark
 }
 
 async fn revocation(visit: &Visit, fleet: &Fleet, id: &str) -> Result<(String, Markup), ApiError> {
+    let details: FleetDetails = visit.fetch(&source(op::FLEET_DETAILS, fleet)).await?;
+    if details.delegates.iter().any(|it| it.is_relay() && it.name.as_str() == id) {
+        return Ok((format!("relay {id}"), relay_revocation()));
+    }
     let status = invitation(visit, fleet, id).await?;
     let roster: FleetMembers = visit.fetch(&source(op::FLEET_MEMBERS, fleet)).await?;
     let plan = preview(visit, fleet, "revoke", id).await?;
@@ -132,6 +136,17 @@ async fn revocation(visit: &Visit, fleet: &Fleet, id: &str) -> Result<(String, M
         p.muted { "To stop the token and keep its members, close the invitation instead." }
     };
     Ok((label(&status), effects))
+}
+
+fn relay_revocation() -> Markup {
+    html! {
+        p { "It confirms nobody else. The members that it has confirmed stay, and it still relays." }
+        label.check { input type="checkbox" name="stolen"; "Its key was stolen" }
+        p.muted {
+            "This also stops a thief of the key. Only the members that are listed now stay, "
+            "so check the list for strangers."
+        }
+    }
 }
 
 fn closure(status: &InvitationStatus) -> (String, Markup) {

@@ -1,7 +1,7 @@
 //! A fleet's members and invitations, and what all screens about one fleet share.
 
 use homing_api::client::with_query;
-use homing_api::documents::{FleetDetails, FleetMember, FleetMembers};
+use homing_api::documents::{FleetDelegate, FleetDetails, FleetMember, FleetMembers};
 use homing_api::fleets::{Fleet, FleetList};
 use homing_api::peers::PeerSummary;
 use homing_api::words::{self, count, number};
@@ -94,6 +94,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
             Err(error) => (ui::problem(error)),
         }
     };
+    let delegates = details.as_ref().map_or(&[][..], |details| &details.delegates[..]);
     let body = html! {
         (switcher)
         @if fleet.state != "member" {
@@ -101,7 +102,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
         }
         (ui::card("Members", members))
         (ui::card("Invitations", invitations))
-        (ui::card("Upkeep", upkeep(visit, &fleet)))
+        (ui::card("Upkeep", upkeep(visit, &fleet, delegates)))
     };
     let name = &fleet.name;
     let online = number(total(known.iter(), "online"));
@@ -224,11 +225,15 @@ pub(super) fn change_link(fleet: &Fleet, verb: &str, id: &str, object: &str) -> 
     html! { a.button href=(target) aria-label={ (verb) " " (object) } { (verb) "…" } }
 }
 
-fn upkeep(visit: &Visit, fleet: &Fleet) -> Markup {
+fn upkeep(visit: &Visit, fleet: &Fleet, delegates: &[FleetDelegate]) -> Markup {
     html! {
         @if check_signer(visit, fleet).is_ok() {
             p { "Remove the members that have been away for a long time. You see who they are first." }
             (absent::form(fleet, "30"))
+            @for relay in delegates.iter().filter(|it| it.is_relay()) { p {
+                "Relay " (ui::code(relay.name.as_str())) " confirms new members. "
+                (change_link(fleet, "Revoke", relay.name.as_str(), &format!("relay {}", relay.name)))
+            } }
         }
         div.buttons { a.button href=(source(history::PATH, fleet)) { "See who signed what" } }
     }

@@ -203,3 +203,15 @@ test("removing a member warns of its token, and can close its invitation", async
   await sees(rowOf(page, "Invitations", "worker"), /^Closed$/);
   await assert.rejects(greet());
 });
+
+test("a trusted relay is revoked as stolen", async () => {
+  await admin.run("fleet", "relay", "trust");
+  const page = await browser.sharedPage(admin);
+  await page.goto("/fleet");
+  await follow(page, "Revoke relay");
+  await page.getByLabel("Its key was stolen").check();
+  await assertAccessible(page);
+  await page.getByRole("button", { name: "Revoke relay" }).click();
+  await sees(page, "as stolen");
+  assert.deepEqual((await admin.json("fleet", "show")).delegates, []);
+});

@@ -6,13 +6,14 @@ use homing_api::compat::{document, view};
 use homing_api::error::ApiError;
 use homing_api::fleet_admin::{FullFleetDetails, FullFleetMembers, FullInviteRequest, FullInvited};
 use homing_api::fleets::{
-    ExplainedVerdict, FleetDetails, FleetPolicy, FullFleetPolicy, FullTestPolicy, InviteRequest,
-    Invited, PolicyVerdict, TestPolicy,
+    ExplainedVerdict, FleetChange, FleetDetails, FleetPolicy, FullFleetPolicy, FullTestPolicy,
+    InviteRequest, Invited, PolicyVerdict, RevokeInvitation, TestPolicy,
 };
 use homing_base::NodeId;
 use homing_system::boxed;
 
 use crate::admin::Admin;
+use crate::removals::Plan;
 
 #[cfg_attr(clippy, deprecated = "this is for embedders; use the method that it calls")]
 impl Admin<'_> {
@@ -26,6 +27,25 @@ impl Admin<'_> {
     #[boxed]
     pub async fn full_details(&self, fleet: Option<&str>) -> Result<FullFleetDetails, ApiError> {
         view(&self.show_fleet(fleet).await?)
+    }
+
+    /// Revokes an invitation or a delegate key, with every membership that depends on it.
+    /// The members that a trusted relay has confirmed stay.
+    #[boxed]
+    pub async fn revoke(&self, request: &RevokeInvitation) -> Result<FleetChange, ApiError> {
+        self.revoke_key(&document(request)?).await
+    }
+
+    /// Works out what [`Admin::revoke`] does.
+    #[boxed]
+    pub async fn plan_revocation(&self, request: &RevokeInvitation) -> Result<Plan, ApiError> {
+        self.plan_key_revocation(&document(request)?).await
+    }
+
+    /// Works out the revocation of a delegate whose members stay. Its tokens admit nobody else.
+    #[boxed]
+    pub async fn plan_handover(&self, request: &RevokeInvitation) -> Result<Plan, ApiError> {
+        self.plan_key_handover(&document(request)?).await
     }
 
     /// Signs an invitation and returns its token, which is not stored anywhere.

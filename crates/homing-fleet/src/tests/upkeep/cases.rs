@@ -57,7 +57,10 @@ async fn a_retag_outlasts_a_second_token_and_the_revocation_of_the_first() {
         history.tokens.push(second.token.parse().unwrap());
         history.renew_token_file(1);
         history.audit().await;
-        laptop.revoke(&RevokeInvitation { fleet: None, invitation }).await.unwrap();
+        laptop
+            .revoke_key(&RevokeInvitation { fleet: None, invitation, stolen: false })
+            .await
+            .unwrap();
 
         let own = world::with(|world| world.view(1).filter(|_| world.is_member(1))?.membership)
             .expect(home);
@@ -133,8 +136,8 @@ async fn changes_that_wait_for_the_relay_outlast_a_compaction_with_a_fast_clock(
         world::with(|world| world.stop(RELAY));
         world::with(|world| world.signer_lead = DAY * lead_days);
         history.laptop().remove_all(None, &[id_of(1)]).await.unwrap();
-        let revocation = RevokeInvitation { fleet: None, invitation: token };
-        history.laptop().revoke(&revocation).await.unwrap();
+        let revocation = RevokeInvitation { fleet: None, invitation: token, stolen: false };
+        history.laptop().revoke_key(&revocation).await.unwrap();
 
         world::with(|world| world.signer_lead = DAY * 40);
         for _ in 0..2 {

@@ -13,10 +13,10 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use homing_api::documents::InviteRequest;
+use homing_api::documents::{InviteRequest, RevokeInvitation};
 use homing_api::fleet_admin::{CloseInvitation, CompactFleet, ExtendInvitation, ReadmitMember};
 use homing_api::fleet_upkeep::AssignMember;
-use homing_api::fleets::{CreateFleet, FleetChange, RevokeInvitation, SetPolicy};
+use homing_api::fleets::{CreateFleet, FleetChange, SetPolicy};
 use homing_api::{ApiError, Code};
 use homing_base::fleet::{FleetId, Token};
 use homing_base::{Name, PublicKey};
@@ -301,7 +301,9 @@ impl History {
                 change
             }
             11 => {
-                let change = laptop.revoke(&RevokeInvitation { fleet: None, invitation }).await?;
+                let change = laptop
+                    .revoke_key(&RevokeInvitation { fleet: None, invitation, stolen: false })
+                    .await?;
                 self.promises.revoked.insert(id);
                 change
             }
@@ -398,8 +400,9 @@ impl History {
             world::with(|world| world.stop(host));
         }
         let laptop = self.laptop();
-        let plan =
-            laptop.plan_handover(&RevokeInvitation { fleet: None, invitation: name }).await?;
+        let plan = laptop
+            .plan_key_handover(&RevokeInvitation { fleet: None, invitation: name, stolen: false })
+            .await?;
         laptop.carry_out(&plan).await
     }
 

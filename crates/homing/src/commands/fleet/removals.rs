@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use homing_api::documents::RevokeInvitation;
 use homing_api::fleet_admin::{CompactFleet, ReadmitMember};
-use homing_api::fleets::{FleetChange, RevokeInvitation};
+use homing_api::fleets::FleetChange;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::Name;
 use homing_node::fleet::Plan;
@@ -92,16 +93,16 @@ pub(super) async fn revoke(
     yes: bool,
 ) -> Outcome {
     let invitation = invitation_argument(invitation);
-    let request = RevokeInvitation { fleet: context.fleet.clone(), invitation };
-    if let Some(plan) = context.admin.plan_relay_revocation(&request, stolen).await? {
+    let request = RevokeInvitation { fleet: context.fleet.clone(), invitation, stolen };
+    if let Some(plan) = context.admin.plan_relay_revocation(&request).await? {
         return revoke_relay(context, &plan, stolen, yes).await;
     }
     if keep_members {
-        let plan = context.admin.plan_handover(&request).await?;
+        let plan = context.admin.plan_key_handover(&request).await?;
         let what = format!("revoked, and kept {}", words::count(plan.adopted(), "member"));
         return carry_out(context, &plan, None, &what).await.map(|_| OK);
     }
-    let plan = context.admin.plan_revocation(&request).await?;
+    let plan = context.admin.plan_key_revocation(&request).await?;
     let is_delegate = plan.ledger().delegates().any(|(_, it)| it.as_str() == request.invitation);
     let mut members = words::count(plan.removed.len(), "known member");
     if !plan.knows_members {

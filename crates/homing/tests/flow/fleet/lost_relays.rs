@@ -101,6 +101,22 @@ fn absent_hosts_return_to_a_restricted_relay_that_was_rebuilt_twice() {
 
 #[test]
 fn a_theft_ends_only_the_members_that_nobody_lists() {
+    declare_theft(|admin, name| {
+        assert!(said(admin, &["fleet", "revoke", name, "--stolen"]).contains("relay trust"));
+    });
+}
+
+#[test]
+fn a_theft_is_declared_through_the_api() {
+    declare_theft(|admin, name| {
+        admin.json(&[&["up"], &LOOPBACK[..]].concat());
+        admin.until_json(&["fleet", "members"], |list| list["members"][0]["name"] == "known");
+        let body = serde_json::json!({"invitation": name, "stolen": true}).to_string();
+        admin.json(&["api", "POST", "/v1/fleets/revoke", "--data", &body]);
+    });
+}
+
+fn declare_theft(revoke: impl Fn(&Home, &str)) {
     let port = ReservedPort::any();
     let (mut lost, url) = relay_at(&port, Home::new());
     let admin = Home::new();
@@ -112,7 +128,7 @@ fn a_theft_ends_only_the_members_that_nobody_lists() {
     admin.until_ok(&["fleet", "relay", "trust", &url]);
     let known = join(Home::new(), "known", &token);
 
-    assert!(said(&admin, &["fleet", "revoke", &name, "--stolen"]).contains("relay trust"));
+    revoke(&admin, &name);
     unknown.run(&[&["up"], &LOOPBACK[..]].concat());
     unknown.until_json(&["fleet", "list"], |list| list["fleets"][0]["state"] != "member");
     assert_eq!(names(&admin), ["known"]);

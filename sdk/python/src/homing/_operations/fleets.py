@@ -136,10 +136,16 @@ class FleetOperations(Operations):
         return await self._call(models.FleetChange, request)
 
     async def revoke_invitation(
-        self, invitation: str, *, fleet: str | None = None
+        self, invitation: str, *, fleet: str | None = None, stolen: bool = False
     ) -> models.FleetChange:
-        """Revokes an invitation by its ID or token, and removes everyone who used it."""
-        request = post("/v1/fleets/revoke", invitation=invitation, fleet=fleet)
+        """Revokes an invitation by its ID or token, and removes everyone who used it.
+
+        It also takes the name of a delegate or a trusted relay. The members that a relay confirmed
+        stay; if its key was `stolen`, only the listed ones do.
+        """
+        request = post(
+            "/v1/fleets/revoke", invitation=invitation, fleet=fleet, stolen=stolen or None
+        )
         return await self._call(models.FleetChange, request)
 
     async def fleet_services(self, fleet: str | None = None) -> models.FleetServices:
@@ -193,6 +199,7 @@ class FleetOperations(Operations):
         revoke: str | None = None,
         away: float | None = None,
         fleet: str | None = None,
+        stolen: bool = False,
     ) -> models.FleetPreview:
         """Says what one change would do: a TOML policy, a removal or an invitation's revocation.
 
@@ -203,6 +210,7 @@ class FleetOperations(Operations):
             policy=policy,
             remove=remove and identify(remove),
             revoke=revoke,
+            stolen=stolen or None,
             away_s=seconds(away),
             fleet=fleet,
         )
