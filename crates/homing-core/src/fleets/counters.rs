@@ -10,11 +10,13 @@ use super::{Fleet, Fleets};
 
 impl Fleets {
     /// Lists the counters that this agent needs a link to.
-    pub fn counters(&self) -> impl Iterator<Item = NodeId> {
-        let applications = self.fleets.values().filter_map(|fleet| fleet.application.as_ref());
-        applications
-            .filter(|open| open.retry.is_some())
-            .filter_map(|open| counter_of(&open.membership))
+    pub fn counters(&self, now: Now) -> impl Iterator<Item = NodeId> {
+        self.fleets.values().flat_map(move |fleet| {
+            let open = fleet.application.iter().filter(|open| open.retry.is_some());
+            open.map(|open| &open.membership)
+                .chain(self.uncounted_proof(now, fleet))
+                .filter_map(counter_of)
+        })
     }
 
     /// Sends the application to the counter if it is due.
@@ -33,7 +35,12 @@ impl Fleets {
         );
         open.retry = (!is_hopeless).then(|| now.mono.after(APPLICATION_RETRY));
         let membership = open.membership.clone();
-        match counter_of(&membership) {
+        self.ask_counter(now, &membership);
+    }
+
+    pub(super) fn ask_counter(&mut self, now: Now, membership: &Membership) {
+        let id = membership.fleet();
+        match counter_of(membership) {
             Some(counter) if counter == self.me => {
                 self.on_application(now, counter, id, membership.bytes())
             }
@@ -97,7 +104,7 @@ impl Fleets {
     ) {
         let open = self.fleets.get_mut(&id).and_then(|fleet| fleet.application.as_mut());
         let Some(open) = open.filter(|open| counter_of(&open.membership) == Some(from)) else {
-            return;
+            return self.on_proof_counted(now, from, id, certificate);
         };
         match certificate.map(|certificate| open.membership.accept(&self.key, certificate)) {
             Some(Ok(membership)) => self.adopt(now, membership),
@@ -107,6 +114,6 @@ impl Fleets {
     }
 }
 
-fn counter_of(membership: &Membership) -> Option<NodeId> {
+pub(super) fn counter_of(membership: &Membership) -> Option<NodeId> {
     membership.invitation().use_limit().map(|limit| limit.counter.node_id())
 }

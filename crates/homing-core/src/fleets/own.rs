@@ -312,7 +312,8 @@ impl Fleets {
             self.write(id, Row::Application, Some(membership.bytes()));
             self.fleet_mut(id).application = Some(Application::new(now, membership));
         } else {
-            if self.fleet_mut(id).application.take().is_some() {
+            let applied = self.fleet_mut(id).application.take().map(|open| open.membership);
+            if applied.is_some() {
                 self.write(id, Row::Application, None);
             }
             if membership.is_confirmed() && self.fleets[&id].may_have_lost_store {
@@ -321,9 +322,9 @@ impl Fleets {
             let previous =
                 self.fleets[&id].directory.member(self.me).map(|own| own.membership.clone());
             self.keep(now, membership);
-            if let Some(previous) = previous {
+            for proof in previous.into_iter().chain(applied) {
                 // It may have used a later token before it heard of its assignment.
-                self.request_transfer(now, previous);
+                self.request_transfer(now, proof);
             }
         }
         self.broadcast_hello();

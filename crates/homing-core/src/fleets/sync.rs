@@ -261,6 +261,8 @@ impl Fleets {
             if self.is_seed(id, from) {
                 self.ask_for_name(now, id);
                 self.send_transfer(now, id);
+            } else {
+                self.count_proof(now, id);
             }
         }
     }

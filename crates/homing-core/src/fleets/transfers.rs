@@ -4,11 +4,13 @@
 //! member ──Transfer──► carrier ──Transfer──► administrator      the answer is a Confirm
 //! ```
 //! The member does not use the token, whose tags it must not get. It only signs a membership with
-//! it, as *proof* that it has the token, so that the earlier invitation can be revoked.
+//! it, as *proof* that it has the token, so that the earlier invitation can be revoked. If the
+//! token has a use limit, its counter signs the proof first, as it would an application.
 
 use homing_base::fleet::{FleetId, Ledger, Membership, Notice, Terms, Token};
 use homing_base::{Name, NodeId, Now};
 
+use super::counters::counter_of;
 use super::limits::UNCONFIRMED_MAX;
 use super::rows::Row;
 use super::wire::Exchange;
@@ -43,15 +45,69 @@ impl Fleets {
                 fleet.directory.ledger.is_assignment(it) && it.issued() < proof.notice().issued()
             });
         if is_latest && is_assigned {
-            self.write(id, Row::Transfer, Some(proof.bytes()));
-            self.fleet_mut(id).transfers.insert(me, proof);
+            self.store_proof(proof);
             self.send_transfer(now, id);
         }
         is_latest && is_assigned
     }
 
-    /// Sends this agent's proof to its seeds, unless the transfer has been made.
+    fn store_proof(&mut self, proof: Membership) {
+        let id = proof.fleet();
+        self.write(id, Row::Transfer, Some(proof.bytes()));
+        self.fleet_mut(id).transfers.insert(proof.node_id(), proof);
+    }
+
+    /// Returns this agent's proof if it lacks only its counter's signature. No other may spend a use.
+    pub(super) fn uncounted_proof<'a>(&self, now: Now, fleet: &'a Fleet) -> Option<&'a Membership> {
+        let proof = fleet.transfers.get(&self.me).filter(|it| it.awaits_counter())?;
+        let held = fleet.directory.member(self.me)?.confirmation()?;
+        fleet.directory.ledger.can_transfer_once_counted(now.wall, held, proof).then_some(proof)
+    }
+
+    /// Asks the counter to sign this agent's proof, if that is needed.
+    pub(super) fn count_proof(&mut self, now: Now, id: FleetId) {
+        let Some(mut proof) = self.uncounted_proof(now, &self.fleets[&id]).cloned() else { return };
+        // The counter may have been away for longer than a membership lasts.
+        if proof.until <= now.wall
+            && let Ok(renewed) = proof.renew(now.wall, &self.key)
+        {
+            self.store_proof(renewed.clone());
+            proof = renewed;
+        }
+        self.ask_counter(now, &proof);
+    }
+
+    /// Takes the counter's signature for this agent's proof, or drops a proof that it has refused.
+    pub(super) fn on_proof_counted(
+        &mut self,
+        now: Now,
+        from: NodeId,
+        id: FleetId,
+        certificate: Option<Vec<u8>>,
+    ) {
+        let proof = self.fleets.get(&id).and_then(|fleet| fleet.transfers.get(&self.me));
+        let Some(proof) = proof.filter(|it| it.awaits_counter() && counter_of(it) == Some(from))
+        else {
+            return;
+        };
+        match certificate.map(|certificate| proof.accept(&self.key, certificate)) {
+            Some(Ok(counted)) => {
+                self.store_proof(counted);
+                self.send_transfer(now, id);
+            }
+            Some(Err(error)) => tracing::debug!(%error, "certificate refused"),
+            None => {
+                tracing::warn!("the newer token has no uses left, so the earlier invitation stays");
+                let me = self.me;
+                self.fleet_mut(id).transfers.remove(&me);
+                self.write(id, Row::Transfer, None);
+            }
+        }
+    }
+
+    /// Sends this agent's proof to its counter or its seeds, unless the transfer has been made.
     pub(super) fn send_transfer(&mut self, now: Now, id: FleetId) {
+        self.count_proof(now, id);
         let fleet = &self.fleets[&id];
         if let Some(proof) =
             fleet.transfers.get(&self.me).filter(|it| fleet.transferable(now, it).is_some())

@@ -86,6 +86,18 @@ impl Ledger {
     /// signed with a later token. Otherwise the end of the earlier invitation would lock it out.
     #[must_use]
     pub fn can_transfer(&self, now: Wall, assignment: &Notice, proof: &Membership) -> bool {
+        !proof.awaits_counter() && self.can_transfer_once_counted(now, assignment, proof)
+    }
+
+    /// Works like [`Ledger::can_transfer`], but `proof` may still lack its counter's signature.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn can_transfer_once_counted(
+        &self,
+        now: Wall,
+        assignment: &Notice,
+        proof: &Membership,
+    ) -> bool {
         let Some(held) = assignment.invitation() else { return false };
         let mut dates =
             self.invitation(&held.key).into_iter().chain([assignment]).map(Notice::issued);
@@ -94,7 +106,8 @@ impl Ledger {
             && self.marked(Subject::new(&proof.node_id().0, Mark::Reassigned))
                 == Some(assignment.issued())
             && self.check_standing(proof.node_id(), assignment).is_ok()
-            && self.can_return(now, proof)
+            && self.expiry(proof) > now
+            && self.check_standing(proof.node_id(), proof.notice()).is_ok()
             && dates.all(|date| date < proof.notice().issued())
             && (proof.invitation().is_lasting() || self.expiry(proof) >= held.expires)
     }

@@ -54,6 +54,28 @@ fn a_retag_moves_to_a_later_token_without_a_trusted_relay() {
 }
 
 #[test]
+fn a_retag_moves_to_a_token_with_one_use_also_on_a_host_with_only_its_key() {
+    let Fleet { admin, .. } = &Fleet::new();
+    admin.json(&["fleet", "relay", "trust"]);
+    let mut host = join(Home::new(), "host", &invite(admin, &["--tag", "prod"]));
+    admin.json(&["fleet", "retag", "host", "quarantine"]);
+    for has_only_key in [false, true] {
+        let next = admin.json(&["fleet", "invite", "--tag", "prod", "--uses", "1"]);
+        let token = text(&next["token"]);
+        if has_only_key {
+            host = move_host(&host, Home::new(), "host", &token);
+        } else {
+            host.json(&["fleet", "join", &token]);
+        }
+        until_own(&host, "tags", &json!(["quarantine"]));
+        until_own(&host, "invitation", &next["id"]);
+        assert_eq!(until_state(&host, "member")["membership"]["tags"], json!(["quarantine"]));
+        let second = Home::new().failure(&[&["up", "--join", &token], &LOOPBACK[..]].concat());
+        assert_eq!(second["code"], "invitation_invalid");
+    }
+}
+
+#[test]
 fn a_restart_changes_the_name_or_says_why_not_and_a_move_keeps_the_date() {
     let Fleet { admin, .. } = &Fleet::new();
     let token = invite(admin, &[]);

@@ -69,7 +69,7 @@ impl Context<'_, FleetState> {
 
 fn standing(state: &State) -> BTreeSet<NodeId> {
     let machine = &state.fleets.machine;
-    let mut wanted: BTreeSet<NodeId> = machine.counters().collect();
+    let mut wanted: BTreeSet<NodeId> = machine.counters(state.now).collect();
     for id in machine.ids(None) {
         if !machine.expects_seed(state.now, id) && !awaits_seed(state) {
             wanted.extend(ring(state, machine.successors(state.now, id)));
