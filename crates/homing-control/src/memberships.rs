@@ -1,9 +1,11 @@
 //! Converts fleet memberships to API types.
 
 use homing_api::{Stamp, fleets as api};
-use homing_base::fleet::Membership;
+use homing_base::fleet::{Ledger, Membership};
 use homing_base::{NodeId, Now};
 use homing_core::Agent;
+use homing_core::fleets::{assigned_name, replacement};
+use homing_core::io::RosterEntry;
 
 /// Converts a membership to its API form, with the name only if the member holds it.
 pub fn membership(membership: &Membership, holds_name: bool) -> api::Membership {
@@ -22,13 +24,23 @@ pub fn membership(membership: &Membership, holds_name: bool) -> api::Membership 
     }
 }
 
+/// Describes a member by the name and tags that apply to it, which it may not have heard of yet.
+pub fn in_force(ledger: &Ledger, entry: &RosterEntry) -> api::Membership {
+    let mut terms = membership(&entry.membership, entry.holds_name);
+    if let Some(new) = replacement(ledger, &entry.membership, entry.pending.as_ref()) {
+        terms.name = assigned_name(new).filter(|_| entry.holds_name).or(terms.name);
+        terms.tags = new.tags.iter().map(ToString::to_string).collect();
+    }
+    terms
+}
+
 /// Lists a peer's memberships in the fleets that this agent is also in, ordered by fleet name.
 /// Other fleets are left out, because anyone can create one with any name and tags.
 pub fn shared_memberships(agent: &Agent, now: Now, peer: NodeId) -> Vec<api::Membership> {
     let ours = agent.memberships(now, agent.node_id());
     let mut shared: Vec<_> = (agent.memberships(now, peer).iter())
         .filter(|entry| ours.iter().any(|own| own.membership.fleet() == entry.membership.fleet()))
-        .map(|entry| membership(&entry.membership, entry.holds_name))
+        .filter_map(|it| Some(in_force(agent.fleet_state().ledger(it.membership.fleet())?, it)))
         .collect();
     shared.sort_by(|a, b| a.fleet.cmp(&b.fleet));
     shared

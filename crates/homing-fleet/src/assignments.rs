@@ -8,6 +8,7 @@ use homing_api::{ApiError, Code, HOMING};
 use homing_base::fleet::{Assignment, Invitation, Ledger, Notice, Party};
 use homing_base::{Name, NodeId, PublicKey};
 use homing_control::problem::fleet as problem;
+use homing_core::fleets::replacement;
 use homing_core::io::RosterEntry;
 use homing_system::{boxed, spelling};
 
@@ -49,7 +50,7 @@ impl Admin<'_> {
         }
         let entry = entries.iter().find(|entry| entry.membership.node_id() == id);
         let entry = entry.ok_or_else(|| self.members_unknown(&ledger))?;
-        let has_name = |other: &&RosterEntry| name.is_some() && name_of(other) == name;
+        let has_name = |other: &&RosterEntry| name.is_some() && name_of(&ledger, other) == name;
         if let Some(other) =
             entries.iter().filter(has_name).find(|it| it.membership != entry.membership)
         {
@@ -58,15 +59,15 @@ impl Admin<'_> {
         // A member whose later token has ended meanwhile returns with its earlier confirmation.
         let has_ended = !entry.membership.invitation().is_lasting()
             && ledger.expiry(&entry.membership) <= clock::wall();
-        let basis = entry.pending.as_ref().filter(|_| has_ended).unwrap_or(basis(entry));
+        let basis = entry.pending.as_ref().filter(|_| has_ended).unwrap_or(basis(&ledger, entry));
         let present = basis.invitation().map(|invitation| &invitation.tags);
-        let is_same =
-            (name.is_none() || name == name_of(entry)) && tags.iter().all(|it| Some(it) == present);
+        let is_same = (name.is_none() || name == name_of(&ledger, entry))
+            && tags.iter().all(|it| Some(it) == present);
         let is_enforced = ledger.check_terms(id, entry.membership.notice()).is_err();
         if is_same && (basis == entry.membership.notice() || is_enforced) {
             return Ok(FleetChange { changed: false, ..self.publish(&ledger).await? });
         }
-        let claimed = name_of(entry);
+        let claimed = name_of(&ledger, entry);
         if let Some(new_name) = name.as_ref().filter(|_| name != claimed)
             && let Some((_, policy)) = ledger.policy()
         {
@@ -113,11 +114,13 @@ impl Admin<'_> {
         delegate: PublicKey,
     ) -> Result<Vec<Notice>, ApiError> {
         let key = self.keyring.key(ledger.name())?;
-        let invited = entries.iter().filter(|entry| basis(entry).inviter() == Some(delegate));
+        let invited =
+            entries.iter().filter(|entry| basis(ledger, entry).inviter() == Some(delegate));
         let staying = invited.filter(|entry| {
             entry.pending.is_some() || ledger.can_return(clock::wall(), &entry.membership)
         });
-        let adopt = |it: &RosterEntry| ledger.adopt(clock::wall(), &key, &it.membership, basis(it));
+        let adopt =
+            |it: &RosterEntry| ledger.adopt(clock::wall(), &key, &it.membership, basis(ledger, it));
         staying
             .map(adopt)
             .collect::<Result<_, _>>()
@@ -184,14 +187,16 @@ impl Admin<'_> {
 }
 
 /// Returns the latest invitation or confirmation of a member, which it may not use yet.
-fn basis(entry: &RosterEntry) -> &Notice {
+fn basis<'a>(ledger: &Ledger, entry: &'a RosterEntry) -> &'a Notice {
     let own = entry.membership.notice();
-    entry.pending.as_ref().filter(|pending| pending.issued() >= own.issued()).unwrap_or(own)
+    let pending = entry.pending.as_ref();
+    let is_replaced = replacement(ledger, &entry.membership, pending).is_some();
+    pending.filter(|pending| is_replaced || pending.issued() >= own.issued()).unwrap_or(own)
 }
 
 /// Returns the name that a member has, or is about to take.
-fn name_of(entry: &RosterEntry) -> Option<Name> {
-    let assigned = basis(entry).invitation().and_then(|it| it.names.as_ref()?.only_name());
+fn name_of(ledger: &Ledger, entry: &RosterEntry) -> Option<Name> {
+    let assigned = basis(ledger, entry).invitation().and_then(|it| it.names.as_ref()?.only_name());
     assigned.or(entry.membership.name.clone())
 }
 

@@ -5,8 +5,8 @@ use homing_api::{ApiError, Schema, Stamp, fleets as api};
 use homing_base::fleet::{FleetError, FleetId, Invitation, Ledger};
 use homing_base::{Address, NodeId, Record};
 use homing_control::agent::AgentHandle;
-use homing_control::memberships::membership;
-use homing_core::fleets::{assigned_name, is_provisional, replacement};
+use homing_control::memberships::{in_force, membership};
+use homing_core::fleets::is_provisional;
 use homing_core::io::{FleetView, RosterEntry};
 
 use crate::keyring::Keyring;
@@ -67,7 +67,7 @@ pub(crate) fn members(ledger: &Ledger, entries: &[RosterEntry]) -> FleetMembers 
 /// Describes a member that is neither this agent nor linked to it.
 #[must_use]
 pub fn member(ledger: &Ledger, entry: &RosterEntry) -> FleetMember {
-    let RosterEntry { membership: signed, record, presence, holds_name, .. } = entry;
+    let RosterEntry { membership: signed, record, presence, .. } = entry;
     let relays = record.iter().flat_map(|r| &r.relays).map(|r| format!("relay {}", r.authority()));
     let direct = record.iter().flat_map(|r| &r.direct).map(ToString::to_string);
     let notice = signed.notice();
@@ -77,11 +77,7 @@ pub fn member(ledger: &Ledger, entry: &RosterEntry) -> FleetMember {
     let latest = ledger.latest_invitation(signed).unwrap_or(notice);
     // A member that is away has not heard of an extension.
     let renewable_until = Stamp(ledger.expiry(signed));
-    let mut terms = api::Membership { renewable_until, ..membership(signed, *holds_name) };
-    if let Some(new) = replacement(ledger, signed, entry.pending.as_ref()) {
-        terms.name = assigned_name(new).filter(|_| *holds_name).or(terms.name);
-        terms.tags = new.tags.iter().map(ToString::to_string).collect();
-    }
+    let terms = api::Membership { renewable_until, ..in_force(ledger, entry) };
     // A relay that restarts forgets when it saw a member, but not its last renewal.
     let renewed = (!presence.online).then_some(signed.from);
     FleetMember {

@@ -84,6 +84,9 @@ pub(super) fn handback(notice: &Notice) -> Option<Wall> {
 
 /// Returns the limits in a member's `pending` confirmation, if the ledger has put them in place of
 /// those that it has signed. They apply at once, because the member may never return.
+///
+/// A rename or retag also replaces a later token, which a host with only its key uses until it
+/// hears from the fleet.
 #[must_use]
 pub fn replacement<'a>(
     ledger: &Ledger,
@@ -91,7 +94,12 @@ pub fn replacement<'a>(
     pending: Option<&'a Notice>,
 ) -> Option<&'a Invitation> {
     let stands = |notice: &Notice| ledger.check_basis(membership.node_id(), notice).is_ok();
-    pending.filter(|pending| !stands(membership.notice()) && stands(pending))?.invitation()
+    let outranks = |pending: &Notice| {
+        !membership.is_confirmed()
+            && pending.issued() < membership.notice().issued()
+            && ledger.is_assignment(pending)
+    };
+    pending.filter(|it| (outranks(it) || !stands(membership.notice())) && stands(it))?.invitation()
 }
 
 /// Returns the name that a confirmation gives its member, whatever the member calls itself.

@@ -136,3 +136,22 @@ fn a_member_returns_to_its_confirmation_before_the_later_invitation_ends() {
     assert_eq!(chosen(alone), Some(held.notice()));
     assert_eq!(chosen(covered), Some(earlier.notice()));
 }
+
+#[test]
+fn a_retag_replaces_the_tags_of_any_token_for_as_long_as_it_stands() {
+    let mut case = Case::new();
+    let (old, new) = (case.membership("old").unwrap(), case.membership("new").unwrap());
+    let confirmed = case.membership("old+").unwrap();
+    assert!(replacement(&case.ledger, &new, Some(confirmed.notice())).is_none());
+
+    let tags: Vec<Name> = vec!["quarantine".parse().unwrap()];
+    let before = case.tokens[0].ledger();
+    let retag = before.assign(day(5), &key(1), &old, old.notice(), None, Some(&tags[..])).unwrap();
+    case.ledger.insert(day(11), retag.reassignment).unwrap();
+    let pending = Some(&retag.confirmation);
+    for membership in [&old, &new] {
+        assert_eq!(replacement(&case.ledger, membership, pending).unwrap().tags, tags);
+    }
+    case.apply("revoke old");
+    assert!(replacement(&case.ledger, &new, pending).is_none());
+}
