@@ -8,7 +8,7 @@ use homing_base::fleet::{FleetError, Membership};
 use homing_base::{Name, Wall};
 use homing_control::events::Events;
 use homing_control::problem::fleet::is_untimely;
-use homing_core::io::FleetView;
+use homing_core::io::{FleetView, NameObstacle};
 use homing_home::health;
 use homing_home::home::Home;
 use homing_streams::dialer::Dialer;
@@ -145,9 +145,14 @@ impl Monitor {
             let name = valid_membership(fleet)?.name.as_ref()?;
             Some(format!("{name} refers to {}", view::lost_name(fleet)?.fmt_short()))
         });
+        let is_pending = |obstacle: &NameObstacle| matches!(obstacle, NameObstacle::Unanswered);
         report("hostname_unused", &|fleet| {
             let name = valid_membership(fleet)?.name.as_ref().map_or("nameless", Name::as_str);
-            Some(format!("it stays {name}, because {}", fleet.name_obstacle.as_ref()?))
+            let obstacle = fleet.name_obstacle.as_ref().filter(|it| !is_pending(it))?;
+            Some(format!("it stays {name}, because {obstacle}"))
+        });
+        report("hostname_pending", &|fleet| {
+            fleet.name_obstacle.as_ref().filter(|it| is_pending(it)).map(ToString::to_string)
         });
         report("fleet_policy_conflict", &|fleet| {
             describe_conflict(&fleet.ledger).filter(|_| fleet.administered)

@@ -175,6 +175,9 @@ items! {
     "hostname_unused" Info after 0, None,
         "this agent has another name in its fleet",
         "to change that, on the machine with the fleet key: homing fleet rename AGENT NAME";
+    "hostname_pending" Info after 0, None,
+        "this agent does not have its new name in its fleet yet",
+        "it asks again when it next connects to the fleet";
     "fleet_policy_conflict" Warning after 0, None,
         "two fleet policies conflict, and one of them is not in force",
         "see it: " HOMING " fleet policy show --overridden; then sign what should apply: " HOMING " fleet policy edit";

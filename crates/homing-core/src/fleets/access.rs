@@ -7,7 +7,7 @@ use homing_base::{Name, NodeId, Now, Service, Wall};
 use super::directory::{Directory, Member};
 use super::queries::is_long_offline;
 use super::{Fleet, Fleets, failure};
-use crate::io::{ExposedPorts, Failure, FleetCause, FleetView, RosterEntry};
+use crate::io::{ExposedPorts, Failure, FleetCause, FleetView, NameObstacle, RosterEntry};
 use crate::message::LookupKey;
 
 impl Fleets {
@@ -389,7 +389,9 @@ impl Fleets {
                 membership: own.cloned(),
                 validity,
                 name_holder: own.and_then(|own| fleet.directory.holder_for(now.wall, own)),
-                name_obstacle: self.renamed(now, fleet).and_then(Result::err),
+                name_obstacle: self
+                    .renamed(now, fleet)
+                    .map(|it| it.err().unwrap_or(NameObstacle::Unanswered)),
                 administered: fleet.administered,
                 peers: self.followers(id).count(),
                 synced: self.followers(id).filter(|(_, peer)| peer.follows[&id] == digest).count(),

@@ -160,6 +160,9 @@ pub enum NameObstacle {
     /// Its invitation does not allow the name, or another reserves it.
     #[error("{0}")]
     Refused(FleetError),
+    /// No seed has said yet that the name is free.
+    #[error("the fleet has not said that the name is free")]
+    Unanswered,
 }
 
 /// The known members that do not outlast an invitation.

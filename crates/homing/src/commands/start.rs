@@ -284,10 +284,16 @@ async fn start_or_update(session: &Session, args: &StartArgs) -> Outcome {
 
 /// Completes `--join` for a daemon that this command has started, and prints its state.
 pub(super) async fn report_start(session: &Session, args: &StartArgs) -> Outcome {
-    let outcome = report(session, args.join.complete(session, true).await?, true).await?;
+    let fleet = args.join.complete(session, true).await?;
+    // The warnings must be about the new name. The daemon runs even if it does not answer this.
+    let obstacle = match &args.hostname {
+        Some(name) => super::fleet::own_name::obstacle(session, name).await.unwrap_or_default(),
+        None => None,
+    };
+    let outcome = report(session, fleet, true).await?;
     expose_flags::report(session, args).await?;
-    if let Some(name) = &args.hostname {
-        super::fleet::own_name::report(session, name).await;
+    if let Some(obstacle) = obstacle {
+        output::inform(&format!("note: {obstacle}"));
     }
     let declared = args.declarations();
     if !declared.is_empty() {

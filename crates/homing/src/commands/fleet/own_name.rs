@@ -8,7 +8,6 @@ use homing_base::Name;
 use homing_home::machine;
 use tokio::time::Instant;
 
-use crate::output;
 use crate::session::Session;
 
 /// How long a fleet may take to say whether the name is free.
@@ -16,22 +15,22 @@ const PATIENCE: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Waits until every fleet has the name, or says why one does not.
-pub(crate) async fn report(session: &Session, wanted: &Name) {
-    // The daemon runs even if it does not answer this.
-    if let Ok(Some(note)) = obstacle(session, wanted).await {
-        output::inform(&format!("note: {note}"));
-    }
-}
-
-async fn obstacle(session: &Session, wanted: &Name) -> Result<Option<String>, ApiError> {
+pub(crate) async fn obstacle(session: &Session, wanted: &Name) -> Result<Option<String>, ApiError> {
     let (client, deadline) = (session.client()?, Instant::now() + PATIENCE);
     loop {
-        let behind = client.fleets().await?.fleets.into_iter().find(|fleet| {
-            fleet.state == "member"
-                && fleet.membership.as_ref().is_some_and(|own| own.name.as_ref() != Some(wanted))
+        let fleets = client.fleets().await?.fleets;
+        let health = client.info().await?.health;
+        let behind = fleets.into_iter().find(|fleet| match fleet.state.as_str() {
+            "member" => {
+                fleet.membership.as_ref().is_some_and(|own| own.name.as_ref() != Some(wanted))
+            }
+            // It shows no name, and may be a standby that claims the wanted one already.
+            "replaced" => health
+                .iter()
+                .any(|item| matches!(item.code.as_str(), "hostname_pending" | "hostname_unused")),
+            _ => false,
         });
         let Some(fleet) = behind else { return Ok(None) };
-        let health = client.info().await?.health;
         if let Some(item) = health.iter().find(|item| item.code == "hostname_unused") {
             return Ok(Some(format!("{}: {}", item.title, item.text)));
         }

@@ -94,6 +94,19 @@ fn a_restart_changes_the_name_or_says_why_not_and_a_move_keeps_the_date() {
 }
 
 #[test]
+fn a_restart_does_not_warn_of_the_taken_name_that_it_leaves() {
+    let Fleet { admin, .. } = &Fleet::new();
+    let guest = join(Home::new(), "laptop", &invite(admin, &["--tag", "guest"]));
+    until_state(&guest, "replaced");
+    let restart = |name| said(&guest, &[&["restart", "--hostname", name], &LOOPBACK[..]].concat());
+    let same = restart("laptop");
+    assert!(same.contains("holds this agent's name") && !same.contains("not answered"), "{same}");
+    let free = restart("visitor");
+    assert!(!free.contains("holds this agent's name"), "{free}");
+    assert_eq!(guest.json(&["fleet", "list"])["fleets"][0]["membership"]["name"], "visitor");
+}
+
+#[test]
 fn nobody_is_called_unknown_while_the_relay_is_down() {
     let mut fleet = Fleet::new();
     let list = ["fleet", "members", "--tag", "gpu"];
