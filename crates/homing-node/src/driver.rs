@@ -106,6 +106,9 @@ pub(crate) struct Driver {
 pub(crate) const GOSSIPED_MAX: usize = 4_096;
 /// How long the transport's queue may stay filled before a peer's answer could be stuck in it.
 const BACKLOG_AGE_MAX: Duration = Duration::from_millis(250);
+/// How often a relay checks its record against the wall clock, whose jumps wake no timer. Nobody
+/// links to a relay whose record has expired, so no input would wake it either.
+const RELAY_RECORD_CHECK: Duration = Duration::from_secs(2);
 
 impl Driver {
     pub(crate) fn new(mut agent: Agent, store: Store, audit: Arc<AuditLog>, node: &Shared) -> Self {
@@ -183,7 +186,11 @@ impl Driver {
             self.advance_disk();
             self.backlog_since =
                 (!wire.is_empty()).then(|| self.backlog_since.unwrap_or_else(|| self.clock.mono()));
-            let deadline = self.agent.next_wakeup().into_iter().chain(self.writes.deadline()).min();
+            let check = self.relay.is_some().then(|| self.clock.mono().after(RELAY_RECORD_CHECK));
+            let deadline = [self.agent.next_wakeup(), self.writes.deadline(), check]
+                .into_iter()
+                .flatten()
+                .min();
             // The choice among those that are ready is random, so that none can starve another.
             tokio::select! {
                 request = requests.recv() => match request {
@@ -206,10 +213,12 @@ impl Driver {
         }
     }
 
-    /// Handles an expired deadline.
+    /// Handles an expired deadline, or a relay's expired record.
     fn wake(&mut self) {
         let now = self.clock.now();
-        if self.agent.next_wakeup().is_some_and(|deadline| deadline <= now.mono) {
+        let is_outdated = self.relay.is_some()
+            && self.agent.own_record().is_some_and(|record| record.check_lifetime(now).is_err());
+        if is_outdated || self.agent.next_wakeup().is_some_and(|deadline| deadline <= now.mono) {
             self.handle(Input::Wakeup);
         }
     }

@@ -1,6 +1,7 @@
 //! Requests to a relay's node that need no running transport. Errors are messages for the user.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use homing_base::{NodeId, RelayRef};
@@ -17,10 +18,23 @@ use crate::relay_book::RelayBook;
 use crate::relay_server::RelayServer;
 use crate::types::OwnRelay;
 
+/// After a suspend or a jump of its clock, a relay takes a few seconds to renew its record.
+const RENEWAL_POLLS: usize = 10;
+const RENEWAL_PAUSE: Duration = Duration::from_millis(500);
+
 /// Fetches the ID of a relay's node.
 #[boxed]
 pub async fn fetch(relay: &RelayRef) -> Result<NodeId, String> {
-    match https::well_known(&server(relay, None)?).await {
+    let server = server(relay, None)?;
+    let mut fetched = https::well_known(&server).await;
+    for _ in 0..RENEWAL_POLLS {
+        if !matches!(fetched, Err(DialError::ClockSkew { .. })) {
+            break;
+        }
+        tokio::time::sleep(RENEWAL_PAUSE).await;
+        fetched = https::well_known(&server).await;
+    }
+    match fetched {
         Ok(node) => Ok(node.record.node_id()),
         Err(DialError::Relay(cause) | DialError::Unreachable(cause)) => Err(cause),
         Err(_) => Err("its record is out of date; check its clock and this machine's".to_owned()),

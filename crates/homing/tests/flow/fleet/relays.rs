@@ -2,8 +2,9 @@
 
 use serde_json::{Value, json};
 
+use super::clock::Clock;
 use super::{LOOPBACK, invite, member, ping};
-use crate::support::{Home, agent, relay};
+use crate::support::{Home, agent, relay, relay_in};
 
 /// Returns one field of each relay in the output of `info` or `fleet relay list`.
 fn each(output: &Value, field: &str) -> Value {
@@ -62,4 +63,14 @@ fn the_list_can_be_changed_without_a_daemon() {
     home.json(&["fleet", "relay", "remove", "127.0.0.1:1"]);
     let list = home.json(&["fleet", "relay", "list"]);
     assert_eq!((each(&list, "relay"), each(&list, "state")), (json!([pinned]), json!(["unknown"])));
+}
+
+#[test]
+fn a_relay_is_added_right_after_its_clock_has_jumped() {
+    let Some(mut clock) = Clock::new("a relay's clock") else { return };
+    let (_relay, url) = relay_in(clock.home());
+    let admin = clock.home();
+    admin.json(&["fleet", "create", "research", "--no-join"]);
+    clock.step_to(35);
+    admin.json(&["fleet", "relay", "add", &url]);
 }
