@@ -215,7 +215,7 @@ pub enum Output {
     Ports(PortRequest),
     /// Replaces the relays that the transport may use for each fleet, in order of preference.
     FleetRelays(Vec<Vec<RelayRef>>),
-    /// Replaces the configured relays, because a fleet lists one with another certificate.
+    /// Replaces the configured relays, because a fleet has removed one or lists another certificate.
     ConfiguredRelays(Vec<RelayRef>),
     /// Asks for a peer's pointer. One that is found comes back as [`LeadCommand::Pointer`].
     FetchPointer {

@@ -52,6 +52,28 @@ impl Handover {
     }
 }
 
+/// Returns the configured relays with their current pins, without those that a fleet has given up.
+pub(super) fn configured(state: &State, in_use: &[RelayRef]) -> Vec<RelayRef> {
+    let kept = state.settings.relays.iter().filter(|it| !is_given_up(state, it, in_use));
+    kept.map(|relay| state.fleets.machine.current_relay(relay)).collect()
+}
+
+/// A removed relay is left once another one works, so that `--relay` can still rescue a member
+/// whose list is outdated. Peers outside the fleet may know no other place to look, and absent
+/// members find a fleet that has left the public relays only there.
+fn is_given_up(state: &State, relay: &RelayRef, in_use: &[RelayRef]) -> bool {
+    if state.settings.own_relay.is_some() || relay.is_among(&state.settings.public_relays) {
+        return false;
+    }
+    let others = state.fleets.machine.relays_in_place_of(relay);
+    let can_leave = || {
+        let mut peers = state.statements.trust.mutual(state.now);
+        others.iter().any(|other| is_linked(state, other))
+            && peers.all(|peer| state.access(state.now, peer).is_member())
+    };
+    !others.is_empty() && (!relay.is_among(in_use) || can_leave())
+}
+
 pub(super) fn choose(state: &State, fleets: &[RelayCandidates]) -> Choice {
     let mut choice = Choice::default();
     if let Some(own) = &state.settings.own_relay {

@@ -59,6 +59,14 @@ impl Fleets {
         ledgers.find_map(|it| it.relay_successor(configured)).unwrap_or(configured).clone()
     }
 
+    /// Lists the relays of the fleets that have removed this one. It is empty if none has.
+    pub(crate) fn relays_in_place_of(&self, relay: &RelayRef) -> Vec<RelayRef> {
+        let aware =
+            self.relay_ledgers().into_values().filter(|it| it.relay_changed(relay).is_some());
+        let listed: Vec<_> = aware.flat_map(Ledger::relays).collect();
+        if relay.is_among(&listed) { Vec::new() } else { listed }
+    }
+
     /// Lists the fleets that this agent reaches through a relay's host and port.
     #[must_use]
     pub fn fleets_at(&self, relay: &RelayRef) -> BTreeSet<FleetId> {

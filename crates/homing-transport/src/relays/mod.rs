@@ -143,7 +143,7 @@ impl Relays {
         self.review();
     }
 
-    /// Replaces the pins of the configured relays.
+    /// Replaces the configured relays.
     pub(crate) fn set_configured(&self, relays: Vec<RelayRef>) {
         self.book.set_current(relays);
         self.review();

@@ -13,7 +13,7 @@ use homing_api::hint::{shell_path, shell_quote};
 use homing_api::peers::PathKind;
 use homing_api::shown::{HIDDEN, Reader};
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::Name;
+use homing_base::{Name, RelayRef};
 use homing_home::config::RelayChoice;
 use homing_home::config::shown;
 use homing_node::config::keys::Key;
@@ -376,8 +376,9 @@ async fn note_unapplied(session: &Session) -> Result<(), ApiError> {
 /// whether they changed anything.
 async fn update(session: &Session, args: &StartArgs, info: &Info) -> Result<bool, ApiError> {
     expect_own(info)?;
-    let mut different = differences(args, info);
-    different.extend(differing_settings(args, &running_config(session).await?)?);
+    let running = running_config(session).await?;
+    let mut different = differences(args, info, &running);
+    different.extend(differing_settings(args, &running)?);
     let untied = args.owner.difference(info);
     let step = if untied.is_some() {
         // A restart with that flag would end an agent that others rely on with this program.
@@ -423,15 +424,20 @@ async fn update(session: &Session, args: &StartArgs, info: &Info) -> Result<bool
     Ok(changed)
 }
 
-fn differences(args: &StartArgs, info: &Info) -> Vec<String> {
+fn differences(args: &StartArgs, info: &Info, running: &ConfigView) -> Vec<String> {
     let mut list = Vec::new();
     if let Some(name) = args.hostname.as_ref().filter(|n| info.name.as_ref() != Some(*n)) {
         let now = info.name.as_ref().map_or("none", Name::as_str);
         list.push(format!("its name is {now}, not {name}"));
     }
+    // The first command line still matches after a fleet has removed or replaced its relay.
+    let configured = running.values.iter().filter(|it| it.key == "relays");
+    let urls = configured.filter_map(|it| it.value.as_array()).flatten();
+    let mut known: Vec<RelayRef> = urls.filter_map(|url| url.as_str()?.parse().ok()).collect();
+    known.extend(info.relays.iter().map(|link| link.relay.clone()));
     for relay in &args.relay {
         match relay {
-            RelayChoice::Url(relay) if !info.relays.iter().any(|l| l.relay == *relay) => {
+            RelayChoice::Url(relay) if !known.contains(relay) => {
                 list.push(format!("it does not use relay {}", relay.authority()));
             }
             RelayChoice::Public if public::code(info).is_none() => {

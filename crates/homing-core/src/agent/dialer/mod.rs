@@ -318,20 +318,26 @@ impl Context<'_, Dialer> {
         Ok(Answer::Done { changed: self.add_seed(hint) })
     }
 
-    /// Follows the fleets that have replaced the certificate of a configured relay.
+    /// Follows the fleets that have removed a configured relay, or replaced its certificate.
     fn review_configured(&mut self) {
-        let machine = &self.fleets.machine;
-        let current: Vec<_> =
-            self.settings.relays.iter().map(|relay| machine.current_relay(relay)).collect();
+        let current = seeds::configured(self, &self.dialer.configured);
         if current == self.dialer.configured {
             return;
         }
         let dialer = self.own();
         let earlier = std::mem::replace(&mut dialer.configured, current.clone());
-        for (old, new) in earlier.into_iter().zip(&current).filter(|(old, new)| old != *new) {
-            let old = SeedTarget::Relay(old);
-            dialer.seeds.retain(|seed| seed.target != old);
+        for new in current.iter().filter(|new| !earlier.contains(new)) {
+            dialer.seeds.retain(
+                |seed| !matches!(&seed.target, SeedTarget::Relay(old) if old.is_same_relay(new)),
+            );
             dialer.push_seed(SeedTarget::Relay(new.clone()), Purpose::Configured, None);
+        }
+        // A removed relay is handed over like one that only the fleet had named.
+        for old in earlier.into_iter().filter(|old| !old.is_among(&current)) {
+            let old = SeedTarget::Relay(old);
+            for seed in dialer.seeds.iter_mut().filter(|seed| seed.target == old) {
+                seed.purpose = Purpose::Home;
+            }
         }
         self.output(Output::ConfiguredRelays(current));
     }

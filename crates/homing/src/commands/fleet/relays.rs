@@ -59,7 +59,7 @@ pub(super) async fn run(context: &Context<'_>, command: RelayCommand) -> Outcome
             context.advise(
                 "A host whose token names only this relay needs it to join, or to return after an \
                  absence. Keep it running for them, or give them a new token. An agent that was \
-                 started with it as --relay keeps it until it is restarted with another.",
+                 started with it as --relay keeps it only if it has peers outside the fleet.",
             );
         }
     }

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::clock::Clock;
 use super::{LOOPBACK, invite, member, ping};
-use crate::support::{Home, agent, relay, relay_in};
+use crate::support::{Home, agent, establish_trust, relay, relay_in};
 
 /// Returns one field of each relay in the output of `info` or `fleet relay list`.
 fn each(output: &Value, field: &str) -> Value {
@@ -32,9 +32,10 @@ fn members_move_to_a_new_relay_without_a_restart_or_a_new_token() {
         each(list, "state") == json!(["connected", "connected"])
     });
     admin.json(&["fleet", "relay", "remove", &old]);
-    for home in [&a, &b] {
+    for home in [&a, &b, &admin] {
         home.until_json(&["info"], |info| each(info, "relay") == json!([new]));
     }
+    admin.json(&["up", "--relay", &old]);
     first.kill();
     ping(&a, "b.research");
 
@@ -73,4 +74,25 @@ fn a_relay_is_added_right_after_its_clock_has_jumped() {
     admin.json(&["fleet", "create", "research", "--no-join"]);
     clock.step_to(35);
     admin.json(&["fleet", "relay", "add", &url]);
+}
+
+#[test]
+fn a_removed_relay_is_kept_only_for_peers_outside_the_fleet() {
+    let ((_first, old), (_second, new)) = (relay(), relay());
+    let (admin, friend) = (agent("laptop", &old), agent("friend", &old));
+    establish_trust(&friend, &admin, "laptop");
+    admin.json(&["fleet", "create", "research"]);
+    let worker = member("worker", &invite(&admin, &[]));
+    admin.until_ok(&["fleet", "relay", "add", &new]);
+    admin.json(&["fleet", "relay", "remove", &old]);
+    worker.until_json(&["info"], |info| each(info, "relay") == json!([new]));
+    ping(&worker, "laptop.research");
+    assert_eq!(each(&admin.json(&["info"]), "relay"), json!([old, new]));
+
+    admin.json(&["trust", "revoke", "friend", "--yes"]);
+    admin.until_json(&["info"], |info| each(info, "relay") == json!([new]));
+    admin.json(&["fleet", "leave"]);
+    admin.until_json(&["info"], |info| {
+        each(info, "relay").as_array().unwrap().contains(&json!(old))
+    });
 }
