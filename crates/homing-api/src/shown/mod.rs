@@ -147,7 +147,7 @@ impl Secrets {
                 format!("{flag}={}", self.hide_argument(flag, value))
             }
             Some((name, value)) => format!("{name}={}", self.hide_variable(name, value)),
-            None if is_plain(word) => word.to_owned(),
+            None if is_plain(word) && !shapes::may_be_password(previous, word) => word.to_owned(),
             None if word.contains(|c: char| c.is_whitespace() || c == '"') => {
                 self.search_text(word);
                 HIDDEN.to_owned()

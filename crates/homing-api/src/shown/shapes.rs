@@ -20,7 +20,8 @@ const SECRET_ENDINGS: [&str; 16] = [
     "signature",
 ];
 /// These do so only as a whole part, because ordinary words end in them too.
-const SECRET_PARTS: [&str; 9] = ["auth", "bearer", "dsn", "jwt", "pass", "pat", "pwd", "sig", "sk"];
+const SECRET_PARTS: [&str; 10] =
+    ["auth", "bearer", "dsn", "jwt", "pass", "pat", "pw", "pwd", "sig", "sk"];
 /// A name that ends in one of these says which thing or setting is meant, and grants nothing.
 const IDENTIFIER_ENDINGS: [&str; 18] = [
     "id",
@@ -42,6 +43,8 @@ const IDENTIFIER_ENDINGS: [&str; 18] = [
     "referer",
     "title",
 ];
+/// Database clients, `sshpass` and LDAP's tools take a password after one of these.
+const PASSWORD_FLAGS: [&str; 5] = ["-p", "-P", "-a", "-k", "-w"];
 /// Words with a digit, such as `context7` or `postgres16`, are shorter than this.
 const MIXED_RUN_BYTES_MIN: usize = 12;
 /// Words of any kind are shorter than this.
@@ -131,6 +134,17 @@ pub(super) fn is_plain(word: &str) -> bool {
     let is_package = word.starts_with('@') || word.starts_with("python") || word.contains("mcp-");
     let is_words = !word.contains(|c: char| c.is_numeric() || c.is_uppercase());
     is_file || is_flag || is_variable || ((is_package || is_words) && !is_secret_name(word))
+}
+
+/// Returns whether plain words stand where passwords often do: `-p word`, `-pword`, `password word`.
+pub(super) fn may_be_password(previous: &str, word: &str) -> bool {
+    let is_words = |it: &str| it.chars().all(|c| c.is_lowercase() || "-_".contains(c));
+    let is_placed = if word.starts_with('-') {
+        word.starts_with("-p") && word.len() > "-prefix".len()
+    } else {
+        PASSWORD_FLAGS.contains(&previous) || SECRET_ENDINGS.contains(&previous)
+    };
+    is_placed && is_words(word) && !word.contains("mcp")
 }
 
 fn consists_of(text: &str, punctuation: &str) -> bool {

@@ -23,6 +23,16 @@ fn the_owner_sees_plain_arguments_and_others_only_the_program() {
 }
 
 #[test]
+fn a_plain_word_is_hidden_where_passwords_stand() {
+    for form in ["x|-p|%", "x|-p%", "x|-a|%", "x|--pw=%", "x|password|%"] {
+        let shown = command(&form.replace('%', "swordfish")).to_string();
+        assert!(!shown.contains("swordfish"), "{shown}");
+    }
+    let plain = command("x|-p|8080|-p|mcp-remote|-w|/srv|-port|80|-t|stdio");
+    assert_eq!(target(&plain, Reader::Owner), plain);
+}
+
+#[test]
 fn a_url_keeps_what_says_where_it_leads() {
     for (given, owner, others) in [
         ("http://[::1]:80", "http://[::1]:80", "http://[::1]:80"),

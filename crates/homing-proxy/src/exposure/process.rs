@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use homing_api::fleets::Membership;
 use homing_api::peers::PeerSummary;
+use homing_api::shown;
 use homing_base::{NodeId, Service};
 use homing_home::config::declaration::reason;
 use homing_home::config::{Layers, OfferSettings};
@@ -143,7 +144,7 @@ impl CommandLine {
         let mut command = Command::new(&self.argv[0]);
         command.args(&self.argv[1..]).stderr(Stdio::piped());
         let failed = |cause| {
-            let error = SpawnError { program: self.argv[0].clone(), cause };
+            let error = SpawnError { program: shown::program(&self.argv[0]), cause };
             self.monitor.on_crash(error.to_string());
             error
         };
