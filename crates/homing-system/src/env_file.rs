@@ -81,7 +81,7 @@ pub fn parse(text: &str, variables: &mut Variables) -> Result<(), SyntaxError> {
 
 /// Reads a comment or an assignment, and returns the text after it.
 fn statement<'a>(text: &'a str, variables: &mut Variables) -> Result<&'a str, Fault> {
-    if text.starts_with('#') {
+    if is_without_effect(first_line(text).0, variables) {
         return Ok(first_line(text).1);
     }
     if is_name(first_line(text).0.trim_end()) {
@@ -101,6 +101,20 @@ fn statement<'a>(text: &'a str, variables: &mut Variables) -> Result<&'a str, Fa
     }
     variables.insert(name.to_owned(), value);
     if variables.len() > VARIABLES_MAX { Err(Fault::Limit) } else { Ok(rest) }
+}
+
+/// Returns whether a line is a comment, or only makes a shell export what the file sets.
+fn is_without_effect(line: &str, known: &Variables) -> bool {
+    let code = line.split('#').next().unwrap_or_default().trim_end().trim_end_matches(';');
+    let is_option = |word: &&str| is_name(word.trim_start_matches(['-', '+']));
+    match code.split_whitespace().collect::<Vec<_>>().as_slice() {
+        [] => true,
+        ["set", all @ ..] if !all.is_empty() => {
+            all[0].starts_with(['-', '+']) && all.iter().all(is_option)
+        }
+        ["export", names @ ..] => names.iter().all(|name| known.contains_key(*name)),
+        _ => false,
+    }
 }
 
 fn first_line(text: &str) -> (&str, &str) {
@@ -196,6 +210,7 @@ mod tests {
     fn values_are_read_as_people_write_them() {
         for (text, value) in [
             ("\u{feff}# it's a key\r\n\r\n  export A = two words  # why\r\n", "two words"),
+            ("set -a # all\nset -euo pipefail;\nA=1\nexport A HOME\nset +o allexport", "1"),
             ("A=first\rA=a#b==", "a#b=="),
             ("A= # none\nexported=1", ""),
             ("A=pa$$w0rd$x\\n'", "pa$$w0rd$x\\n'"),
@@ -212,6 +227,8 @@ mod tests {
     fn a_line_that_could_be_misread_is_refused_by_its_number() {
         for (line, fault) in [
             ("API_KEY", Fault::Bare),
+            ("set -a; A=b", Fault::Form),
+            ("export UNSET", Fault::Form),
             ("A: b=", Fault::Form),
             ("A=\"b", Fault::Unclosed),
             ("A='b' c", Fault::Trailing),
