@@ -142,11 +142,18 @@ impl Group {
     /// Waits for the leader to exit without reaping it, and returns the signal that killed it, if
     /// any.
     pub async fn leader_ended(self) -> Option<Signal> {
+        match self.exit().await {
+            ProcessExit::Killed(signal) => Some(signal),
+            ProcessExit::Status(_) => None,
+        }
+    }
+
+    async fn exit(self) -> ProcessExit {
         let backoff = Backoff::new(POLL_PERIOD / 16, POLL_PERIOD);
         let mut pause = backoff.first;
         loop {
-            if let Some(ProcessExit(signal)) = ended(self.0) {
-                return signal;
+            if let Some(exit) = ended(self.0) {
+                return exit;
             }
             tokio::time::sleep(pause).await;
             pause = backoff.after(pause);
@@ -164,19 +171,20 @@ impl Group {
     }
 }
 
-/// A child's stdout, which ends in an error if the child was killed.
+/// A child's stdout, which ends in an error if the child was killed, or failed without any output.
 pub struct Output {
     stdout: ChildStdout,
     group: Option<Group>,
-    /// The check for a fatal signal, started at end of file.
-    ending: Option<Pin<Box<dyn Future<Output = Option<Signal>> + Send>>>,
+    has_output: bool,
+    /// The wait for the exit, started at end of file.
+    ending: Option<Pin<Box<dyn Future<Output = Option<ProcessExit>> + Send>>>,
 }
 
 impl Output {
     /// Takes the stdout of a group leader. Returns `None` if it is not piped.
     pub fn of(child: &mut Child) -> Option<Self> {
         let stdout = child.stdout.take()?;
-        Some(Self { stdout, group: Group::of(child), ending: None })
+        Some(Self { stdout, group: Group::of(child), has_output: false, ending: None })
     }
 }
 
@@ -196,25 +204,35 @@ impl AsyncRead for Output {
             let before = buffer.filled().len();
             ready!(Pin::new(&mut self.stdout).poll_read(cx, buffer))?;
             let Some(group) = self.group else { return Poll::Ready(Ok(())) };
+            self.has_output |= buffer.filled().len() > before;
             if buffer.filled().len() > before || buffer.remaining() == 0 {
                 return Poll::Ready(Ok(()));
             }
-            let killed =
-                async move { timeout(KILLED_MAX, group.leader_ended()).await.ok().flatten() };
-            self.ending = Some(Box::pin(killed));
+            let exit = async move { timeout(KILLED_MAX, group.exit()).await.ok() };
+            self.ending = Some(Box::pin(exit));
         }
         let Some(ending) = &mut self.ending else { return Poll::Ready(Ok(())) };
-        let killed = ready!(ending.as_mut().poll(cx));
+        let exit = ready!(ending.as_mut().poll(cx));
         // Later reads return the same result.
-        self.ending = Some(Box::pin(std::future::ready(killed)));
-        Poll::Ready(killed.map_or(Ok(()), |signal| {
-            Err(io::Error::other(format!("the process was killed by {signal}")))
-        }))
+        self.ending = Some(Box::pin(std::future::ready(exit)));
+        let failure = match exit {
+            Some(ProcessExit::Killed(signal)) => format!("the process was killed by {signal}"),
+            // After output, the status may be part of the answer, as that of `diff` is.
+            Some(ProcessExit::Status(status @ 1..)) if !self.has_output => {
+                format!("the process exited with status {status}")
+            }
+            _ => return Poll::Ready(Ok(())),
+        };
+        Poll::Ready(Err(io::Error::other(failure)))
     }
 }
 
-/// The exit of a process, with the signal that caused it, if any.
-struct ProcessExit(Option<Signal>);
+/// How a process has ended.
+#[derive(Clone, Copy)]
+enum ProcessExit {
+    Status(i32),
+    Killed(Signal),
+}
 
 #[cfg(target_os = "linux")]
 fn ended(process: Pid) -> Option<ProcessExit> {
@@ -222,8 +240,9 @@ fn ended(process: Pid) -> Option<ProcessExit> {
     let flags = WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT | WaitPidFlag::WNOHANG;
     match waitid(Id::Pid(process), flags) {
         Ok(WaitStatus::StillAlive) => None,
-        Ok(WaitStatus::Signaled(_, signal, _)) => Some(ProcessExit(Some(signal))),
-        _ => Some(ProcessExit(None)),
+        Ok(WaitStatus::Signaled(_, signal, _)) => Some(ProcessExit::Killed(signal)),
+        Ok(WaitStatus::Exited(_, status)) => Some(ProcessExit::Status(status)),
+        _ => Some(ProcessExit::Status(0)),
     }
 }
 
@@ -232,11 +251,12 @@ fn ended(process: Pid) -> Option<ProcessExit> {
     use rustix::process::{WaitId, WaitIdOptions, waitid};
     let options = WaitIdOptions::EXITED | WaitIdOptions::NOWAIT | WaitIdOptions::NOHANG;
     let id = WaitId::Pid(rustix::process::Pid::from_raw(process.as_raw())?);
-    let Ok(status) = waitid(id, options) else { return Some(ProcessExit(None)) };
+    let Ok(status) = waitid(id, options) else { return Some(ProcessExit::Status(0)) };
     // macOS also reports a process that has only been stopped.
     let status = status.filter(|status| status.exited() || status.killed() || status.dumped())?;
     let signal = |number| Signal::try_from(number).unwrap_or(Signal::SIGKILL);
-    Some(ProcessExit(status.terminating_signal().map(signal)))
+    let exited = ProcessExit::Status(status.exit_status().unwrap_or_default());
+    Some(status.terminating_signal().map(signal).map_or(exited, ProcessExit::Killed))
 }
 
 #[cfg(test)]
@@ -271,6 +291,7 @@ mod tests {
         for (script, expected) in [
             ("echo all", Ok("all\n")),
             ("echo all; exit 3", Ok("all\n")),
+            ("exit 3", Err("exited with status 3")),
             // A kill after stdout was closed is not an error.
             ("echo all; exec >&- 2>&-; sleep 20; kill -9 $$", Ok("all\n")),
             ("echo part; kill -9 $$", Err("killed by SIGKILL")),

@@ -66,7 +66,7 @@ impl ResetCause {
             Self::Unread => broken("the peer's program stopped reading")
                 .why("some of the input was not delivered"),
             Self::Exited => broken("the peer's program exited in mid-transfer")
-                .why("it was killed, or closed its connection early"),
+                .why("it failed, was killed, or closed its connection early"),
             Self::TargetDown => {
                 ApiError::new(Code::TargetDown, "the program behind the peer's service is down")
                     .why("nothing is listening on its port or socket")

@@ -172,3 +172,26 @@ fn a_closed_port_and_a_missing_folder_are_down_outside_a_fleet() {
     fs::create_dir(site.path()).unwrap();
     until("the folder is found", || !is_down(&home));
 }
+
+/// Waits until the table of each side has a row with these words.
+fn until_row(sides: [&Home; 2], words: &str) -> [String; 2] {
+    sides.map(|home| {
+        until(words, || {
+            let table = home.run(&["calls"]).stdout;
+            let table = table.split_whitespace().collect::<Vec<_>>().join(" ");
+            if table.contains(words) { Ok(table) } else { Err(table) }
+        })
+    })
+}
+
+#[test]
+fn a_plain_command_that_fails_without_output_has_failed_on_both_sides() {
+    let [caller, host, _relay] = pair();
+    for (name, script, code, outcome) in
+        [("crash", CRASH, 7, "failed"), ("diff", "echo differs; exit 1", 0, "ok")]
+    {
+        assert_eq!(host.run(&["expose", "--name", name, "--", "sh", "-c", script]).code, 0);
+        assert_eq!(caller.run(&["connect", "host", name]).code, code);
+        until_row([&caller, &host], &format!("{name} stream {outcome}"));
+    }
+}
