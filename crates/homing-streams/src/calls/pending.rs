@@ -13,7 +13,9 @@ use parking_lot::Mutex;
 use super::running::RunningCall;
 use super::source::CallSource;
 use super::unfinished::Ticket;
-use super::verdict::{CANCELLED, NEXT_REQUEST_MAX, UNANSWERED, request_bytes};
+use super::verdict::{
+    CANCELLED, NEXT_REQUEST_MAX, UNANSWERED, refusal_of_handshake, request_bytes,
+};
 use super::work::Tracker;
 
 /// Calls awaiting a response, per request or session. The oldest is recorded as unanswered.
@@ -41,6 +43,8 @@ enum Request {
     },
     /// A subscription, which may bring news of tasks.
     Subscription,
+    /// A handshake, and where the record of its HTTP request looks for an error.
+    Handshake(Option<Arc<OnceLock<i64>>>),
 }
 
 impl Pending {
@@ -78,6 +82,17 @@ impl Pending {
         }
     }
 
+    /// Notes a handshake. On stdio it has no `request`, and gets a record only if it is refused.
+    pub(super) fn add_handshake(
+        &self,
+        source: &Arc<CallSource>,
+        seen: &Seen,
+        request: Option<&mut RunningCall>,
+    ) {
+        let error = request.map(|it| it.handshake.get_or_insert_default().clone());
+        self.add(source, seen.id.clone(), Request::Handshake(error));
+    }
+
     fn add(&self, source: &Arc<CallSource>, id: Option<String>, request: Request) {
         self.source.get_or_init(|| source.clone());
         let mut requests = self.requests.lock();
@@ -109,7 +124,7 @@ impl Pending {
         match request {
             Request::Call(call) => Some(call),
             Request::InSession(ticket) => self.source.get()?.unfinished.take(ticket),
-            Request::Poll { .. } | Request::Subscription => None,
+            Request::Poll { .. } | Request::Subscription | Request::Handshake(_) => None,
         }
     }
 
@@ -119,7 +134,7 @@ impl Pending {
             match request {
                 Request::Call(call) => change(call),
                 Request::InSession(ticket) => source.unfinished.update(*ticket, &mut change),
-                Request::Poll { .. } | Request::Subscription => {}
+                Request::Poll { .. } | Request::Subscription | Request::Handshake(_) => {}
             }
         }
     }
@@ -176,6 +191,7 @@ impl Pending {
         }
         let Some((id, request)) = self.take(seen.id.as_deref()) else { return };
         let call = match request {
+            Request::Handshake(error) => return on_handshake(source, error.as_deref(), seen),
             // A refused poll says nothing of its task.
             Request::Poll { .. } if seen.refusal.is_some() => None,
             Request::Poll { task, collects, .. } if collects || seen.state.is_some() => {
@@ -205,6 +221,17 @@ impl Pending {
         } else {
             source.settle(call, seen);
         }
+    }
+}
+
+fn on_handshake(source: &CallSource, error: Option<&OnceLock<i64>>, response: &Seen) {
+    let Some(code) = refusal_of_handshake(response) else { return };
+    if let Some(error) = error {
+        error.get_or_init(|| code);
+    } else {
+        let mut call = source.begin(CallKind::Tool);
+        call.method = Some("initialize".to_owned());
+        call.on_answer(response);
     }
 }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use homing_api::calls::CallKind;
+use homing_mcp::handshake::Handshake;
 use homing_mcp::methods::{Method, Protocol};
 use homing_mcp::observe::Seen;
 use tracing::debug;
@@ -83,7 +84,11 @@ impl Origin {
         } else if seen.method.is_some() && seen.id.is_some() {
             // A session can also stall at a request that gets no record, such as `initialize`.
             self.source.span.in_scope(|| log_request(seen));
-            self.pending.add_other(&self.source, seen);
+            if Handshake::begins(seen) {
+                self.pending.add_handshake(&self.source, seen, self.request.as_mut());
+            } else {
+                self.pending.add_other(&self.source, seen);
+            }
         }
     }
 

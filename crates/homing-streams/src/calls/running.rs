@@ -1,8 +1,8 @@
 //! The record of a call that has not ended yet.
 
 use std::ops::{Deref, DerefMut};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use homing_api::calls::{Call, CallKind, CallOutcome, Direction};
@@ -13,6 +13,8 @@ use homing_system::clock::Clock;
 use tracing::{Span, debug};
 
 use super::secrets::path_of;
+
+pub(super) const RPC_ERROR: &str = "rpc_error";
 
 /// A hash of what links the parts of a call, and of its peer, service and direction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -40,6 +42,8 @@ pub struct RunningCall {
     pub(super) is_stateless: bool,
     /// Whether the latest state of its A2A task was that it runs.
     pub(super) has_running_task: bool,
+    /// For the HTTP request of a handshake: the JSON-RPC error with which the server refuses it.
+    pub(super) handshake: Option<Arc<OnceLock<i64>>>,
     /// The counts of a request's stream.
     pub(super) counts: Option<Arc<RequestCounts>>,
     /// The span in the daemon's log, for a request on a stream.
@@ -64,6 +68,7 @@ impl RunningCall {
             session: None,
             is_stateless: false,
             has_running_task: false,
+            handshake: None,
             counts: None,
             span: Span::none(),
         }
@@ -108,6 +113,18 @@ impl RunningCall {
     }
 }
 
+/// Fails the HTTP request of a handshake that its server has refused.
+fn judge_handshake(request: &mut Call, error: Option<i64>) {
+    // With HTTP+SSE, the answer comes on another request, and may be later than this record.
+    let error = error.filter(|_| request.status != Some(202));
+    let is_refused = error.is_some() || matches!(request.status, Some(401 | 403));
+    if is_refused && request.outcome == CallOutcome::Ok {
+        request.outcome = CallOutcome::Failed;
+        request.error = error.map(|_| RPC_ERROR.to_owned());
+        request.rpc_code = error;
+    }
+}
+
 fn log_end(call: &Call) {
     debug!(
         outcome = call.outcome.label(),
@@ -148,6 +165,9 @@ impl DerefMut for RunningCall {
 impl Drop for RunningCall {
     fn drop(&mut self) {
         if let Some(mut call) = self.call.take() {
+            if let Some(error) = &self.handshake {
+                judge_handshake(&mut call, error.get().copied());
+            }
             let took = millis(self.clock.mono().since(self.began));
             call.duration_ms = ((call.duration_ms + took) * 1e3).round() / 1e3;
             // A request that has turned out to be a tool call says so by its kind.

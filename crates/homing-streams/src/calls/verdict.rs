@@ -7,16 +7,16 @@ use homing_api::Code;
 use homing_api::calls::{Call, CallKind, CallOutcome, Direction};
 use homing_mcp::methods::{Effect, Method};
 use homing_mcp::observe::{Refusal, Seen, TaskState};
+use homing_mcp::wire::{METHOD_NOT_FOUND, UNSUPPORTED_VERSION};
 use hyper::HeaderMap;
 
-use super::running::{Key, RunningCall};
+use super::running::{Key, RPC_ERROR, RunningCall};
 use super::source::CallSource;
 
 /// The error of a call whose response never came.
 pub(super) const UNANSWERED: &str = "unanswered";
 pub(super) const CANCELLED: &str = "cancelled";
 const TASK_FAILED: &str = "task_failed";
-const RPC_ERROR: &str = "rpc_error";
 const GRPC_CANCELLED: i64 = 1;
 
 /// How long a person may take over a question, or a client between two polls of a task.
@@ -113,6 +113,11 @@ impl CallSource {
     pub(super) fn request_key(&self, session: Key, id: &str) -> Key {
         self.key(("request", session, id))
     }
+}
+
+/// Returns the error that refuses a handshake, unless it only asks for another version of MCP.
+pub(super) fn refusal_of_handshake(response: &Seen) -> Option<i64> {
+    response.error_code.filter(|code| ![METHOD_NOT_FOUND, UNSUPPORTED_VERSION].contains(code))
 }
 
 pub(super) fn request_bytes(call: &mut Call) -> &mut u64 {

@@ -38,6 +38,16 @@ fn count(caller: &Home, server: &str) -> Value {
     caller.json(&["mcp", "call", server, "add"])["result"]["structuredContent"]["calls"].take()
 }
 
+/// Sends a handshake on stdio.
+fn greet(caller: &Home) -> Finished {
+    let hello = json!({
+        "jsonrpc": "2.0", "id": 1, "method": "initialize", "params": { "protocolVersion": "2025-06-18" },
+    });
+    fs::write(caller.path("hello"), format!("{hello}\n")).unwrap();
+    let input = fs::File::open(caller.path("hello")).unwrap();
+    finished(caller.command(&["mcp", "connect", "host"]).stdin(input).output().unwrap())
+}
+
 fn pair() -> [Home; 3] {
     let (relay, url) = relay();
     let [caller, host] = ["caller", "host"].map(|name| agent(name, &url));
@@ -115,20 +125,12 @@ fn a_restart_gives_every_spelling_the_new_list_and_the_new_process() {
 fn stray_output_is_logged_and_a_later_crash_is_noticed_on_stdio() {
     let [caller, host, _relay] = pair();
     expose(&host, "printf loading; printf waiting >&2");
-    let hello = json!({
-        "jsonrpc": "2.0", "id": 1, "method": "initialize", "params": { "protocolVersion": "2025-06-18" },
-    });
-    fs::write(caller.path("hello"), format!("{hello}\n")).unwrap();
-    let connect = || {
-        let input = fs::File::open(caller.path("hello")).unwrap();
-        finished(caller.command(&["mcp", "connect", "host"]).stdin(input).output().unwrap())
-    };
-    assert!(connect().stdout.contains("serverInfo"));
+    assert!(greet(&caller).stdout.contains("serverInfo"));
     let log = host.run(&["logs", "--service", "mcp"]).stdout;
     assert!(log.contains("stdout loading\n") && log.contains("stderr waiting\n"), "{log}");
 
     edit(&host, &format!("read request; {CRASH}"), "");
-    assert_eq!(connect().code, 7);
+    assert_eq!(greet(&caller).code, 7);
     until("the service is down", || is_down(&host));
     for home in [&caller, &host] {
         home.until_json(&["calls"], |list| list.to_string().contains("target_down"));
@@ -194,4 +196,16 @@ fn a_plain_command_that_fails_without_output_has_failed_on_both_sides() {
         assert_eq!(caller.run(&["connect", "host", name]).code, code);
         until_row([&caller, &host], &format!("{name} stream {outcome}"));
     }
+}
+
+#[test]
+fn a_refused_handshake_has_failed_on_both_sides() {
+    let [caller, host, _relay] = pair();
+    let refusal = r#"{"jsonrpc": "2.0", "id": json.loads(line).get("id"), "error": {"code": 1, "message": ""}}"#;
+    let script = format!("import json, sys\nfor line in sys.stdin: print(json.dumps({refusal}))");
+    expose(&host, &format!("exec python3 -uISc '{script}'"));
+    caller.failure(&["mcp", "call", "host", "add"]);
+    until_row([&caller, &host], "POST / failed 200");
+    greet(&caller);
+    until_row([&caller, &host], "initialize failed");
 }
