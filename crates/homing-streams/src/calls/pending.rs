@@ -35,6 +35,8 @@ enum Request {
     Call(RunningCall),
     /// A call that another request of its session may cancel or answer.
     InSession(Ticket),
+    /// A call that has found its session gone.
+    Unread(Ticket),
     /// A request whose response may end the call that returned this MCP task.
     Poll {
         task: String,
@@ -59,6 +61,7 @@ impl Pending {
         id: Option<String>,
         mut call: RunningCall,
     ) {
+        source.excuse_unread(&call);
         call.set_error(Some(UNANSWERED));
         let request = match call.session.zip(id.as_deref()) {
             Some((session, id)) => {
@@ -123,7 +126,9 @@ impl Pending {
     fn call_of(&self, request: Request) -> Option<RunningCall> {
         match request {
             Request::Call(call) => Some(call),
-            Request::InSession(ticket) => self.source.get()?.unfinished.take(ticket),
+            Request::InSession(ticket) | Request::Unread(ticket) => {
+                self.source.get()?.unfinished.take(ticket)
+            }
             Request::Poll { .. } | Request::Subscription | Request::Handshake(_) => None,
         }
     }
@@ -133,7 +138,9 @@ impl Pending {
         for (_, request) in self.requests.lock().iter_mut() {
             match request {
                 Request::Call(call) => change(call),
-                Request::InSession(ticket) => source.unfinished.update(*ticket, &mut change),
+                Request::InSession(ticket) | Request::Unread(ticket) => {
+                    source.unfinished.update(*ticket, &mut change);
+                }
                 Request::Poll { .. } | Request::Subscription | Request::Handshake(_) => {}
             }
         }
@@ -155,15 +162,6 @@ impl Pending {
         }
         self.update(|call| {
             call.status = Some(status.as_u16());
-            if status == StatusCode::NOT_FOUND && call.session.is_some() {
-                // The server has not taken it for a call, and it is made again in a new session.
-                call.kind = CallKind::Http;
-                call.method = Some("POST".to_owned());
-                call.tool = None;
-                call.prompt = None;
-                call.resource = None;
-                call.request_id = None;
-            }
             let is_deferred = status == StatusCode::ACCEPTED && call.session.is_some();
             if !status.is_success() {
                 call.error = None;
@@ -171,6 +169,21 @@ impl Pending {
                 call.set_error(None);
             }
         });
+        if status == StatusCode::NOT_FOUND {
+            self.on_session_gone();
+        }
+    }
+
+    fn on_session_gone(&self) {
+        let Some(source) = self.source.get() else { return };
+        for (_, request) in self.requests.lock().iter_mut() {
+            if let Request::InSession(ticket) = *request
+                && let Some(call) = source.unfinished.take(ticket)
+                && let Some(ticket) = source.await_repetition(call)
+            {
+                *request = Request::Unread(ticket);
+            }
+        }
     }
 
     /// Ends all calls, because a rule has refused their HTTP request.
@@ -192,6 +205,7 @@ impl Pending {
         let Some((id, request)) = self.take(seen.id.as_deref()) else { return };
         let call = match request {
             Request::Handshake(error) => return on_handshake(source, error.as_deref(), seen),
+            Request::Unread(_) => return self.add(source, id, request),
             // A refused poll says nothing of its task.
             Request::Poll { .. } if seen.refusal.is_some() => None,
             Request::Poll { task, collects, .. } if collects || seen.state.is_some() => {

@@ -12,6 +12,7 @@ use hyper::HeaderMap;
 
 use super::running::{Key, RPC_ERROR, RunningCall};
 use super::source::CallSource;
+use super::unfinished::Ticket;
 
 /// The error of a call whose response never came.
 pub(super) const UNANSWERED: &str = "unanswered";
@@ -24,6 +25,8 @@ const SILENCE_MAX: Duration = Duration::from_secs(600);
 /// How long a client takes to send the request that follows at once. The official SDKs resume a
 /// broken stream after a second.
 pub(super) const NEXT_REQUEST_MAX: Duration = Duration::from_secs(3);
+/// How long a client takes to repeat a call in a new session, whose server may have to start first.
+const REPETITION_MAX: Duration = Duration::from_secs(20);
 
 impl RunningCall {
     /// Takes the outcome from a gRPC status in a response's headers or trailers.
@@ -95,6 +98,33 @@ impl CallSource {
             // In a session, the client now fetches the result, which may still be a tool's error.
             self.unfinished.park(key, call, NEXT_REQUEST_MAX);
         }
+    }
+
+    /// Keeps the record of a request whose session is gone. The server has not taken it for a call,
+    /// so it has failed only if its client does not repeat it.
+    pub(super) fn await_repetition(&self, mut call: RunningCall) -> Option<Ticket> {
+        let key = self.unread_key(&call);
+        call.kind = CallKind::Http;
+        call.method = Some("POST".to_owned());
+        call.tool = None;
+        call.prompt = None;
+        call.resource = None;
+        call.request_id = None;
+        call.session = None;
+        let ticket = self.unfinished.keep(key, call).ok()?;
+        self.unfinished.expire(ticket, REPETITION_MAX);
+        Some(ticket)
+    }
+
+    /// Records the request that a new call repeats as a part of its handshake.
+    pub(super) fn excuse_unread(&self, call: &Call) {
+        if let Some(mut request) = self.unfinished.take_first(self.unread_key(call)) {
+            request.set_error(None);
+        }
+    }
+
+    fn unread_key(&self, call: &Call) -> Key {
+        self.key(("unread", &call.tool, &call.prompt, &call.resource))
     }
 
     pub(super) fn key(&self, link: impl Hash) -> Key {

@@ -132,7 +132,7 @@ fn one_row_each(calls: &[Call]) -> Vec<Call> {
     let is_of_session = |call: &Call| {
         call.mcp
             && is_served(call, CallKind::Http)
-            // A session is gone after a restart of its server. A call that meets that has failed.
+            // A session is gone after a restart of its server. The client then opens another.
             && matches!(call.status, Some(200..300 | 404))
             && endpoints.contains(&(call.peer, &call.service, &call.path))
     };

@@ -209,3 +209,15 @@ fn a_refused_handshake_has_failed_on_both_sides() {
     greet(&caller);
     until_row([&caller, &host], "initialize failed");
 }
+
+#[test]
+fn a_call_that_is_repeated_after_a_restart_has_one_row() {
+    let [caller, host, _relay] = pair();
+    expose(&host, "");
+    assert_eq!(count(&caller, "host"), 1);
+    host.json(&["expose", "restart", "mcp"]);
+    caller.json(&["mcp", "call", "host", "again"]);
+    for table in until_row([&caller, &host], "tool again ok") {
+        assert!(!table.contains("failed") && !table.contains("POST"), "{table}");
+    }
+}
