@@ -138,11 +138,14 @@ async fn serve_process(
     let (stdout, mut stdin) = tools::attach(stdout, stdin, context.calls.clone(), is_mcp, on_unfit);
     // A new pipe has room for these bytes, and a process may exit without reading them.
     stdin.write_all(&opening.seen).await.ok();
+    let pending = stdout.pending();
     let carried = tokio::select! {
         carried = opening.stream.carry_as(LocalKind::Process, stdout, stdin) => carried,
         never = cut_when(restarting, &context) => match never {},
         never = cut_when_outdated(Caller::of(&caller), &context), if is_sifted => match never {},
     };
+    process.watch.owes_answer = pending.has_tool_call();
+    drop(pending);
     process.stop(carried.is_ok()).await;
 }
 

@@ -55,6 +55,13 @@ impl Pending {
         self.requests.lock().is_empty() && !self.work.is_pending()
     }
 
+    /// Returns whether a tool call waits for its response.
+    pub fn has_tool_call(&self) -> bool {
+        let mut is_found = false;
+        self.update(|call| is_found |= call.tool.is_some());
+        is_found
+    }
+
     pub(super) fn add_call(
         &self,
         source: &Arc<CallSource>,

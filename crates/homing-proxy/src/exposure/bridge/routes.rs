@@ -63,6 +63,7 @@ pub(super) struct Route {
 struct Pending {
     route: Route,
     effect: Effect,
+    is_tool_call: bool,
     client_id: String,
     server_id: String,
     client_token: Option<String>,
@@ -120,6 +121,7 @@ impl Routes {
         let mut pending = Pending {
             route: route.clone(),
             effect: message.seen.effect(),
+            is_tool_call: message.seen.is_tool_call(),
             server_id: client_id.clone(),
             client_id,
             client_token: message.seen.progress_token.clone(),
@@ -148,6 +150,10 @@ impl Routes {
         }
         self.listeners.push(route);
         Ok(())
+    }
+
+    pub(super) fn has_tool_call(&self) -> bool {
+        self.requests.values().any(|pending| pending.is_tool_call)
     }
 
     fn check_room(&self) -> Result<(), ApiError> {

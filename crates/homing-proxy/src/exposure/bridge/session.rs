@@ -195,6 +195,7 @@ impl Session {
         self.close();
         // From here on `post` fails, so no request can be left without a response.
         drop(queue);
+        process.watch.owes_answer = self.routes().has_tool_call();
         let failures = self.routes().fail_all(&error);
         let failing = async {
             for (route, failure) in failures {

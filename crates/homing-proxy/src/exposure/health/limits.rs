@@ -16,6 +16,10 @@ pub(super) const PAUSE_MIN: Duration = Duration::from_secs(1);
 pub(super) const PAUSE_SHARE: u32 = 5;
 /// The longest pause, since each trial may cost seconds of processor time.
 pub(super) const PAUSE_MAX: Duration = Duration::from_secs(300);
+/// A server is down once it has crashed in this many calls in a row. One may be a caller's fault.
+pub(super) const FATAL_CALLS_MAX: usize = 3;
+/// How long it then stays down. No trial may call a tool, so only a caller can show that it works.
+pub(super) const CRASH_PAUSE: Duration = Duration::from_secs(60);
 /// How long processes get to exit when they are stopped. It outlasts `SIGTERM` and `SIGKILL`.
 pub(super) const STOP_MAX: Duration = Duration::from_secs(5);
 

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! probe: does it listen? ─────────────┐                     ┌─► the core: `services`, tags
+//! calls: does it survive them? ───────┤                     │
 //! files: are they all there? ─────────┼─► Exposure::fault ──┼─► `status`, `doctor`, metrics
 //! trial: does it answer a client? ────┘                     └─► `explain`, the list, the console
 //!   ▲ a crash asks for another

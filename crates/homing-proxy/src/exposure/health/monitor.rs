@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use tracing::warn;
 
-use super::limits::STOP_MAX;
+use super::limits::{CRASH_PAUSE, FATAL_CALLS_MAX, STOP_MAX};
 use super::output_log::OutputLog;
 use crate::exposure::file::Entry;
 
@@ -32,6 +32,8 @@ pub(super) struct State {
     pub(super) is_wanted: bool,
     /// How a process has failed since the latest trial began.
     pub(super) crash: Option<String>,
+    /// The calls in which a process has crashed, since one was last answered.
+    pub(super) fatal_calls: usize,
     /// The running processes that have answered.
     pub(super) serving: usize,
     /// Why the latest trial has found the server down.
@@ -40,6 +42,17 @@ pub(super) struct State {
     pub(super) file_fault: Option<String>,
     /// `None` while a wanted trial has no result.
     pub(super) report: Option<Report>,
+}
+
+impl State {
+    fn keeps_crashing(&self) -> bool {
+        self.fatal_calls >= FATAL_CALLS_MAX
+    }
+
+    /// Returns whether the server fails, as opposed to its files.
+    pub(super) fn is_failing(&self) -> bool {
+        self.fault.is_some() || self.keeps_crashing()
+    }
 }
 
 /// The result of a trial.
@@ -66,7 +79,8 @@ impl Monitor {
 
     pub(super) fn fault(&self) -> Option<String> {
         let state = self.state.borrow();
-        state.file_fault.clone().or_else(|| state.fault.clone())
+        let crashes = state.keeps_crashing().then_some("the server keeps crashing in calls");
+        state.file_fault.as_deref().or(state.fault.as_deref()).or(crashes).map(str::to_owned)
     }
 
     /// Returns whether the server has listed its tools in the latest trial.
@@ -86,6 +100,23 @@ impl Monitor {
             warn!(%service, error = how.as_str(), "a process of an MCP server has failed");
         }
         self.state.send_modify(|state| state.crash = Some(how));
+    }
+
+    pub(super) fn forget_fatal_calls(&self) {
+        self.state.send_modify(|state| state.fatal_calls = 0);
+    }
+
+    /// Gives a server that keeps crashing one more call after each pause.
+    pub(super) async fn readmit_after_crashes(&self) {
+        let mut state = self.state.subscribe();
+        while state.wait_for(State::keeps_crashing).await.is_ok() {
+            let count = state.borrow().fatal_calls;
+            let is_over =
+                timeout(CRASH_PAUSE, state.wait_for(|it| it.fatal_calls != count)).await.is_err();
+            if is_over {
+                self.state.send_modify(|state| state.fatal_calls = FATAL_CALLS_MAX - 1);
+            }
+        }
     }
 
     /// Returns whether that is news. A server whose files are back is tried at once.

@@ -56,6 +56,7 @@ impl Exposures {
                 changed = true;
                 monitor.log.note("restarting");
                 monitor.stop_processes().await;
+                monitor.forget_fatal_calls();
             }
             if monitor.state.borrow().is_mcp {
                 monitor.want_trial();

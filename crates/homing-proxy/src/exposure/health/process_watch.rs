@@ -9,6 +9,7 @@ use bytes::{Buf, Bytes};
 use futures_util::future::join_all;
 use homing_api::documents::OutputSource;
 use homing_api::shown::Secrets;
+use homing_mcp::observe::{Framing, Observer};
 use homing_system::task;
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
 use tokio::process::ChildStderr;
@@ -32,6 +33,10 @@ pub(crate) struct ProcessWatch {
     has_answered: bool,
     /// Whether its output has ended while a client was reading it.
     has_left: bool,
+    /// Whether a call was waiting for it when its session ended.
+    pub(crate) owes_answer: bool,
+    /// Looks for the answer to a call, while the service is suspected of crashing in all of them.
+    observer: Option<Box<Observer>>,
 }
 
 /// A process's stdout. That of an MCP server has only its messages.
@@ -59,6 +64,8 @@ impl ProcessWatch {
             stray: None,
             has_answered: false,
             has_left: false,
+            owes_answer: false,
+            observer: None,
         };
         if let Some(stderr) = stderr {
             watch.record(OutputSource::Stderr, stderr);
@@ -97,10 +104,27 @@ impl ProcessWatch {
         }
     }
 
+    fn look_for_answer(&mut self, messages: &[u8]) {
+        if self.monitor.state.borrow().fatal_calls == 0 {
+            self.observer = None;
+            return;
+        }
+        let observer = self.observer.get_or_insert_with(|| Box::new(Observer::new(Framing::Lines)));
+        observer.push(messages, |seen| {
+            if seen.has_content || seen.needs_input || seen.task.is_some() {
+                self.monitor.forget_fatal_calls();
+            }
+        });
+    }
+
     /// Reports the exit, after the last output. There is no `status` if a signal was the cause.
     pub(crate) async fn end(mut self, status: Option<i32>) {
         let lacks_answer = self.stray.take().is_some() && !self.has_answered;
         timeout(LINE_WAIT, join_all(std::mem::take(&mut self.recorders))).await.ok();
+        // Many servers exit with 0 at the end of their input, even during a call.
+        if self.owes_answer && self.has_left && status != Some(0) {
+            self.monitor.state.send_modify(|state| state.fatal_calls += 1);
+        }
         let is_restarting = self.restart.has_changed().unwrap_or(true);
         self.monitor.on_crash(match status {
             _ if is_restarting && !self.has_left => return,
@@ -136,6 +160,7 @@ impl<R: AsyncRead + Unpin> Stdout<'_, R> {
         self.ready = std::mem::take(&mut self.sieve.messages).into();
         if !self.ready.is_empty() {
             self.watch.on_message();
+            self.watch.look_for_answer(&self.ready);
         }
         Poll::Ready(())
     }

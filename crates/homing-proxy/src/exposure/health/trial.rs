@@ -50,15 +50,16 @@ impl Trials {
     pub(super) async fn run(self) {
         let signal = async {
             loop {
-                self.until(|state| state.fault.is_some()).await;
+                self.until(State::is_failing).await;
                 self.changed.notify_one();
-                self.until(|state| state.fault.is_none()).await;
+                self.until(|state| !state.is_failing()).await;
                 self.changed.notify_one();
             }
         };
         tokio::select! {
             () = self.repeat() => {}
             () = signal => {}
+            () = self.monitor.readmit_after_crashes() => {}
             () = self.host.agent.ended() => {}
         }
     }

@@ -16,7 +16,7 @@ use homing_mcp::observe::{Framing, Observer, Seen};
 use homing_mcp::rules::strict::{Batch, Doubt};
 use homing_mcp::rules::{joined, keep};
 use homing_mcp::wire::MESSAGE_BYTES_MAX;
-use homing_streams::calls::{CallSource, Origin};
+use homing_streams::calls::{CallSource, Origin, Pending};
 use hyper::body::{Buf, Bytes};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::mpsc;
@@ -328,6 +328,11 @@ pub(crate) struct Output<R> {
 }
 
 impl<R> Output<R> {
+    /// Returns the requests that wait for the process. They are recorded once this is dropped.
+    pub(crate) fn pending(&self) -> Arc<Pending> {
+        self.outbound.dialogue.pending.clone()
+    }
+
     fn poll_own(&mut self, cx: &mut Context<'_>) -> Poll<Bytes> {
         if !self.outbound.sieve.is_between_units() {
             return Poll::Pending;

@@ -221,3 +221,21 @@ fn a_call_that_is_repeated_after_a_restart_has_one_row() {
         assert!(!table.contains("failed") && !table.contains("POST"), "{table}");
     }
 }
+
+#[test]
+fn a_server_that_dies_in_every_call_is_down_until_it_answers_one() {
+    let [caller, host, _relay] = pair();
+    expose(&host, "");
+    let crash_thrice = || {
+        for _ in 0..3 {
+            assert!(!is_down(&host));
+            caller.failure(&["mcp", "call", "host", "add", r#"{"exit": 1}"#]);
+        }
+        until("the service is down", || is_down(&host));
+    };
+    crash_thrice();
+    assert_eq!(count(&caller, "host"), 1);
+    crash_thrice();
+    host.json(&["expose", "restart", "mcp"]);
+    assert!(!is_down(&host));
+}
