@@ -17,7 +17,7 @@ use homing_base::attestation::Requirement;
 use homing_control::own_record;
 use homing_system::boxed;
 
-use super::checks::taken;
+use super::checks::{not_exposed, taken};
 use super::file::Entry;
 use super::limits::SERVICES_MAX;
 use super::serve::RunningService;
@@ -156,8 +156,7 @@ impl Exposures {
         let _changing = self.changing.lock().await;
         let keys: Vec<_> = named(&self.table.lock(), name).map(|(key, _)| key.clone()).collect();
         if keys.is_empty() && !self.missing.dismiss(name) {
-            return Err(ApiError::new(Code::NotFound, format!("nothing is exposed as {name}"))
-                .hint(format!("{HOMING} expose list")));
+            return Err(not_exposed(name));
         }
         if keys.iter().any(|(_, hold)| hold.is_none()) {
             self.save(None, Some(name)).await?;

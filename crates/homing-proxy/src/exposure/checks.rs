@@ -142,3 +142,8 @@ pub(super) fn taken(name: &Service) -> ApiError {
     ApiError::new(Code::AlreadyExists, format!("{name} is already exposed"))
         .hint(format!("choose another --name, or remove it first: {HOMING} expose rm {name}"))
 }
+
+pub(super) fn not_exposed(name: &Service) -> ApiError {
+    ApiError::new(Code::NotFound, format!("nothing is exposed as {name}"))
+        .hint(format!("{HOMING} expose list"))
+}

@@ -20,7 +20,7 @@ use homing_gateway::{hop, splice};
 use homing_system::task;
 use homing_transport::reset::ResetCause;
 use http_body_util::{Either, Full};
-use hyper::body::Bytes;
+use hyper::body::{Bytes, Incoming};
 use hyper::header::HeaderValue;
 use hyper::http::uri::Scheme;
 use hyper::upgrade::OnUpgrade;
@@ -31,6 +31,7 @@ use tokio::sync::Mutex;
 use tracing::debug;
 use url::Url;
 
+use self::rewrite::Rewritten;
 use super::address::TargetAddress;
 use super::admission::{Admission, connections_max};
 use super::announced::{AnnouncedPaths, UpstreamBody};
@@ -215,21 +216,14 @@ impl Proxy {
         };
         let version = request.version();
         let is_waiting = version == Version::HTTP_11 && hop::expects_continue(request.headers());
-        let public = request.uri().clone();
         let switch = hyper::upgrade::on(&mut request);
         let upgrade = Upgrade::of(&request);
-        let wanted = match self.prepare(&mut request) {
-            Ok(wanted) => wanted,
-            Err(why) => return error_response(StatusCode::BAD_REQUEST, "usage", why),
+        let rewritten = match self.rewrite(&mut request, context.peer, &context.identity()).await {
+            Ok(rewritten) => rewritten,
+            Err(refusal) => return *refusal,
         };
-        let Some(mask) = self.introduce(request.headers_mut(), &context.identity()).await else {
-            return no_header_file();
-        };
+        let switch = rewritten.is_upgrade.then_some(switch).zip(upgrade);
         request.headers_mut().extend(hop.map(|hop| (headers::HOPS, HeaderValue::from(hop))));
-        let root = match self.reroute(context.peer, &public, &mut request) {
-            Ok(root) => root,
-            Err(why) => return error_response(StatusCode::BAD_REQUEST, "usage", why),
-        };
         let grpc = guard::grpc_type(request.headers()).is_some();
         let http2 = match version {
             Version::HTTP_2 => match self.supports_http2(grpc, context).await {
@@ -259,14 +253,7 @@ impl Proxy {
         {
             return refusal.into_response().map(Either::Right);
         }
-        match sent.map(|response| self.announced.observe(root, response)) {
-            Ok(response) => {
-                let Some(response) = masked(mask, response) else { return compressed() };
-                self.received(response, version, wanted.map(|_| switch).zip(upgrade), context)
-            }
-            Err(SendError::Connect(error)) => self.down(&error),
-            Err(SendError::Http(error)) => broken(&error),
-        }
+        self.translate(sent, rewritten, |response| received(response, version, switch, context))
     }
 
     /// Forwards a request of this agent's own trial, which has no stream, rules or upgrades.
@@ -276,27 +263,32 @@ impl Proxy {
         me: NodeId,
         identity: &headers::Identity,
     ) -> Answer {
-        let public = request.uri().clone();
-        if let Err(why) = self.prepare(&mut request) {
-            return error_response(StatusCode::BAD_REQUEST, "usage", why);
-        }
-        let Some(mask) = self.introduce(request.headers_mut(), identity).await else {
-            return no_header_file();
-        };
-        let root = match self.reroute(me, &public, &mut request) {
-            Ok(root) => root,
-            Err(why) => return error_response(StatusCode::BAD_REQUEST, "usage", why),
+        let rewritten = match self.rewrite(&mut request, me, identity).await {
+            Ok(rewritten) => rewritten,
+            Err(refusal) => return *refusal,
         };
         framing::for_http1(&mut request, false);
         let request = request.map(|body| SourceBody::new(ForwardedBody::new(body, None)));
         let server = ServerFor { server: &self.server, peer: me };
-        let mut response = match self.client.send(&server, request).await {
-            Ok(response) => self.announced.observe(root, response),
+        let sent = self.client.send(&server, request).await;
+        self.translate(sent, rewritten, |response| response.map(Either::Left))
+    }
+
+    /// Takes the owner's keys and addresses out of the target's response, and lets it `pass`.
+    fn translate(
+        &self,
+        sent: Result<Response<Incoming>, SendError>,
+        request: Rewritten,
+        pass: impl FnOnce(Response<UpstreamBody>) -> Answer,
+    ) -> Answer {
+        let response = match sent {
+            Ok(response) => self.announced.observe(request.root, response),
             Err(SendError::Connect(error)) => return self.down(&error),
             Err(SendError::Http(error)) => return broken(&error),
         };
+        let Some(mut response) = masked(request.mask, response) else { return compressed() };
         headers::relocate(response.headers_mut(), &self.origins, self.base.trim_end_matches('/'));
-        masked(mask, response).map_or_else(compressed, |response| response.map(Either::Left))
+        pass(response)
     }
 
     /// Returns whether to use HTTP/2 with the target. gRPC requires it.
@@ -337,42 +329,6 @@ impl Proxy {
         Ok(matches!(asked, Ok(Ok(true))))
     }
 
-    fn received(
-        &self,
-        response: Response<UpstreamBody>,
-        client: Version,
-        switch: Option<(OnUpgrade, Upgrade)>,
-        context: &Arc<StreamContext>,
-    ) -> Answer {
-        let (mut head, body) = response.into_parts();
-        if let Err(error) = hop::of_response(&mut head, client) {
-            return error_response(StatusCode::BAD_GATEWAY, "target_broken", &error.to_string());
-        }
-        let mut response = Response::from_parts(head, body);
-        let switched = response.status() == StatusCode::SWITCHING_PROTOCOLS;
-        let theirs = switched.then(|| hyper::upgrade::on(&mut response));
-        match (theirs, switch) {
-            (Some(theirs), Some((ours, upgrade))) => {
-                task::spawn_in(
-                    context.calls.span.clone(),
-                    tunnel(ours, theirs, upgrade, context.clone()),
-                );
-            }
-            (Some(_), None) => {
-                let why = "the target sent an unrequested protocol upgrade";
-                return error_response(StatusCode::BAD_GATEWAY, "target_broken", why);
-            }
-            (None, _) => {}
-        }
-        // The peer's HTTP version is independent of the target's.
-        *response.version_mut() = Version::HTTP_11;
-        response.headers_mut().remove(guard::RULE);
-        response.headers_mut().remove(homing_streams::calls::ERROR_HEADER);
-        let base = self.base.trim_end_matches('/');
-        headers::relocate(response.headers_mut(), &self.origins, base);
-        response.map(Either::Left)
-    }
-
     fn down(&self, error: &std::io::Error) -> Answer {
         debug!(%error, authority = %self.server.authority, "cannot connect to the target");
         let (code, text) = match error.get_ref().and_then(|inner| inner.downcast_ref()) {
@@ -408,6 +364,40 @@ impl Proxy {
         }
         response
     }
+}
+
+/// Fits a response to the caller's connection, and opens the tunnel of an upgrade.
+fn received(
+    response: Response<UpstreamBody>,
+    client: Version,
+    switch: Option<(OnUpgrade, Upgrade)>,
+    context: &Arc<StreamContext>,
+) -> Answer {
+    let (mut head, body) = response.into_parts();
+    if let Err(error) = hop::of_response(&mut head, client) {
+        return error_response(StatusCode::BAD_GATEWAY, "target_broken", &error.to_string());
+    }
+    let mut response = Response::from_parts(head, body);
+    let switched = response.status() == StatusCode::SWITCHING_PROTOCOLS;
+    let theirs = switched.then(|| hyper::upgrade::on(&mut response));
+    match (theirs, switch) {
+        (Some(theirs), Some((ours, upgrade))) => {
+            task::spawn_in(
+                context.calls.span.clone(),
+                tunnel(ours, theirs, upgrade, context.clone()),
+            );
+        }
+        (Some(_), None) => {
+            let why = "the target sent an unrequested protocol upgrade";
+            return error_response(StatusCode::BAD_GATEWAY, "target_broken", why);
+        }
+        (None, _) => {}
+    }
+    // The peer's HTTP version is independent of the target's.
+    *response.version_mut() = Version::HTTP_11;
+    response.headers_mut().remove(guard::RULE);
+    response.headers_mut().remove(homing_streams::calls::ERROR_HEADER);
+    response.map(Either::Left)
 }
 
 /// The caller learns neither the path nor the fault, and may try another replica.

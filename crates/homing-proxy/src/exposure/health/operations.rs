@@ -5,13 +5,14 @@ use std::sync::Arc;
 use homing_api::agent::Done;
 use homing_api::documents::{OutputQuery, OutputSource, ServiceOutput, ServiceTrial, TrialRequest};
 use homing_api::exposures::{Mode, Target};
-use homing_api::{ApiError, Code, HOMING, Schema};
+use homing_api::{ApiError, Code, Schema};
 use homing_base::Service;
 use homing_control::own_record;
 use homing_system::boxed;
 
 use super::monitor::Monitor;
 use super::trial::ToolLister;
+use crate::exposure::checks::not_exposed;
 use crate::exposure::context::Host;
 use crate::exposure::{Exposures, named};
 
@@ -87,8 +88,3 @@ impl Exposures {
 }
 
 type Server = (Arc<Host>, Arc<Monitor>);
-
-fn not_exposed(name: &Service) -> ApiError {
-    ApiError::new(Code::NotFound, format!("nothing is exposed as {name}"))
-        .hint(format!("{HOMING} expose list"))
-}

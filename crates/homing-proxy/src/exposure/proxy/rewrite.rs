@@ -3,18 +3,41 @@
 use homing_base::NodeId;
 use hyper::header::{HOST, HeaderValue};
 use hyper::http::uri::PathAndQuery;
-use hyper::{HeaderMap, Method, Request, Uri};
+use hyper::{HeaderMap, Method, Request, StatusCode, Uri};
 
-use super::Proxy;
+use super::{Answer, Proxy, error_response, no_header_file};
 use crate::exposure::announced::RootRequest;
 use crate::exposure::roots::FilteredBody;
 use crate::exposure::secret::{self, SecretHeaders};
 use crate::exposure::{headers, overrides};
 
+/// What the response to a rewritten request depends on.
+pub(super) struct Rewritten {
+    pub(super) is_upgrade: bool,
+    pub(super) mask: Option<Box<secret::Mask>>,
+    pub(super) root: Option<RootRequest>,
+}
+
 impl Proxy {
+    /// Makes a caller's request one for the target, or returns its refusal.
+    pub(super) async fn rewrite(
+        &self,
+        request: &mut Request<FilteredBody>,
+        peer: NodeId,
+        identity: &headers::Identity,
+    ) -> Result<Rewritten, Box<Answer>> {
+        let invalid = |why: &str| error_response(StatusCode::BAD_REQUEST, "usage", why);
+        let public = request.uri().clone();
+        let is_upgrade = self.prepare(request).map_err(invalid)?.is_some();
+        let mask = self.introduce(request.headers_mut(), identity).await;
+        let mask = mask.ok_or_else(no_header_file)?;
+        let root = self.reroute(peer, &public, request).map_err(invalid)?;
+        Ok(Rewritten { is_upgrade, mask, root })
+    }
+
     /// Adds the secret headers and returns their mask, or else adds the caller's identity. Returns
     /// `None` if the header file is unusable.
-    pub(super) async fn introduce(
+    async fn introduce(
         &self,
         fields: &mut HeaderMap,
         identity: &headers::Identity,
@@ -38,7 +61,7 @@ impl Proxy {
     }
 
     /// Applies the paths that the server has announced, and then the owner's query.
-    pub(super) fn reroute<B>(
+    fn reroute<B>(
         &self,
         peer: NodeId,
         public: &Uri,
@@ -55,7 +78,7 @@ impl Proxy {
     }
 
     /// Rewrites a request for the target and returns the requested upgrade.
-    pub(super) fn prepare(
+    fn prepare(
         &self,
         request: &mut Request<FilteredBody>,
     ) -> Result<Option<HeaderValue>, &'static str> {
