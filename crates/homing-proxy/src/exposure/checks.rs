@@ -1,6 +1,6 @@
 //! Checks that a target and its options can be exposed.
 
-use homing_api::documents::{ExposeRequest, ServiceOptions};
+use homing_api::documents::ExposeRequest;
 use homing_api::exposures::{Mode, Target};
 use homing_api::shown::{self, HIDDEN};
 use homing_api::{ApiError, Code, HOMING};
@@ -22,7 +22,8 @@ pub(super) fn check(request: &ExposeRequest) -> Result<(), ApiError> {
         Proxy::new(&request.target, request.options.keep_host, None)?;
     }
     header_file.map_or(Ok(()), |path| secret::checks::check(request, path).map(drop))?;
-    exists(&request.target, &request.options)
+    check_directory(&request.target)?;
+    Environment::new(&request.target, &request.options).check_program()
 }
 
 /// Refuses options that the target cannot honour, whatever the state of this host.
@@ -49,8 +50,8 @@ pub fn check_services(all: &[ExposeRequest]) -> Result<(), String> {
     secret::checks::check_unserved(&all.collect::<Vec<_>>()).map_err(reason)
 }
 
-/// Checks that a directory or program exists. A server may be started later.
-pub(super) fn exists(target: &Target, options: &ServiceOptions) -> Result<(), ApiError> {
+/// Checks that the directory exists that a target serves or runs in.
+pub(super) fn check_directory(target: &Target) -> Result<(), ApiError> {
     match target {
         Target::Directory { path } if !path.is_dir() => {
             let message = format!("{} is not a directory", path.display());
@@ -60,7 +61,7 @@ pub(super) fn exists(target: &Target, options: &ServiceOptions) -> Result<(), Ap
         Target::Command { cwd: Some(cwd), .. } if !cwd.is_dir() => {
             Err(ApiError::new(Code::Usage, format!("{} is not a directory", cwd.display())))
         }
-        _ => Environment::new(target, options).check_program(),
+        _ => Ok(()),
     }
 }
 

@@ -6,8 +6,10 @@
 //! ```
 //! Env files are read for each process, so a new key needs no new `expose`.
 
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Arc;
 
 use homing_api::documents::ServiceOptions;
 use homing_api::exposures::{ARGUMENT_BYTES_MAX, Target};
@@ -17,6 +19,7 @@ use homing_home::config::variables::SECRETS;
 use homing_system::env_file::{self, Variables};
 use homing_system::systemd;
 use nix::unistd::{AccessFlags, access};
+use parking_lot::Mutex;
 
 use super::secret::file::read_steady;
 
@@ -42,17 +45,28 @@ const FILE_BYTES_MAX: u64 = 128 * 1_024;
 pub(super) struct Environment {
     target: Target,
     options: ServiceOptions,
+    parsed: Arc<Mutex<Option<ParsedPath>>>,
 }
+
+/// The `PATH` that the env files have given, which holds until one of them changes.
+#[derive(Clone)]
+struct ParsedPath {
+    path: String,
+    versions: Vec<Option<FileVersion>>,
+}
+
+/// A file's inode, size and time of change, which a new mode or owner also sets.
+type FileVersion = (u64, u64, i64, i64);
 
 impl Environment {
     pub(super) fn new(target: &Target, options: &ServiceOptions) -> Self {
-        Self { target: target.clone(), options: options.clone() }
+        Self { target: target.clone(), options: options.clone(), parsed: Arc::default() }
     }
 
     /// Sets the variables of a new process, and returns what must be blanked in its output.
     pub(super) fn apply(&self, command: &mut Command) -> Result<Secrets, ApiError> {
         let proxies = &homing_http::Outbound::current().variables;
-        let mut secret = if self.options.has_variables() {
+        let variables = if self.options.has_variables() {
             let variables = self.variables()?;
             proxies.export(command.env_clear());
             command.envs(&variables);
@@ -64,13 +78,19 @@ impl Environment {
             }
             self.inherited_secrets()
         };
-        secret.retain(|name, _| !BASE.contains(&name.as_str()));
-        Ok(Secrets::of(&self.target, secret.iter().map(|(name, it)| (name.as_str(), it.as_str()))))
+        Ok(self.secrets_among(&variables))
     }
 
     /// Returns what must be blanked in a server's errors.
     pub(super) fn secrets(&self) -> Result<Secrets, ApiError> {
-        self.apply(&mut Command::new(""))
+        let variables =
+            if self.options.has_variables() { self.variables()? } else { self.inherited_secrets() };
+        Ok(self.secrets_among(&variables))
+    }
+
+    fn secrets_among(&self, variables: &Variables) -> Secrets {
+        let all = variables.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        Secrets::of(&self.target, all.filter(|(name, _)| !BASE.contains(name)))
     }
 
     /// Returns the daemon's variables that the command gets, and that look like secrets.
@@ -87,7 +107,7 @@ impl Environment {
     /// Checks that the env files can be read, and that the command's program exists.
     pub(super) fn check_program(&self) -> Result<(), ApiError> {
         let Target::Command { argv, cwd } = &self.target else { return Ok(()) };
-        let path = self.variables()?.remove("PATH").unwrap_or_default();
+        let path = self.search_path()?;
         let (program, cwd) = (&argv[0], cwd.clone().unwrap_or_default());
         let runs = |file: PathBuf| file.is_file() && access(&file, AccessFlags::X_OK).is_ok();
         let (exists, place) = if program.contains('/') {
@@ -136,6 +156,18 @@ impl Environment {
             return Ok(());
         };
         Err(ApiError::new(Code::Usage, message).hint(hint))
+    }
+
+    fn search_path(&self) -> Result<String, ApiError> {
+        let files = self.options.env_files.iter().map(|file| file.metadata().ok());
+        let version = |it: std::fs::Metadata| (it.ino(), it.len(), it.ctime(), it.ctime_nsec());
+        let versions: Vec<_> = files.map(|it| it.map(version)).collect();
+        if let Some(known) = self.parsed.lock().clone().filter(|it| it.versions == versions) {
+            return Ok(known.path);
+        }
+        let path = self.variables()?.remove("PATH").unwrap_or_default();
+        *self.parsed.lock() = Some(ParsedPath { path: path.clone(), versions });
+        Ok(path)
     }
 
     fn variables(&self) -> Result<Variables, ApiError> {

@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
+use homing_api::ApiError;
 use homing_api::exposures::Target;
 use homing_control::agent::blocking;
 use homing_home::config::declaration::reason;
 use homing_system::boxed;
 use tokio::time::sleep;
 
+use crate::exposure::context::{Content, Host};
 use crate::exposure::secret::file;
 use crate::exposure::secret::limits::CHECK_INTERVAL;
 use crate::exposure::{Exposure, Exposures, checks};
@@ -38,8 +40,7 @@ impl Exposures {
                 of_headers.extend(fault.iter().map(|it| format!("{}: {it}", host.entry.name)));
                 fault.map(|_| "its header file cannot be used".to_owned())
             } else {
-                let checked =
-                    blocking(move || checks::exists(&host.entry.target, &host.entry.options)).await;
+                let checked = blocking(move || check(&host)).await;
                 checked.ok().and_then(Result::err).map(reason)
             };
             if monitor.set_file_fault(fault) {
@@ -49,6 +50,12 @@ impl Exposures {
         of_headers.dedup();
         self.health.set_all("header_file_unusable", of_headers.into_iter());
     }
+}
+
+fn check(host: &Host) -> Result<(), ApiError> {
+    checks::check_directory(&host.entry.target)?;
+    let Content::Command(bridge) = &host.content else { return Ok(()) };
+    bridge.command.environment.check_program()
 }
 
 fn needs_files(Exposure { entry, .. }: &Exposure) -> bool {
