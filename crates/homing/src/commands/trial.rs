@@ -37,16 +37,22 @@ pub(super) async fn fetch(session: &Session, name: &Service, is_new: bool) -> Op
 /// Reports on the MCP servers among services that have just been exposed.
 pub(super) async fn report_all(session: &Session, services: &[ServiceView]) {
     // Only people read this report.
-    if session.out.format.is_json() {
-        return;
+    if !session.out.format.is_json() {
+        try_all(session, services).await;
     }
+}
+
+/// Does the same in any format, and returns the trials.
+pub(super) async fn try_all(session: &Session, services: &[ServiceView]) -> Vec<ServiceTrial> {
     let due = services.iter().filter(|service| is_due(service));
-    for trial in join_all(due.map(|it| fetch(session, &it.name, true))).await.iter().flatten() {
+    let trials = join_all(due.map(|it| fetch(session, &it.name, true))).await;
+    for trial in trials.iter().flatten() {
         if let Some(tools) = tools(trial) {
             session.out.advise(&format!("tools of {}: {tools}", trial.name));
         }
         warn(session, trial);
     }
+    trials.into_iter().flatten().collect()
 }
 
 /// Returns why the trial has found the server down.

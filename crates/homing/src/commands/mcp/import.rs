@@ -115,7 +115,10 @@ impl Import {
             }
         }
         self.changed = self.servers.iter().any(Step::changes);
-        trial::report_all(session, &exposed).await;
+        let trials = trial::try_all(session, &exposed).await;
+        for step in &mut self.servers {
+            step.trial = trials.iter().find(|trial| trial.name == step.service).cloned();
+        }
     }
 
     fn preview(&self) -> String {
@@ -136,9 +139,16 @@ impl Import {
             return format!("would offer {offered} of {all} servers; nothing was changed\n");
         }
         let has_failure = self.servers.iter().any(|step| step.error.is_some());
-        let mark =
-            if has_failure { "incomplete:".to_owned() } else { session.out.mark(self.changed) };
-        format!("{mark} offering {offered} of {all} servers from {}\n", self.file)
+        let down = self.servers.iter().filter_map(|it| trial::fault(it.trial.as_ref()?)).count();
+        let mark = if has_failure {
+            "incomplete:".to_owned()
+        } else if down > 0 && self.changed {
+            "!".to_owned()
+        } else {
+            session.out.mark(self.changed)
+        };
+        let down = if down > 0 { format!("; {down} down") } else { String::new() };
+        format!("{mark} offering {offered} of {all} servers from {}{down}\n", self.file)
     }
 }
 

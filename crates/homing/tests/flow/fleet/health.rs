@@ -239,3 +239,19 @@ fn a_server_that_dies_in_every_call_is_down_until_it_answers_one() {
     host.json(&["expose", "restart", "mcp"]);
     assert!(!is_down(&host));
 }
+
+#[test]
+fn an_import_reports_each_trial_in_json_too() {
+    let home = Home::offline();
+    home.json(&["up"]);
+    let servers = json!({ "mcpServers": {
+        "sound": { "command": "python3", "args": ["-IS", SERVER, "sessions", "add"] },
+        "broken": { "command": "sh", "args": ["-c", "exit 3"] },
+    }});
+    let file = home.path("mcp.json").display().to_string();
+    fs::write(&file, servers.to_string()).unwrap();
+    let steps = home.json(&["mcp", "import", &file, "--yes"])["servers"].take();
+    assert_eq!(steps[0]["trial"]["tools"], json!(["add"]));
+    assert_eq!(steps[1]["trial"]["error"]["code"], "target_down");
+    assert!(home.run(&["mcp", "import", &file]).stdout.ends_with("; 1 down\n"));
+}

@@ -4,7 +4,7 @@ use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 
-use homing_api::documents::ServiceView;
+use homing_api::documents::{ServiceTrial, ServiceView};
 use homing_api::exposures::{Spender, Target, label};
 use homing_api::hint::shell_quote;
 use homing_api::shown::{self, Reader};
@@ -48,6 +48,8 @@ pub(super) struct Step {
     /// Why it is skipped.
     pub(super) reason: Option<String>,
     pub(super) error: Option<ApiError>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) trial: Option<ServiceTrial>,
     #[serde(skip)]
     server: Option<Server>,
 }
@@ -233,6 +235,7 @@ impl Step {
             callers: Vec::new(),
             reason: None,
             error: None,
+            trial: None,
             server: None,
         }
     }
