@@ -30,3 +30,5 @@ pub mod registry;
 pub mod replay;
 #[cfg(feature = "node")]
 pub mod rules;
+#[cfg(feature = "node")]
+pub mod servers;

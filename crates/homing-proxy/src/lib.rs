@@ -8,6 +8,7 @@
 pub mod exposure;
 pub mod gateway;
 mod hosts;
+pub mod import;
 pub mod missing;
 pub mod readiness;
 pub mod tun;

@@ -30,6 +30,9 @@ mod replay;
 #[path = "../../../../fuzz/src/rules.rs"]
 #[allow(unreachable_pub, reason = "the same file is a public module of the fuzz crate")]
 mod rules;
+#[path = "../../../../fuzz/src/servers.rs"]
+#[allow(unreachable_pub, reason = "the same file is a public module of the fuzz crate")]
+mod servers;
 
 #[test]
 fn committed_inputs_keep_their_promises() {
@@ -42,4 +45,5 @@ fn committed_inputs_keep_their_promises() {
     replay::replay(desk::TARGETS);
     replay::replay(oidc::TARGETS);
     replay::replay(rules::TARGETS);
+    replay::replay(servers::TARGETS);
 }

@@ -99,6 +99,7 @@ use serve::RunningService;
 
 pub use self::address::ProxyConnection;
 pub use self::checks::check_services;
+pub use self::health::sieve::sift_stdout;
 pub use self::health::trial::ToolLister;
 pub use self::hold::HeldExposure;
 pub use self::hold::HoldOptions;

@@ -18,6 +18,6 @@ mod operations;
 mod output_log;
 pub(super) mod probes;
 pub(super) mod process_watch;
-mod sieve;
+pub(super) mod sieve;
 pub(super) mod trial;
 mod trial_route;

@@ -91,6 +91,17 @@ fn is_response(bytes: &[u8]) -> bool {
     frame.defect.is_none() && frame.messages.iter().all(is_whole)
 }
 
+/// Returns the messages and the other output of a server that is read in pieces, for fuzzing.
+#[must_use]
+pub fn sift_stdout(output: &[u8], piece_bytes: usize) -> (Vec<u8>, Vec<u8>) {
+    let mut sieve = Sieve::default();
+    for piece in output.chunks(piece_bytes) {
+        sieve.push(piece);
+    }
+    sieve.end_line();
+    (sieve.messages, sieve.stray)
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -115,13 +126,9 @@ mod tests {
             noise in prop::collection::vec(prop::sample::select(NOISE), 1..6),
             size in 1..200_usize,
         ) {
-            let mut sieve = Sieve::default();
-            for piece in noise.join(RESPONSE).as_bytes().chunks(size) {
-                sieve.push(piece);
-            }
-            sieve.end_line();
-            prop_assert_eq!(sieve.messages, RESPONSE.repeat(noise.len() - 1).into_bytes());
-            let stray = String::from_utf8(sieve.stray).unwrap();
+            let (messages, stray) = sift_stdout(noise.join(RESPONSE).as_bytes(), size);
+            prop_assert_eq!(messages, RESPONSE.repeat(noise.len() - 1).into_bytes());
+            let stray = String::from_utf8(stray).unwrap();
             prop_assert_eq!(stray.replace('\n', ""), noise.concat().replace('\n', ""));
         }
     }

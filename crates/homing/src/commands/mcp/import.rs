@@ -6,27 +6,30 @@
 //! Each service records the entry that it came from. A later import therefore updates it, and
 //! leaves a service of the same name from elsewhere alone. The file is never changed.
 
-mod expansion;
 mod plan;
-mod server;
-mod source;
 #[cfg(test)]
 mod tests;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::Service;
 use homing_home::config::declaration::reason;
+use homing_home::flags::resolved;
+use homing_proxy::import::source::Source;
+use homing_system::text_file;
 use serde::Serialize;
 
 use self::plan::{Action, Step};
-use self::source::Source;
 use super::clients::Program;
+use crate::commands::exposing::in_current_dir;
 use crate::commands::{OK, Outcome, header_file, prompt, trial};
 use crate::output;
 use crate::session::Session;
+
+/// Claude Code keeps its history in the same file.
+const FILE_BYTES_MAX: u64 = 64 * 1_024 * 1_024;
 
 #[derive(Debug, Args)]
 pub(crate) struct ImportArgs {
@@ -67,7 +70,7 @@ pub(super) async fn run(session: &Session, args: &ImportArgs) -> Outcome {
         ApiError::new(Code::NotFound, "cannot determine your home directory")
             .hint("name the configuration file")
     })?;
-    let source = Source::read(&file)?;
+    let source = read(&file)?;
     let present = session.client()?.list_services().await?;
     if !present.can_replace {
         let message = "the running daemon is too old for `mcp import`";
@@ -99,6 +102,21 @@ pub(super) async fn run(session: &Session, args: &ImportArgs) -> Outcome {
     session.out.result(&import, || import.offered(), || import.summary(session));
     let failure = import.servers.iter().find_map(|step| step.error.as_ref());
     Ok(failure.map_or(OK, |error| error.code.exit()))
+}
+
+fn read(file: &Path) -> Result<Source, ApiError> {
+    let here = in_current_dir(|dir| Ok(dir.to_owned()))?;
+    let hint = format!("name the file, or its assistant: {HOMING} mcp import --client cursor");
+    let text = text_file::read(file, FILE_BYTES_MAX).map_err(|error| {
+        let error = ApiError::from(&error);
+        if error.code == Code::NotFound { error.hint(hint) } else { error }
+    })?;
+    let mut source = Source::parse(resolved(&here, file), &text, &here)?;
+    // An assistant's own file applies to all projects.
+    if Program::value_variants().iter().any(|it| it.file().as_ref() == Some(&source.file)) {
+        source.project = None;
+    }
+    Ok(source)
 }
 
 impl Import {

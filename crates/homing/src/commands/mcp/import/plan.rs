@@ -12,13 +12,13 @@ use homing_api::{ApiError, Code};
 use homing_base::Service;
 use homing_home::home::Home;
 use homing_proxy::exposure::secret::check_headers;
+use homing_proxy::import::expansion::Scope;
+use homing_proxy::import::server::{Server, invalid, is_homing, reservation};
+use homing_proxy::import::source::{Entry, Source};
 use homing_system::env_file::{self, Variables};
 use serde::Serialize;
 
 use super::ImportArgs;
-use super::expansion::Scope;
-use super::server::{Server, invalid, is_homing, reservation};
-use super::source::{Entry, Source};
 use crate::commands::card::write_error;
 use crate::commands::exposing::in_current_dir;
 use crate::session::Session;

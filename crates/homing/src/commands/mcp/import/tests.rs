@@ -1,13 +1,13 @@
 use std::path::Path;
 
 use homing_api::ApiError;
+use homing_proxy::import::expansion::Scope;
+use homing_proxy::import::server::{Server, is_homing, reservation};
+use homing_proxy::import::source::Source;
 use homing_system::env_file::Variables;
 use serde_json::{Value, json};
 
-use super::expansion::Scope;
 use super::plan::names;
-use super::server::{Server, is_homing, reservation};
-use super::source::Source;
 
 fn source(file: &str, text: &str) -> Source {
     Source::parse(Path::new("/app").join(file), text, Path::new("/app")).unwrap()

@@ -11,9 +11,8 @@ use homing_system::env_file::Variables;
 use serde_json::Value;
 use url::Url;
 
-use super::expansion::Scope;
+use super::expansion::{Dialect, Scope};
 use super::source::{Entry, URL_KEYS};
-use crate::commands::mcp::settings::members;
 
 /// The keys with which assistants allow only some of a server's tools, and withhold some.
 const ALLOWED_TOOLS: [&str; 3] = ["includeTools", "enabled_tools", "tools"];
@@ -22,13 +21,15 @@ const DENIED_TOOLS: [&str; 3] = ["excludeTools", "disabledTools", "disabled_tool
 const SIGN_IN: [&str; 4] = ["oauth", "auth", "authProviderType", "headersHelper"];
 
 /// A server with its references filled in.
-pub(super) struct Server {
-    pub(super) request: ExposeRequest,
-    pub(super) headers: Variables,
+pub struct Server {
+    /// The request, still without a name.
+    pub request: ExposeRequest,
+    /// What belongs in its header file.
+    pub headers: Variables,
 }
 
 /// Says why an entry is left out unless the user names it.
-pub(super) fn reservation(entry: &Entry, here: &Path) -> Option<String> {
+pub fn reservation(entry: &Entry, here: &Path) -> Option<String> {
     let list = |key: &&str| entry.fields[*key].as_array();
     let limits_tools =
         ALLOWED_TOOLS.iter().filter_map(list).any(|it| it.iter().all(|tool| tool != "*"))
@@ -48,7 +49,7 @@ pub(super) fn reservation(entry: &Entry, here: &Path) -> Option<String> {
 }
 
 /// Returns whether a target leads back into Homing. Offering it would lend this agent's access.
-pub(super) fn is_homing(target: &Target, gateway_port: Option<u16>) -> bool {
+pub fn is_homing(target: &Target, gateway_port: Option<u16>) -> bool {
     match target {
         Target::Url { url } => is_gateway(url, gateway_port),
         Target::Command { argv, .. } => {
@@ -72,7 +73,8 @@ fn is_gateway(url: &str, port: Option<u16>) -> bool {
 }
 
 impl Server {
-    pub(super) fn read(fields: &Value, scope: &Scope<'_>) -> Result<Self, ApiError> {
+    /// Reads an entry's fields.
+    pub fn read(fields: &Value, scope: &Scope<'_>) -> Result<Self, ApiError> {
         let url = URL_KEYS.iter().find_map(|key| fields[*key].as_str().filter(|it| !it.is_empty()));
         let mut server = match url.filter(|_| fields["type"] != "stdio") {
             Some(url) => Self::hosted(url, fields, scope)?,
@@ -90,7 +92,9 @@ impl Server {
         let mut request = ExposeRequest::new(Target::Url { url: scope.expand(url.trim())? }, None);
         request.options.mode = Mode::Http;
         let mut headers = table(fields, &["headers", "http_headers"], scope)?;
-        for (name, variable) in table(fields, &["env_http_headers"], scope)? {
+        // These are names, which an error repeats, so no key may take their place.
+        let literal = Scope { dialect: Dialect::Literal, ..*scope };
+        for (name, variable) in table(fields, &["env_http_headers"], &literal)? {
             headers.insert(name, scope.variable(&variable)?);
         }
         if let Some(variable) = fields["bearer_token_env_var"].as_str() {
@@ -118,7 +122,7 @@ impl Server {
     }
 
     /// Returns the content of the header file.
-    pub(super) fn header_lines(&self) -> String {
+    pub fn header_lines(&self) -> String {
         self.headers
             .iter()
             .flat_map(|(name, value)| [name.as_str(), ": ", value.as_str(), "\n"])
@@ -176,10 +180,10 @@ fn list(fields: &Value, key: &str) -> Result<Vec<String>, ApiError> {
 fn table(fields: &Value, keys: &[&str], scope: &Scope<'_>) -> Result<Variables, ApiError> {
     let mut all = Variables::new();
     for key in keys.iter().copied().filter(|key| !fields[*key].is_null()) {
-        if !fields[key].is_object() {
+        let Some(members) = fields[key].as_object() else {
             return Err(invalid(format!("{key} does not map names to values")));
-        }
-        for (name, value) in members(&fields[key]).filter(|(_, value)| !value.is_null()) {
+        };
+        for (name, value) in members.iter().filter(|(_, value)| !value.is_null()) {
             all.insert(name.clone(), scope.value(&text(value, key)?)?);
         }
     }
@@ -194,6 +198,7 @@ fn text(value: &Value, key: &str) -> Result<String, ApiError> {
     }
 }
 
-pub(super) fn invalid(message: String) -> ApiError {
+/// Returns the error for an entry that its user has to correct.
+pub fn invalid(message: String) -> ApiError {
     ApiError::new(Code::Usage, message).hint("correct the entry, and import again")
 }

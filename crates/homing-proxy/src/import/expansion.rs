@@ -14,18 +14,23 @@ use homing_system::env_file::{Variables, is_name};
 
 /// Which references a file can have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Dialect {
+pub enum Dialect {
+    /// None.
     Literal,
+    /// Those in braces.
     Braced,
     /// `$NAME` counts too.
     Bare,
 }
 
 /// What references stand for.
-pub(super) struct Scope<'a> {
-    pub(super) dialect: Dialect,
-    pub(super) project: &'a Path,
-    pub(super) shell: &'a Variables,
+pub struct Scope<'a> {
+    /// The references that count.
+    pub dialect: Dialect,
+    /// The folder at which paths start.
+    pub project: &'a Path,
+    /// The variables of the importing shell.
+    pub shell: &'a Variables,
 }
 
 impl Scope<'_> {

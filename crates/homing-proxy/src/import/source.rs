@@ -2,21 +2,15 @@
 
 use std::path::{Path, PathBuf};
 
-use clap::ValueEnum;
-use homing_api::{ApiError, Code, HOMING};
-use homing_home::flags::resolved;
-use homing_system::text_file;
+use homing_api::exact_json::ExactJson;
+use homing_api::{ApiError, Code};
+use homing_mcp::scan::replace_lone_surrogates;
+use homing_system::{jsonc, text_file};
 use serde_json::Value;
 use toml_edit::{DocumentMut, Item};
 
 use super::expansion::Dialect;
-use crate::commands::exposing::in_current_dir;
-use crate::commands::mcp::clients::Program;
-use crate::commands::mcp::settings::members;
-use crate::json;
 
-/// Claude Code keeps its history in the same file.
-const FILE_BYTES_MAX: u64 = 64 * 1_024 * 1_024;
 /// Where most assistants list servers; then VS Code (three ways), Codex, Zed, Amp, opencode, and
 /// Claude Code's plugins.
 const SECTIONS: [&str; 9] = [
@@ -37,35 +31,32 @@ const SETTINGS_FOLDERS: [&str; 7] =
 pub(super) const URL_KEYS: [&str; 3] = ["httpUrl", "serverUrl", "url"];
 
 /// A configuration file.
-pub(super) struct Source {
-    pub(super) file: PathBuf,
-    pub(super) dialect: Dialect,
+pub struct Source {
+    /// Its absolute path.
+    pub file: PathBuf,
+    /// The references that it can have.
+    pub dialect: Dialect,
     /// The project that the file belongs to, unless it applies to all of the user's projects.
-    pub(super) project: Option<PathBuf>,
-    pub(super) entries: Vec<Entry>,
+    pub project: Option<PathBuf>,
+    /// Its servers, of which there is at least one.
+    pub entries: Vec<Entry>,
 }
 
 /// A server as the file states it.
-pub(super) struct Entry {
-    pub(super) name: String,
-    pub(super) fields: Value,
-    pub(super) is_disabled: bool,
+pub struct Entry {
+    /// Its key in the file.
+    pub name: String,
+    /// Its settings.
+    pub fields: Value,
+    /// Whether the file switches it off.
+    pub is_disabled: bool,
     /// The only project in which Claude Code uses it.
-    pub(super) project: Option<PathBuf>,
+    pub project: Option<PathBuf>,
 }
 
 impl Source {
-    pub(super) fn read(file: &Path) -> Result<Self, ApiError> {
-        let here = in_current_dir(|dir| Ok(dir.to_owned()))?;
-        let hint = format!("name the file, or its assistant: {HOMING} mcp import --client cursor");
-        let text = text_file::read(file, FILE_BYTES_MAX).map_err(|error| {
-            let error = ApiError::from(&error);
-            if error.code == Code::NotFound { error.hint(hint) } else { error }
-        })?;
-        Self::parse(resolved(&here, file), &text, &here)
-    }
-
-    pub(super) fn parse(file: PathBuf, text: &str, here: &Path) -> Result<Self, ApiError> {
+    /// Reads the text of `file` for a user in the folder `here`.
+    pub fn parse(file: PathBuf, text: &str, here: &Path) -> Result<Self, ApiError> {
         let (document, dialect) = document(&file, text)?;
         let entries = entries(&document, here);
         if entries.is_empty() {
@@ -79,7 +70,7 @@ impl Source {
     }
 
     /// Returns what a service records about the entry of this name.
-    pub(super) fn origin(&self, name: &str) -> String {
+    pub fn origin(&self, name: &str) -> String {
         format!("{}#{name}", self.file.display())
     }
 }
@@ -97,8 +88,13 @@ fn document(file: &Path, text: &str) -> Result<(Value, Dialect), ApiError> {
         }
         Err(_) => {
             let is_gemini = file.parent().is_some_and(|folder| folder.ends_with(".gemini"));
-            let json =
-                json::parse(&name, text.as_bytes()).map_err(|e| e.hint("correct the file"))?;
+            let invalid = |why: String| {
+                let error = ApiError::new(Code::Usage, format!("{name} is not valid JSON"));
+                error.why(why).hint("correct the file")
+            };
+            let plain = jsonc::strip_comments(&replace_lone_surrogates(text));
+            let plain = plain.map_err(|error| invalid(error.to_string()))?;
+            let json = plain.parse::<ExactJson>().map_err(|e| invalid(e.to_string()))?.to_value();
             Ok((json, if is_gemini { Dialect::Bare } else { Dialect::Braced }))
         }
     }
@@ -117,7 +113,8 @@ fn from_toml(item: &Item) -> Value {
 
 /// Lists the servers. Of several with one name, that of the current project counts.
 fn entries(document: &Value, here: &Path) -> Vec<Entry> {
-    let projects = members(&document["projects"]).map(|(path, it)| (Some(Path::new(path)), it));
+    let projects = document["projects"].as_object().into_iter().flatten();
+    let projects = projects.map(|(path, it)| (Some(Path::new(path)), it));
     let (current, others): (Vec<_>, Vec<_>) = projects.partition(|(path, _)| *path == Some(here));
     let local = current.first().map_or(document, |(_, settings)| *settings);
     let mut all: Vec<Entry> = Vec::new();
@@ -145,7 +142,7 @@ fn servers(settings: &Value) -> Vec<(&String, &Value)> {
     };
     let listed = |pointer: &&str| -> Vec<(&String, &Value)> {
         let is_for_servers = pointer.to_lowercase().ends_with("servers");
-        let all = settings.pointer(pointer).into_iter().flat_map(members);
+        let all = settings.pointer(pointer).and_then(Value::as_object).into_iter().flatten();
         all.filter(|(_, fields)| is_for_servers || is_server(fields)).collect()
     };
     SECTIONS.iter().map(listed).find(|found| !found.is_empty()).unwrap_or_default()
@@ -160,8 +157,7 @@ fn excludes(settings: &Value, name: &str) -> bool {
 }
 
 fn project(file: &Path) -> Option<PathBuf> {
-    let is_of_user = Program::value_variants().iter().any(|it| it.file().as_deref() == Some(file));
-    let folder = file.parent().filter(|_| !is_of_user && !text_file::is_descriptor(file))?;
+    let folder = file.parent().filter(|_| !text_file::is_descriptor(file))?;
     let is_inner = SETTINGS_FOLDERS.iter().any(|name| folder.ends_with(name));
     Some(if is_inner { folder.parent()? } else { folder }.to_owned())
 }

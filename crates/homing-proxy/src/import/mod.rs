@@ -1,0 +1,5 @@
+//! Reads the servers in an assistant's configuration file, for `homing mcp import`.
+
+pub mod expansion;
+pub mod server;
+pub mod source;
