@@ -4,9 +4,10 @@ use clap::Args;
 use homing_api::agent::ServedGateway;
 use homing_api::streams::Protocol;
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::Service;
+use homing_base::{Name, Service};
 use homing_gateway::{Peer, Target};
 use homing_node::service_list;
+use homing_system::spelling;
 use homing_tools::tunnel::check_protocol;
 use serde::Serialize;
 
@@ -43,7 +44,7 @@ struct Urls {
 }
 
 pub(crate) async fn run(session: &Session, args: &UrlArgs) -> Outcome {
-    let peer: Peer = homing_node::spelling::peer(&args.peer).parse()?;
+    let peer: Peer = spelling::peer(&args.peer).parse()?;
     let target = Target { peer, service: args.service.clone() };
     if args.service.is_reserved() && args.service.as_str() != Service::CARD {
         let message = format!("{} is a built-in service that does not use HTTP", args.service);
@@ -61,7 +62,7 @@ pub(crate) async fn run(session: &Session, args: &UrlArgs) -> Outcome {
         && !services.contains(&args.service)
     {
         let UrlArgs { peer, service } = args;
-        let who = if homing_node::spelling::is_tag(peer) { "a member of " } else { "" };
+        let who = if spelling::is_tag(peer) { "a member of " } else { "" };
         output::inform(&format!(
             "note: {who}{peer} offers no service named {service} to this agent"
         ));
@@ -91,7 +92,22 @@ pub(crate) async fn services(
             output::inform(&format!("note: {}", error.message));
         }
     });
-    service_list::fetch_with_protocol(stream.ok()?.io, wanted).await
+    let (mut services, protocol) =
+        service_list::fetch_with_protocol(stream.ok()?.io, wanted).await?;
+    // Only one member of a tag has answered, and calls go to any that has the service.
+    if !services.contains(wanted) && has_replica(session, peer, wanted).await == Some(true) {
+        services.push(wanted.clone());
+    }
+    Some((services, protocol))
+}
+
+/// Returns whether a member of a tag lists a service. That may be this agent.
+async fn has_replica(session: &Session, peer: &str, service: &Service) -> Option<bool> {
+    let tag = spelling::tag_ref(&spelling::peer(peer)).ok()??;
+    let fleet = tag.fleet.as_ref().map(Name::as_str);
+    let list = session.client().ok()?.fleet_services(fleet).await.ok()?;
+    let rows = list.services.iter().filter(|row| row.service == *service);
+    Some(rows.flat_map(|row| &row.tags).any(|it| it == tag.tag.as_str()))
 }
 
 /// Returns the running daemon's gateway.

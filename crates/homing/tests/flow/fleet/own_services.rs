@@ -82,6 +82,9 @@ fn a_replica_takes_its_turn_at_its_own_tag_until_it_drains() {
         until_answer(&one, "/@tag:worker/web/", &format!("homing-replica: {name}"));
     }
     until_tools(&one, &["tag:worker.research add"]);
+    one.json(&["expose", "1", "--name", "mine"]);
+    until("its own service counts", || one.run(&["url", "tag:worker", "mine"]).stderr.is_empty());
+    assert!(one.run(&["url", "tag:worker", "none"]).stderr.contains("offers no service"));
     expose_echo(&two, &["echo"]);
     expose_echo(&one, &["echo"]);
     one.json(&["drain"]);
