@@ -116,6 +116,8 @@ impl Record {
         {
             call.rule = Some(clause.rule.clone());
             call.fail(Code::PolicyDenied);
+            // The request was served, and its caller sees only that the response breaks off.
+            call.outcome = CallOutcome::Failed;
             return Err("the caller's rules no longer allow the request".into());
         }
         self.permit = permit;

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::flow::mcp::pair;
 use crate::flow::python::{self, python, script};
-use crate::flow::tool_rules::{request, send, url};
+use crate::flow::tool_rules::{approve, begin, records, request, send, url};
 use crate::support::{Home, finished};
 
 const SESSION: &str = "mcp-session-id: s\r\n";
@@ -159,6 +159,26 @@ fn a_call_of_several_requests_has_one_record_with_its_last_outcome() {
     ];
     assert_eq!(rows(&host, expected.len()), expected);
     assert_eq!(rows(&caller, expected.len()), expected);
+}
+
+#[test]
+fn a_response_that_a_new_rule_cuts_has_failed_on_both_sides() {
+    let (_relay, caller, host, _) = pair();
+    let server = TcpListener::bind("127.0.0.1:0").unwrap();
+    host.json(&["expose", &server.local_addr().unwrap().to_string(), "--name", "web", "--http"]);
+    let mut client = begin(&url(&caller, "web"), "GET", "", "");
+    // `expose` probes its target with an empty connection.
+    let has_request = |stream: &TcpStream| BufReader::new(stream).lines().next().is_some();
+    let mut response = server.incoming().map(Result::unwrap).find(has_request).unwrap();
+    response.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 1000000\r\n\r\n.").unwrap();
+    client.read_exact(&mut [0]).unwrap();
+
+    approve(&host, &caller, &["web"], &["--method", "POST"]);
+    homing_testing::until("the response is cut", || response.write_all(b".").is_err());
+    for (home, error) in [(&host, "policy_denied"), (&caller, "stream_broken")] {
+        let call = records(home, &[], "method", "GET", 1).remove(0);
+        assert!(call["outcome"] == "failed" && call["error"] == error, "{call}");
+    }
 }
 
 #[test]
