@@ -248,8 +248,9 @@ items! {
         "this agent may have references that it has not got back",
         "start its relay and its keepers: " HOMING " fleet members";
     "keeper_full" Warning after 0, None,
-        "this agent has refused to keep a version, because it is full",
-        "see " HOMING " ref list and give one up (" HOMING " ref keep AGENT/NAME --stop), or raise content.max_bytes";
+        "a keeper has refused a version, because it is full",
+        "withdraw a reference on its owner; or on the keeper, raise content.max_bytes or give one up: "
+        HOMING " ref keep AGENT/NAME --stop";
     "audit_delayed" Warning after 0, None,
         "the audit log cannot be written at the moment",
         "free disk space or make the home writable; keep the daemon running so it can catch up";

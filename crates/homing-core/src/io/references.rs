@@ -52,6 +52,11 @@ impl std::fmt::Display for ReferenceKey {
 #[cbor(transparent)]
 pub struct Holding(#[n(0)] pub u64);
 
+impl Holding {
+    /// The key of the keepers that have had no room for a version.
+    pub const FULL_KEEPER: Self = Self(0);
+}
+
 /// A local command for references.
 #[derive(Clone, Debug)]
 pub enum ReferenceCommand {
@@ -94,6 +99,13 @@ pub enum ReferenceWrite {
         name: ReferenceName,
         /// The new version.
         version: Version,
+    },
+    /// Removes one of this agent's references, with its history.
+    ForgetOwn {
+        /// This agent.
+        owner: NodeId,
+        /// The name of the reference.
+        name: ReferenceName,
     },
     /// Stores the latest known version of another agent's reference.
     Known(Box<KnownReference>),
@@ -174,6 +186,9 @@ impl StoredReferences {
                 let place = |o: &OwnReference| o.reference.point();
                 self.own.retain(|o| place(o) != place(&own));
                 self.own.push(*own);
+            }
+            ReferenceWrite::ForgetOwn { owner, name } => {
+                self.own.retain(|it| it.reference.owner() != Some((owner, &name)));
             }
             // The preceding write already contains this version.
             ReferenceWrite::Version { .. } => {}

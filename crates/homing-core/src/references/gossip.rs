@@ -10,7 +10,7 @@
 use homing_base::{Mono, NodeId, Now, Reference};
 use minicbor::bytes::ByteVec;
 
-use super::kept::RemoteEntry;
+use super::kept::{RemoteEntry, RemoteGroup};
 use super::limits::{FORWARD_INTERVAL, HAVE_MAX, PULL_MAX};
 use super::wire::{Have, Item, Pull, ReferenceMessage, Update};
 use super::{PeerRole, References};
@@ -123,10 +123,7 @@ impl References {
 
     /// Forwards the updates that are due.
     pub(super) fn tick_gossip(&mut self, now: Now) {
-        let due = |k: &RemoteEntry| k.forward_at.is_some_and(|at| at <= now.mono);
-        let slots: Vec<Slot> =
-            self.known.iter().filter(|(_, k)| due(k)).map(|(slot, _)| *slot).collect();
-        for slot in slots {
+        for slot in self.known.up_to(RemoteGroup::Forwarding, now.mono.0) {
             let Some(known) = self.known.get_mut(&slot) else { continue };
             (known.forward_at, known.passed) = (None, Some(now.mono));
             let ends = known.ends();
@@ -142,7 +139,7 @@ impl References {
     }
 
     pub(super) fn gossip_deadline(&self) -> Option<Mono> {
-        self.known.values().filter_map(|k| k.forward_at).min()
+        self.known.lowest(RemoteGroup::Forwarding).map(Mono)
     }
 }
 

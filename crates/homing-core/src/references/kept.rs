@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use homing_base::{Mono, NodeId, Now, Reference, Wall};
+use homing_base::{Mono, NodeId, Now, PublicKey, Reference, Wall};
 use minicbor::bytes::ByteVec;
 
 use super::limits::{
@@ -14,6 +14,7 @@ use super::limits::{
     SHOWN_PER_PEER_MAX, START_WAIT,
 };
 use super::own::first_name;
+use super::table::Row;
 use super::wire::{Announce, Query, Receipt, ReferenceMessage};
 use super::{PeerRole, References, ReferencesOutput, Replication};
 use crate::io::{
@@ -45,6 +46,57 @@ pub(super) struct RemoteEntry {
     pub(super) passed: Option<Mono>,
 }
 
+/// The lists of other agents' references.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum RemoteGroup {
+    /// By the time of the next announcement.
+    Announcing,
+    /// By the time of the next gossip.
+    Forwarding,
+    /// Those whose IPNS name has this DHT key.
+    Point(NodeId),
+    /// The kept ones that count against the limit.
+    Counted,
+    /// Those of them that this owner has asked for.
+    AskedBy(NodeId),
+    /// The kept ones that are withdrawn, by their arrival.
+    Withdrawn,
+    /// Those that count against this peer's cache quota.
+    ShownBy(NodeId),
+    /// Those that peers can evict, in that order.
+    Evictable,
+    /// Those that are stored only because they were resolved, by that time.
+    Resolved,
+    /// An owner's kept ones that do not rest, by sequence.
+    Awake { owner: PublicKey, is_withdrawn: bool },
+    /// An owner's that are not kept, by sequence.
+    Cached { owner: PublicKey, is_withdrawn: bool },
+}
+
+impl Row for RemoteEntry {
+    type Group = RemoteGroup;
+
+    fn places(&self) -> Vec<(RemoteGroup, u64)> {
+        let since = self.known.since.0;
+        let mut places = vec![match (&self.known.kept, self.resolved) {
+            (Some(_), _) if self.counted().is_some() => (RemoteGroup::Counted, 0),
+            (Some(_), _) => (RemoteGroup::Withdrawn, since),
+            (None, Some(at)) => (RemoteGroup::Resolved, at.0),
+            // What strangers have shown goes first.
+            (None, None) => (RemoteGroup::Evictable, (u64::from(self.heard) << 63) | since),
+        }];
+        places.extend(self.announce_at.map(|at| (RemoteGroup::Announcing, at.0)));
+        places.extend(self.forward_at.map(|at| (RemoteGroup::Forwarding, at.0)));
+        places.extend(self.point.map(|point| (RemoteGroup::Point(point), 0)));
+        places.extend(self.shown_by.map(|peer| (RemoteGroup::ShownBy(peer), 0)));
+        if let Some(Keep { key: ReferenceKey::Bound { owner, .. }, asked: true }) = self.counted() {
+            places.push((RemoteGroup::AskedBy(*owner), 0));
+        }
+        places.extend(self.place_with_owner());
+        places
+    }
+}
+
 impl RemoteEntry {
     fn new(known: KnownReference) -> Self {
         let point = known.reference.as_ref().map(|r| r.record.name().point());
@@ -72,6 +124,16 @@ impl RemoteEntry {
     fn counted(&self) -> Option<&Keep> {
         let is_withdrawn = self.known.reference.as_ref().is_some_and(Reference::is_withdrawn);
         self.known.kept.as_ref().filter(|_| !is_withdrawn)
+    }
+
+    fn place_with_owner(&self) -> Option<(RemoteGroup, u64)> {
+        let reference = self.known.reference.as_ref().filter(|_| !self.is_resting())?;
+        let (owner, is_withdrawn) = (reference.binding.as_ref()?.owner, reference.is_withdrawn());
+        let group = match self.known.kept {
+            Some(_) => RemoteGroup::Awake { owner, is_withdrawn },
+            None => RemoteGroup::Cached { owner, is_withdrawn },
+        };
+        Some((group, reference.record.sequence))
     }
 
     fn is_evictable(&self) -> bool {
@@ -141,7 +203,7 @@ impl References {
     }
 
     fn keep_slot(&mut self, now: Now, slot: Slot, keep: Keep) -> Result<(), Failure> {
-        let kept = self.known.values().filter_map(RemoteEntry::counted).count();
+        let kept = self.known.count(RemoteGroup::Counted);
         let known = self.known.get(&slot).map(|k| k.known.kept.clone());
         match known {
             Some(Some(before)) if !before.asked || keep.asked => return Ok(()),
@@ -152,7 +214,7 @@ impl References {
             _ => {}
         }
         let empty = KnownReference { slot, reference: None, since: now.wall, kept: None };
-        let entry = self.known.entry(slot).or_insert_with(|| RemoteEntry::new(empty));
+        let entry = self.known.get_or_insert(slot, || RemoteEntry::new(empty));
         entry.known.kept = Some(keep);
         entry.shown_by = None;
         entry.announce_at = Some(now.mono);
@@ -242,7 +304,7 @@ impl References {
             && announcement.keep == Some(true)
             && role.trusted
             && self.settings.keep_for_trusted
-            && self.asked_by(from) < KEPT_PER_PEER_MAX
+            && self.known.count(RemoteGroup::AskedBy(from)) < KEPT_PER_PEER_MAX
         {
             let key = ReferenceKey::Bound { owner, name };
             // At the limit, the reply reports that the reference was not stored.
@@ -283,13 +345,6 @@ impl References {
         }
     }
 
-    fn asked_by(&self, peer: NodeId) -> usize {
-        let by_peer = |keep: &Keep| {
-            keep.asked && matches!(&keep.key, ReferenceKey::Bound { owner, .. } if *owner == peer)
-        };
-        self.known.values().filter(|k| k.counted().is_some_and(by_peer)).count()
-    }
-
     /// Caches a reference, persisting it if it is kept, and returns whether it was new.
     pub(super) fn remember(
         &mut self,
@@ -302,7 +357,7 @@ impl References {
             return false;
         }
         let empty = KnownReference { slot, reference: None, since: now.wall, kept: None };
-        let entry = self.known.entry(slot).or_insert_with(|| RemoteEntry::new(empty));
+        let entry = self.known.get_or_insert(slot, || RemoteEntry::new(empty));
         if entry.is_evictable() {
             entry.shown_by = from.or(entry.shown_by);
         }
@@ -311,17 +366,12 @@ impl References {
 
     /// Frees a cache slot, or returns `false` if the peer has used its quota.
     fn make_room(&mut self, from: Option<NodeId>) -> bool {
-        let shown = |k: &&RemoteEntry| from.is_some() && k.shown_by == from;
         let trusted = from.and_then(|from| self.peers.get(&from)).is_some_and(|s| s.trusted);
         let share = if trusted { HEARD_PER_PEER_MAX } else { SHOWN_PER_PEER_MAX };
-        if self.known.values().filter(shown).count() >= share {
+        if from.is_some_and(|from| self.known.count(RemoteGroup::ShownBy(from)) >= share) {
             return false;
         }
-        let spare = self.known.iter().filter(|(_, k)| k.is_evictable());
-        if spare.clone().count() >= KNOWN_MAX
-            && let Some(slot) =
-                spare.min_by_key(|(_, k)| (k.heard, k.known.since)).map(|(slot, _)| *slot)
-        {
+        for slot in self.known.surplus(RemoteGroup::Evictable, KNOWN_MAX - 1) {
             self.known.remove(&slot);
         }
         true
@@ -332,15 +382,7 @@ impl References {
         let Some(entry) = self.known.get_mut(&slot) else { return false };
         let first = entry.resolved.replace(now.wall).is_none();
         entry.shown_by = None;
-        let resolved = self.known.iter().filter(|(_, k)| k.known.kept.is_none());
-        let resolved = resolved.filter_map(|(slot, k)| Some((k.resolved?, *slot)));
-        if first
-            && resolved.clone().count() > RESOLVED_MAX
-            && let Some((_, oldest)) = resolved.min()
-        {
-            self.known.remove(&oldest);
-            self.persist(ReferenceWrite::Forget(oldest));
-        }
+        self.forget_known(self.known.surplus(RemoteGroup::Resolved, RESOLVED_MAX));
         first
     }
 
@@ -372,6 +414,7 @@ impl References {
                 entry.announce_at = Some(now.mono);
             }
             self.rest_kept(reference);
+            self.forget_known(self.known.surplus(RemoteGroup::Withdrawn, self.withdrawn_max));
         }
         true
     }
@@ -392,10 +435,7 @@ impl References {
 
     pub(super) fn tick_kept(&mut self, now: Now) {
         let announce = self.settings.announce;
-        let due = |k: &RemoteEntry| k.announce_at.is_some_and(|at| at <= now.mono);
-        let slots: Vec<Slot> =
-            self.known.iter().filter(|(_, k)| due(k)).map(|(slot, _)| *slot).collect();
-        for slot in slots {
+        for slot in self.known.up_to(RemoteGroup::Announcing, now.mono.0) {
             let Some(entry) = self.known.get_mut(&slot) else { continue };
             entry.announce_at = Some(now.mono.after(entry.replication.retry(announce)));
             if let Some(keep) = entry.known.kept.clone() {
@@ -434,8 +474,7 @@ impl References {
 
     /// Announces the kept references that do not rest to a public node that has connected.
     pub(super) fn send_all_kept(&mut self, now: Now, peer: NodeId) {
-        let awake = self.known.iter().filter(|(_, entry)| entry.announce_at.is_some());
-        for slot in awake.map(|(slot, _)| *slot).collect::<Vec<_>>() {
+        for slot in self.known.up_to(RemoteGroup::Announcing, u64::MAX) {
             self.send_kept(now, peer, slot);
         }
     }
@@ -455,7 +494,7 @@ impl References {
     pub(super) fn ask_for_kept_of(&mut self, peer: NodeId) {
         let of_peer =
             |key: &ReferenceKey| matches!(key, ReferenceKey::Bound { owner, .. } if *owner == peer);
-        let awake = self.known.values().filter(|k| !k.is_resting() && k.counted().is_some());
+        let awake = self.known.group(RemoteGroup::Announcing).filter(|k| k.counted().is_some());
         let kept = awake.filter_map(|k| k.known.kept.as_ref().map(|k| &k.key));
         let keys: Vec<ReferenceKey> = kept.filter(|k| of_peer(k)).cloned().collect();
         keys.iter().for_each(|key| self.ask_owner(key));

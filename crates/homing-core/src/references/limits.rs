@@ -6,6 +6,11 @@ pub use crate::io::LIFETIME_LASTING;
 
 /// The maximum number of references per identity. Withdrawn ones count against no limit.
 pub const OWN_MAX: usize = 16_384;
+/// The withdrawals that an agent remembers of its own, and again for others. The oldest is forgotten,
+/// so a keeper that has missed this many can bring a reference back.
+pub const WITHDRAWN_MAX: usize = OWN_MAX;
+/// The references with one value that are looked at when it gets another name.
+pub const SYNONYMS_MAX: usize = 16;
 /// The newest references of an owner, which it announces and its relays store. Older ones rest.
 pub const ANNOUNCED_MAX: usize = 256;
 /// The same for an owner's withdrawals, and for what a keeper announces of one owner.

@@ -6,6 +6,7 @@
 use homing_base::{IpnsRecord, Now, Reference};
 use minicbor::bytes::ByteVec;
 
+use super::kept::RemoteGroup;
 use super::limits::LIFETIME_MAX;
 use super::wire::{Announce, ReferenceMessage};
 use super::{References, ReferencesOutput};
@@ -15,7 +16,8 @@ impl References {
     /// Updates every bound reference with the record's IPNS name, and announces those that changed.
     pub(super) fn merge_record(&mut self, now: Now, record: &IpnsRecord) {
         self.follow_delegate(now, record);
-        let known = self.known.values().filter_map(|known| known.known.reference.as_ref());
+        let known = self.known.group(RemoteGroup::Point(record.name().point()));
+        let known = known.filter_map(|known| known.known.reference.as_ref());
         let outdated = known.filter(|bound| supersedes(record, bound) && can_bind(now, record));
         let updated: Vec<Reference> = outdated
             .map(|bound| Reference { record: record.clone(), binding: bound.binding.clone() })

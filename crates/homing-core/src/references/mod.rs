@@ -21,11 +21,12 @@ mod recovery;
 mod resolve;
 mod resting;
 mod succession;
+pub mod table;
 #[cfg(test)]
 mod tests;
 pub mod wire;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use homing_base::backoff::Backoff;
@@ -37,10 +38,11 @@ use crate::io::{
     Answer, Failure, Kind, ReferenceCommand, ReferenceEvent, ReferenceSettings, ReferenceView,
     ReferenceWrite, RequestId, Slot, StoredReferences,
 };
-use kept::RemoteEntry;
-use own::OwnEntry;
+use kept::{RemoteEntry, RemoteGroup};
 pub use own::check_times;
+use own::{OwnEntry, OwnGroup};
 use resolve::{ProxyLookup, Resolution};
+use table::Table;
 use wire::ReferenceMessage;
 
 /// A connected peer's relationship to this agent.
@@ -132,10 +134,14 @@ pub struct References {
     settings: ReferenceSettings,
     /// Whether this is a public node.
     public: bool,
-    own: BTreeMap<homing_base::ReferenceName, OwnEntry>,
+    own: Table<homing_base::ReferenceName, OwnEntry>,
     /// The names in `own`, under both of their slots.
     own_slots: BTreeMap<Slot, homing_base::ReferenceName>,
-    known: BTreeMap<Slot, RemoteEntry>,
+    /// The same names, under each value that they have had.
+    own_values: BTreeMap<String, BTreeSet<homing_base::ReferenceName>>,
+    known: Table<Slot, RemoteEntry>,
+    /// [`limits::WITHDRAWN_MAX`], unless a test has lowered it.
+    withdrawn_max: usize,
     /// The epochs of the owners that are known to have had a key stolen.
     epochs: BTreeMap<NodeId, Generation>,
     peers: BTreeMap<NodeId, PeerRole>,
@@ -167,9 +173,11 @@ impl References {
             key,
             settings,
             public,
-            own: BTreeMap::new(),
+            own: Table::default(),
             own_slots: BTreeMap::new(),
-            known: BTreeMap::new(),
+            own_values: BTreeMap::new(),
+            known: Table::default(),
+            withdrawn_max: limits::WITHDRAWN_MAX,
             epochs: BTreeMap::new(),
             peers: BTreeMap::new(),
             resolutions: BTreeMap::new(),
@@ -205,11 +213,10 @@ impl References {
 
     /// Stores all published and kept references in the DHT again, because a server may lack them.
     pub fn replicate_again(&mut self, now: Now) {
-        let own = self.own.values_mut().map(|own| &mut own.announce_at);
-        let kept = self.known.values_mut().map(|entry| &mut entry.announce_at);
-        for at in own.chain(kept).flatten() {
-            *at = now.mono.min(*at);
-        }
+        let hasten = |at: &mut Option<Mono>| *at = at.map(|at| now.mono.min(at));
+        let (own, kept) = self.due_by(Mono::MAX);
+        self.own.edit(own, |own| hasten(&mut own.announce_at));
+        self.known.edit(kept, |entry| hasten(&mut entry.announce_at));
         self.due = self.soonest();
     }
 
@@ -245,8 +252,8 @@ impl References {
     }
 
     fn soonest(&self) -> Option<Mono> {
-        let own = self.own.values().filter_map(OwnEntry::deadline);
-        let known = self.known.values().filter_map(|k| k.announce_at);
+        let own = self.own.lowest(OwnGroup::Due).map(Mono).into_iter();
+        let known = self.known.lowest(RemoteGroup::Announcing).map(Mono);
         let resolutions = self.resolutions.values().map(Resolution::deadline);
         let proxy_lookups = self.proxy_lookups.iter().map(|e| e.ends);
         let passing = self.gossip_deadline().into_iter().chain(self.pacer.deadline());
@@ -260,6 +267,20 @@ impl References {
         own.chain(self.known.values().filter_map(|known| known.view(now))).collect()
     }
 
+    /// Returns this identity's references that neither rest nor are withdrawn.
+    #[must_use]
+    pub fn announced_views(&self, now: Now) -> Vec<ReferenceView> {
+        let names = self.own.ranked(OwnGroup::Awake { is_withdrawn: false });
+        names.map(|(_, name)| self.own[name].view(self.me, name, now)).collect()
+    }
+
+    /// Returns a few of this identity's references that have, or have had, a value.
+    #[must_use]
+    pub fn views_with_value(&self, now: Now, value: &str) -> Vec<ReferenceView> {
+        let names = self.own_values.get(value).into_iter().flatten().take(limits::SYNONYMS_MAX);
+        names.filter_map(|name| Some(self.own.get(name)?.view(self.me, name, now))).collect()
+    }
+
     /// Returns the latest locally known version in a slot, even if it has expired. For an IPNS name
     /// the binding is removed, because anyone can claim such a name.
     #[must_use]
@@ -268,7 +289,7 @@ impl References {
         candidates.extend(self.known.get(slot).and_then(|k| k.known.reference.as_ref()));
         if slot.kind == Kind::Reference {
             // A bound reference is also a candidate for its IPNS name.
-            let named = self.known.values().filter(|k| k.point == Some(slot.key));
+            let named = self.known.group(RemoteGroup::Point(slot.key));
             candidates.extend(named.filter_map(|k| k.known.reference.as_ref()));
             return candidates.into_iter().map(Reference::unbound).max_by(|a, b| a.precedence(b));
         }
@@ -309,12 +330,21 @@ impl References {
 
     fn forget_sent(&mut self, peer: NodeId) {
         self.pacer.forget(peer);
-        for own in self.own.values_mut() {
-            own.announced.remove(&peer);
-        }
-        for known in self.known.values_mut() {
-            known.announced.remove(&peer);
-        }
+        let own = self.own.iter().filter(|(_, it)| it.announced.contains_key(&peer));
+        let own: Vec<_> = own.map(|(name, _)| name.clone()).collect();
+        self.own.edit(own, |it| {
+            it.announced.remove(&peer);
+        });
+        let known = self.known.iter().filter(|(_, it)| it.announced.contains_key(&peer));
+        let known: Vec<_> = known.map(|(slot, _)| *slot).collect();
+        self.known.edit(known, |it| {
+            it.announced.remove(&peer);
+        });
+    }
+
+    /// Lists the own and the kept references that are to be renewed or announced by this time.
+    fn due_by(&self, at: Mono) -> (BTreeSet<homing_base::ReferenceName>, BTreeSet<Slot>) {
+        (self.own.up_to(OwnGroup::Due, at.0), self.known.up_to(RemoteGroup::Announcing, at.0))
     }
 
     fn on_peer_down(&mut self, now: Now, peer: NodeId) {
@@ -386,9 +416,13 @@ impl References {
         for (to, note) in self.pacer.release(now.mono) {
             self.send(to, note);
         }
-        let own = self.own.values_mut().flat_map(|own| [&mut own.renew_at, &mut own.announce_at]);
-        let kept = self.known.values_mut().map(|entry| &mut entry.announce_at);
-        pacing::stagger(now.mono, own.chain(kept).flatten());
+        let mut stagger = pacing::stagger(now.mono);
+        let (own, kept) = self.due_by(now.mono);
+        self.own.edit(own, |own| {
+            stagger(&mut own.renew_at);
+            stagger(&mut own.announce_at);
+        });
+        self.known.edit(kept, |entry| stagger(&mut entry.announce_at));
         self.tick_own(now);
         self.tick_kept(now);
         self.tick_gossip(now);

@@ -17,6 +17,7 @@ use super::limits::{
     RENEW_SHARE, SETTLE_TIME, START_WAIT, TTL_DEFAULT,
 };
 use super::merge::{can_bind, ipns_slot, supersedes};
+use super::table::Row;
 use super::wire::{Announce, Receipt, ReferenceMessage};
 use super::{References, ReferencesOutput, Replication};
 use crate::io::{
@@ -52,6 +53,31 @@ pub(super) struct OwnEntry {
     pub(super) is_resting: bool,
 }
 
+/// The lists of this agent's references.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum OwnGroup {
+    /// By the time of the next renewal or announcement.
+    Due,
+    /// By sequence.
+    All { is_withdrawn: bool },
+    /// Those that do not rest, by sequence.
+    Awake { is_withdrawn: bool },
+}
+
+impl Row for OwnEntry {
+    type Group = OwnGroup;
+
+    fn places(&self) -> Vec<(OwnGroup, u64)> {
+        let reference = &self.stored.reference;
+        let (is_withdrawn, sequence) = (reference.is_withdrawn(), reference.record.sequence);
+        let deadline = self.renew_at.into_iter().chain(self.announce_at).min();
+        let mut places = vec![(OwnGroup::All { is_withdrawn }, sequence)];
+        places.extend((!self.is_resting).then_some((OwnGroup::Awake { is_withdrawn }, sequence)));
+        places.extend(deadline.map(|at| (OwnGroup::Due, at.0)));
+        places
+    }
+}
+
 impl OwnEntry {
     fn new(stored: OwnReference, since: Mono) -> Self {
         Self {
@@ -66,10 +92,6 @@ impl OwnEntry {
             is_recovered: false,
             is_resting: false,
         }
-    }
-
-    pub(super) fn deadline(&self) -> Option<Mono> {
-        self.renew_at.into_iter().chain(self.announce_at).min()
     }
 
     fn ends(&self) -> Wall {
@@ -111,20 +133,43 @@ impl OwnReference {
     pub(super) fn is_lasting(&self) -> bool {
         self.lifetime == LIFETIME_LASTING
     }
+
+    fn slots(&self) -> [Slot; 2] {
+        [Slot::reference(&self.reference), ipns_slot(&self.reference)]
+    }
+
+    fn values(&self) -> impl Iterator<Item = String> {
+        let earlier = self.history.iter().map(|version| version.value.clone());
+        earlier.chain([self.reference.record.value_text()])
+    }
 }
 
 impl References {
     pub(super) fn has_room_for_own(&self) -> bool {
-        self.own.values().filter(|own| !own.stored.reference.is_withdrawn()).count() < OWN_MAX
+        self.own.count(OwnGroup::All { is_withdrawn: false }) < OWN_MAX
     }
 
-    /// Makes the slots of a reference lead to its name, before it replaces the earlier version.
-    fn index_own(&mut self, name: &ReferenceName, reference: &Reference) {
-        if let Some(earlier) = self.own.get(name) {
-            self.own_slots.remove(&ipns_slot(&earlier.stored.reference));
+    /// Makes the slots and values of a reference lead to its name, before it replaces the earlier one.
+    fn index_own(&mut self, name: &ReferenceName, stored: &OwnReference) {
+        self.unindex_own(name);
+        self.own_slots.extend(stored.slots().map(|slot| (slot, name.clone())));
+        for value in stored.values() {
+            self.own_values.entry(value).or_default().insert(name.clone());
         }
-        let slots = [Slot::reference(reference), ipns_slot(reference)];
-        self.own_slots.extend(slots.map(|slot| (slot, name.clone())));
+    }
+
+    pub(super) fn unindex_own(&mut self, name: &ReferenceName) {
+        let Some(own) = self.own.get(name) else { return };
+        for slot in own.stored.slots() {
+            self.own_slots.remove(&slot);
+        }
+        for value in own.stored.values() {
+            let Some(names) = self.own_values.get_mut(&value) else { continue };
+            names.remove(name);
+            if names.is_empty() {
+                self.own_values.remove(&value);
+            }
+        }
     }
 
     pub(super) fn publish(
@@ -185,8 +230,11 @@ impl References {
 
     /// Adopts a newer record that a delegate signed with one of this agent's reference keys.
     pub(super) fn follow_delegate(&mut self, now: Now, record: &IpnsRecord) {
-        let outdated = self.own.iter().find(|(_, own)| supersedes(record, &own.stored.reference));
-        let Some((name, own)) = outdated else { return };
+        let Some(name) = self.own_slots.get(&ReferenceKey::Ipns(*record.name()).slot()) else {
+            return;
+        };
+        let outdated = self.own.get(name).filter(|own| supersedes(record, &own.stored.reference));
+        let Some(own) = outdated else { return };
         let (name, mut stored) = (name.clone(), own.stored.clone());
         let ours = &stored.reference.record;
         let moved = (record.sequence, &record.value) != (ours.sequence, &ours.value);
@@ -279,9 +327,8 @@ impl References {
             }
         };
         self.outputs.push_back(ReferencesOutput::Notify(event));
-        self.index_own(name, &stored.reference);
-        let own =
-            self.own.entry(name.clone()).or_insert_with(|| OwnEntry::new(stored.clone(), now.mono));
+        self.index_own(name, &stored);
+        let own = self.own.get_or_insert(name.clone(), || OwnEntry::new(stored.clone(), now.mono));
         if own.stored.generation != stored.generation {
             own.replication = Replication::default();
             own.held.clear();
@@ -292,6 +339,7 @@ impl References {
         own.is_resting = false;
         own.announce_at = Some(now.mono);
         self.rest_own();
+        self.forget_own_withdrawals(name);
         // References come back by the hundred, and are then announced in turn.
         if !has_returned {
             self.announce_own(now, name);
@@ -319,7 +367,7 @@ impl References {
             }
             let name = name.clone();
             let Some(reference) = self.take_over(now, &name, reference) else { continue };
-            self.index_own(&name, &reference.reference);
+            self.index_own(&name, &reference);
             let renew_at =
                 self.renew_after(now, &reference).map(|at| at.max(now.mono.after(START_WAIT)));
             let over = reference.reference.record.ends() <= now.wall;
@@ -391,12 +439,14 @@ impl References {
 
     pub(super) fn tick_own(&mut self, now: Now) {
         let due = |at: Option<Mono>| at.is_some_and(|at| at <= now.mono);
-        let renew: Vec<_> =
-            self.own.iter().filter(|(_, o)| due(o.renew_at)).map(|(n, _)| n.clone()).collect();
-        renew.iter().for_each(|name| self.renew_record(now, name));
-        let announce: Vec<_> =
-            self.own.iter().filter(|(_, o)| due(o.announce_at)).map(|(n, _)| n.clone()).collect();
-        for name in &announce {
+        let mut names = self.own.up_to(OwnGroup::Due, now.mono.0);
+        for name in &names {
+            if self.own.get(name).is_some_and(|own| due(own.renew_at)) {
+                self.renew_record(now, name);
+            }
+        }
+        names.retain(|name| self.own.get(name).is_some_and(|own| due(own.announce_at)));
+        for name in &names {
             self.announce_own(now, name);
             // A delegate that is not our peer may have published in the meantime.
             let slot = self.own.get(name).map(|own| Slot::reference(&own.stored.reference));

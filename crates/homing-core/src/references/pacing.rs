@@ -64,11 +64,13 @@ impl Pacer {
 }
 
 /// Postpones all but the first few of the deadlines that are due, since each starts DHT lookups.
-pub(super) fn stagger<'a>(now: Mono, deadlines: impl Iterator<Item = &'a mut Mono>) {
-    const AT_ONCE: usize = 4;
-    let mut turn = now;
-    for at in deadlines.filter(|at| **at <= now).skip(AT_ONCE) {
-        turn = turn.after(4 * REPEAT_PAUSE);
-        *at = turn;
+pub(super) fn stagger(now: Mono) -> impl FnMut(&mut Option<Mono>) {
+    const AT_ONCE: u32 = 4;
+    let mut due = 0_u32;
+    move |deadline: &mut Option<Mono>| {
+        if deadline.is_some_and(|at| at <= now) {
+            due += 1;
+            *deadline = Some(now.after(REPEAT_PAUSE * 4 * due.saturating_sub(AT_ONCE)));
+        }
     }
 }

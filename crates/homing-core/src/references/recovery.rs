@@ -78,10 +78,7 @@ impl References {
         let surplus = self.surplus_of_owner(reference);
         self.note_use(now, known.slot);
         self.persist(ReferenceWrite::Known(Box::new(known)));
-        for slot in surplus {
-            self.known.remove(&slot);
-            self.persist(ReferenceWrite::Forget(slot));
-        }
+        self.forget_known(surplus);
     }
 
     /// Sends a peer its own references, which it may have lost. It renews those that have expired.

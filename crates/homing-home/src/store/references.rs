@@ -54,6 +54,10 @@ pub(super) fn write(t: &Transaction<'_>, write: &ReferenceWrite) -> rusqlite::Re
             run(t, &format!("INSERT INTO reference_versions {columns} VALUES {places}"), values)?;
             run(t, PRUNE, params![name.as_str(), HISTORY_MAX as i64])
         }
+        ReferenceWrite::ForgetOwn { name, .. } => {
+            run(t, "DELETE FROM own_references WHERE name = ?1", params![name.as_str()])?;
+            run(t, "DELETE FROM reference_versions WHERE name = ?1", params![name.as_str()])
+        }
         ReferenceWrite::Known(known) => put_known(t, known),
         ReferenceWrite::Forget(slot) => run(
             t,

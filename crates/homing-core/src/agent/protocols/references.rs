@@ -181,7 +181,9 @@ impl Context<'_, ReferenceState> {
 
     pub(crate) fn find_holders(&mut self, request: RequestId, key: Holding) {
         let mut holders = take(&mut self.own().holders);
-        holders.find(self.now, request, key, |holder| may_fetch(self, self.me, holder));
+        holders.find(self.now, request, key, |holder| {
+            may_list(self, self.me, holder, key == Holding::FULL_KEEPER)
+        });
         self.own().holders = holders;
         self.pump_holders();
     }
@@ -191,7 +193,9 @@ impl Context<'_, ReferenceState> {
             return;
         }
         let mut holders = take(&mut self.own().holders);
-        let may_ask = |holder| may_fetch(self, peer, holder);
+        // An administrator hears of a full keeper even if the policy keeps it from the content.
+        let is_for_all = matches!(message, HolderMessage::Query(_, Holding::FULL_KEEPER));
+        let may_ask = |holder| may_list(self, peer, holder, is_for_all);
         holders.handle_message(self.now, self.me, peer, message, may_ask);
         self.own().holders = holders;
     }
@@ -279,11 +283,11 @@ fn is_tracker(state: &State, peer: NodeId) -> bool {
         && software.is_some_and(|software| software.contains(HOLDERS_MARK))
 }
 
-/// Returns whether a policy lets one member fetch from another. Nobody else learns who holds what.
-fn may_fetch(state: &State, reader: NodeId, holder: NodeId) -> bool {
+/// Returns whether a member may learn that another has a key: as a rule, only if it may fetch there.
+fn may_list(state: &State, reader: NodeId, holder: NodeId, is_for_all: bool) -> bool {
     let content: Service = built_in(Service::CONTENT);
     let mut verdicts = state.fleets.machine.verdicts(state.now, reader, holder, &content);
-    verdicts.any(|(_, verdict)| verdict.allowed)
+    verdicts.any(|(_, verdict)| is_for_all || verdict.allowed)
 }
 
 fn partner(state: &State, peer: NodeId) -> Option<(PeerRole, LinkId)> {

@@ -29,6 +29,9 @@ pub(super) fn row(write: &Write) -> Option<String> {
             format!("subscriber {peer} {topic}")
         }
         Write::Reference(R::Own(own)) => format!("own reference {}", own.reference.point()),
+        Write::Reference(R::ForgetOwn { owner, name }) => {
+            format!("own reference {}", name.point(owner))
+        }
         Write::Reference(R::Known(known)) => format!("reference {}", known.slot.key),
         Write::Reference(R::Forget(slot)) => format!("reference {}", slot.key),
         Write::Fleet(write) => format!("fleet {:?}", write.key),

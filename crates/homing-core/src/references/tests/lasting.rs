@@ -78,3 +78,33 @@ fn of_many_names_only_the_newest_are_announced_and_all_are_answered_for() {
     resolve(&mut owner, at(LATE), ReferenceKey::Bound { owner: peer, name: run(1) });
     assert!(reply(&mut owner).is_ok());
 }
+
+#[test]
+fn an_owner_and_its_keeper_forget_their_oldest_withdrawals_and_nothing_else() {
+    let (mut owner, mut keeper) = (new(1), new(2));
+    (owner.withdrawn_max, keeper.withdrawn_max) = (3, 3);
+    let run = |n: u64| format!("run-{n}").parse::<ReferenceName>().unwrap();
+    let key_of = |n| ReferenceKey::Bound { owner: key(1).node_id(), name: run(n) };
+    for n in 0..8 {
+        owner.command(at(n), publish_for(run(n), None)).unwrap();
+        if n > 0 {
+            owner.command(at(n), ReferenceCommand::Withdraw(run(n))).unwrap();
+        }
+        let latest = Box::new(owner.newest(&key_of(n).slot()).unwrap());
+        keeper.command(at(n), ReferenceCommand::Keep { key: key_of(n), keep: true }).unwrap();
+        keeper.command(at(n), ReferenceCommand::Offer(latest)).unwrap();
+    }
+    assert_eq!((owner.own_slots.len(), owner.own_values["/a"].len()), (8, 4));
+    for (number, mut running) in [(1, owner), (2, keeper)] {
+        let mut disk = StoredReferences::default();
+        for output in outputs(&mut running) {
+            if let ReferencesOutput::Persist(write) = output {
+                disk.apply(write);
+            }
+        }
+        for references in [running, agent(number, false, disk, at(8))] {
+            let known = (0..8).filter(|n| references.newest(&key_of(*n).slot()).is_some());
+            assert_eq!(known.collect::<Vec<_>>(), [0, 5, 6, 7]);
+        }
+    }
+}
