@@ -8,7 +8,7 @@
 //!            Send / Done / Newer / Persist
 //! ```
 //! After Maymounkov & Mazières (IPTPS 2002) with the recovery of Rhea et al. (USENIX ATC 2004). The
-//! rules and invariants are in `docs/design/dht.md`, the formats in `spec/08-dht.md`. As elsewhere
+//! reasons are in `docs/design/dht.md`, the rules and formats in `spec/08-dht.md`. As elsewhere
 //! in this crate, drain `poll_output` after `handle`, then wait until `next_wakeup` or the next
 //! input. Links, dialling, trust and the other discovery layers are handled elsewhere.
 
