@@ -8,8 +8,8 @@
 //!              vendor services ──refresh──► Cache ◄── import, export
 //! ```
 //! [`verify`] reads no clock, file or socket. It establishes what genuine hardware reported; the
-//! caller decides whether that is acceptable. `docs/reference/evidence.md` lists every
-//! check.
+//! caller decides whether that is acceptable. `docs/reference/evidence.md` summarises the
+//! checks.
 
 pub mod binding;
 pub mod collateral;
