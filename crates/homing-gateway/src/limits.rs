@@ -84,8 +84,6 @@ pub const AGENT_PATHS_MAX: usize = 4_096;
 /// The members that are asked for an unknown A2A context, which the client may have just made up.
 /// For other work, all members that the caller knows are asked.
 pub const CONTEXT_ASKS_MAX: usize = 8;
-/// The earlier servers at which a session's work may still run. It is deleted at older ones.
-pub const FORMER_LEGS_MAX: usize = 4;
 /// How long a cancellation or deletion may take at such a server.
 pub const FORMER_WAIT_MAX: Duration = Duration::from_secs(10);
 /// How often one request moves its session, and how many servers each move tries.

@@ -41,11 +41,14 @@ impl Gateway {
     }
 
     /// Opens an HTTP/1 connection whose requests all go to one service.
+    ///
+    /// Its MCP sessions never move: the daemon's client must learn when their state is lost.
     #[must_use]
     pub fn connect(&self, target: Target) -> DuplexStream {
         let (near, far) = tokio::io::duplex(BUFFER_BYTES);
-        let gateway = Arc::new(Self { tunnel: Some(target), ..self.clone() });
-        homing_system::task::spawn(serve::http1(gateway, far));
+        let mut gateway = Self { tunnel: Some(target), ..self.clone() };
+        gateway.upstream.moves_sessions = false;
+        homing_system::task::spawn(serve::http1(Arc::new(gateway), far));
         near
     }
 }

@@ -30,6 +30,8 @@ use crate::tunnel::Tie;
 pub(crate) struct Upstream {
     pub(crate) mesh: Arc<dyn Mesh>,
     pub(crate) kept: Arc<KeptStreams>,
+    /// Whether a lost MCP session is replaced without its client's knowledge.
+    pub(crate) moves_sessions: bool,
     /// Present if the requests come from one tunnel.
     tie: Option<Arc<Tie>>,
     affinities: Arc<Affinities>,
@@ -38,7 +40,7 @@ pub(crate) struct Upstream {
 impl Upstream {
     pub(crate) fn new(mesh: Arc<dyn Mesh>) -> Self {
         let kept = Arc::new(KeptStreams::new(mesh.clone()));
-        Self { mesh, kept, tie: None, affinities: Arc::default() }
+        Self { mesh, kept, moves_sessions: true, tie: None, affinities: Arc::default() }
     }
 
     /// Returns a client with the same sessions and tasks, whose streams end with one tunnel.

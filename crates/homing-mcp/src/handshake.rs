@@ -25,6 +25,8 @@ pub struct Step {
     pub text: String,
     /// Its ID as JSON text, if it is a request. The next step must wait for its response.
     pub id: Option<String>,
+    /// Whether the move fails if it is refused. The first server may have refused a setting too.
+    pub is_required: bool,
     /// The resource or method whose later message replaces this one.
     subject: Option<String>,
 }
@@ -55,7 +57,13 @@ impl Handshake {
         if self.bytes() + text.len() > BYTES_MAX {
             self.has_overflowed = true;
         } else {
-            self.steps.push(Step { text: text.to_owned(), id: seen.id.clone(), subject });
+            let is_required = seen.effect() == Effect::Opens;
+            self.steps.push(Step {
+                text: text.to_owned(),
+                id: seen.id.clone(),
+                is_required,
+                subject,
+            });
         }
     }
 

@@ -8,6 +8,7 @@ pub mod handshake;
 pub mod headers;
 pub mod message;
 pub mod methods;
+pub mod moves;
 pub mod observe;
 pub mod renumber;
 pub mod rules;

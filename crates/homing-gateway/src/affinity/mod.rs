@@ -50,7 +50,7 @@ pub(crate) async fn send(
     };
     conversation.on_sent(exchange, &service);
     if let Ok(answer) = &mut sent {
-        session = sessions::on_answer(session, exchange, &conversation, &service, answer);
+        session = sessions::on_answer(upstream, session, exchange, &conversation, &service, answer);
         answer.response.headers_mut().remove(RUN);
     }
     let is_mcp = |exchange: &Exchange<'_>| conversation.is_mcp(&exchange.head.headers);

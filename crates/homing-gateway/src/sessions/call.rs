@@ -54,7 +54,7 @@ impl RunningCalls {
                 Err(error) => error,
             };
             if let Some(session) = &self.client.session {
-                session.state.lock().on_break(self.source.leg);
+                session.state.lock().moves.handle_break(self.source.leg);
             }
             if self.awaited.is_empty() || self.source.is_torn() {
                 return Some(Err(error));

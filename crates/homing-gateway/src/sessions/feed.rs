@@ -144,7 +144,7 @@ impl Feed {
     /// Gives a member whose daemon only restarts the time to come back with the session.
     async fn await_return(&self, leg: u32) {
         let Some(session) = &self.client.session else { return };
-        session.state.lock().on_break(leg);
+        session.state.lock().moves.handle_break(leg);
         let moved = next_move(Some(session));
         let current = session.current();
         if current.number != leg || !matches!(self.client.target.peer, Peer::Tag(_)) {

@@ -6,6 +6,7 @@
 //! ```
 //! `route` picks the leg for a request, and `relocation` opens the next. `call` and `feed` carry
 //! streams of events across a break. A request that a server may have run is never sent again.
+//! Not here: whether a session may move, and which legs it keeps ([`homing_mcp::moves`]).
 
 mod call;
 mod client;
@@ -35,6 +36,7 @@ use crate::exchange::Exchange;
 use crate::failure::Failure;
 use crate::hop::RUN;
 use crate::unshared;
+use crate::upstream::Upstream;
 
 pub(crate) use client::{Client, Subscription};
 pub(crate) use route::send;
@@ -52,7 +54,7 @@ pub(crate) struct Session {
 
 impl Session {
     fn current(&self) -> Leg {
-        self.state.lock().current.clone()
+        self.state.lock().current()
     }
 
     fn may_move(&self) -> bool {
@@ -72,6 +74,7 @@ impl Leg {
 
 /// Records what an answered request has opened or set, and returns its session.
 pub(crate) fn on_answer(
+    upstream: &Upstream,
     known: Option<Arc<Session>>,
     exchange: &Exchange<'_>,
     conversation: &Conversation,
@@ -92,10 +95,14 @@ pub(crate) fn on_answer(
         }
         None => return None,
     };
-    if is_success && conversation.messages.iter().any(|seen| Handshake::wants(seen)) {
+    // A session whose handshake is unknown cannot move.
+    if is_success
+        && upstream.moves_sessions
+        && conversation.messages.iter().any(|seen| Handshake::wants(seen))
+    {
         let mut state = session.state.lock();
         for (seen, text) in conversation.messages.iter().zip(texts(exchange)) {
-            state.handshake.note(seen, &text);
+            state.moves.handshake.note(seen, &text);
         }
     }
     Some(session)

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use homing_api::{ApiError, Code};
 use homing_mcp::handshake::{PING, Step};
 use homing_mcp::headers::{LAST_EVENT_ID, METHOD, NAME, SESSION_ID, VERSION};
+use homing_mcp::moves::denies_session;
 use homing_mcp::observe::Framing;
 use homing_retry::{Call, CallLimit, Recipient};
 use http_body_util::BodyExt;
@@ -15,7 +16,7 @@ use tracing::debug;
 
 use super::Session;
 use super::route::tell;
-use super::state::{Leg, denies_session};
+use super::state::Leg;
 use crate::answer::{Answer, Sent};
 use crate::exchange::{Aim, Exchange};
 use crate::failure::Failure;
@@ -63,7 +64,7 @@ impl<'a> Relocation<'a> {
         }
         debug!(?cause, "waiting for a server that takes the session");
         let began = Instant::now();
-        let steps = session.state.lock().handshake.steps().to_vec();
+        let steps = session.state.lock().moves.handshake.steps().to_vec();
         let found = timeout(MOVE_MAX, self.next_leg(stale, cause, &steps)).await;
         let mut found = found.unwrap_or_else(|_| Err(self.unanswered(Code::Timeout)));
         if let Err(obstacle) = &mut found
@@ -76,7 +77,7 @@ impl<'a> Relocation<'a> {
         let leg = Leg { since: Instant::now(), ..found? };
         debug!(peer = leg.place.member.fmt_short(), leg = leg.number, "the session goes on");
         let mut state = session.state.lock();
-        let surplus = if state.is_deleted { Some(leg) } else { state.on_moved(leg) };
+        let surplus = if state.is_deleted { Some(leg) } else { state.on_moved(&leg) };
         drop(state);
         if let Some(leg) = surplus {
             tell(self.upstream, &self.request(Method::DELETE, ""), Bytes::new(), &leg);
@@ -143,8 +144,7 @@ impl<'a> Relocation<'a> {
                 Ok(mut answer) => {
                     is_accepted(&mut answer).await;
                 }
-                // A setting that this server refuses is not a reason to lose the session.
-                Err(sent) if step.id.is_some() && !is_outage(&sent) => {}
+                Err(sent) if !step.is_required && !is_outage(&sent) => {}
                 Err(sent) => {
                     tell(self.upstream, &self.request(Method::DELETE, ""), Bytes::new(), &leg);
                     return Err(sent);

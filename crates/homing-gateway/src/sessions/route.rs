@@ -75,7 +75,7 @@ pub(crate) async fn send(
 impl Route<'_, '_> {
     /// Returns the leg whose work the request continues, and restores that server's own IDs in it.
     fn continued_leg(&mut self, conversation: &Conversation, owners: &Owners) -> Option<u32> {
-        let current = self.session.state.lock().current.number;
+        let current = self.session.current().number;
         if let Some(last) = self.exchange.head.headers.get_mut(LAST_EVENT_ID) {
             let marked = last.to_str().ok().and_then(split_id).filter(|_| current > 0);
             let Some((leg, id)) = marked else { return Some(0) };
@@ -172,7 +172,7 @@ impl Route<'_, '_> {
                     cause = Some(Cause::Replaced);
                 }
             }
-            Err(_) => state.on_break(leg.number),
+            Err(_) => state.moves.handle_break(leg.number),
         }
         (sent, cause)
     }
@@ -198,7 +198,7 @@ impl Route<'_, '_> {
 
     fn tell_former_legs(&self) {
         let Some(body) = self.exchange.body.copy() else { return };
-        let former = self.session.state.lock().former.clone();
+        let former = self.session.state.lock().former();
         for leg in &former {
             tell(self.upstream, self.exchange, body.clone(), leg);
         }

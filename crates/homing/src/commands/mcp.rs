@@ -27,7 +27,6 @@ mod list;
 mod local;
 mod remote;
 mod requests;
-mod router;
 mod serve;
 mod settings;
 mod stdio;

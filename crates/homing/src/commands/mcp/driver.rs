@@ -1,4 +1,4 @@
-//! Runs the [router](super::router): opens its legs, and carries messages to and from them.
+//! Runs the [router](Router): opens its legs, and carries messages to and from them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,6 +6,7 @@ use std::sync::Arc;
 use homing_api::client::RawStream;
 use homing_api::streams::Protocol;
 use homing_api::{ApiError, Code};
+use homing_mcp::moves::router::{Letter, Output, Router};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
@@ -17,7 +18,6 @@ use super::limits::{
     BACKLOG_MAX, LEAVING_CHECK_INTERVAL, LEG_QUEUE_MAX, QUEUE_MAX, RETRY_DELAY, SILENT_LEGS_MAX,
 };
 use super::remote::{Remote, is_fatal};
-use super::router::{Letter, Output, Router};
 use super::{stdio, streamable};
 use crate::output;
 
@@ -243,7 +243,7 @@ impl<'a> Driver<'a> {
 
     fn may_replay(&self) -> bool {
         let has_state = self.is_sticky && self.http.as_ref().is_none_or(|it| it.has_state());
-        !self.router.has_session() || (self.router.is_replayable() && !has_state)
+        self.router.may_move(has_state)
     }
 
     /// Reports a session that must not be replayed. Work that still runs can finish first.

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use homing_api::ApiError;
 use homing_mcp::message::{Frame, Message};
+use homing_mcp::moves::router::Letter;
 use tokio::sync::mpsc;
 
 use super::local::deliveries;
 use super::remote::Remote;
-use super::router::Letter;
 
 /// The inputs of a transport, which closes when they end.
 pub(super) type Inputs = mpsc::Receiver<Input>;

@@ -12,12 +12,6 @@ pub(super) const TOOL_PAGES_MAX: usize = 100;
 pub(super) const RESUME_FAILURES_MAX: u32 = 10;
 /// How many servers in a row may be lost without any output before `--retry` gives up.
 pub(super) const SILENT_LEGS_MAX: u32 = 5;
-/// How often a request is sent, if no server reads it or it starts no work.
-pub(super) const SENDS_MAX: u32 = 8;
-/// The servers at which a session can have work. The oldest is closed, an idle one first.
-pub(super) const LEGS_MAX: usize = 8;
-/// The tasks and open questions whose servers are remembered. The oldest is forgotten.
-pub(super) const HANDLES_MAX: usize = 4_096;
 /// The messages that may wait for a server. Further ones block the client.
 pub(super) const BACKLOG_MAX: usize = 4 * IN_FLIGHT_MAX;
 /// The queue length to one server: the backlog, and the requests that other servers hand back.

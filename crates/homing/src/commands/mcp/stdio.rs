@@ -5,13 +5,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use homing_api::client::RawStream;
 use homing_api::streams::StreamState;
 use homing_api::{ApiError, Code, HOMING};
+use homing_mcp::moves::router::Letter;
 use homing_streams::lines;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::time::{sleep, timeout};
 
 use super::leg::{Event, Input, Inputs, Leg};
 use super::limits::{RETRY_DELAY, SHUTDOWN_TIMEOUT, SILENCE_NOTICE_DELAY};
-use super::router::Letter;
 use crate::output;
 
 struct Stdio {

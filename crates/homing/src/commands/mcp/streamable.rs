@@ -20,6 +20,7 @@ use homing_mcp::handshake::Handshake;
 use homing_mcp::headers::{LAST_EVENT_ID, SESSION_ID, VERSION};
 use homing_mcp::message::{Frame, Message, Part};
 use homing_mcp::methods::Effect;
+use homing_mcp::moves::router::Letter;
 use homing_mcp::wire::{HEADER_MISMATCH, LIST_TOOLS};
 use homing_tools::client::events::EventStream;
 use homing_tools::client::reply::Reply;
@@ -38,7 +39,6 @@ use super::limits::{
     HANDSHAKE_TIMEOUT, RESUME_FAILURES_MAX, RETRY_DELAY, RETRY_DELAY_MAX, TOOL_PAGES_MAX,
 };
 use super::remote::is_fatal;
-use super::router::Letter;
 use crate::output;
 
 /// The tasks of a leg. One that fails ends the leg.

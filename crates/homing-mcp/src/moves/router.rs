@@ -1,8 +1,5 @@
 //! Decides which server gets each message of a client, without doing any I/O.
 //!
-//! The part of a session at one server is a *leg*. When its host drains or has gone, a new leg is
-//! opened and given the client's handshake. The old leg stays open for as long as it has work.
-//!
 //! | the client sends | it goes to |
 //! |---|---|
 //! | a reply to a question, or progress on one | the leg that asked |
@@ -15,18 +12,21 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use homing_api::{ApiError, Code};
-use homing_mcp::handshake::{Handshake, is_acknowledgement};
-use homing_mcp::message::{Message, Part};
-use homing_mcp::methods::Effect;
-use homing_mcp::observe::{Handle, Seen};
-use homing_mcp::renumber;
 
-use super::limits::{HANDLES_MAX, IN_FLIGHT_MAX, LEGS_MAX, SENDS_MAX};
+use super::Moves;
+use super::limits::{HANDLES_MAX, QUESTIONS_MAX, SENDS_MAX};
+use crate::handshake::{Handshake, Step, is_acknowledgement};
+use crate::message::{Message, Part};
+use crate::methods::Effect;
+use crate::observe::{Handle, Seen};
+use crate::renumber;
 
 /// What the router wants done, in order.
 #[derive(Debug)]
-pub(super) enum Output {
+pub enum Output {
+    /// Delivers a message to the client.
     Client(Message),
+    /// Sends a message to a leg.
     Server(u32, Letter),
     /// The leg gets nothing more.
     Close(u32),
@@ -34,21 +34,19 @@ pub(super) enum Output {
 
 /// A message on its way to a server.
 #[derive(Debug)]
-pub(super) struct Letter {
-    pub(super) message: Message,
+pub struct Letter {
+    /// The message.
+    pub message: Message,
     /// Whether any other server could take it.
-    pub(super) is_free: bool,
+    pub is_free: bool,
 }
 
+/// One client's messages on their way to and from the legs of its session.
 #[derive(Debug, Default)]
-pub(super) struct Router {
+pub struct Router {
     /// Whether a request that starts no work is sent again after its stream has broken.
     repeats: bool,
-    handshake: Handshake,
-    legs: BTreeMap<u32, Leg>,
-    next_leg: u32,
-    /// The leg that takes new work.
-    current: Option<u32>,
+    moves: Moves<Leg>,
     /// The client's unanswered requests, by their IDs.
     requests: BTreeMap<String, Request>,
     /// The messages that wait for a leg.
@@ -63,7 +61,7 @@ pub(super) struct Router {
 #[derive(Debug, Default)]
 struct Leg {
     /// What is left of the handshake. The first message has been sent, and awaits its response.
-    replay: VecDeque<Message>,
+    replay: VecDeque<Step>,
     /// The server's unanswered requests, oldest first.
     questions: VecDeque<Seen>,
 }
@@ -85,12 +83,13 @@ impl Request {
 }
 
 impl Router {
-    pub(super) fn new(repeats: bool) -> Self {
+    /// Creates a router. If it `repeats`, harmless requests are sent again after a break.
+    pub fn new(repeats: bool) -> Self {
         Self { repeats, ..Self::default() }
     }
 
     /// Takes a message of the client.
-    pub(super) fn handle_input(&mut self, message: Message) {
+    pub fn handle_input(&mut self, message: Message) {
         if message.response_id().is_some() {
             return self.on_reply(message);
         }
@@ -109,7 +108,8 @@ impl Router {
         }
     }
 
-    pub(super) fn handle_input_end(&mut self) {
+    /// Notes that the client will send nothing more.
+    pub fn handle_input_end(&mut self) {
         self.has_input_ended = true;
     }
 
@@ -118,7 +118,7 @@ impl Router {
             Some((number, line)) => (number, Message::of_line(line)),
             None => (0, reply),
         };
-        if let Some(leg) = self.legs.get_mut(&number) {
+        if let Some(leg) = self.moves.legs.get_mut(&number) {
             leg.questions.retain(|question| question.id != message.seen.id);
             self.send(number, Letter { message, is_free: false });
         }
@@ -128,7 +128,9 @@ impl Router {
         self.waiting.retain(|waiting| waiting.request_id() != Some(id));
         let legs = match self.requests.remove(id) {
             // A subscription that has moved is still open at the earlier legs.
-            Some(request) if request.has(Effect::Listens) => self.legs.keys().copied().collect(),
+            Some(request) if request.has(Effect::Listens) => {
+                self.moves.legs.keys().copied().collect()
+            }
             Some(request) => Vec::from_iter(request.leg),
             None => Vec::from_iter(self.ready_leg()),
         };
@@ -141,7 +143,7 @@ impl Router {
     fn take_holder(&mut self, seen: &Seen) -> Option<u32> {
         if seen.id.is_none() && seen.progress_token.is_some() {
             let has_token = |question: &Seen| question.progress_token == seen.progress_token;
-            let asker = self.legs.iter().find(|(_, leg)| leg.questions.iter().any(has_token));
+            let asker = self.moves.legs.iter().find(|(_, leg)| leg.questions.iter().any(has_token));
             return asker.map(|(number, _)| *number);
         }
         let handle = handle_of(seen)?;
@@ -155,7 +157,7 @@ impl Router {
 
     fn send(&mut self, leg: u32, letter: Letter) {
         let message = &letter.message;
-        self.handshake.note(&message.seen, &message.line);
+        self.moves.handshake.note(&message.seen, &message.line);
         if let Some(request) = message.request_id().and_then(|id| self.requests.get_mut(id)) {
             request.leg = Some(leg);
             request.sends += 1;
@@ -165,30 +167,25 @@ impl Router {
 
     /// Makes a new leg the current one, and returns its number. If it `resumes` the session of the
     /// leg before, it needs no handshake.
-    pub(super) fn handle_opened(&mut self, resumes: bool) -> u32 {
-        if self.legs.len() >= LEGS_MAX
-            && let Some(oldest) = self.legs.keys().copied().min_by_key(|leg| self.is_awaited(*leg))
-        {
+    pub fn handle_opened(&mut self, resumes: bool) -> u32 {
+        let number = self.moves.next;
+        let replay = self.moves.handshake.steps().iter().filter(|_| !resumes).cloned().collect();
+        self.moves.handle_opened(number, Leg { replay, ..Leg::default() });
+        if let Some(oldest) = self.moves.surplus(|leg| self.is_awaited(leg)) {
             let error = ApiError::new(Code::LimitReached, "the session has moved too often");
             self.handle_ended(oldest, &error);
         }
-        let number = self.next_leg;
-        self.next_leg += 1;
-        let steps = self.handshake.steps().iter().filter(|_| !resumes);
-        let replay = steps.map(|step| Message::of_line(step.text.clone())).collect();
-        self.legs.insert(number, Leg { replay, ..Leg::default() });
-        self.current = Some(number);
         self.replay(number);
         number
     }
 
     /// Sends the steps of the handshake, up to the next one that gets a response.
     fn replay(&mut self, number: u32) {
-        let Some(leg) = self.legs.get_mut(&number) else { return };
+        let Some(leg) = self.moves.legs.get_mut(&number) else { return };
         while let Some(step) = leg.replay.front() {
-            let letter = Letter { message: step.clone(), is_free: false };
+            let letter = Letter { message: Message::of_line(step.text.clone()), is_free: false };
             self.outputs.push_back(Output::Server(number, letter));
-            if step.request_id().is_some() {
+            if step.id.is_some() {
                 break;
             }
             leg.replay.pop_front();
@@ -196,14 +193,13 @@ impl Router {
     }
 
     /// Takes a message of a server. Fails if it refuses the replayed handshake.
-    pub(super) fn handle_output(&mut self, number: u32, message: Message) -> Result<(), ApiError> {
+    pub fn handle_output(&mut self, number: u32, message: Message) -> Result<(), ApiError> {
         if message.response_id().is_none() {
             self.on_call(number, message);
-        } else if let Some(leg) = self.legs.get_mut(&number)
-            && let Some(step) = leg.replay.pop_front_if(|step| step.seen.id == message.seen.id)
+        } else if let Some(leg) = self.moves.legs.get_mut(&number)
+            && let Some(step) = leg.replay.pop_front_if(|step| step.id == message.seen.id)
         {
-            // The first server may have refused a setting too.
-            if Handshake::begins(&step.seen) && !message.has(Part::Result) {
+            if step.is_required && !message.has(Part::Result) {
                 let why = message.to_value()["error"]["message"].take();
                 let text = "the session was lost, and the server refused to open a new one";
                 let error = ApiError::new(Code::AgentFailed, text);
@@ -219,7 +215,7 @@ impl Router {
     fn on_response(&mut self, leg: u32, response: Message) {
         let request = response.response_id().and_then(|id| self.requests.get(id));
         // Otherwise the request has gone to another leg, or the client never sent it.
-        if request.map_or(self.current, |request| request.leg) != Some(leg) {
+        if request.map_or(self.moves.current, |request| request.leg) != Some(leg) {
             return;
         }
         if let Some(handle) = handle_of(&response.seen) {
@@ -240,7 +236,7 @@ impl Router {
         // Another server could accept a refused handshake, and would then reject the protocol
         // version that the client went on to use.
         if request.is_some_and(|it| it.has(Effect::Opens)) && !response.has(Part::Result) {
-            self.handshake = Handshake::default();
+            self.moves.handshake = Handshake::default();
         }
         self.outputs.push_back(Output::Client(response));
     }
@@ -248,7 +244,7 @@ impl Router {
     /// Passes on a request or notification of a server.
     fn on_call(&mut self, number: u32, mut message: Message) {
         let seen = &message.seen;
-        let Some(leg) = self.legs.get_mut(&number) else {
+        let Some(leg) = self.moves.legs.get_mut(&number) else {
             // A script still wants the last words of its server.
             if self.has_input_ended {
                 self.outputs.push_back(Output::Client(message));
@@ -257,7 +253,7 @@ impl Router {
         };
         if seen.id.is_some() {
             leg.questions.push_back(Seen::clone(seen));
-            leg.questions.drain(..leg.questions.len().saturating_sub(IN_FLIGHT_MAX));
+            leg.questions.drain(..leg.questions.len().saturating_sub(QUESTIONS_MAX));
         } else if let Some(id) = &seen.cancels {
             // A stateless server ends a subscription in this way.
             if let Some(request) = self.requests.get(id).filter(|it| it.has(Effect::Listens)) {
@@ -284,8 +280,8 @@ impl Router {
     }
 
     /// Notes that a leg takes no new work. Its subscriptions move to the next one.
-    pub(super) fn handle_left(&mut self, leg: u32) {
-        if self.current.take_if(|current| *current == leg).is_none() {
+    pub fn handle_left(&mut self, leg: u32) {
+        if !self.moves.handle_left(leg) {
             return;
         }
         for request in self.requests.values_mut() {
@@ -297,7 +293,7 @@ impl Router {
     }
 
     /// Takes back a message that its server has not read. Only a request means anything elsewhere.
-    pub(super) fn handle_unread(&mut self, leg: u32, message: Message, error: &ApiError) {
+    pub fn handle_unread(&mut self, leg: u32, message: Message, error: &ApiError) {
         let Some(id) = message.request_id() else { return };
         let Some(request) = self.requests.get_mut(id).filter(|it| it.leg == Some(leg)) else {
             return;
@@ -307,7 +303,7 @@ impl Router {
             self.respond(Message::failure(id, error));
         } else if Handshake::begins(&message.seen) {
             // There is no session yet, and a script may have sent the rest of its handshake.
-            let handshake = std::mem::take(&mut self.handshake);
+            let handshake = std::mem::take(&mut self.moves.handshake);
             for step in handshake.steps().iter().rev().filter(|step| step.id.is_none()) {
                 self.waiting.push_front(Message::of_line(step.text.clone()));
             }
@@ -318,7 +314,7 @@ impl Router {
     }
 
     /// Notes that a request has got no response, though its server may have read it.
-    pub(super) fn handle_failure(&mut self, leg: u32, id: &str, error: &ApiError) {
+    pub fn handle_failure(&mut self, leg: u32, id: &str, error: &ApiError) {
         let Some(request) = self.requests.get(id).filter(|it| it.leg == Some(leg)) else { return };
         match request.copy.clone().filter(|_| self.repeats && error.retryable) {
             Some(copy) => self.handle_unread(leg, copy, error),
@@ -327,7 +323,7 @@ impl Router {
     }
 
     /// Forgets a leg that will answer nothing more.
-    pub(super) fn handle_ended(&mut self, leg: u32, error: &ApiError) {
+    pub fn handle_ended(&mut self, leg: u32, error: &ApiError) {
         self.handle_left(leg);
         for id in self.ids(|request| request.leg == Some(leg)) {
             self.handle_failure(leg, &id, error);
@@ -336,13 +332,13 @@ impl Router {
     }
 
     /// Forgets a leg whose server has exited at the end of its input.
-    pub(super) fn forget(&mut self, leg: u32) {
+    pub fn forget(&mut self, leg: u32) {
         self.requests.retain(|_, request| request.leg != Some(leg));
         self.close(leg);
     }
 
     /// Fails the requests that wait for a leg.
-    pub(super) fn fail_waiting(&mut self, error: &ApiError) {
+    pub fn fail_waiting(&mut self, error: &ApiError) {
         self.waiting.clear();
         for id in self.ids(|request| request.leg.is_none()) {
             self.respond(Message::failure(&id, error));
@@ -350,7 +346,7 @@ impl Router {
     }
 
     /// Fails every request.
-    pub(super) fn fail_all(&mut self, error: &ApiError) {
+    pub fn fail_all(&mut self, error: &ApiError) {
         for request in self.requests.values_mut() {
             request.leg = None;
         }
@@ -361,22 +357,22 @@ impl Router {
         self.requests.iter().filter(|(_, it)| is_wanted(it)).map(|(id, _)| id.clone()).collect()
     }
 
-    pub(super) fn poll_output(&mut self) -> Option<Output> {
+    /// Returns the next thing to do.
+    pub fn poll_output(&mut self) -> Option<Output> {
         while let Some(leg) = self.ready_leg()
             && let Some(message) = self.waiting.pop_front()
         {
             self.send(leg, Letter { message, is_free: true });
         }
-        if let Some(leg) = self.legs.keys().copied().find(|leg| !self.is_needed(*leg)) {
+        if let Some(leg) = self.moves.legs.keys().copied().find(|leg| !self.is_needed(*leg)) {
             self.close(leg);
         }
         self.outputs.pop_front()
     }
 
     fn close(&mut self, leg: u32) {
-        self.current.take_if(|current| *current == leg);
         self.handles.retain(|(_, holder)| *holder != leg);
-        if self.legs.remove(&leg).is_some() {
+        if self.moves.close(leg).is_some() {
             self.outputs.push_back(Output::Close(leg));
         }
     }
@@ -387,45 +383,45 @@ impl Router {
         }
         self.is_current(leg)
             || self.is_awaited(leg)
-            || !self.legs[&leg].questions.is_empty()
+            || !self.moves.legs[&leg].questions.is_empty()
             || self.handles.iter().any(|(_, holder)| *holder == leg)
     }
 
     /// Returns whether a leg owes a response. A subscription need never get one.
-    pub(super) fn is_awaited(&self, leg: u32) -> bool {
+    pub fn is_awaited(&self, leg: u32) -> bool {
         self.requests.values().any(|it| it.leg == Some(leg) && !it.has(Effect::Listens))
     }
 
-    pub(super) fn is_current(&self, leg: u32) -> bool {
-        self.current == Some(leg)
+    /// Returns whether this leg takes new work.
+    pub fn is_current(&self, leg: u32) -> bool {
+        self.moves.current == Some(leg)
     }
 
-    pub(super) fn has_current(&self) -> bool {
-        self.current.is_some()
+    /// Returns whether any leg takes new work.
+    pub fn has_current(&self) -> bool {
+        self.moves.current.is_some()
     }
 
     /// Returns the current leg, if it has had the handshake.
-    pub(super) fn ready_leg(&self) -> Option<u32> {
-        self.current.filter(|leg| self.legs[leg].replay.is_empty())
+    pub fn ready_leg(&self) -> Option<u32> {
+        self.moves.current.filter(|leg| self.moves.legs[leg].replay.is_empty())
     }
 
-    pub(super) fn waiting(&self) -> usize {
+    /// Counts the messages that wait for a leg.
+    pub fn waiting(&self) -> usize {
         self.waiting.len()
     }
 
-    /// Returns whether a server has accepted the client's handshake.
-    pub(super) fn has_session(&self) -> bool {
-        !self.handshake.steps().is_empty() && !self.is_opening()
-    }
-
     /// Returns whether the client waits for the response to its handshake.
-    pub(super) fn is_opening(&self) -> bool {
+    pub fn is_opening(&self) -> bool {
         self.requests.values().any(|request| request.has(Effect::Opens) && request.leg.is_some())
     }
 
-    /// Returns whether a new leg would get all of the session's settings.
-    pub(super) fn is_replayable(&self) -> bool {
-        self.handshake.is_replayable()
+    /// Returns whether a new server may take over. It always may until one has accepted a handshake.
+    pub fn may_move(&self, is_sticky: bool) -> bool {
+        self.moves.handshake.steps().is_empty()
+            || self.is_opening()
+            || self.moves.may_move(is_sticky)
     }
 }
 
