@@ -294,7 +294,7 @@ impl Catalogue {
             let _turn_at_host = turns_at_host.acquire().await;
             let turn = turns.acquire().await;
             let mut listing = Box::pin(async {
-                Session::open(link.clone()).await?.list_tools().await.map(Listing::new)
+                Ok(Listing::new(Session::open(link.clone()).await?.list_tools().await?))
             });
             if let Ok(listed) = timeout(LISTING_TURN, &mut listing).await {
                 return listed;

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use homing_base::backoff::Backoff;
-
 /// How long searches wait for a server, from when it was first asked.
 pub(crate) const ANSWER_WAIT: Duration = Duration::from_secs(3);
 /// How long a server has to start, and again to list its tools. `npx` may download it first.
@@ -34,8 +32,6 @@ pub(crate) const SERVERS_MAX: usize = 4_096;
 pub(crate) const REPORTED_MAX: usize = 256;
 /// The size of one server's list. A larger one counts as a failure.
 pub(crate) const LIST_BYTES_MAX: usize = 8 * 1_024 * 1_024;
-/// The pages of one server's list. More count as a failure.
-pub(crate) const PAGES_MAX: usize = 1_000;
 /// The tools in a response of the local API. Further ones are only counted.
 pub(crate) const RESPONSE_BYTES_MAX: usize = 10 * 1_024 * 1_024;
 /// The length of a query, as for `find`.
@@ -51,16 +47,6 @@ pub(crate) const SESSIONS_MAX: usize = 256;
 pub(crate) const SESSION_IDLE_MAX: Duration = Duration::from_secs(15 * 60);
 /// A session that takes longer over a ping or a list is busy with a call.
 pub(crate) const BUSY_WAIT: Duration = Duration::from_secs(2);
-/// How long a message that nobody waits for may take, such as the end of a session.
-pub(crate) const ASIDE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The redirects that one request follows.
-pub const REDIRECTS_MAX: usize = 3;
-/// The delay before an event stream is reopened, unless the server sets one with `retry:`.
-pub const RESUME_DELAY: Duration = Duration::from_secs(1);
-/// The bounds of that delay. The lower one prevents a busy loop when a server sends `retry: 0`.
-pub const RESUME: Backoff = Backoff::from_millis(20, 60_000);
-/// The messages of an HTTP+SSE server that a call may fall behind by. It then fails.
-pub(crate) const FEED_QUEUE_MAX: usize = 1_024;
 /// The reports of progress that wait for a slow reader. Further ones are dropped.
 pub(crate) const PROGRESS_QUEUE_MAX: usize = 256;
 

@@ -20,6 +20,7 @@ pub fn list_own(
     let link = Link::over(agent, connect, "self", service.clone());
     Box::pin(async move {
         let session = Session::open(link).await?;
-        Ok(session.list_tools().await.map(|tools| Listing::new(tools).names()))
+        let tools = session.list_tools().await.map_err(ApiError::from);
+        Ok(tools.map(|tools| Listing::new(tools).names()))
     })
 }

@@ -13,7 +13,7 @@ use homing_gateway::hop::UNPROCESSED;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{HOST, HeaderValue};
-use hyper::{Request, Response};
+use hyper::{HeaderMap, Request, Response, StatusCode};
 
 /// The maximum size of a buffered body.
 pub const BODY_BYTES_MAX: usize = 16 * 1_024 * 1_024;
@@ -151,8 +151,8 @@ pub fn is_gone(error: &ApiError) -> bool {
 }
 
 /// Returns whether a host has not passed a request on, because it drains or its program is down.
-pub fn is_unread(response: &Response<Incoming>) -> bool {
-    response.status().is_server_error() && response.headers().contains_key(UNPROCESSED)
+pub fn is_unread(status: StatusCode, headers: &HeaderMap) -> bool {
+    status.is_server_error() && headers.contains_key(UNPROCESSED)
 }
 
 /// Fails if a service has a protocol that no HTTP or MCP client speaks.

@@ -123,6 +123,6 @@ impl Agent {
             opened => opened?,
         };
         let response = self.tunnel.exchange(stream, request.clone()).await?;
-        Ok(Some(response).filter(|response| !is_unread(response)))
+        Ok(Some(response).filter(|response| !is_unread(response.status(), response.headers())))
     }
 }

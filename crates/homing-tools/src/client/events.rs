@@ -10,10 +10,10 @@ use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper::header::HeaderValue;
 
-use crate::limits::{RESUME, RESUME_DELAY};
+use super::limits::{RESUME, RESUME_DELAY};
 
 /// An event that MCP defines.
-pub enum Event {
+pub(super) enum Event {
     /// The URL to which an HTTP+SSE server expects messages to be posted.
     Endpoint(String),
     /// A message or a batch.
@@ -21,7 +21,7 @@ pub enum Event {
 }
 
 /// An event stream that can continue across several HTTP responses.
-pub struct EventStream {
+pub(super) struct EventStream {
     body: Incoming,
     decoder: SseDecoder,
     envelopes: Envelopes,
@@ -30,31 +30,31 @@ pub struct EventStream {
 
 impl EventStream {
     /// Begins with a first response.
-    pub fn new(body: Incoming) -> Self {
+    pub(super) fn new(body: Incoming) -> Self {
         let decoder = SseDecoder::with_limit(MESSAGE_BYTES_MAX);
         Self { body, decoder, envelopes: Envelopes::default(), oversized: VecDeque::new() }
     }
 
     /// Continues with a new response, discarding any partial event.
-    pub fn resume(&mut self, body: Incoming) {
+    pub(super) fn resume(&mut self, body: Incoming) {
         self.body = body;
         self.envelopes = Envelopes::default();
         self.decoder.restart();
     }
 
     /// Returns the value for `Last-Event-ID`.
-    pub fn last_id(&self) -> Option<HeaderValue> {
+    pub(super) fn last_id(&self) -> Option<HeaderValue> {
         self.decoder.last_id()?.parse().ok()
     }
 
     /// Returns how long to wait before the next response is requested.
-    pub fn resume_delay(&self) -> Duration {
+    pub(super) fn resume_delay(&self) -> Duration {
         let delay = self.decoder.retry_ms().map_or(RESUME_DELAY, Duration::from_millis);
         delay.clamp(RESUME.first, RESUME.max)
     }
 
     /// Returns the next event, or `None` when the current response ends or breaks.
-    pub async fn next(&mut self) -> Option<Event> {
+    pub(super) async fn next(&mut self) -> Option<Event> {
         loop {
             if let Some(frame) = self.oversized.pop_front() {
                 return Some(Event::Frame(frame.into()));

@@ -29,7 +29,11 @@ pub struct ToolHeaders(BTreeMap<String, Vec<Annotation>>);
 impl ToolHeaders {
     /// Records the annotations in a `tools/list` response and removes tools with invalid ones.
     /// `on_skip` gets the name of each, and the reason.
-    pub fn learn(&mut self, response: Message, on_skip: impl Fn(&str, &str)) -> Message {
+    pub(super) fn learn(
+        &mut self,
+        response: Message,
+        mut on_skip: impl FnMut(&str, &str),
+    ) -> Message {
         let mut value = response.to_value();
         let Some(Value::Array(tools)) = value.pointer_mut("/result/tools") else {
             return response;
@@ -102,7 +106,10 @@ fn one_or_many(value: &Value) -> &[Value] {
 }
 
 /// Returns the headers that a stateless message needs.
-pub fn of_stateless(message: &Message, tools: &ToolHeaders) -> Vec<(HeaderName, HeaderValue)> {
+pub(super) fn of_stateless(
+    message: &Message,
+    tools: &ToolHeaders,
+) -> Vec<(HeaderName, HeaderValue)> {
     let mirrored = message.mirrored().map(|(name, text)| (name, field_value(&text)));
     mirrored.chain(tools.of_call(message)).collect()
 }

@@ -1,6 +1,6 @@
 //! Sends HTTP requests to one server through the gateway, and words their failures.
 //!
-//! The gateway chooses replicas, waits for successors and moves sessions, as for any other client.
+//! The gateway chooses replicas and waits for successors, but does not move these sessions.
 
 use std::sync::Arc;
 
@@ -8,14 +8,14 @@ use homing_api::{ApiError, Code, HOMING};
 use homing_base::Service;
 use homing_control::agent::AgentHandle;
 use homing_gateway::{Gateway, Target};
+use http_body_util::Full;
+use hyper::body::{Bytes, Incoming};
 use hyper::header::{HOST, HeaderValue};
-use hyper::{HeaderMap, Method};
+use hyper::{Request, Response};
 use serde_json::Value;
 use tokio::io::DuplexStream;
-use tokio::time::timeout;
 
-use super::reply::{self, Reply};
-use crate::limits::{ASIDE_TIMEOUT, REDIRECTS_MAX};
+use super::reply::Reply;
 use crate::names;
 use crate::search::cut;
 
@@ -30,8 +30,6 @@ pub(crate) struct Link {
     service: Service,
     /// Its host as users know it.
     peer: String,
-    pub(super) path: String,
-    pub(super) headers: HeaderMap,
 }
 
 impl Link {
@@ -46,14 +44,7 @@ impl Link {
         peer: &str,
         service: Service,
     ) -> Self {
-        Self {
-            agent: agent.clone(),
-            connect,
-            service,
-            peer: peer.to_owned(),
-            path: "/".to_owned(),
-            headers: HeaderMap::from_iter([(HOST, HeaderValue::from_static("localhost"))]),
-        }
+        Self { agent: agent.clone(), connect, service, peer: peer.to_owned() }
     }
 
     pub(crate) fn name(&self) -> String {
@@ -62,35 +53,11 @@ impl Link {
 
     pub(super) async fn send(
         &self,
-        method: Method,
-        mut headers: HeaderMap,
-        body: &str,
-    ) -> Result<Reply, ApiError> {
-        headers.extend(self.headers.clone());
-        let mut path = self.path.clone();
-        let mut redirects = 0;
-        loop {
-            let request = reply::request(&method, &path, headers.clone(), body)?;
-            let stream = (self.connect)();
-            let sent = homing_http::client::send(stream, request).await;
-            let response = sent.map_err(|error| self.broken(&error))?;
-            match reply::redirect(&path, &response) {
-                Some(next) if redirects < REDIRECTS_MAX => path = next,
-                _ => return Reply::read(path, response, |error| self.broken(error)).await,
-            }
-            redirects += 1;
-        }
-    }
-
-    /// Sends a request whose response nobody needs.
-    pub(super) fn send_aside(&self, method: Method, body: String) {
-        // This runs in destructors, which may outlast the runtime.
-        if tokio::runtime::Handle::try_current().is_ok() {
-            let link = self.clone();
-            self.agent.spawn(async move {
-                timeout(ASIDE_TIMEOUT, link.send(method, HeaderMap::new(), &body)).await.ok();
-            });
-        }
+        mut request: Request<Full<Bytes>>,
+    ) -> Result<Response<Incoming>, ApiError> {
+        request.headers_mut().insert(HOST, HeaderValue::from_static("localhost"));
+        let sent = homing_http::client::send((self.connect)(), request).await;
+        sent.map_err(|error| self.broken(&error))
     }
 
     pub(super) fn broken(&self, why: &dyn std::fmt::Display) -> ApiError {

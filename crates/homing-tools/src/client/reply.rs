@@ -1,7 +1,5 @@
 //! Builds the HTTP requests of an MCP client, and reads the replies.
 
-use std::fmt::Display;
-
 use homing_api::{ApiError, Code};
 use homing_mcp::message::Frame;
 use homing_mcp::wire::{self, MESSAGE_BYTES_MAX};
@@ -11,6 +9,8 @@ use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderValue, LOCATION};
 use hyper::{HeaderMap, Method, Request, Response, StatusCode};
 use serde_json::Value;
 use url::{Position, Url};
+
+use super::route::Route;
 
 /// An HTTP response with either an open event stream or a complete body.
 pub struct Reply {
@@ -28,7 +28,7 @@ pub struct Reply {
 }
 
 /// Builds a request with the media types that MCP prescribes, or fails for an invalid path.
-pub fn request(
+pub(super) fn request(
     method: &Method,
     path: &str,
     mut headers: HeaderMap,
@@ -56,7 +56,7 @@ pub fn media_type(response: &Response<Incoming>) -> String {
 }
 
 /// Returns the path of a redirect that keeps the method and stays within the service.
-pub fn redirect(path: &str, response: &Response<Incoming>) -> Option<String> {
+pub(super) fn redirect(path: &str, response: &Response<Incoming>) -> Option<String> {
     let location = response.headers().get(LOCATION)?.to_str().ok()?;
     let url = join(path, location).filter(|url| url.host_str() == Some("localhost"))?;
     matches!(response.status().as_u16(), 307 | 308).then(|| path_and_query(&url))
@@ -76,11 +76,11 @@ fn path_and_query(url: &Url) -> String {
 }
 
 impl Reply {
-    /// Reads a response, unless it is a stream of events. `broken` words an interruption.
-    pub async fn read(
+    /// Reads a response, unless it is a stream of events.
+    pub(super) async fn read(
         path: String,
         response: Response<Incoming>,
-        broken: impl FnOnce(&dyn Display) -> ApiError,
+        route: &dyn Route,
     ) -> Result<Self, ApiError> {
         let media_type = media_type(&response);
         let (head, body) = response.into_parts();
@@ -90,7 +90,7 @@ impl Reply {
             _ => match Limited::new(body, MESSAGE_BYTES_MAX).collect().await {
                 Ok(body) => (None, body.to_bytes()),
                 Err(error) if error.is::<LengthLimitError>() => return Err(wire::too_large()),
-                Err(error) => return Err(broken(&error)),
+                Err(error) => return Err(route.broken(&error)),
             },
         };
         Ok(Self { path, status: head.status, headers: head.headers, events, body, media_type })

@@ -1,44 +1,43 @@
 //! A session with one server, whichever generation of MCP and of its transport that speaks.
 //!
 //! ```text
-//! POST initialize ──► a result              a session (up to 2025-11-25)
-//!                 ├─► a JSON-RPC error      stateless requests (2026-07-28)
-//!                 └─► no such endpoint      GET for HTTP+SSE (2024-11-05), or the next path
+//! initialize ──► a result            a session (up to 2025-11-25)
+//!            └─► a JSON-RPC error    stateless requests (2026-07-28)
 //! ```
-//! The handshake comes first, because older servers may exit or hang on anything else. No
-//! capability is declared, so a server has nothing to ask but `ping`.
+//! The handshake comes first, because older servers may exit or hang on anything else. A session
+//! that is lost stays lost: only its owner knows whether another will do.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use homing_api::tools::{ToolCall, ToolProgress};
-use homing_api::{ApiError, Code, HOMING, Schema};
-use homing_mcp::headers::{LAST_EVENT_ID, SESSION_ID, VERSION, field_value};
-use homing_mcp::message::{Frame, Message, Part};
+use homing_api::tools::ToolProgress;
+use homing_api::{ApiError, Code};
+use homing_gateway::hop::STICKY;
+use homing_mcp::message::{Message, Part};
+use homing_mcp::moves::router::Letter;
 use homing_mcp::wire::{
-    CALL_TOOL, DISCOVER, HEADER_MISMATCH, INITIALIZE, INITIALIZED, LATEST_SESSION_VERSION,
-    LIST_TOOLS, METHOD_NOT_FOUND, PING, STATELESS_VERSION,
+    CALL_TOOL, DISCOVER, INITIALIZE, INITIALIZED, LATEST_SESSION_VERSION, LISTEN, STATELESS_VERSION,
 };
-use hyper::{HeaderMap, Method};
-use parking_lot::Mutex;
+use hyper::HeaderMap;
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Map, Value, json};
-use tokio::sync::{broadcast, oneshot};
-use tracing::debug;
+use tokio::sync::{mpsc, watch};
+use tokio::time::timeout;
 
-use super::events::{Event, EventStream};
-use super::headers::{ToolHeaders, of_stateless};
+use super::http_session::HttpSession;
+use super::limits::{ASIDE_TIMEOUT, INPUT_QUEUE_MAX};
 use super::link::Link;
-use super::reply::{Reply, resolve};
-use crate::limits::{BUSY_WAIT, FEED_QUEUE_MAX, LIST_BYTES_MAX, PAGES_MAX};
+use super::route::Input;
+use super::switchboard::{Delivery, SUBSCRIPTION, Switchboard};
+use super::transport;
 
-/// Where a server that was exposed by its port may have its endpoint.
-const PATHS: [&str; 3] = ["/", "/mcp", "/sse"];
+pub(crate) use super::switchboard::{News, Owner, Question};
 
 /// A JSON object whose values stay as they were written.
 pub(crate) type RawObject = BTreeMap<String, Box<RawValue>>;
 pub(crate) type OnProgress<'a> = &'a (dyn Fn(ToolProgress) + Send + Sync);
+pub(crate) type OnNews<'a> = &'a (dyn Fn(News) + Send + Sync);
 
 pub(crate) fn raw(value: &impl serde::Serialize) -> Box<RawValue> {
     to_raw_value(value).expect("JSON values serialise")
@@ -48,8 +47,6 @@ pub(crate) fn raw(value: &impl serde::Serialize) -> Box<RawValue> {
 pub(crate) enum Failure {
     /// The server has not acted on it, and needs a new session.
     SessionLost(ApiError),
-    /// The path is not an endpoint of Streamable HTTP.
-    WrongEndpoint(ApiError),
     /// The response is a JSON-RPC error with this code.
     Refused(i64, ApiError),
     Other(ApiError),
@@ -59,7 +56,7 @@ impl Failure {
     /// Returns whether the next call should begin afresh: another server may have taken the name.
     pub(crate) fn ends_session(&self) -> bool {
         match self {
-            Self::SessionLost(_) | Self::WrongEndpoint(_) => true,
+            Self::SessionLost(_) => true,
             Self::Refused(..) => false,
             Self::Other(error) => error.code == Code::AgentFailed,
         }
@@ -74,337 +71,261 @@ impl From<ApiError> for Failure {
 
 impl From<Failure> for ApiError {
     fn from(failure: Failure) -> Self {
-        let (Failure::SessionLost(error)
-        | Failure::WrongEndpoint(error)
-        | Failure::Refused(_, error)
-        | Failure::Other(error)) = failure;
+        let (Failure::SessionLost(error) | Failure::Refused(_, error) | Failure::Other(error)) =
+            failure;
         error
     }
 }
 
 /// Dropping a session ends it at its server.
 pub(crate) struct Session {
-    link: Link,
+    pub(super) board: Arc<Switchboard>,
+    inputs: mpsc::Sender<Input>,
+    /// Closes when the session is dropped.
+    alive: watch::Sender<()>,
+    greeting: Value,
     is_stateless: bool,
-    feed: Option<Feed>,
-    next_id: AtomicU64,
-    /// Whether a call was given up, which the server may still be working on.
+    has_state: bool,
+    pub(super) next_id: AtomicU64,
     has_abandoned: AtomicBool,
-    tool_headers: Mutex<ToolHeaders>,
-}
-
-/// The one stream on which a server of HTTP+SSE sends all its messages.
-struct Feed {
-    messages: broadcast::WeakSender<Arc<Message>>,
-    _open: oneshot::Sender<()>,
 }
 
 /// Withdraws a request if its caller leaves before the response.
-struct Cancellation<'a>(Option<(&'a Session, &'a str, &'a str)>);
+struct Cancellation<'a> {
+    session: &'a Session,
+    id: &'a str,
+    method: &'a str,
+}
 
 impl Session {
+    /// Opens a session for a client that can answer no questions.
     pub(crate) async fn open(link: Link) -> Result<Self, ApiError> {
+        Self::open_for(link, Owner::default()).await
+    }
+
+    pub(crate) async fn open_for(link: Link, owner: Owner) -> Result<Self, ApiError> {
+        let (inputs, queue) = mpsc::channel(INPUT_QUEUE_MAX);
+        let (alive, mut dropped) = watch::channel(());
+        let board = Switchboard::new(link, owner, &inputs);
+        let http = HttpSession::new(board.clone(), None);
+        let mut running = transport::run(board.clone(), http.clone(), queue);
         let mut session = Self {
-            link,
+            board: board.clone(),
+            inputs,
+            alive,
+            greeting: Value::Null,
             is_stateless: false,
-            feed: None,
-            next_id: AtomicU64::new(1),
+            has_state: false,
+            next_id: AtomicU64::new(0),
             has_abandoned: AtomicBool::new(false),
-            tool_headers: Mutex::default(),
         };
-        for path in PATHS {
-            path.clone_into(&mut session.link.path);
-            match session.initialize().await {
-                Err(Failure::WrongEndpoint(_)) => {
-                    if session.open_feed().await.is_none() {
-                        continue;
-                    }
-                    session.initialize().await?;
-                }
-                Err(Failure::Refused(_, error)) if error.code == Code::AgentFailed => {
-                    session.is_stateless = true;
-                    session.ask(DISCOVER, RawObject::new()).await.map_err(|_| error)?;
-                }
-                outcome => outcome?,
-            }
-            return Ok(session);
-        }
-        let message =
-            format!("{} has no MCP endpoint at {}", session.link.name(), PATHS.join(", "));
-        Err(ApiError::new(Code::AgentFailed, message)
-            .hint("on its host, give the endpoint's whole URL: homing mcp expose --url URL"))
-    }
-
-    async fn initialize(&mut self) -> Result<(), Failure> {
-        let params = json!({
-            "protocolVersion": LATEST_SESSION_VERSION, "capabilities": {}, "clientInfo": program(),
-        });
-        let request = json!({ "jsonrpc": "2.0", "id": 0, "method": INITIALIZE, "params": params });
-        let feed = self.subscribe()?;
-        let reply = self.post(&Message::new(&request)).await?;
-        if reply.status.is_success() {
-            self.link.path.clone_from(&reply.path);
-            self.link
-                .headers
-                .extend(reply.headers.get(SESSION_ID).map(|id| (SESSION_ID, id.clone())));
-        }
-        let response = self.response(reply, feed, "0", &drop).await?.to_value();
-        let version = response["result"]["protocolVersion"].as_str();
-        self.link.headers.insert(VERSION, field_value(version.unwrap_or(LATEST_SESSION_VERSION)));
-        self.post(&Message::new(&json!({ "jsonrpc": "2.0", "method": INITIALIZED }))).await?;
-        Ok(())
-    }
-
-    async fn open_feed(&mut self) -> Option<()> {
-        let reply = self.link.send(Method::GET, HeaderMap::new(), "").await.ok()?;
-        let mut events = EventStream::new(reply.events?);
-        let Event::Endpoint(url) = events.next().await? else { return None };
-        self.link.path = resolve(&reply.path, &url)?;
-        let messages = broadcast::Sender::new(FEED_QUEUE_MAX);
-        let (open, closed) = oneshot::channel();
-        self.feed = Some(Feed { messages: messages.downgrade(), _open: open });
-        let link = self.link.clone();
-        let reading = async move {
-            while let Some(event) = events.next().await {
-                for message in receive(&link, event).await {
-                    messages.send(Arc::new(message)).ok();
-                    tokio::task::yield_now().await;
-                }
-            }
-        };
-        self.link.agent.spawn(async move {
+        session.board.link.agent.spawn(async move {
             tokio::select! {
-                () = reading => {}
-                _ = closed => {}
+                () = &mut running => return,
+                _ = dropped.changed() => {}
+            }
+            // Cancellations and the DELETE still go out. An unanswered handshake is cut off.
+            if board.headers.get().is_some() {
+                timeout(ASIDE_TIMEOUT, running).await.ok();
             }
         });
-        Some(())
+        session.greet().await?;
+        session.has_state = !session.is_stateless && http.has_state();
+        Ok(session)
     }
 
-    fn subscribe(&self) -> Result<Option<broadcast::Receiver<Arc<Message>>>, Failure> {
-        let Some(feed) = &self.feed else { return Ok(None) };
-        let lost = || Failure::SessionLost(self.link.broken(&"the server's events have ended"));
-        Ok(Some(feed.messages.upgrade().ok_or_else(lost)?.subscribe()))
-    }
-
-    /// Returns the definitions from all pages of the server's list.
-    pub(crate) async fn list_tools(&self) -> Result<Vec<Value>, ApiError> {
-        let mut tools = Vec::new();
-        let mut params = RawObject::new();
-        let mut bytes = 0;
-        for _ in 0..PAGES_MAX {
-            let mut response = match self.ask(LIST_TOOLS, params.clone()).await {
-                // The server has only resources or prompts.
-                Err(Failure::Refused(METHOD_NOT_FOUND, _)) => return Ok(tools),
-                outcome => outcome?,
-            };
-            bytes += response.line.len();
-            if bytes > LIST_BYTES_MAX {
-                break;
-            }
-            if self.is_stateless {
-                let skipped = |tool: &str, reason: &str| debug!(tool, reason, "skipped a tool");
-                response = self.tool_headers.lock().learn(response, skipped);
-            }
-            let mut page = response.to_value();
-            let Some(Value::Array(listed)) = page.pointer_mut("/result/tools") else {
-                return Err(self.link.failure(&Value::Null, "its list of tools is malformed"));
-            };
-            tools.append(listed);
-            match page["result"]["nextCursor"].as_str().filter(|cursor| !cursor.is_empty()) {
-                Some(cursor) => params.insert("cursor".to_owned(), raw(&cursor)),
-                None => return Ok(tools),
-            };
-        }
-        let message = format!("the list of tools of {} is too long", self.link.name());
-        Err(ApiError::new(Code::LimitReached, message).hint(format!(
-            "give it an entry of its own: {HOMING} mcp install {}",
-            self.link.name()
-        )))
-    }
-
-    pub(crate) async fn call_tool(
-        &self,
-        call: &ToolCall,
-        on_progress: OnProgress<'_>,
-    ) -> Result<Box<RawValue>, Failure> {
-        let arguments = call.arguments.clone().unwrap_or_else(|| raw(&Map::new()));
-        let params =
-            RawObject::from([("name".into(), raw(&call.tool)), ("arguments".into(), arguments)]);
-        let mut meta = call.meta.clone().unwrap_or_default();
-        // These describe the caller's own connection.
-        meta.retain(|key, _| !key.starts_with("io.modelcontextprotocol/"));
-        let send = || self.request(CALL_TOOL, params.clone(), meta.clone(), on_progress);
-        let response = match send().await {
-            // The call has not run, and the list says which arguments belong in headers.
-            Err(Failure::Refused(HEADER_MISMATCH, _)) if self.is_stateless => {
-                self.list_tools().await?;
-                send().await?
+    async fn greet(&mut self) -> Result<(), ApiError> {
+        let params = RawObject::from([
+            ("protocolVersion".into(), raw(&LATEST_SESSION_VERSION)),
+            ("capabilities".into(), raw(&self.board.owner.capabilities)),
+            ("clientInfo".into(), raw(&program())),
+        ]);
+        let outcome = self.ask(INITIALIZE, params).await;
+        let (response, headers) = match outcome {
+            Err(Failure::Refused(_, error)) if error.code == Code::AgentFailed => {
+                self.is_stateless = true;
+                self.ask(DISCOVER, RawObject::new()).await.map_err(|_| error)?
             }
             outcome => outcome?,
         };
-        let malformed = || self.link.failure(&Value::Null, "its result is not a JSON object");
-        let members = |json: &str| serde_json::from_str::<RawObject>(json).map_err(|_| malformed());
-        let result = members(&response.line)?.remove("result").ok_or_else(malformed)?;
-        if members(result.get())?.get("resultType").is_some_and(|it| it.get() != r#""complete""#) {
-            let hint =
-                format!("give it an entry of its own: {HOMING} mcp install {}", self.link.name());
-            let why = "the tool needs a client that can answer its questions";
-            return Err(self.link.failure(&Value::Null, why).hint(hint).into());
+        self.greeting = response.to_value()["result"].take();
+        self.board.headers.get_or_init(|| headers);
+        if !self.is_stateless {
+            self.notify(Message::new(&json!({ "jsonrpc": "2.0", "method": INITIALIZED })));
         }
-        Ok(result)
+        self.subscribe();
+        Ok(())
     }
 
-    /// Returns whether a call that was given up keeps the server from answering others.
-    pub(crate) async fn is_stuck(&self) -> bool {
-        if !self.has_abandoned.load(Ordering::Relaxed) {
-            return false;
+    /// Asks a stateless server for the changes of its lists, unless that request still runs.
+    fn subscribe(&self) {
+        if !self.is_stateless || self.board.owner.on_news.is_none() {
+            return;
         }
-        let ping = tokio::time::timeout(BUSY_WAIT, self.ask(PING, RawObject::new())).await;
-        self.has_abandoned.store(ping.is_err(), Ordering::Relaxed);
-        ping.is_err()
+        let mut filter = Map::new();
+        for list in ["tools", "prompts", "resources"] {
+            if self.greeting["capabilities"][list]["listChanged"] == true {
+                filter.insert(format!("{list}ListChanged"), true.into());
+            }
+        }
+        if !filter.is_empty() && !self.board.is_subscribed.swap(true, Ordering::Relaxed) {
+            let params = RawObject::from([("notifications".into(), raw(&filter))]);
+            self.board.outbox.send(self.compose(SUBSCRIPTION, LISTEN, params));
+        }
     }
 
-    async fn ask(&self, method: &str, params: RawObject) -> Result<Message, Failure> {
-        self.request(method, params, Map::new(), &drop).await
+    /// Returns the result of the handshake, with the server's instructions and capabilities.
+    pub(crate) fn greeting(&self) -> &Value {
+        &self.greeting
     }
 
-    async fn request(
+    /// Returns the HTTP headers that came with the greeting.
+    pub(crate) fn headers(&self) -> &HeaderMap {
+        self.board.headers.get().expect("an open session has been greeted")
+    }
+
+    /// Returns whether the server speaks only the revision that has no handshake.
+    pub(crate) fn is_stateless(&self) -> bool {
+        self.is_stateless
+    }
+
+    pub(crate) fn is_sticky(&self) -> bool {
+        self.headers().contains_key(STICKY)
+    }
+
+    /// Returns whether the server can tell this session from others.
+    pub(crate) fn has_state(&self) -> bool {
+        self.has_state
+    }
+
+    /// Returns why the session takes no more requests, if it does not.
+    pub(crate) fn loss(&self) -> Option<ApiError> {
+        self.board.loss.borrow().clone()
+    }
+
+    /// Resolves when the session is lost or dropped.
+    pub(crate) fn lost(&self) -> impl Future<Output = ()> + Send + use<> {
+        let mut loss = self.board.loss.subscribe();
+        let mut dropped = self.alive.subscribe();
+        async move {
+            tokio::select! {
+                _ = async { loss.wait_for(Option::is_some).await.is_ok() } => {}
+                _ = dropped.changed() => {}
+            }
+        }
+    }
+
+    pub(crate) fn notify(&self, notification: Message) {
+        self.board.outbox.send(notification);
+    }
+
+    /// Returns the response to a request, be it a result or an error. Dropping the future cancels it.
+    pub(crate) async fn request(
         &self,
         method: &str,
-        mut params: RawObject,
-        mut meta: Map<String, Value>,
-        on_progress: OnProgress<'_>,
+        params: RawObject,
+        on_news: OnNews<'_>,
     ) -> Result<Message, Failure> {
-        let number = self.next_id.fetch_add(1, Ordering::Relaxed);
-        meta.insert("progressToken".into(), number.into());
-        if self.is_stateless {
-            meta.insert("io.modelcontextprotocol/protocolVersion".into(), STATELESS_VERSION.into());
-            meta.insert("io.modelcontextprotocol/clientCapabilities".into(), json!({}));
-            meta.insert("io.modelcontextprotocol/clientInfo".into(), program());
+        Ok(self.exchange(method, params, on_news).await?.0)
+    }
+
+    /// Works like [`Self::request`], and also returns the headers of the HTTP reply.
+    pub(crate) async fn exchange(
+        &self,
+        method: &str,
+        params: RawObject,
+        on_news: OnNews<'_>,
+    ) -> Result<(Message, HeaderMap), Failure> {
+        if let Some(why) = self.loss() {
+            return Err(Failure::SessionLost(why));
         }
-        params.insert("_meta".to_owned(), raw(&meta));
-        let id = number.to_string();
+        self.subscribe();
+        let ended = || self.loss().unwrap_or_else(|| self.board.link.broken(&"the agent stops"));
+        let room = self.inputs.reserve().await.map_err(|_| Failure::SessionLost(ended()))?;
+        let id = self.next_id.fetch_add(1, Ordering::Relaxed).to_string();
+        let mut message = self.compose(&id, method, params);
+        let mut deliveries = self.board.register(&id, &mut message);
+        let _cancellation = Cancellation { session: self, id: &id, method };
+        room.send(Input::Letter(Letter { message, is_free: true }));
+        loop {
+            tokio::select! { biased;
+                Some(delivery) = deliveries.recv() => match delivery {
+                    Delivery::News(news) => on_news(news),
+                    Delivery::Outcome(outcome) => return outcome,
+                },
+                () = self.inputs.closed() => return Err(ended().into()),
+            }
+        }
+    }
+
+    /// Sends a request of our own, for which an error response is a failure.
+    pub(super) async fn ask(
+        &self,
+        method: &str,
+        params: RawObject,
+    ) -> Result<(Message, HeaderMap), Failure> {
+        let answer = self.exchange(method, params, &|news| self.board.tell_owner(news)).await?;
+        self.check(&answer.0)?;
+        Ok(answer)
+    }
+
+    /// Returns the result in a response, as the server has written it.
+    pub(crate) fn result(&self, response: &Message) -> Result<Box<RawValue>, Failure> {
+        self.check(response)?;
+        let mut members: RawObject = serde_json::from_str(&response.line).unwrap_or_default();
+        let result = members.remove("result").filter(|it| it.get().starts_with('{'));
+        let why = "its result is not a JSON object";
+        result.ok_or_else(|| self.board.link.failure(&Value::Null, why).into())
+    }
+
+    fn check(&self, response: &Message) -> Result<(), Failure> {
+        let code = response.seen.error_code;
+        if response.has(Part::Result) && code.is_none() {
+            return Ok(());
+        }
+        let error = self.board.link.rpc_failure(&response.to_value()["error"]);
+        Err(Failure::Refused(code.unwrap_or_default(), error))
+    }
+
+    fn compose(&self, id: &str, method: &str, mut params: RawObject) -> Message {
+        let given = params.remove("_meta").and_then(|meta| serde_json::from_str(meta.get()).ok());
+        let mut meta: RawObject = given.unwrap_or_default();
+        // The caller's values for these describe its own connection.
+        for (name, value) in [
+            ("protocolVersion", raw(&STATELESS_VERSION)),
+            ("clientCapabilities", raw(&self.board.owner.capabilities)),
+            ("clientInfo", raw(&program())),
+        ] {
+            let key = format!("io.modelcontextprotocol/{name}");
+            if self.is_stateless {
+                meta.insert(key, value);
+            } else {
+                meta.remove(&key);
+            }
+        }
+        if !meta.is_empty() {
+            params.insert("_meta".to_owned(), raw(&meta));
+        }
         // Valid JSON has line breaks only between tokens.
         let params = raw(&params).get().replace(['\n', '\r'], " ");
-        let line =
-            format!(r#"{{"jsonrpc":"2.0","id":{id},"method":"{method}","params":{params}}}"#);
-        let feed = self.subscribe()?;
-        // A stateless request is withdrawn by closing its response.
-        let mut cancellation =
-            Cancellation((!self.is_stateless).then_some((self, id.as_str(), method)));
-        let outcome = match self.post(&Message::of_line(line)).await {
-            Ok(reply) => self.response(reply, feed, &id, on_progress).await,
-            Err(error) => Err(error.into()),
-        };
-        cancellation.0.take();
-        outcome
+        let method = raw(&method);
+        Message::of_line(format!(
+            r#"{{"jsonrpc":"2.0","id":{id},"method":{method},"params":{params}}}"#
+        ))
     }
 
-    async fn post(&self, message: &Message) -> Result<Reply, ApiError> {
-        let mut headers = HeaderMap::new();
-        if self.is_stateless {
-            headers.extend(of_stateless(message, &self.tool_headers.lock()));
-        }
-        self.link.send(Method::POST, headers, &message.line).await
-    }
-
-    /// Waits for the successful response to the request `id`, wherever the server sends it.
-    async fn response(
-        &self,
-        mut reply: Reply,
-        feed: Option<broadcast::Receiver<Arc<Message>>>,
-        id: &str,
-        on_progress: OnProgress<'_>,
-    ) -> Result<Message, Failure> {
-        let is_response = |message: &Message| {
-            if message.json(Part::Progress) == Some(id) {
-                progress(message).into_iter().for_each(on_progress);
-            }
-            message.response_id() == Some(id)
-        };
-        if !reply.status.is_success() {
-            return Err(self.rejection(&reply));
-        }
-        let response = if let Some(body) = reply.events.take() {
-            self.follow(EventStream::new(body), &is_response).await?
-        } else if let Some(found) =
-            Frame::parse(&reply.body).into_deliveries().0.into_iter().find(is_response)
-        {
-            found
-        } else {
-            let mut feed = feed.ok_or_else(|| self.rejection(&reply))?;
-            loop {
-                let message = feed.recv().await.map_err(|error| self.link.broken(&error))?;
-                if is_response(&message) {
-                    break Arc::unwrap_or_clone(message);
-                }
-            }
-        };
-        if response.has(Part::Result) && response.seen.error_code.is_none() {
-            return Ok(response);
-        }
-        Err(self.refusal(&response.to_value()["error"]))
-    }
-
-    /// Reads events up to the response. A server may close the stream, and have it resumed.
-    async fn follow(
-        &self,
-        mut events: EventStream,
-        is_response: &(dyn Fn(&Message) -> bool + Sync),
-    ) -> Result<Message, ApiError> {
-        let ended = || self.link.broken(&"the response ended before its result");
-        loop {
-            while let Some(event) = events.next().await {
-                if let Some(response) =
-                    receive(&self.link, event).await.into_iter().find(is_response)
-                {
-                    return Ok(response);
-                }
-            }
-            let headers =
-                HeaderMap::from_iter([(LAST_EVENT_ID, events.last_id().ok_or_else(ended)?)]);
-            tokio::time::sleep(events.resume_delay()).await;
-            events
-                .resume(self.link.send(Method::GET, headers, "").await?.events.ok_or_else(ended)?);
-        }
-    }
-
-    fn refusal(&self, error: &Value) -> Failure {
-        Failure::Refused(error["code"].as_i64().unwrap_or_default(), self.link.rpc_failure(error))
-    }
-
-    /// Explains a reply that lacks the response.
-    fn rejection(&self, reply: &Reply) -> Failure {
-        let problem = self.link.problem(reply);
-        let is_greeted = self.is_stateless || self.link.headers.contains_key(VERSION);
-        let unexpected =
-            || self.link.failure(&Value::Null, &reply.unexpected().message_with_cause());
-        if is_greeted && reply.is_session_lost() {
-            return Failure::SessionLost(problem.unwrap_or_else(unexpected));
-        }
-        match (problem, reply.rpc_error()) {
-            (Some(problem), _) => Failure::Other(problem),
-            (None, Some(error)) => self.refusal(&error),
-            (None, None) if reply.is_wrong_endpoint() => Failure::WrongEndpoint(unexpected()),
-            (None, None) => Failure::Other(unexpected()),
-        }
-    }
-}
-
-impl Drop for Session {
-    fn drop(&mut self) {
-        if self.link.headers.contains_key(SESSION_ID) {
-            self.link.send_aside(Method::DELETE, String::new());
-        }
+    /// Returns whether a call has been given up since this was last asked.
+    pub(super) fn take_abandoned(&self) -> bool {
+        self.has_abandoned.swap(false, Ordering::Relaxed)
     }
 }
 
 impl Drop for Cancellation<'_> {
     fn drop(&mut self) {
-        if let Some((session, id, method)) = self.0 {
-            session.has_abandoned.fetch_or(method == CALL_TOOL, Ordering::Relaxed);
-            session.link.send_aside(Method::POST, Message::cancellation(id).line);
+        // MCP forbids cancelling the handshake.
+        if self.session.board.withdraw(self.id) && self.method != INITIALIZE {
+            self.session.has_abandoned.fetch_or(self.method == CALL_TOOL, Ordering::Relaxed);
+            self.session.notify(Message::cancellation(self.id));
         }
     }
 }
@@ -412,28 +333,4 @@ impl Drop for Cancellation<'_> {
 /// Returns how Homing introduces itself in MCP.
 pub(crate) fn program() -> Value {
     json!({ "name": "homing", "version": env!("CARGO_PKG_VERSION") })
-}
-
-/// Returns the messages in an event, and answers those that are requests.
-async fn receive(link: &Link, event: Event) -> Vec<Message> {
-    let Event::Frame(frame) = event else { return Vec::new() };
-    let (messages, _) = frame.into_deliveries();
-    for message in &messages {
-        let Some(id) = message.request_id() else { continue };
-        let response = if message.seen.method.as_deref() == Some(PING) {
-            Message::response(id, "{}")
-        } else {
-            let error =
-                json!({ "code": METHOD_NOT_FOUND, "message": "this client only calls tools" });
-            Message::error_response(id, &error)
-        };
-        link.send(Method::POST, HeaderMap::new(), &response.line).await.ok();
-    }
-    messages
-}
-
-fn progress(notification: &Message) -> Option<ToolProgress> {
-    let mut params = notification.to_value().get_mut("params")?.take();
-    params.as_object_mut()?.insert("schema".into(), json!(Schema::<ToolProgress>::new()));
-    serde_json::from_value(params).ok()
 }

@@ -2,8 +2,8 @@
 //!
 //! ```text
 //! MCP client ──stdio──► mcp connect ──stream──► peer's daemon ─┬─► stdio server     (stdio)
-//!             (local)  (router)     (remote)                   ├─► Streamable HTTP  (streamable)
-//!                                                              └─► HTTP+SSE         (http_sse)
+//!             (local)  (driver)     (remote)                   ├─► Streamable HTTP  (http)
+//!                                                              └─► HTTP+SSE         (http)
 //! MCP client ──stdio──► mcp connect without a peer ──local API──► every server      (entry)
 //! MCP client ──stdio──► mcp serve ──local API──► this daemon                        (serve)
 //! ```
@@ -17,8 +17,6 @@ mod driver;
 mod entry;
 mod expose;
 mod http;
-mod http_session;
-mod http_sse;
 mod import;
 mod install;
 mod leg;
@@ -30,7 +28,6 @@ mod requests;
 mod serve;
 mod settings;
 mod stdio;
-mod streamable;
 mod tools;
 
 use std::str::FromStr;

@@ -110,9 +110,9 @@ impl Server {
     pub(super) fn expect(&mut self, parts: &[&str]) -> Exchange {
         until("a request arrives", || {
             self.backlog.extend(self.listener.accept().ok().and_then(|(s, _)| Exchange::read(s)));
-            if let Some(mut trial) =
-                self.backlog.pop_if(|it| it.text.contains(r#""name":"homing""#))
-            {
+            if let Some(mut trial) = self.backlog.pop_if(|it| {
+                it.text.contains(r#""name":"homing""#) && !it.text.contains("my-agent")
+            }) {
                 trial.stream.write_all(b"HTTP/1.0 401 Unauthorized\r\n\r\n").ok();
             }
             let matches =
@@ -244,6 +244,47 @@ fn a_response_stream_is_polled_from_its_last_complete_event_until_answered_or_ca
     server.expect(&["cancelled"]).respond("202 Accepted", "");
     server.expect(&["DELETE", "first"]);
     assert_eq!(client.exit_code(), 0);
+}
+
+#[test]
+fn a_call_from_a_shell_outlasts_refused_resumptions_and_its_session_answers_between_calls() {
+    let (_relay, a, b, _) = pair();
+    let mut server = Server::expose(&b, "/mcp");
+    let call = Client::start(&a, &["call", "agent-b", "slow"]);
+    server.open_session("first");
+    let mut feed = server.expect(&["GET", "first"]).events("");
+    server.expect(&["slow"]).events("id: 4\nretry: 1\ndata:\n\n");
+    for refusal in ["503 Service Unavailable", "409 Conflict"] {
+        server.expect(&["last-event-id: 4"]).respond(refusal, "");
+    }
+    let mut response = result(1);
+    response["result"]["content"] = json!([{ "type": "text", "text": "done" }]);
+    server.expect(&["last-event-id: 4"]).events(event(&response));
+    assert_eq!(call.line(), "done");
+    assert_eq!(call.exit_code(), 0);
+
+    for (method, answer) in [("ping", "result"), ("elicitation/create", "-32601")] {
+        feed.write_all(event(&request(7, method)).as_bytes()).unwrap();
+        server.expect(&["first", r#""id":7"#, answer]).respond("202 Accepted", "");
+    }
+}
+
+#[test]
+fn a_call_from_a_shell_reaches_a_server_of_http_sse_that_names_its_events_last() {
+    let (_relay, a, b, _) = pair();
+    let mut server = Server::expose(&b, "/sse");
+    let call = Client::start(&a, &["call", "agent-b", "slow"]);
+    server.expect(&["POST /sse "]).respond("405 Method Not Allowed", "");
+    let mut feed = server.expect(&["GET /sse "]).events("data: /post\nevent: endpoint\n\n");
+    for (part, events) in [
+        ("clientInfo", event(&result(0))),
+        ("initialized", String::new()),
+        ("slow", event(&result(1))),
+    ] {
+        server.expect(&["POST /post ", part]).respond("202 Accepted", "");
+        feed.write_all(events.as_bytes()).unwrap();
+    }
+    assert_eq!(call.exit_code(), 0);
 }
 
 #[test]

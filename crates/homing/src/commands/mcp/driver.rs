@@ -7,18 +7,22 @@ use homing_api::client::RawStream;
 use homing_api::streams::Protocol;
 use homing_api::{ApiError, Code};
 use homing_mcp::moves::router::{Letter, Output, Router};
+use homing_tools::client::http_session::HttpSession;
+use homing_tools::client::route::{Event, Input};
+use homing_tools::client::transport;
+use homing_tools::tunnel::Holder;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::connect::TransportArgs;
-use super::http_session::HttpSession;
-use super::leg::{Event, Input, Leg};
+use super::http::HostRoute;
+use super::leg::Leg;
 use super::limits::{
     BACKLOG_MAX, LEAVING_CHECK_INTERVAL, LEG_QUEUE_MAX, QUEUE_MAX, RETRY_DELAY, SILENT_LEGS_MAX,
 };
 use super::remote::{Remote, is_fatal};
-use super::{stdio, streamable};
+use super::stdio;
 use crate::output;
 
 pub(super) struct Driver<'a> {
@@ -33,6 +37,8 @@ pub(super) struct Driver<'a> {
     opening: JoinSet<Result<RawStream, ApiError>>,
     /// The session of the latest leg, unless that uses stdio.
     http: Option<Arc<HttpSession>>,
+    /// The agent of the latest leg.
+    member: String,
     releases: JoinSet<()>,
     /// Whether the latest leg's service forbids a replay.
     is_sticky: bool,
@@ -65,6 +71,7 @@ impl<'a> Driver<'a> {
             reporter,
             opening: JoinSet::new(),
             http: None,
+            member: String::new(),
             releases: JoinSet::new(),
             is_sticky: false,
             is_eager: false,
@@ -207,11 +214,12 @@ impl<'a> Driver<'a> {
     }
 
     async fn start_leg(&mut self, stream: RawStream) -> Result<(), ApiError> {
-        let resumed = self.http.clone().filter(|session| session.can_resume_at(&stream.peer));
+        let resumed = self.http.clone().filter(|it| it.can_resume() && self.member == stream.peer);
         if resumed.is_none() && !self.may_replay() {
             return self.end_session();
         }
         self.is_eager = false;
+        self.member.clone_from(&stream.peer);
         let number = self.router.handle_opened(resumed.is_some());
         let leg = Leg { number, remote: self.remote.clone(), events: self.reporter.clone() };
         let (sender, inputs) = mpsc::channel(LEG_QUEUE_MAX);
@@ -222,9 +230,11 @@ impl<'a> Driver<'a> {
         self.legs.insert(number, transport);
         self.is_sticky = self.remote.is_sticky(stream.id).await;
         if is_http {
-            let session = resumed.unwrap_or_else(|| HttpSession::new(&stream, path.clone()));
+            // HTTP servers close idle connections, so each request opens a stream of its own.
+            let route = Arc::new(HostRoute { leg, holder: Holder::of(&stream) });
+            let session = resumed.unwrap_or_else(|| HttpSession::new(route.clone(), path.clone()));
             self.set_http(Some(session.clone()));
-            tokio::spawn(streamable::run(leg, stream, session, inputs));
+            tokio::spawn(transport::run(route, session, inputs));
         } else {
             self.set_http(None);
             self.next_check = Instant::now() + LEAVING_CHECK_INTERVAL;
@@ -236,8 +246,7 @@ impl<'a> Driver<'a> {
     fn set_http(&mut self, session: Option<Arc<HttpSession>>) {
         while self.releases.try_join_next().is_some() {}
         if let Some(earlier) = std::mem::replace(&mut self.http, session) {
-            let remote = self.remote.clone();
-            self.releases.spawn(async move { earlier.release(&remote).await });
+            self.releases.spawn(earlier.release());
         }
     }
 
@@ -276,7 +285,7 @@ impl<'a> Driver<'a> {
     fn handle_event(&mut self, number: u32, event: Event) -> Result<(), ApiError> {
         let is_current = self.router.is_current(number);
         match event {
-            Event::Output(message) => {
+            Event::Output(message, _) => {
                 if is_current {
                     self.silent_legs = 0;
                 }
@@ -284,6 +293,7 @@ impl<'a> Driver<'a> {
                     return self.on_end(number, error);
                 }
             }
+            Event::Warning(text) => output::inform(&format!("warning: {text}")),
             Event::Reply(message) => self.send(number, Letter { message, is_free: false }),
             Event::Left(unread, error) => {
                 let has_failed = unread.is_some();

@@ -1,90 +1,69 @@
-//! HTTP requests and event streams, shared by the two HTTP transports.
+//! The route of the HTTP transport: one stream of the local API for each request.
 
+use std::fmt::Display;
+
+use futures_util::future::BoxFuture;
 use homing_api::ApiError;
 use homing_mcp::message::Message;
-use homing_tools::client::REDIRECTS_MAX;
-use homing_tools::client::events::{Event, EventStream};
-use homing_tools::client::reply::{Reply, redirect, request};
+use homing_tools::client::headers::ToolHeaders;
+use homing_tools::client::reply::Reply;
+use homing_tools::client::route::{Event, Exchange, Fault, Route};
 use homing_tools::tunnel::{Holder, is_gone, is_unread};
-use hyper::body::Incoming;
-use hyper::{HeaderMap, Method, Response, StatusCode};
+use http_body_util::Full;
+use hyper::body::Bytes;
+use hyper::{Request, StatusCode};
+use parking_lot::Mutex;
 
 use super::leg::Leg;
-use super::remote::Remote;
-
-/// Why a request has no reply from the server.
-pub(super) enum Failure {
-    /// The server has not acted on it, and will take no new work.
-    Unread(ApiError),
-    Other(ApiError),
-}
-
-impl From<ApiError> for Failure {
-    fn from(error: ApiError) -> Self {
-        Self::Other(error)
-    }
-}
+use super::remote::is_fatal;
 
 /// The way to one host's server.
-#[derive(Clone, Copy)]
-pub(super) struct Route<'a> {
-    pub(super) remote: &'a Remote,
-    pub(super) holder: &'a Holder,
-    /// Whether any other server could take the request.
-    pub(super) is_free: bool,
+pub(super) struct HostRoute {
+    pub(super) leg: Leg,
+    pub(super) holder: Holder,
 }
 
-impl Route<'_> {
-    /// Sends a request, following redirects that keep the method and stay within the service.
-    pub(super) async fn send(
-        self,
-        method: Method,
-        path: &str,
-        headers: HeaderMap,
-        body: &str,
-    ) -> Result<Reply, Failure> {
-        let mut path = path.to_owned();
-        let mut redirects = 0;
-        loop {
-            let request = request(&method, &path, headers.clone(), body)?;
-            let stream = self.remote.open_at(self.holder, self.is_free).await.map_err(|error| {
-                if is_gone(&error) { Failure::Unread(error) } else { Failure::Other(error) }
+impl Route for HostRoute {
+    fn exchange(&self, request: Request<Full<Bytes>>, is_free: bool) -> Exchange<'_> {
+        Box::pin(async move {
+            let stream = self.leg.remote.open_at(&self.holder, is_free).await.map_err(|error| {
+                if is_gone(&error) { Fault::Unread(error) } else { Fault::Other(error) }
             })?;
-            let response = self.remote.tunnel.exchange(stream, request).await?;
-            match redirect(&path, &response) {
-                Some(next) if redirects < REDIRECTS_MAX => path = next,
-                _ => return self.read(path, response).await,
-            }
-            redirects += 1;
-        }
+            Ok(self.leg.remote.tunnel.exchange(stream, request).await?)
+        })
     }
 
-    async fn read(self, path: String, response: Response<Incoming>) -> Result<Reply, Failure> {
-        let is_unread = is_unread(&response);
-        if is_unread && response.status() == StatusCode::SERVICE_UNAVAILABLE {
-            return Err(Failure::Unread(self.remote.tunnel.host_is_leaving()));
+    fn check(&self, _posted: Option<&Message>, reply: &Reply) -> Result<(), Fault> {
+        if !is_unread(reply.status, &reply.headers) {
+            return Ok(());
         }
-        let reply = Reply::read(path, response, |error| self.remote.tunnel.broken(error)).await?;
-        if is_unread { Err(Failure::Unread(reply.unexpected())) } else { Ok(reply) }
+        Err(Fault::Unread(match reply.status {
+            StatusCode::SERVICE_UNAVAILABLE => self.leg.remote.tunnel.host_is_leaving(),
+            _ => reply.unexpected(),
+        }))
     }
-}
 
-/// Fails unless the server has accepted a message that gets no response here.
-pub(super) fn accepted(reply: &Reply) -> Result<(), Failure> {
-    if reply.status.is_success() { Ok(()) } else { Err(reply.unexpected().into()) }
-}
+    fn report(&self, event: Event) -> BoxFuture<'_, ()> {
+        Box::pin(self.leg.report(event))
+    }
 
-/// Delivers messages to the client until the HTTP response ends or `awaited` is answered.
-pub(super) async fn forward(
-    events: &mut EventStream,
-    leg: &Leg,
-    awaited: Option<&str>,
-) -> Option<Message> {
-    loop {
-        if let Event::Frame(frame) = events.next().await?
-            && let Some(response) = leg.receive(*frame, awaited).await
-        {
-            return Some(response);
-        }
+    fn tool_headers(&self) -> &Mutex<ToolHeaders> {
+        &self.leg.remote.tools
+    }
+
+    fn broken(&self, why: &dyn Display) -> ApiError {
+        self.leg.remote.tunnel.broken(why)
+    }
+
+    fn is_fatal(&self, error: &ApiError) -> bool {
+        is_fatal(error)
+    }
+
+    fn retries(&self, error: &ApiError) -> bool {
+        self.leg.remote.retries(error)
+    }
+
+    fn gives_up(&self, error: &ApiError) -> bool {
+        self.leg.remote.looks_elsewhere(error)
     }
 }

@@ -6,10 +6,6 @@ use std::time::Duration;
 pub(super) const IN_FLIGHT_MAX: usize = 256;
 /// The queue length in each direction; a full queue blocks its sender.
 pub(super) const QUEUE_MAX: usize = 16;
-/// The maximum number of `tools/list` pages to search for a tool's header annotations.
-pub(super) const TOOL_PAGES_MAX: usize = 100;
-/// How many times in a row resuming a response stream may fail before the request fails.
-pub(super) const RESUME_FAILURES_MAX: u32 = 10;
 /// How many servers in a row may be lost without any output before `--retry` gives up.
 pub(super) const SILENT_LEGS_MAX: u32 = 5;
 /// The messages that may wait for a server. Further ones block the client.
@@ -28,8 +24,6 @@ pub(super) const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
 pub(super) const APPROVAL_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a session waits for its member of a tag before it starts again at another.
 pub(super) const MEMBER_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long to wait for a step of a handshake.
-pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout of each shutdown step; the MCP SDKs use the same value for a local server.
 pub(super) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a new stdio server may stay silent before the user gets a hint.

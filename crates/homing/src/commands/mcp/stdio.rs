@@ -7,10 +7,11 @@ use homing_api::streams::StreamState;
 use homing_api::{ApiError, Code, HOMING};
 use homing_mcp::moves::router::Letter;
 use homing_streams::lines;
+use homing_tools::client::route::{Event, Input, Inputs};
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::time::{sleep, timeout};
 
-use super::leg::{Event, Input, Inputs, Leg};
+use super::leg::Leg;
 use super::limits::{RETRY_DELAY, SHUTDOWN_TIMEOUT, SILENCE_NOTICE_DELAY};
 use crate::output;
 
@@ -75,7 +76,9 @@ impl Stdio {
                 .hint(format!("{HOMING} mcp connect {}/{} --http", tunnel.peer, tunnel.service)));
         }
         while let Some(frame) = lines::read_frame(reader).await? {
-            self.leg.receive(frame, None).await;
+            for event in Event::of_frame(frame, None) {
+                self.leg.report(event).await;
+            }
         }
         Ok(())
     }

@@ -6,25 +6,23 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use homing_api::client::RawStream;
 use homing_mcp::headers::SESSION_ID;
-use homing_tools::tunnel::Holder;
 use hyper::header::HeaderValue;
 use hyper::{HeaderMap, Method};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::http::Route;
-use super::limits::SHUTDOWN_TIMEOUT;
-use super::remote::Remote;
+use super::limits::ASIDE_TIMEOUT;
+use super::route::Route;
 
 /// The paths tried without `--path`: the exposed URL itself, then the defaults of the SDKs.
-const DEFAULT_PATHS: [&str; 3] = ["/", "/mcp", "/sse"];
+pub(super) const DEFAULT_PATHS: [&str; 3] = ["/", "/mcp", "/sse"];
 
-pub(super) struct HttpSession {
-    /// The host at which the session began.
-    holder: Holder,
+/// What a server and its client have agreed on. It can outlast a transport.
+pub struct HttpSession {
+    /// The way to the host at which the session began.
+    route: Arc<dyn Route>,
     candidate_paths: Vec<String>,
     /// The candidate that turned out to be the MCP endpoint.
     pub(super) path: OnceLock<String>,
@@ -51,9 +49,10 @@ pub(super) struct Feed {
 }
 
 impl HttpSession {
-    pub(super) fn new(stream: &RawStream, path: Option<String>) -> Arc<Self> {
+    /// Prepares a session at `path`, or else at one of the usual paths.
+    pub fn new(route: Arc<dyn Route>, path: Option<String>) -> Arc<Self> {
         Arc::new(Self {
-            holder: Holder::of(stream),
+            route,
             candidate_paths: path
                 .map_or_else(|| DEFAULT_PATHS.map(String::from).into(), |path| vec![path]),
             path: OnceLock::new(),
@@ -74,12 +73,13 @@ impl HttpSession {
     }
 
     /// Returns whether the server can tell this client from others.
-    pub(super) fn has_state(&self) -> bool {
+    pub fn has_state(&self) -> bool {
         self.has_id() || self.sse_endpoint.get().is_some()
     }
 
-    pub(super) fn can_resume_at(&self, member: &str) -> bool {
-        self.holder.member == member && self.is_open() && self.terms.borrow().is_initialized
+    /// Returns whether another transport to the same agent can continue the session.
+    pub fn can_resume(&self) -> bool {
+        self.is_open() && self.terms.borrow().is_initialized
     }
 
     fn has_id(&self) -> bool {
@@ -91,10 +91,10 @@ impl HttpSession {
     }
 
     /// Asks the server to end the session, unless another leg uses it or may yet do so.
-    pub(super) async fn release(self: Arc<Self>, remote: &Remote) {
+    pub async fn release(self: Arc<Self>) {
         let Some(session) = Arc::into_inner(self).filter(Self::is_open) else { return };
-        let route = Route { remote, holder: &session.holder, is_free: false };
-        let deletion = route.send(Method::DELETE, &session.paths()[0], session.headers(), "");
-        timeout(SHUTDOWN_TIMEOUT, deletion).await.ok();
+        let deletion =
+            session.route.send(Method::DELETE, &session.paths()[0], session.headers(), None);
+        timeout(ASIDE_TIMEOUT, deletion).await.ok();
     }
 }

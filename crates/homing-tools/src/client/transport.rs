@@ -1,11 +1,12 @@
-//! The Streamable HTTP transport: MCP 2025-03-26 to 2025-11-25 (sessions) and 2026-07-28 (stateless).
+//! The HTTP transports of MCP: Streamable HTTP with sessions (2025-03-26 to 2025-11-25) and without
+//! (2026-07-28), and the deprecated HTTP+SSE (2024-11-05).
 //!
 //! ```text
 //! message                    ──► POST; the response is JSON or an event stream
-//! no endpoint for initialize ──► HTTP+SSE instead
+//! no endpoint for initialize ──► GET for HTTP+SSE: the URL for POSTs, then the server's messages
 //! handshake complete         ──► GET: the server's own notifications and requests
 //! event stream ends          ──► GET with Last-Event-ID
-//! session lost, host leaving ──► the message goes back to the router
+//! session lost, host leaving ──► the message goes back to its sender
 //! ```
 //! OAuth is not supported, because peer trust controls access.
 
@@ -13,68 +14,60 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
-use homing_api::client::RawStream;
+use futures_util::future::BoxFuture;
 use homing_api::{ApiError, Code};
-use homing_base::backoff::Backoff;
 use homing_mcp::handshake::Handshake;
 use homing_mcp::headers::{LAST_EVENT_ID, SESSION_ID, VERSION};
 use homing_mcp::message::{Frame, Message, Part};
 use homing_mcp::methods::Effect;
 use homing_mcp::moves::router::Letter;
 use homing_mcp::wire::{HEADER_MISMATCH, LIST_TOOLS};
-use homing_tools::client::events::EventStream;
-use homing_tools::client::reply::Reply;
-use homing_tools::client::{RESUME, RESUME_DELAY, headers};
-use homing_tools::tunnel::Holder;
 use hyper::{HeaderMap, Method, StatusCode};
 use serde_json::json;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
-use super::http::{self, Failure, Route};
+use super::events::{self, EventStream};
+use super::headers;
 use super::http_session::{Feed, HttpSession, Terms};
-use super::http_sse;
-use super::leg::{Event, Input, Inputs, Leg};
 use super::limits::{
-    HANDSHAKE_TIMEOUT, RESUME_FAILURES_MAX, RETRY_DELAY, RETRY_DELAY_MAX, TOOL_PAGES_MAX,
+    HANDSHAKE_TIMEOUT, OUTAGE, PAGES_MAX, RESUME, RESUME_DELAY, RESUME_FAILURES_MAX,
+    SUBSCRIPTION_DELAY,
 };
-use super::remote::is_fatal;
-use crate::output;
+use super::reply::{Reply, resolve};
+use super::route::{Event, Fault, Input, Inputs, Route};
 
-/// The tasks of a leg. One that fails ends the leg.
+/// The tasks of a transport. One that fails ends it.
 type Tasks = JoinSet<Result<(), ApiError>>;
 
-struct Streamable {
-    leg: Leg,
-    holder: Holder,
+struct Transport {
+    route: Arc<dyn Route>,
     session: Arc<HttpSession>,
-    /// Why the leg takes no new work.
+    /// Why the server takes no new work.
     departure: OnceLock<ApiError>,
 }
 
-/// Forwards messages to the host of `stream` until the leg is closed.
-pub(super) async fn run(
-    leg: Leg,
-    stream: RawStream,
+/// Forwards messages until the inputs end, and then [releases](HttpSession::release) the session.
+pub fn run(
+    route: Arc<dyn Route>,
     session: Arc<HttpSession>,
     mut inputs: Inputs,
-) {
-    let transport = Arc::new(Streamable {
-        leg: leg.clone(),
-        holder: Holder::of(&stream),
+) -> BoxFuture<'static, ()> {
+    let transport = Arc::new(Transport {
+        route: route.clone(),
         session: session.clone(),
         departure: OnceLock::new(),
     });
-    // HTTP servers close idle connections, so each request opens its own.
-    drop(stream);
-    let mut tasks = Tasks::new();
-    let result = transport.forward(&mut inputs, &mut tasks).await;
-    tasks.shutdown().await;
-    session.release(&leg.remote).await;
-    leg.report(Event::Ended(result, inputs)).await;
+    Box::pin(async move {
+        let mut tasks = Tasks::new();
+        let result = transport.forward(&mut inputs, &mut tasks).await;
+        tasks.shutdown().await;
+        session.release().await;
+        route.report(Event::Ended(result, inputs)).await;
+    })
 }
 
-impl Streamable {
+impl Transport {
     async fn forward(
         self: Arc<Self>,
         inputs: &mut Inputs,
@@ -134,7 +127,7 @@ impl Streamable {
         tasks.spawn(async move {
             let result = this.negotiate(&letter.message, reply).await;
             drop(done);
-            this.report(letter.message, result.map(Some).map_err(Failure::from)).await
+            this.report(letter.message, result.map(Some).map_err(Fault::from)).await
         });
         // A script may send more messages without waiting, and they need the session too.
         timeout(HANDSHAKE_TIMEOUT, negotiated).await.ok();
@@ -146,29 +139,41 @@ impl Streamable {
         &self,
         letter: &Letter,
         tasks: &mut Tasks,
-    ) -> Result<Option<Reply>, Failure> {
+    ) -> Result<Option<Reply>, Fault> {
         if self.session.sse_endpoint.get().is_some() {
             return Ok(None);
         }
-        let reply = self.post(letter, &HeaderMap::new()).await?;
-        if !reply.is_wrong_endpoint() {
-            return Ok(Some(reply));
-        }
+        let mut first = None;
         for path in self.session.paths() {
-            let (endpoint, mut events) = match http_sse::open(self.route(true), path).await {
-                Ok(opened) => opened,
-                Err(Failure::Other(_)) => continue,
+            let reply = self.post_at(path, letter, &HeaderMap::new()).await?;
+            if !reply.is_wrong_endpoint() {
+                return Ok(Some(reply));
+            }
+            first.get_or_insert(reply);
+            let mut events = match self.open_sse(path).await {
+                Ok(Some(events)) => events,
+                Ok(None) | Err(Fault::Other(_)) => continue,
                 Err(unread) => return Err(unread),
             };
-            self.session.sse_endpoint.get_or_init(|| endpoint);
-            let leg = self.leg.clone();
+            let route = self.route.clone();
             tasks.spawn(async move {
-                http::forward(&mut events, &leg, None).await;
-                Err(leg.remote.tunnel.broken(&"the server closed its event stream"))
+                route.forward(&mut events, None).await;
+                Err(route.broken(&"the server closed its event stream"))
             });
             return Ok(None);
         }
-        Ok(Some(reply))
+        Ok(first)
+    }
+
+    /// Opens a session of HTTP+SSE, which lasts as long as the stream that is returned.
+    async fn open_sse(&self, path: &str) -> Result<Option<EventStream>, Fault> {
+        let reply = self.route.send(Method::GET, path, HeaderMap::new(), None).await?;
+        let Some(mut stream) = reply.events.map(EventStream::new) else { return Ok(None) };
+        let first = timeout(HANDSHAKE_TIMEOUT, stream.next()).await;
+        let Ok(Some(events::Event::Endpoint(url))) = first else { return Ok(None) };
+        let Some(endpoint) = resolve(&reply.path, &url) else { return Ok(None) };
+        self.session.sse_endpoint.get_or_init(|| endpoint);
+        Ok(Some(stream))
     }
 
     /// Reads the reply to `initialize`, and takes the session that it opens.
@@ -185,32 +190,42 @@ impl Streamable {
     }
 
     async fn serve_request(self: Arc<Self>, letter: Letter) -> Result<(), ApiError> {
-        let route = self.route(letter.is_free);
         let result = match self.session.sse_endpoint.get() {
-            Some(endpoint) => http_sse::post(route, endpoint, &letter.message).await.map(|()| None),
+            Some(endpoint) => self.call_sse(endpoint, &letter).await,
             None => self.call_with_headers(&letter).await.map(Some),
         };
         if result.is_err() && letter.message.seen.effect() == Effect::Listens {
-            // A server that ends each subscription at once must not cause a busy loop.
-            sleep(RETRY_DELAY).await;
+            sleep(SUBSCRIPTION_DELAY).await;
         }
         self.report(letter.message, result).await
+    }
+
+    /// Posts a request of HTTP+SSE. Its response comes on the stream, unless it is turned away.
+    async fn call_sse(&self, endpoint: &str, letter: &Letter) -> Result<Option<Message>, Fault> {
+        let reply = self.post_at(endpoint, letter, &HeaderMap::new()).await?;
+        match letter.message.request_id().zip(reply.rpc_error()) {
+            Some((id, error)) => Ok(Some(Message::error_response(id, &error))),
+            None => self.accepted(&reply).map(|()| None),
+        }
     }
 
     /// Reports what became of `message`, and returns an error only if it is fatal.
     async fn report(
         &self,
         message: Message,
-        result: Result<Option<Message>, Failure>,
+        result: Result<Option<Message>, Fault>,
     ) -> Result<(), ApiError> {
         match result {
-            Ok(Some(response)) => self.leg.report(Event::Output(response)).await,
+            Ok(Some(response)) => self.route.report(Event::Output(response, None)).await,
             Ok(None) => {}
-            Err(Failure::Unread(error)) => self.leave(Some(message), error).await,
-            Err(Failure::Other(error)) if is_fatal(&error) => return Err(error),
-            Err(Failure::Other(error)) => match message.request_id() {
-                Some(id) => self.leg.report(Event::Failure(id.to_owned(), error)).await,
-                None => output::inform(&format!("warning: a message was not delivered: {error}")),
+            Err(Fault::Unread(error)) => self.leave(Some(message), error).await,
+            Err(Fault::Other(error)) if self.route.is_fatal(&error) => return Err(error),
+            Err(Fault::Other(error)) => match message.request_id() {
+                Some(id) => self.route.report(Event::Failure(id.to_owned(), error)).await,
+                None => {
+                    let warning = format!("a message was not delivered: {error}");
+                    self.route.report(Event::Warning(warning)).await;
+                }
             },
         }
         Ok(())
@@ -218,14 +233,14 @@ impl Streamable {
 
     async fn leave(&self, unread: Option<Message>, why: ApiError) {
         self.departure.get_or_init(|| why.clone());
-        self.leg.report(Event::Left(unread, why)).await;
+        self.route.report(Event::Left(unread, why)).await;
     }
 
     /// Sends a notification or a reply.
-    async fn notify(&self, letter: &Letter) -> Result<(), Failure> {
+    async fn notify(&self, letter: &Letter) -> Result<(), Fault> {
         let seen = &letter.message.seen;
         if let Some(endpoint) = self.session.sse_endpoint.get() {
-            return http_sse::post(self.route(letter.is_free), endpoint, &letter.message).await;
+            return self.accepted(&self.post_at(endpoint, letter, &HeaderMap::new()).await?);
         }
         if seen.cancels.is_some() && self.session.headers().is_empty() {
             return Ok(());
@@ -234,7 +249,7 @@ impl Streamable {
         if seen.effect() == Effect::Opens {
             self.session.terms.send_modify(|terms| terms.is_initialized = true);
         }
-        http::accepted(&reply)
+        self.accepted(&reply)
     }
 
     /// Waits out an outage with a reply, which no other server could take.
@@ -250,12 +265,12 @@ impl Streamable {
         self.report(letter.message, result.map(|()| None)).await
     }
 
-    fn is_outage(&self, result: &Result<(), Failure>) -> bool {
-        matches!(result, Err(Failure::Unread(error)) if self.leg.remote.retries(error))
+    fn is_outage(&self, result: &Result<(), Fault>) -> bool {
+        matches!(result, Err(Fault::Unread(error)) if self.route.retries(error))
     }
 
     /// Sends a request; after a header mismatch, reloads the tool's annotations and retries once.
-    async fn call_with_headers(&self, letter: &Letter) -> Result<Message, Failure> {
+    async fn call_with_headers(&self, letter: &Letter) -> Result<Message, Fault> {
         let response = self.call(letter).await?;
         let seen = &letter.message.seen;
         let is_mismatch = response.seen.error_code == Some(HEADER_MISMATCH);
@@ -264,7 +279,7 @@ impl Streamable {
         }
         let request = letter.message.to_value();
         let mut params = json!({ "_meta": request["params"]["_meta"] });
-        for _ in 0..TOOL_PAGES_MAX {
+        for _ in 0..PAGES_MAX {
             let id = format!("homing-tools-{}", request["id"]);
             let list =
                 json!({ "jsonrpc": "2.0", "id": id, "method": LIST_TOOLS, "params": params });
@@ -280,15 +295,20 @@ impl Streamable {
         Ok(response)
     }
 
-    async fn call(&self, letter: &Letter) -> Result<Message, Failure> {
+    async fn call(&self, letter: &Letter) -> Result<Message, Fault> {
         let request = &letter.message;
         let headers = self.headers(request);
         let reply = self.post(letter, &headers).await?;
         let response = self.read_response(request, reply, &headers).await?;
-        if request.lists_tools() && request.seen.version.is_some() {
-            return Ok(self.leg.remote.tools.lock().learn(response, |name, why| {
-                output::inform(&format!("warning: skipped the tool {name:?}: x-mcp-header {why}"));
-            }));
+        if !request.lists_tools() || request.seen.version.is_none() {
+            return Ok(response);
+        }
+        let mut warnings = Vec::new();
+        let response = self.route.tool_headers().lock().learn(response, |name, why| {
+            warnings.push(format!("skipped the tool {name:?}: x-mcp-header {why}"));
+        });
+        for warning in warnings {
+            self.route.report(Event::Warning(warning)).await;
         }
         Ok(response)
     }
@@ -297,7 +317,7 @@ impl Streamable {
         if message.seen.version.is_none() {
             return self.session.headers();
         }
-        headers::of_stateless(message, &self.leg.remote.tools.lock()).into_iter().collect()
+        headers::of_stateless(message, &self.route.tool_headers().lock()).into_iter().collect()
     }
 
     /// Returns the response to `request`, delivering any other messages that come with it.
@@ -311,7 +331,7 @@ impl Streamable {
         if let Some(body) = reply.events.take() {
             let mut events = EventStream::new(body);
             loop {
-                match http::forward(&mut events, &self.leg, id).await {
+                match self.route.forward(&mut events, id).await {
                     Some(response) => return Ok(response),
                     None => self.resume(&mut events, headers.clone()).await?,
                 }
@@ -319,12 +339,12 @@ impl Streamable {
         }
         let frame = Frame::parse(&reply.body);
         let response = if frame.messages.iter().any(|message| message.response_id() == id) {
-            self.leg.receive(frame, id).await
+            self.route.receive(frame, id).await
         } else {
             // The server rejected the request before reading its ID.
             id.zip(reply.rpc_error()).map(|(id, error)| Message::error_response(id, &error))
         };
-        response.ok_or_else(|| reply.unexpected())
+        response.ok_or_else(|| self.route.unexpected(&reply))
     }
 
     /// Reopens a response stream. A server may close it any number of times to make the client poll.
@@ -333,7 +353,7 @@ impl Streamable {
         events: &mut EventStream,
         mut headers: HeaderMap,
     ) -> Result<(), ApiError> {
-        let ended = self.leg.remote.tunnel.broken(&"the event stream ended before the response");
+        let ended = self.route.broken(&"the event stream ended before the response");
         let Some(last_id) = events.last_id() else { return Err(ended) };
         let mut delay = events.resume_delay();
         headers.insert(LAST_EVENT_ID, last_id);
@@ -345,9 +365,7 @@ impl Streamable {
                     return Ok(());
                 }
                 Ok(reply) if !matches!(reply.status.as_u16(), 408 | 409 | 429 | 500..) => break,
-                Err(Failure::Unread(error) | Failure::Other(error))
-                    if error.code.denies_access() =>
-                {
+                Err(Fault::Unread(error) | Fault::Other(error)) if error.code.denies_access() => {
                     return Err(error);
                 }
                 _ => delay = delay.max(RESUME_DELAY),
@@ -391,7 +409,7 @@ impl Streamable {
                     };
                     // If the leg closes meanwhile, this ID would repeat events.
                     *feed.lock() = Feed { has_worked: true, last_id: None };
-                    http::forward(events, &self.leg, None).await;
+                    self.route.forward(events, None).await;
                     feed.lock().last_id = events.last_id();
                     delay = events.resume_delay();
                 }
@@ -409,12 +427,15 @@ impl Streamable {
                     }
                     delay = RESUME.after(delay);
                 }
-                Err(Failure::Unread(error)) if self.leg.remote.looks_elsewhere(&error) => {
+                Err(Fault::Unread(error)) if self.route.gives_up(&error) => {
                     // The next leg may fare no better.
                     sleep(RESUME_DELAY).await;
                     return Some(error);
                 }
-                _ => delay = Backoff::new(RESUME.first, RETRY_DELAY_MAX).after(delay),
+                Err(Fault::Other(error)) if error.code.denies_access() => {
+                    delay = RESUME.after(delay)
+                }
+                _ => delay = OUTAGE.after(delay),
             }
             sleep(delay).await;
         }
@@ -422,24 +443,37 @@ impl Streamable {
     }
 
     /// Posts a message, trying each candidate path until the endpoint is known.
-    async fn post(&self, letter: &Letter, headers: &HeaderMap) -> Result<Reply, Failure> {
-        let route = self.route(letter.is_free);
+    async fn post(&self, letter: &Letter, headers: &HeaderMap) -> Result<Reply, Fault> {
         let mut first = None;
         for path in self.session.paths() {
-            let reply =
-                route.send(Method::POST, path, headers.clone(), &letter.message.line).await?;
-            if headers.contains_key(SESSION_ID) && reply.is_session_lost() {
-                return Err(Failure::Unread(self.lose_session(&reply)));
-            }
+            let reply = self.post_at(path, letter, headers).await?;
             if !reply.is_wrong_endpoint() {
-                if reply.status.is_success() {
-                    self.session.path.get_or_init(|| reply.path.clone());
-                }
                 return Ok(reply);
             }
             first.get_or_insert(reply);
         }
         Ok(first.expect("there is at least one path"))
+    }
+
+    async fn post_at(
+        &self,
+        path: &str,
+        letter: &Letter,
+        headers: &HeaderMap,
+    ) -> Result<Reply, Fault> {
+        let reply = self.route.send(Method::POST, path, headers.clone(), Some(letter)).await?;
+        if headers.contains_key(SESSION_ID) && reply.is_session_lost() {
+            return Err(Fault::Unread(self.lose_session(&reply)));
+        }
+        if reply.status.is_success() && !reply.is_wrong_endpoint() {
+            self.session.path.get_or_init(|| reply.path.clone());
+        }
+        Ok(reply)
+    }
+
+    /// Fails unless the server has accepted a message that gets no response here.
+    fn accepted(&self, reply: &Reply) -> Result<(), Fault> {
+        if reply.status.is_success() { Ok(()) } else { Err(self.route.unexpected(reply).into()) }
     }
 
     fn lose_session(&self, reply: &Reply) -> ApiError {
@@ -448,11 +482,7 @@ impl Streamable {
         error.why(format!("it returned HTTP {}", reply.status))
     }
 
-    async fn get(&self, headers: HeaderMap) -> Result<Reply, Failure> {
-        self.route(false).send(Method::GET, &self.session.paths()[0], headers, "").await
-    }
-
-    fn route(&self, is_free: bool) -> Route<'_> {
-        Route { remote: &self.leg.remote, holder: &self.holder, is_free }
+    async fn get(&self, headers: HeaderMap) -> Result<Reply, Fault> {
+        self.route.send(Method::GET, &self.session.paths()[0], headers, None).await
     }
 }
