@@ -6,6 +6,7 @@
 //! key-epoch       the epoch of a theft that a working key was issued without
 //! key-backed-up   the fingerprints of the keys in the last backup
 //! origin.json     when the database began, and whether the key began with it
+//! .start-N        shows whether a backup has been copied over the home
 //! config.toml     settings
 //! up.toml         flags saved by `homing up`
 //! public-notice   what the user has been told about the public relays

@@ -1,5 +1,6 @@
 //! Records when a home's database began, because it knows nothing of what happened before.
 
+use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
 use std::time::UNIX_EPOCH;
 
@@ -30,18 +31,56 @@ impl Origin {
         let path = home.dir().join("origin.json");
         let noted =
             std::fs::read(&path).ok().and_then(|it| serde_json::from_slice::<Value>(&it).ok());
-        let since = match noted {
-            Some(noted) if noted["file"] == file && !is_store_new => {
+        let marks = Marks::in_home(home);
+        let origin = match noted {
+            Some(noted) if noted["file"] == file && !is_store_new && !marks.has_earlier() => {
                 let since = noted["since_ms"].as_u64().map_or(born, Wall);
+                marks.renew();
                 return Self { since, is_first: noted["first"] == true };
             }
             // An earlier release wrote no note.
-            None if !is_store_new => born,
-            _ => now,
+            None if !is_store_new => Self { since: born, is_first: is_key_new },
+            _ => Self { since: now, is_first: is_key_new },
         };
-        let note = json!({"file": file, "since_ms": since.0, "first": is_key_new});
+        let note = json!({"file": file, "since_ms": origin.since.0, "first": is_key_new});
         // A daemon must start on a full disk. Its next start tries again.
-        let _ = homing_system::disk::replace_file(&path, note.to_string().as_bytes());
-        Self { since, is_first: is_key_new }
+        if homing_system::disk::replace_file(&path, note.to_string().as_bytes()).is_ok() {
+            marks.renew();
+        }
+        origin
+    }
+}
+
+/// The empty file `.start-N`, which each start renames. A backup that is copied over the home leaves
+/// the database the same file, but brings an earlier mark back.
+struct Marks<'a> {
+    home: &'a Home,
+    numbers: BTreeSet<u64>,
+}
+
+impl<'a> Marks<'a> {
+    const PREFIX: &'static str = ".start-";
+
+    fn in_home(home: &'a Home) -> Self {
+        let files = std::fs::read_dir(home.dir()).into_iter().flatten().flatten();
+        let numbers = files.filter_map(|it| {
+            it.file_name().to_str()?.strip_prefix(Self::PREFIX)?.parse::<u64>().ok()
+        });
+        Self { home, numbers: numbers.collect() }
+    }
+
+    fn has_earlier(&self) -> bool {
+        self.numbers.len() > 1
+    }
+
+    fn renew(&self) {
+        let path = |number: u64| self.home.dir().join(format!("{}{number}", Self::PREFIX));
+        let Some(last) = self.numbers.last() else {
+            let _ = homing_system::disk::replace_file(&path(0), b"");
+            return;
+        };
+        for number in &self.numbers {
+            let _ = std::fs::rename(path(*number), path(last.wrapping_add(1)));
+        }
     }
 }
