@@ -157,6 +157,8 @@ impl<'a> Admin<'a> {
         let token = join.then(|| self.invite_creator(&mut ledger)).transpose()?;
         self.keyring.edit(&mut ledger, |signer| signer.trust_relays(confirmers, &[]))?;
         self.send(&ledger, &[], false).await?;
+        // If this machine's clock is behind, a relay can take the new fleet for an old one.
+        self.end_doubts(&ledger).await;
         match (token, self.daemon) {
             (Some(token), Some(daemon)) => {
                 let fleet = daemon.join(&JoinFleet { token, ephemeral: false }).await?;
@@ -269,7 +271,10 @@ impl<'a> Admin<'a> {
     #[doc(hidden)]
     pub async fn member_list(&self, fleet: Option<&str>) -> Result<FleetMembers, ApiError> {
         let ledger = self.ledger(fleet).await?;
-        self.known_roster(&ledger).await?.ok_or_else(|| self.members_unknown(&ledger))
+        let mut list =
+            self.known_roster(&ledger).await?.ok_or_else(|| self.members_unknown(&ledger))?;
+        list.complete &= !self.is_incomplete(ledger.name());
+        Ok(list)
     }
 
     /// Lists the members. The list is empty unless a daemon or a relay knows them.
@@ -330,6 +335,9 @@ impl<'a> Admin<'a> {
                 }
             }
         };
+        if found.is_none() && self.is_incomplete(fleet) {
+            return Err(problem::incomplete(&format!("whether fleet {fleet} has {text}")));
+        }
         if found.is_none() && self.is_cut_off(fleet).await {
             return Err(problem::members_unknown(fleet, self.daemon.is_some())
                 .hint("retry when a relay answers; a full node ID always works"));

@@ -120,7 +120,9 @@ impl Admin<'_> {
 
     /// Lists the members according to the first relay that has answered, and does so again.
     pub(crate) async fn relay_roster(&self, ledger: &Ledger) -> Option<Vec<RosterEntry>> {
-        for desk in self.desks(ledger.id()) {
+        let mut desks = self.desks(ledger.id());
+        desks.sort_by_key(|desk| desk.is_incomplete);
+        for desk in desks {
             if let Ok(entries) = desk.members(ledger).await {
                 return Some(entries);
             }

@@ -6,7 +6,6 @@
 use std::time::Duration;
 
 use homing_api::ApiError;
-use homing_base::Wall;
 use homing_base::fleet::{FleetError, FleetId};
 use homing_control::agent::AgentHandle;
 use homing_control::problem::fleet as problem;
@@ -22,8 +21,6 @@ use crate::view;
 const PATIENCE: Duration = Duration::from_secs(5);
 /// How long after the ledgers agree a confirmation may still be on its way.
 const AFTERMATH: Duration = Duration::from_millis(750);
-/// How long after a relay was replaced its members may still be handing it their copies.
-const RESTOCKING: Duration = Duration::from_secs(600);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// What becomes of a join when the wait for the fleet is over.
@@ -39,7 +36,8 @@ pub(crate) enum Outcome {
 
 /// Decides on a join. `is_reachable` tells whether a fleet that has not answered could do so later.
 pub(crate) fn outcome(fleet: &FleetView, is_reachable: bool) -> Outcome {
-    if provisional_error(fleet).is_none() || (fleet.synced == 0 && is_reachable) {
+    let is_open = fleet.synced == 0 || view::is_waiting(fleet);
+    if provisional_error(fleet).is_none() || (is_open && is_reachable) {
         Outcome::Stands
     } else if fleet.administered {
         Outcome::Refused
@@ -52,12 +50,6 @@ pub(crate) fn outcome(fleet: &FleetView, is_reachable: bool) -> Outcome {
 fn provisional_error(fleet: &FleetView) -> Option<&FleetError> {
     let error = fleet.validity.as_ref()?.as_ref().err();
     error.filter(|_| fleet.membership.as_ref().is_some_and(is_provisional))
-}
-
-/// Returns whether one of the token's relays has just been replaced.
-fn has_new_relay(now: Wall, fleet: &FleetView, route: &Route) -> bool {
-    let mut changes = route.relays.iter().filter_map(|relay| fleet.ledger.relay_changed(relay));
-    changes.any(|at| at > route.token_relays().signed && now.since(at) < RESTOCKING)
 }
 
 /// Waits for the fleet's word on a provisional membership. If it refuses, this undoes the join.
@@ -75,7 +67,7 @@ pub(crate) async fn settle(
         let Some(fleet) = view::fetch(agent, id).await? else { return Ok(()) };
         let Some(error) = provisional_error(&fleet) else { return Ok(()) };
         let now = agent.now().mono;
-        if fleet.synced > 0 && !has_new_relay(agent.now().wall, &fleet, route) {
+        if fleet.synced > 0 && !view::is_waiting(&fleet) {
             deadline = deadline.min(now.after(AFTERMATH));
         }
         if now < deadline && !is_refused() {

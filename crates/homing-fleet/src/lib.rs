@@ -17,6 +17,7 @@ mod assignments;
 mod clock;
 mod compaction;
 pub mod compat;
+mod completeness;
 mod confirmations;
 mod credential;
 mod delivery;

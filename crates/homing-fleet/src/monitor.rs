@@ -68,7 +68,7 @@ impl Monitor {
             |code: &&str| health.holds(code) && !visible.iter().any(|item| item.code == *code);
         ends.all(is_far)
             && !warnings::CODES.iter().any(awaits_announcement)
-            && !fleets.iter().any(|fleet| matches!(fleet.validity, Some(Err(_))))
+            && !fleets.iter().any(|it| it.is_incomplete || matches!(it.validity, Some(Err(_))))
     }
 
     /// Reads the fleets from the core and updates everything that depends on them.
@@ -157,8 +157,16 @@ impl Monitor {
         report("fleet_policy_conflict", &|fleet| {
             describe_conflict(&fleet.ledger).filter(|_| fleet.administered)
         });
+        report("fleet_list_incomplete", &|fleet| {
+            let effect = if view::is_waiting(fleet) {
+                "this agent's token has expired, so it waits for its membership"
+            } else {
+                "a name that is taken meanwhile may return to one of them"
+            };
+            fleet.is_incomplete.then(|| effect.to_owned())
+        });
         report("fleet_unreachable", &|fleet| {
-            if view::is_waiting(fleet) {
+            if view::is_waiting(fleet) && fleet.peers == 0 {
                 return Some("this agent is not a member until the fleet has answered".to_owned());
             }
             valid_membership(fleet).filter(|_| fleet.peers == 0 && !fleet.administered)?;

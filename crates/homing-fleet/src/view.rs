@@ -126,10 +126,13 @@ pub fn change(ledger: &Ledger) -> api::FleetChange {
     }
 }
 
-/// Returns whether the agent has only an expired token, and no node of the fleet has answered.
+/// Returns whether the agent has only an expired token, and nobody who would know it has answered.
 #[must_use]
 pub fn is_waiting(fleet: &FleetView) -> bool {
-    fleet.peers == 0 && fleet.membership.as_ref().is_some_and(is_provisional)
+    // A removal or a revocation is certain.
+    let has_expired = matches!(fleet.validity, Some(Err(FleetError::InvitationExpired { .. })));
+    (fleet.peers == 0 || (fleet.is_incomplete && has_expired))
+        && fleet.membership.as_ref().is_some_and(is_provisional)
 }
 
 /// Returns the agent's view of one fleet.

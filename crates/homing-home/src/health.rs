@@ -181,6 +181,9 @@ items! {
     "fleet_policy_conflict" Warning after 0, None,
         "two fleet policies conflict, and one of them is not in force",
         "see it: " HOMING " fleet policy show --overridden; then sign what should apply: " HOMING " fleet policy edit";
+    "fleet_list_incomplete" Warning after 0, None,
+        "the fleet's relay is new or restored, and may not know the members that are off",
+        "start them; if none is missing, on the machine with the fleet key: homing fleet relay complete";
     "fleet_unreachable" Warning after 30, Some("relay_unreachable"),
         "no member or relay of the fleet is connected",
         "connect with any member's ticket: " HOMING " up --peer TICKET";

@@ -88,7 +88,13 @@ impl FleetAccess {
             if fleets.iter().any(|fleet| agent.can_return(now, *fleet, client)) {
                 return Some(Ok(()));
             }
-            pass.map(|pass| verify(agent, now, pass))
+            let pass = pass?;
+            let is_in_doubt = agent.fleet_state().may_have_lost(&pass.membership);
+            match verify(agent, now, pass) {
+                // A denial without a cause is not final, so the host keeps trying.
+                Err(FleetError::InvitationExpired { .. }) if is_in_doubt => None,
+                verdict => Some(verdict),
+            }
         });
         let cause = match verdict.await.ok().flatten() {
             // Without the relay, a new member cannot reach the agent that counts invitation uses.

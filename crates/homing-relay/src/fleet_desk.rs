@@ -77,6 +77,14 @@ async fn answer(agent: &AgentHandle, gate: &Gate, request: Request) -> Result<Re
             publish(agent, fleet, &notices).await?;
             agent.query(move |agent| server::state(agent.fleet_state(), fleet, &have)).await
         }
+        Request::Complete(credential, have) => match admit(agent, &credential, |_| false).await? {
+            Ok(fleet) => {
+                let command = Command::Fleet(FleetCommand::DeclareComplete(fleet));
+                agent.command("the fleet", command).await?;
+                agent.query(move |agent| server::state(agent.fleet_state(), fleet, &have)).await
+            }
+            Err(refusal) => Ok(refusal),
+        },
         Request::Members(credential, after) => match admit(agent, &credential, |_| false).await? {
             Ok(fleet) => {
                 let now = agent.now();

@@ -17,6 +17,7 @@ pub(crate) fn of_failure(me: NodeId, what: &str, failure: &FleetFailure) -> ApiE
             ApiError::new(Code::NameTaken, format!("this agent is in another fleet named {fleet}"))
                 .hint(format!("leave that one first: {HOMING} fleet leave {fleet}"))
         }
+        FleetCause::Incomplete => incomplete(&format!("whether fleet {fleet} has {what}")),
         FleetCause::Own(error) => of_membership(me, fleet, error),
         FleetCause::Peer { error, .. } => {
             ApiError::new(Code::NotAMember, format!("{what} is not a member of fleet {fleet}"))
@@ -33,6 +34,17 @@ pub(crate) fn of_failure(me: NodeId, what: &str, failure: &FleetFailure) -> ApiE
              fleet policy edit {fleet}"
         )),
     }
+}
+
+/// Describes a question that has no answer until the relay's list of members is complete.
+#[must_use]
+pub fn incomplete(question: &str) -> ApiError {
+    ApiError::new(Code::PeerOffline, format!("cannot tell {question}"))
+        .why("the fleet's relay is new or restored, and may not know the members that are off")
+        .hint(
+            "start those members; if none is missing, on the machine with the fleet key: homing \
+             fleet relay complete",
+        )
 }
 
 /// Describes a problem with this agent's own membership or invitation.

@@ -47,6 +47,9 @@ pub(super) fn unless_cut_off(state: &State, reference: &PeerRef, failure: Failur
         Failure::NotFound { .. } if overload::is_cut_off(state, fleet_of(reference)) => {
             overload::relay_unreachable(reference)
         }
+        Failure::NotFound { .. } => {
+            state.fleets.machine.doubt_of_absence(fleet_of(reference)).unwrap_or(failure)
+        }
         failure => failure,
     }
 }

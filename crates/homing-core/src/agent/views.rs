@@ -583,6 +583,14 @@ impl Agent {
         self.state.references.machine.views(now)
     }
 
+    /// Returns whether an earlier host has published this agent's version of a name, at a time that
+    /// the relays do not remember. It may then have published a later one.
+    #[must_use]
+    pub fn may_have_missed_version(&self, name: &homing_base::ReferenceName) -> bool {
+        let published = self.state.references.machine.inherited(name);
+        published.is_some_and(|at| !(Wall(1)..=at).contains(&self.remembered_since()))
+    }
+
     /// Returns how far back the relays that have answered remember their members' references.
     #[must_use]
     pub fn remembered_since(&self) -> Wall {

@@ -393,6 +393,7 @@ impl Fleets {
                     .renamed(now, fleet)
                     .map(|it| it.err().unwrap_or(NameObstacle::Unanswered)),
                 administered: fleet.administered,
+                is_incomplete: self.is_incomplete(id),
                 peers: self.followers(id).count(),
                 synced: self.followers(id).filter(|(_, peer)| peer.follows[&id] == digest).count(),
                 uses: counted

@@ -93,7 +93,9 @@ impl Fleets {
                 && !self.peers[peer].administers.contains(&id)
                 && directory.member(*peer).is_some_and(|it| !it.membership.is_ephemeral())
         });
-        let holders = members.take(COPY_HOLDERS).chain(self.administrators(id).filter(is_ready));
+        // In a small fleet, any one member can then refill a carrier.
+        let count = if self.peers.len() <= SHARE_MEMBERS { SHARE_MEMBERS } else { COPY_HOLDERS };
+        let holders = members.take(count).chain(self.administrators(id).filter(is_ready));
         for holder in holders.collect::<Vec<_>>() {
             self.send(holder, id, Exchange::Offer(vec![edition]));
         }
@@ -110,6 +112,7 @@ impl Fleets {
                     theirs.from > ours.from
                         || theirs.signed > ours.signed
                         || (theirs.left && !ours.left)
+                        || self.needs_proof(id, theirs)
                 }
                 None => !theirs.left,
             }

@@ -53,6 +53,14 @@ impl Member {
         (self.membership.since, self.membership.node_id())
     }
 
+    /// Returns whether it has only ever come with an expired token. A working key cannot show that,
+    /// because a later one replaces any entry.
+    pub(super) fn has_only_asked(&self) -> bool {
+        is_provisional(&self.membership)
+            && self.confirmation().is_none()
+            && self.membership.generation() == Generation::ROOT
+    }
+
     /// Lists the names under which it is indexed. The ledger decides which of them applies.
     fn names(&self) -> impl Iterator<Item = &Name> {
         self.membership.name.iter().chain(&self.pending_name)
@@ -306,26 +314,23 @@ impl Directory {
         same.map(|other| other.seniority).min().unwrap_or(new)
     }
 
-    /// Ranks an unknown member by its date of joining, against rivals that were first seen after
-    /// its confirmation. This node has lost its store, so the order of arrival means nothing.
-    pub(super) fn restored_seniority(&self, claim: &Membership) -> Option<i64> {
-        // Its host may have come first, with an expired token. A working key does not count, because
-        // a later one replaces any entry, and a known member could then choose another's name.
-        let has_only_asked = |known: &Member| {
-            is_provisional(&known.membership)
-                && known.confirmation().is_none()
-                && known.membership.generation() == Generation::ROOT
-        };
-        let is_restored =
-            claim.is_confirmed() && self.member(claim.node_id()).is_none_or(has_only_asked);
-        let name = claim.name.as_ref().filter(|_| is_restored)?;
+    /// Ranks a claim from before the store `began`. Among such claims the order of arrival means
+    /// nothing, so the dates of joining decide, unless the rival was seen before the confirmation.
+    pub(super) fn rank_before(&self, began: i64, claim: &Membership) -> Option<i64> {
         let confirmed = i64::try_from(claim.notice().signed().0).ok()?;
         let rivals = self
-            .claimants(name)
-            .filter(|rival| rival.seniority > confirmed && rival.membership.member != claim.member);
-        let (rank, joined) = rivals.map(arrival).min()?;
+            .claimants(claim.name.as_ref()?)
+            .filter(|rival| rival.seniority < began && rival.membership.member != claim.member);
         // A shared rank would not last, because a member that moves arrives with a new date.
-        Some(if (claim.since, claim.node_id()) < joined { rank - 1 } else { rank + 1 })
+        Some(match rivals.map(arrival).min() {
+            Some((rank, joined))
+                if rank >= confirmed && (claim.since, claim.node_id()) < joined =>
+            {
+                rank - 1
+            }
+            Some((rank, _)) => rank + 1,
+            None => began - 1,
+        })
     }
 
     pub(super) fn holder(&self, now: Wall, name: &Name) -> Option<&Member> {

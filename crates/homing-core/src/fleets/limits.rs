@@ -28,6 +28,8 @@ pub const SHARE_KEPT_MAX: usize = MEMBERS_CACHED_MAX / 4;
 pub const COPY_HOLDERS: usize = 3;
 /// Nodes that are looked at to find those, or a share, among many that are ephemeral.
 pub const RING_SCAN_MAX: usize = 1_024;
+/// Known members up to which each change is counted and announced at once, and not once a [`ROUND`].
+pub const CENSUS_AT_ONCE_MAX: usize = 32;
 /// Unconfirmed members that are offered to a signer, or confirmed, at one time.
 pub const UNCONFIRMED_MAX: usize = 512;
 /// How long a membership that has ended is kept, so that errors and warnings can name it.

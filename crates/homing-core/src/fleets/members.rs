@@ -172,8 +172,14 @@ impl Fleets {
                         && (interest == Interest::Needed || contested))
             }
         };
+        let has_name = directory.member(node).map(|it| it.membership.name == membership.name);
         if is_better {
             self.keep(now, membership.clone());
+        } else if let Some(has_name) = has_name
+            && let Some(rank) = self.earlier_rank(membership).filter(|_| has_name)
+        {
+            // Its host has come first, with nothing but its key and its token.
+            self.accept_seniority(now, id, node, rank);
         }
         validity
     }
@@ -189,8 +195,7 @@ impl Fleets {
         self.queue_change(id, node);
         let reported = self.first_report(&membership);
         let status = self.current_status(id, node, reported.as_ref());
-        let restored =
-            self.fleets[&id].directory.restored_seniority(&membership).filter(|_| self.public);
+        let earlier = self.earlier_rank(&membership);
         let would_hear_departure = node != self.me && self.hears_departure_of(node);
         let directory = &mut self.fleet_mut(id).directory;
         let old = directory.member(node);
@@ -211,8 +216,7 @@ impl Fleets {
         let former_name = old
             .and_then(|old| old.membership.name.clone())
             .filter(|name| membership.name.as_ref() != Some(name));
-        let seniority =
-            directory.seniority(now.wall, &membership).min(restored.unwrap_or(i64::MAX));
+        let seniority = directory.seniority(now.wall, &membership).min(earlier.unwrap_or(i64::MAX));
         let previous_holder = directory.holder_for(now.wall, &membership);
         let previous = directory.insert(Member {
             membership: membership.clone(),

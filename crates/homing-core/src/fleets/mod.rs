@@ -9,6 +9,7 @@
 //! | `confirmations` | the way of unconfirmed members to a signer, and of its confirmations back |
 //! | `custody` | a relay that looks after a fleet |
 //! | `copies` | the memberships that members keep for a relay |
+//! | `census` | whether a relay's list of members is complete |
 //! | `members`, `directory` | the known memberships and their names |
 //! | `lookups`, `queries`, `listings`, `watches` | lookups and the roster, and the later changes of a name |
 //! | `status`, `suspects` | whether a member runs and takes calls |
@@ -23,6 +24,7 @@
 
 mod access;
 mod basis;
+mod census;
 mod confirmations;
 mod copies;
 mod counters;
@@ -53,7 +55,9 @@ pub mod wire;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use homing_base::fleet::{FleetId, Ledger, Membership, NoticeId, confirmer_keys};
-use homing_base::{Generation, IdentityKey, Mono, Name, NodeId, Now, PublicKey, Record, RelayRef};
+use homing_base::{
+    Generation, IdentityKey, Mono, Name, NodeId, Now, PublicKey, Record, RelayRef, Wall,
+};
 
 use crate::deadlines::Deadlines;
 use crate::io::{
@@ -115,6 +119,8 @@ pub struct Fleets {
     queries: BTreeMap<RequestId, queries::Query>,
     lookups: lookups::Lookups,
     suspects: suspects::Suspects,
+    /// When the store was created or copied back.
+    stored_since: Wall,
     started: Mono,
     next_round: Mono,
     next_report: Mono,
@@ -124,6 +130,7 @@ pub struct Fleets {
 struct Fleet {
     /// Includes this agent's own membership.
     directory: Directory,
+    census: census::CensusState,
     application: Option<Application>,
     /// Whether this agent had nothing stored about the fleet when it joined. That is remembered
     /// across restarts until it is confirmed, since the fleet may be out of reach for that long.
@@ -189,6 +196,10 @@ struct Peer {
     looks_after: BTreeSet<FleetId>,
     /// The members that it knew of each fleet at its first hello; `None` once that is compared.
     member_counts: BTreeMap<FleetId, Option<u32>>,
+    /// The fleets of which it says that it may lack members.
+    incomplete: BTreeSet<FleetId>,
+    /// The census that it has of each fleet, and whether it has been running since it got that.
+    censuses: BTreeMap<FleetId, (wire::Census, bool)>,
     /// The [`wire::REVISION`] in its hello.
     revision: u8,
     /// Its memberships that await a notice authorising their signer.
@@ -225,6 +236,7 @@ impl Fleet {
     fn new(ledger: Ledger) -> Self {
         Self {
             directory: Directory::new(ledger),
+            census: census::CensusState::default(),
             application: None,
             may_have_lost_store: false,
             returned: None,
@@ -285,6 +297,7 @@ impl Fleets {
             queries: BTreeMap::new(),
             lookups: lookups::Lookups::new(now.mono),
             suspects: suspects::Suspects::new(now.mono),
+            stored_since: Wall(0),
             started: now.mono,
             next_round: now.mono.after(ROUND),
             next_report: now.mono,
@@ -305,10 +318,14 @@ impl Fleets {
 
     /// Handles a message from a connected peer.
     pub fn handle_message(&mut self, now: Now, from: NodeId, message: FleetMessage) {
-        let (id, exchange) = match message {
-            FleetMessage::FleetHello(hello) => return self.on_hello(now, from, hello),
-            FleetMessage::About(id, exchange) => (id, exchange),
-        };
+        match message {
+            FleetMessage::FleetHello(hello) => self.on_hello(now, from, hello),
+            FleetMessage::About(id, exchange) => self.on_exchange(now, from, id, exchange),
+        }
+        self.take_due_censuses(now, false);
+    }
+
+    fn on_exchange(&mut self, now: Now, from: NodeId, id: FleetId, exchange: Exchange) {
         if !self.fleets.contains_key(&id) || !self.follows(from, id) {
             return;
         }
@@ -346,6 +363,10 @@ impl Fleets {
             Exchange::Offer(editions) => self.on_offer(from, id, &editions),
             Exchange::Want(members, next) => self.on_want(now, from, id, &members, next),
             Exchange::Copies(listings) => self.on_copies(now, from, id, &listings),
+            Exchange::Census(census) => self.on_census(from, id, census),
+            Exchange::Recollection(is_live, census) => {
+                self.on_recollection(from, id, is_live, census)
+            }
             Exchange::Transfer(proof) => self.on_transfer(now, from, id, &proof),
         }
     }
@@ -366,6 +387,7 @@ impl Fleets {
             self.confirm_all(now);
             self.repeat_transfers(now);
             self.sweep(now);
+            self.take_due_censuses(now, true);
             self.suspects.sweep(now.mono);
             self.compare_ledgers();
             self.check_reports();

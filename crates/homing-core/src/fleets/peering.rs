@@ -328,7 +328,7 @@ impl Fleets {
 
     /// Takes an earlier sighting of a claim. Every carrier ends with the earliest, and so with the
     /// same holder.
-    fn accept_seniority(&mut self, now: Now, id: FleetId, node: NodeId, seniority: i64) {
+    pub(super) fn accept_seniority(&mut self, now: Now, id: FleetId, node: NodeId, seniority: i64) {
         // Ranks are also counted downwards, which must not overflow.
         let seniority = seniority.max(i64::MIN / 2);
         let directory = &mut self.fleet_mut(id).directory;

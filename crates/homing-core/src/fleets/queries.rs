@@ -334,7 +334,7 @@ impl Fleets {
                 let knows_all = self.is_seed(id, from)
                     || self.administers(id)
                     || self.administrators(id).any(|node| node == from);
-                page.sources += usize::from(knows_all);
+                page.sources += usize::from(knows_all && !self.says_incomplete(from, id));
                 self.extend_page(now, from, id, page, listings);
             }
             (true, None) => {

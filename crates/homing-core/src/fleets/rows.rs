@@ -25,6 +25,8 @@ pub(super) enum Row {
     Blank,
     Withheld,
     Transfer,
+    Census,
+    List,
 }
 
 /// The membership, seniority, `left` flag and presence of a [`Member`].
@@ -44,6 +46,8 @@ impl Row {
             Row::Blank => (b'b', Vec::new()),
             Row::Withheld => (b'w', Vec::new()),
             Row::Transfer => (b't', Vec::new()),
+            Row::Census => (b'c', Vec::new()),
+            Row::List => (b'l', Vec::new()),
             Row::Left => (b'x', Vec::new()),
         };
         [&fleet.0.0[..], &[letter], &subject].concat()
@@ -63,6 +67,8 @@ impl Row {
             (b'b', _) => Row::Blank,
             (b'w', _) => Row::Withheld,
             (b't', _) => Row::Transfer,
+            (b'c', _) => Row::Census,
+            (b'l', _) => Row::List,
             (b'x', _) => Row::Left,
             _ => return None,
         };
@@ -82,7 +88,10 @@ impl FleetWrite {
     #[must_use]
     pub fn is_own(&self) -> bool {
         let row = Row::parse(&self.key).map(|(_, row)| row);
-        !matches!(row, Some(Row::Notice(_) | Row::Member(_) | Row::Confirmation(_)))
+        !matches!(
+            row,
+            Some(Row::Notice(_) | Row::Member(_) | Row::Confirmation(_) | Row::Census | Row::List)
+        )
     }
 }
 
@@ -134,6 +143,19 @@ pub(super) fn involved_ledgers(rows: &BTreeMap<Vec<u8>, Vec<u8>>) -> Vec<Ledger>
 impl Fleets {
     /// Loads the stored rows, skipping any that cannot be read.
     pub fn restore(&mut self, now: Now, rows: &BTreeMap<Vec<u8>, Vec<u8>>) {
+        self.restore_rows(now, rows);
+        for id in self.fleets.keys().copied().collect::<Vec<_>>() {
+            let stored = |row: Row| rows.get(&row.key(id)).map(Vec::as_slice);
+            if self.public {
+                self.restore_list(now, id, stored(Row::List));
+            } else {
+                self.fleet_mut(id).census.latest =
+                    stored(Row::Census).and_then(|it| minicbor::decode(it).ok());
+            }
+        }
+    }
+
+    fn restore_rows(&mut self, now: Now, rows: &BTreeMap<Vec<u8>, Vec<u8>>) {
         let rows = || rows.iter().filter_map(|(key, value)| Some((Row::parse(key)?, value)));
         let mut notices: BTreeMap<FleetId, Vec<Notice>> = BTreeMap::new();
         for ((id, _), value) in rows().filter(|((_, row), _)| matches!(row, Row::Notice(_))) {
@@ -192,9 +214,12 @@ impl Fleets {
     }
 
     pub(super) fn write(&mut self, id: FleetId, row: Row, value: Option<&[u8]>) {
+        if matches!(row, Row::Member(_) | Row::Confirmation(_)) {
+            self.schedule_census(id);
+        }
         match row {
             Row::Member(node) => self.note_affected(id, node),
-            Row::Confirmation(_) | Row::Use(..) => {}
+            Row::Confirmation(_) | Row::Use(..) | Row::Census | Row::List => {}
             _ => {
                 self.affected.everyone = true;
                 self.touch_replicas();
@@ -224,7 +249,14 @@ impl Fleets {
             self.replica_log.note_all();
         }
         let notices = fleet.directory.ledger.notices().map(|notice| Row::Notice(notice.id()));
-        for row in notices.chain([Row::Application, Row::Administered, Row::Blank, Row::Transfer]) {
+        for row in notices.chain([
+            Row::Application,
+            Row::Administered,
+            Row::Blank,
+            Row::Transfer,
+            Row::Census,
+            Row::List,
+        ]) {
             self.write(id, row, None);
         }
         for member in fleet.directory.iter() {

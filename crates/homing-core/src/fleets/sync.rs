@@ -199,6 +199,8 @@ impl Fleets {
         let wards = hello.fleets.iter().filter(|summary| summary.looks_after == Some(true));
         peer.looks_after = wards.map(|summary| summary.fleet).collect();
         peer.synced.retain(|id| peer.follows.contains_key(id));
+        peer.incomplete.retain(|id| peer.follows.contains_key(id));
+        peer.censuses.retain(|id, _| peer.follows.contains_key(id));
         peer.member_counts.retain(|id, _| peer.follows.contains_key(id));
         for summary in hello.fleets.iter().filter(|_| peer.info.seed) {
             peer.member_counts.entry(summary.fleet).or_insert(summary.members);
@@ -229,6 +231,9 @@ impl Fleets {
             if !hello.reply && self.ledger(id).is_some_and(|ledger| ledger.digest() != digest) {
                 self.send_have(from, id, true);
             }
+            if (is_first || hello.reply) && self.is_incomplete(id) {
+                self.send_census(from, id);
+            }
             if is_first {
                 self.on_follower(now, from, id);
                 // Its record may have brought its membership before this link was up.
@@ -258,6 +263,8 @@ impl Fleets {
             // Until now, the peer may not have known the key that confirmed another member.
             self.correct_claim(now, from, id);
             self.offer_copies(now, from, id, NodeId([0; 32]));
+            self.send_census(from, id);
+            self.schedule_census(id);
             if self.is_seed(id, from) {
                 self.ask_for_name(now, id);
                 self.send_transfer(now, id);
@@ -462,6 +469,8 @@ impl Fleets {
             changes.push(undone);
         }
         let has_removals = changes.iter().any(|change| removed_member(change).is_some());
+        // A ledger that is stored without the state of the list would pass for one of version 0.3.
+        self.review_list(now, id);
         dropped.into_iter().for_each(|notice| self.write(id, Row::Notice(notice), None));
         added
             .iter()

@@ -15,7 +15,8 @@ use crate::message::LookupKey;
 /// Revision 2 added reports between carriers, and signed departures. Revision 3 added watches of
 /// tags, and names that follow running members. Revision 4 added checks of any suspected member,
 /// and more watches. Revision 5 added copies, transfers, and absent members in the lists of tags.
-pub const REVISION: u8 = 5;
+/// Revision 6 added the census.
+pub const REVISION: u8 = 6;
 
 /// A message of the fleet protocol.
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
@@ -160,6 +161,24 @@ pub enum Exchange {
     /// Asks a signer to move a member's rename or retag to the invitation of this membership.
     #[n(24)]
     Transfer(#[n(0)] ByteVec),
+    /// Says how many members a carrier has or, without a count, that it may lack some.
+    #[n(25)]
+    Census(#[n(0)] Option<Census>),
+    /// Returns the last census to such a carrier, and says whether the sender has run ever since.
+    #[n(26)]
+    Recollection(#[n(0)] bool, #[n(1)] Option<Census>),
+}
+
+/// The size of a complete list of members. The greatest is the latest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
+#[cbor(map)]
+pub struct Census {
+    /// When it was counted.
+    #[n(1)]
+    pub at: Wall,
+    /// The members that stay until they are removed.
+    #[n(2)]
+    pub members: u32,
 }
 
 /// Says how recent the sender's copy of a membership is.

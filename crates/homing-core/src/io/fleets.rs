@@ -29,6 +29,8 @@ pub enum FleetCommand {
     Publish(Vec<Notice>),
     /// Carries and spreads a fleet's notices, on behalf of a signer.
     PassOn(Vec<Notice>),
+    /// Takes a signer's word that this carrier's list of members is complete.
+    DeclareComplete(FleetId),
     /// Chooses a fleet's relays by the valid ones among these notices, without storing them.
     Announcement(FleetId, Vec<Notice>),
     /// Passes confirmations on to their members.
@@ -133,6 +135,8 @@ pub struct FleetView {
     pub name_obstacle: Option<NameObstacle>,
     /// Whether notices were published through this agent.
     pub administered: bool,
+    /// Whether its relays say that they may lack members.
+    pub is_incomplete: bool,
     /// The number of connected nodes that follow the fleet.
     pub peers: usize,
     /// How many of them have confirmed that they have the same ledger.
@@ -199,6 +203,9 @@ pub enum FleetCause {
     /// This agent is in another fleet with the same name, so member names would be ambiguous.
     #[error("this agent is already in another fleet with that name")]
     NameInUse,
+    /// No such member is known, but the relays say that they may lack some.
+    #[error("the relay's list of members is incomplete")]
+    Incomplete,
     /// The token, the notice or this agent's membership is invalid.
     #[error("{0}")]
     Own(FleetError),

@@ -9,6 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use homing_base::fleet::limits::NEVER;
 use homing_base::{Mono, NodeId, Now, Wall};
 
 use super::limits::{
@@ -61,7 +62,13 @@ impl Holders {
         Self { stored_since: Some(stored_since), ..Self::default() }
     }
 
-    /// Returns how far back the linked trackers remember references. Older ones do not say.
+    /// Stops saying how far back this node remembers, because it has to drop references.
+    pub fn note_full_store(&mut self) {
+        self.stored_since = None;
+    }
+
+    /// Returns how far back the linked trackers remember references. One that does not say, because
+    /// it is full or of version 0.3, covers no time at all.
     #[must_use]
     pub fn remembered_since(&self) -> Wall {
         self.trackers_since.values().copied().min().unwrap_or(Wall(0))
@@ -141,7 +148,7 @@ impl Holders {
             HolderMessage::Answer(id, holders, since) => {
                 let Some(search) = self.searches.get_mut(&RequestId(id)) else { return };
                 if search.silent.remove(&from) {
-                    self.trackers_since.insert(from, since.unwrap_or(Wall(0)));
+                    self.trackers_since.insert(from, since.unwrap_or(NEVER));
                     let found = search.found.get_or_insert_default();
                     let listed = holders.into_iter().take(HOLDERS_LISTED_MAX + 1);
                     let new: Vec<_> = listed.filter(|it| !found.contains(it)).collect();

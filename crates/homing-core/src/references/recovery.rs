@@ -3,16 +3,30 @@
 //! Relays return what members have announced when the owner connects, and the shell offers what its
 //! keepers have. The keys are derived from the identity, so the signed record is all that is needed.
 
-use homing_base::{NodeId, Now, Reference};
+use homing_base::{NodeId, Now, Reference, ReferenceName, Wall};
 use minicbor::bytes::ByteVec;
 
 use super::References;
-use super::limits::{GENERATIONS_SEARCHED, LIFETIME_LASTING, LIFETIME_MAX};
+use super::kept::RemoteGroup;
+use super::limits::{GENERATIONS_SEARCHED, LIFETIME_LASTING, LIFETIME_MAX, RESOLVED_MAX};
 use super::own::stored_lifetime;
 use super::wire::{Announce, ReferenceMessage};
 use crate::io::{OwnReference, ReferenceWrite};
 
 impl References {
+    /// Returns the date of this agent's latest version of a name, if an earlier host has published it.
+    pub(crate) fn inherited(&self, name: &ReferenceName) -> Option<Wall> {
+        let own = self.own.get(name)?;
+        let published = Wall(own.stored.reference.record.sequence);
+        let began = self.settings.stored_since;
+        (own.is_recovered || published < began).then_some(published.min(began))
+    }
+
+    /// Returns whether there are so many references that some may have been dropped for others.
+    pub(crate) fn may_have_evicted(&self) -> bool {
+        self.known.count(RemoteGroup::Resolved) >= RESOLVED_MAX
+    }
+
     /// Takes a reference back if this identity has bound it, and returns whether it has.
     pub(super) fn recover(&mut self, now: Now, reference: &Reference) -> bool {
         let Some((owner, name)) = reference.owner() else { return false };

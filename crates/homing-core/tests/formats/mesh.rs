@@ -263,7 +263,7 @@ proptest! {
 fn fleet_messages_match_their_vectors() {
     use homing_base::fleet::{FleetId, NoticeId};
     use homing_core::fleets::wire::{
-        Edition, Exchange, FleetHello, FleetMessage, Listing, Summary,
+        Census, Edition, Exchange, FleetHello, FleetMessage, Listing, Summary,
     };
 
     let (fleet, digest, member) = (FleetId(key().public()), NoticeId([7; 16]), key().node_id());
@@ -297,6 +297,7 @@ fn fleet_messages_match_their_vectors() {
     let copy = Listing { confirmation: Some(opaque()), ..listing.clone() };
     let edition =
         Edition { member, from: homing_base::Wall(2), signed: homing_base::Wall(1), left: false };
+    let census = Census { at: homing_base::Wall(2), members: 3 };
     let about = |exchange| FleetMessage::About(fleet, exchange);
     let valid = [
         (
@@ -332,6 +333,8 @@ fn fleet_messages_match_their_vectors() {
         ("want", about(Exchange::Want(vec![member], Some(member)))),
         ("copies", about(Exchange::Copies(vec![copy]))),
         ("transfer", about(Exchange::Transfer(opaque()))),
+        ("census", about(Exchange::Census(Some(census)))),
+        ("recollection", about(Exchange::Recollection(true, Some(census)))),
     ]
     .map(|(name, message)| {
         let bytes = message.encode();

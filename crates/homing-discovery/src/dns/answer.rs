@@ -20,7 +20,7 @@ use homing_base::fleet::{MemberName, TagRef};
 use homing_base::{Address, NodeId, Now, Service};
 use homing_core::Agent;
 use homing_core::access::Relation;
-use homing_core::io::{Failure, PeerRef, TrustState};
+use homing_core::io::{Failure, FleetCause, PeerRef, TrustState};
 use homing_home::config::DnsScope;
 use homing_streams::dialer::Dialer;
 
@@ -274,6 +274,9 @@ fn found(
 
 fn refused(failure: &Failure, zone: Zone) -> Reply {
     match failure {
+        Failure::Fleet(it) if it.cause == FleetCause::Incomplete => {
+            Reply::of(ResponseCode::ServFail, None)
+        }
         Failure::NotFound { .. } | Failure::Fleet(_) => Reply::nothing(zone),
         Failure::Ambiguous { name, claimants } => {
             let ids: Vec<String> = claimants.iter().map(|id| id.fmt_short().to_string()).collect();

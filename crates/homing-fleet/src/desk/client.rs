@@ -40,6 +40,8 @@ pub(crate) struct Desk {
     pub ledger: Ledger,
     /// The connected nodes that have the same, and all that are connected.
     pub spread: (u32, u32),
+    /// Whether it says that it may lack members.
+    pub is_incomplete: bool,
     /// How far this machine's clock is behind the relay's, if that is more than nodes tolerate.
     pub lag: Duration,
     /// The key that signs the requests.
@@ -63,7 +65,7 @@ impl Desk {
     /// Stands for a relay that has nothing of a fleet yet.
     pub(crate) fn empty(relay: RelayRef, ours: &Ledger, key: IdentityKey) -> Self {
         let ledger = Ledger::new(ours.id(), ours.name().clone());
-        Self { relay, ledger, spread: (0, 0), lag: Duration::ZERO, key }
+        Self { relay, ledger, spread: (0, 0), is_incomplete: false, lag: Duration::ZERO, key }
     }
 
     /// Fetches what a relay has beyond `ours`.
@@ -111,8 +113,20 @@ impl Desk {
     async fn sync(&mut self, ours: &Ledger, notices: Vec<ByteVec>) -> Result<(), Silence> {
         let have = ours.notices().map(Notice::id).collect();
         let request = Request::Sync { credential: self.credential(ours), have, notices };
-        let Reply::State(State { ids, notices, synced, connected }) =
-            send(&self.relay, &request).await?
+        self.update(ours, &request).await
+    }
+
+    /// Tells the relay that its list of members is complete.
+    #[boxed]
+    pub(crate) async fn declare_complete(&mut self, ours: &Ledger) -> Result<(), Silence> {
+        let request =
+            Request::Complete(self.credential(ours), ours.notices().map(Notice::id).collect());
+        self.update(ours, &request).await
+    }
+
+    async fn update(&mut self, ours: &Ledger, request: &Request) -> Result<(), Silence> {
+        let Reply::State(State { ids, notices, synced, connected, is_incomplete }) =
+            send(&self.relay, request).await?
         else {
             return Err(malformed());
         };
@@ -122,6 +136,7 @@ impl Desk {
         self.ledger = Ledger::new(ours.id(), ours.name().clone());
         self.ledger.merge(self.now(), shared.chain(new).collect());
         self.spread = (synced, connected);
+        self.is_incomplete = is_incomplete == Some(true);
         Ok(())
     }
 

@@ -46,6 +46,9 @@ pub enum Request {
     /// Asks for the members with greater node IDs.
     #[n(3)]
     Members(#[n(0)] Credential, #[n(1)] NodeId),
+    /// Declares the list of members complete, and asks for the notices other than these.
+    #[n(4)]
+    Complete(#[n(0)] Credential, #[n(1)] Vec<NoticeId>),
 }
 
 /// A signed [`Proof`], and the notices that give its key authority, which the relay may lack.
@@ -98,6 +101,9 @@ pub struct State {
     /// All connected nodes that follow the fleet.
     #[n(4)]
     pub connected: u32,
+    /// Whether the relay may lack members. Version 0.3 does not say.
+    #[n(5)]
+    pub is_incomplete: Option<bool>,
 }
 
 /// One member in a reply.
@@ -124,7 +130,7 @@ impl Request {
     pub fn parse(bytes: &[u8]) -> Option<Self> {
         cbor::decode(bytes, REQUEST_BYTES_MAX).ok().filter(|request| match request {
             Self::Confirmers => true,
-            Self::Sync { credential, have, .. } => {
+            Self::Sync { credential, have, .. } | Self::Complete(credential, have) => {
                 credential.authority.len() <= AUTHORITY_MAX
                     && have.len() <= NOTICES_MAX + SNAPSHOTS_MAX
             }

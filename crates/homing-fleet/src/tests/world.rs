@@ -34,6 +34,7 @@ pub(crate) struct World {
 #[derive(Default)]
 struct Host {
     disk: BTreeMap<Vec<u8>, Vec<u8>>,
+    stored_since: Option<Wall>,
     running: Option<Fleets>,
 }
 
@@ -89,6 +90,7 @@ impl World {
         let now = self.now;
         let entry = self.hosts.entry(host).or_default();
         let mut fleets = Fleets::new(now, key(host), host == RELAY, String::new());
+        fleets.set_stored_since(*entry.stored_since.get_or_insert(now.wall));
         fleets.restore(now, &entry.disk);
         fleets.handle_wakeup(now);
         if let Some((token, name)) = boot_line {
@@ -125,8 +127,14 @@ impl World {
     /// Starts the relay with an empty disk, and with its key only if there is a backup.
     pub(crate) fn rebuild_relay(&mut self, has_backup: bool) {
         self.wipe(RELAY);
+        self.pass(Duration::from_secs(5));
         LOST_RELAYS.set(LOST_RELAYS.get() + u32::from(!has_backup));
         self.start(RELAY, None);
+    }
+
+    /// Returns whether a host says, or has been told, that the relay may lack members.
+    pub(crate) fn is_incomplete(&mut self, host: u32, fleet: FleetId) -> bool {
+        self.fleets(host).is_incomplete(fleet)
     }
 
     /// Has a host look up a name, as every command does.
@@ -205,7 +213,7 @@ impl World {
         for _ in 0..1_000 {
             let mut messages = Vec::new();
             for (id, number) in &numbers {
-                let Host { disk, running } = self.hosts.get_mut(number).unwrap();
+                let Host { disk, running, .. } = self.hosts.get_mut(number).unwrap();
                 while let Some(output) = running.as_mut().unwrap().poll_output() {
                     match output {
                         FleetsOutput::Persist(write) => write.apply(disk),
@@ -233,7 +241,9 @@ impl World {
             Request::Confirmers => {
                 return Ok(Reply::Confirmers(self.fleets(RELAY).confirmers().collect()));
             }
-            Request::Sync { credential, .. } | Request::Members(credential, _) => credential,
+            Request::Sync { credential, .. }
+            | Request::Members(credential, _)
+            | Request::Complete(credential, _) => credential,
         };
         let proof = server::proof(now.wall, credential)?;
         let may_be_new = matches!(&request, Request::Sync { notices, .. } if !notices.is_empty());
@@ -245,6 +255,11 @@ impl World {
                 let (notices, confirmations) = server::published(fleet, &notices);
                 self.fleets(RELAY).pass_on(now, notices);
                 self.fleets(RELAY).confirm(now, confirmations);
+                self.settle();
+                server::state(self.fleets(RELAY), fleet, &have)
+            }
+            Request::Complete(_, have) => {
+                self.fleets(RELAY).declare_complete(now, fleet);
                 self.settle();
                 server::state(self.fleets(RELAY), fleet, &have)
             }

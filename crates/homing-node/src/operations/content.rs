@@ -97,6 +97,9 @@ impl Node {
                     self.plan_version(what, self.resolve_reference(lookup).await?, began)?
                 }
             };
+        if let Some((_, name)) = plan.reference.as_ref().filter(|it| it.0 == self.node_id()) {
+            plan.is_unconfirmed = self.shared.content.may_be_outdated(name).await?;
+        }
         for holder in request.from {
             // Any one member of a tag may be the only one that has the content.
             match self.tagged(&holder, Service::CONTENT).await? {

@@ -100,7 +100,10 @@ impl Node {
         };
         // Members are not known until they are needed, and their names can change hands.
         if matches!(reference, PeerRef::Member(_))
-            || matches!(locally().await?, Err(Failure::NotFound { .. } | Failure::Timeout { .. }))
+            || matches!(
+                locally().await?,
+                Err(Failure::NotFound { .. } | Failure::Timeout { .. } | Failure::Fleet(_))
+            )
         {
             self.shared.agent.ask_fleets(&reference).await?;
         }

@@ -109,7 +109,7 @@ pub(crate) async fn resolve(session: &Session, what: &str) -> Outcome {
 pub(super) fn note_unconfirmed(reference: &str) {
     crate::output::inform(&format!(
         "note: could not check that this is the latest version of {reference}, because its owner \
-         has not answered"
+         has not answered, or has moved and cannot ask all its keepers"
     ));
 }
 

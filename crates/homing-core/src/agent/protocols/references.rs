@@ -193,6 +193,9 @@ impl Context<'_, ReferenceState> {
             return;
         }
         let mut holders = take(&mut self.own().holders);
+        if self.references.machine.may_have_evicted() {
+            holders.note_full_store();
+        }
         // An administrator hears of a full keeper even if the policy keeps it from the content.
         let is_for_all = matches!(message, HolderMessage::Query(_, Holding::FULL_KEEPER));
         let may_ask = |holder| may_list(self, peer, holder, is_for_all);

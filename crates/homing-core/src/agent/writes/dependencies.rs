@@ -292,6 +292,7 @@ fn needs_store(command: &Command, agent: &Agent) -> bool {
             | FleetCommand::Leave(_)
             | FleetCommand::Reclaim(_)
             | FleetCommand::Publish(_)
+            | FleetCommand::DeclareComplete(_)
             | FleetCommand::PassOn(_),
         )
         | Command::Messages(MessageCommand::Cancel(_) | MessageCommand::Keep(..)) => true,

@@ -3,12 +3,14 @@
 //! A job that is told "none" starts from nothing, and its next save replaces the checkpoint. So that
 //! answer needs the word of every running keeper, and of a relay for those that are away. A relay's
 //! word does not cover the time before its store began, a stolen key, or an owner's oldest names.
+//! The members that are away must then speak for themselves, so the relay has to know them all.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use homing_api::{ApiError, Code, HOMING, words};
-use homing_base::{NodeId, Wall};
+use homing_base::{NodeId, ReferenceName, Wall};
+use homing_control::problem;
 use homing_core::io::{FleetView, ReferenceKey, RosterEntry};
 use homing_core::references::limits::REPEATED_MAX;
 
@@ -77,10 +79,29 @@ impl Content {
         self.doubt(recall).await?.map_or(Ok(()), |it| Err(it.into_error(what)))
     }
 
+    /// Returns whether a keeper that cannot be asked may have a later version of an own reference.
+    ///
+    /// # Errors
+    /// If the agent has stopped.
+    pub async fn may_be_outdated(self: &Arc<Self>, name: &str) -> Result<bool, ApiError> {
+        let Ok(parsed) = name.parse::<ReferenceName>() else { return Ok(false) };
+        let look = move |agent: &homing_core::Agent| agent.may_have_missed_version(&parsed);
+        if !self.dialer.agent.query(look).await? || !self.has_fleet().await {
+            return Ok(false);
+        }
+        let recall = self.recall(self.me, Some(name)).await;
+        Ok(self.doubt(recall).await?.is_some())
+    }
+
     /// Another agent's reference needs the word of that agent, or of its keepers.
     async fn doubt_about(&self, owner: NodeId, recall: Option<Recall>) -> Option<Doubt> {
         let now = self.dialer.agent.now();
-        let view = self.dialer.agent.query(move |agent| agent.peer(now, owner)).await.ok()?;
+        let look = move |agent: &homing_core::Agent| (agent.peer(now, owner), agent.fleets(now));
+        let (view, fleets) = self.dialer.agent.query(look).await.ok()?;
+        // The owner may know no more than the relay, or may hold its name only provisionally.
+        if fleets.iter().any(|fleet| fleet.is_incomplete) {
+            return Some(Doubt::NewRelay);
+        }
         let has_word = recall.is_some_and(|it| it.silent.is_empty() && !it.answered.is_empty());
         let is_away =
             view.links.is_empty() && (view.trust.relation.is_trusted() || self.has_fleet().await);
@@ -124,6 +145,9 @@ impl Content {
         since: Wall,
         has_gaps: bool,
     ) -> Option<Doubt> {
+        if fleet.is_incomplete {
+            return Some(Doubt::NewRelay);
+        }
         let Some(mut others) = self.roster(fleet.ledger.id()).await else {
             return Some(Doubt::NoRelay);
         };
@@ -131,10 +155,7 @@ impl Content {
         let mut absent = possible_keepers(fleet, &others, answered);
         absent.retain(|it| has_gaps || is_unheard(it, since));
         let absent: Vec<_> = absent.iter().map(|it| it.membership.node_id()).collect();
-        if !absent.is_empty() {
-            return Some(self.away(&absent).await);
-        }
-        (answered.is_empty() && is_forgotten(fleet, &others, since)).then_some(Doubt::NewRelay)
+        if absent.is_empty() { None } else { Some(self.away(&absent).await) }
     }
 
     /// Returns whether the relays have returned as many references as they take from one keeper, and
@@ -181,11 +202,7 @@ impl Doubt {
             Self::Slow => error(Code::PeerOffline)
                 .why("its relay and its keepers have not finished answering")
                 .hint("try again in a moment"),
-            Self::NewRelay => error(Code::PeerOffline)
-                .why("the relay has a new disk, and too few earlier members have connected")
-                .hint(
-                    "start the keepers, and try again; a job that has never saved can publish now",
-                ),
+            Self::NewRelay => problem::fleet::incomplete(what),
             Self::Away(names) => error(Code::PeerOffline)
                 .why(format!("those who may know do not answer: {names}"))
                 .hint(format!(
@@ -218,16 +235,4 @@ fn is_unheard(member: &RosterEntry, since: Wall) -> bool {
     let recorded = member.record.as_ref().map(|record| record.issued);
     let last_sign = member.presence.last_seen.max(recorded);
     member.membership.from < since && last_sign.is_none_or(|at| at < since)
-}
-
-/// Returns whether a fleet had invited hosts before the relays' stores began, and they list none.
-fn is_forgotten(fleet: &FleetView, others: &[RosterEntry], since: Wall) -> bool {
-    // One may be the creator's own, from before there was any relay.
-    let earlier = fleet.ledger.invitations().filter(|(notice, _)| notice.issued() < since).count();
-    let mut survivors = others.iter().filter(|it| it.membership.since < since);
-    if fleet.membership.as_ref().is_some_and(|own| own.notice().issued() < since) {
-        // The creator replaces the relay, but may have been off whenever a keeper was running.
-        return survivors.all(|it| it.membership.tags.iter().any(|tag| tag.as_str() == "admin"));
-    }
-    earlier > 1 && survivors.next().is_none()
 }

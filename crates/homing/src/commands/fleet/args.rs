@@ -264,6 +264,9 @@ pub(super) enum RelayCommand {
         /// Its URL, or its host and port [default: every listed relay]
         relay: Option<String>,
     },
+    /// Tell a new or restored relay that no member is missing from its list
+    #[command(after_help = help_text!("fleet-relay-complete"))]
+    Complete,
     /// Remove a relay, so that members move to the others
     #[command(alias = "rm", after_help = help_text!("fleet-relay-remove"))]
     Remove {
@@ -438,7 +441,7 @@ impl FleetCommand {
             Self::Join { .. }
             | Self::Leave(_)
             | Self::Members { .. }
-            | Self::Relay(RelayCommand::Trust { .. }) => true,
+            | Self::Relay(RelayCommand::Trust { .. } | RelayCommand::Complete) => true,
             _ => false,
         }
     }

@@ -52,6 +52,10 @@ pub(super) async fn run(context: &Context<'_>, command: RelayCommand) -> Outcome
                 &format!("relay {} {verb} after the fleet", names.join(" and ")),
             );
         }
+        RelayCommand::Complete => {
+            let change = context.admin.declare_complete(fleet.as_deref()).await?;
+            report(context, &change, "the list of members counts as complete");
+        }
         RelayCommand::Remove { relay } => {
             let request = RemoveFleetRelay { fleet, relay };
             let change = context.admin.remove_relay(&request).await?;

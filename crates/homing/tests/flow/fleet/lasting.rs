@@ -201,8 +201,8 @@ fn a_laptop_that_never_met_the_keeper_does_not_speak_for_it() {
 }
 
 #[test]
-fn a_boot_that_a_new_relay_has_refused_does_not_leave_the_name_to_a_guest() {
-    let Some(mut site) = Site::joined_after("a refused boot", down) else { return };
+fn a_boot_with_an_expired_token_waits_for_a_new_relay_and_gets_its_name_back() {
+    let Some(mut site) = Site::joined_after("an early boot", down) else { return };
     site.save(1);
     down(&site.trainer);
     down(&site.store);
@@ -213,11 +213,102 @@ fn a_boot_that_a_new_relay_has_refused_does_not_leave_the_name_to_a_guest() {
     let guest = site.clock.home();
     join(&guest, "trainer", &invite(&site.laptop, &["--tag", "guest"]));
     let early = site.with_key_of(&site.trainer);
-    let boot = [&["up", "--hostname", "trainer", "--join", &site.token], &LOOPBACK[..]].concat();
-    assert_eq!(early.failure(&boot)["code"], "invitation_invalid");
+    up(&early, &["--hostname", "trainer", "--join", &site.token]);
+    assert_eq!(early.json(&["fleet", "list"])["fleets"][0]["state"], "joining");
+    assert_eq!(early.failure(&["fetch", "model"])["exit"], 7);
     up(&site.store, &[]);
     until_health(&guest, "fleet_name_taken");
+    until_confirmed(&early);
     site.fetch(&site.laptop, "trainer/model", 1);
+}
+
+#[test]
+fn a_new_relay_calls_nobody_unknown_until_it_is_refilled() {
+    let Some(mut site) = Site::joined_after("an incomplete list", down) else { return };
+    down(&site.trainer);
+    down(&site.store);
+    site.relay.kill();
+    up(&site.laptop, &[]);
+    site.replace_relay();
+    let guest = site.clock.home();
+    join(&guest, "trainer", &invite(&site.laptop, &["--tag", "guest"]));
+    until_health(&guest, "fleet_list_incomplete");
+    assert_eq!(guest.json(&["fleet", "members"])["complete"], false);
+    for command in [["resolve", "store"], ["fetch", "store/model"], ["status", "tag:store"]] {
+        assert_eq!(guest.failure(&command)["exit"], 7, "{command:?}");
+    }
+    assert_eq!(site.laptop.failure(&["fleet", "remove", "store"])["exit"], 7);
+
+    let next = site.with_key_of(&site.trainer);
+    join(&next, "trainer", &site.token);
+    up(&site.store, &[]);
+    until_health(&guest, "fleet_name_taken");
+    guest.until_error(&["resolve", "nobody"], "not_found");
+}
+
+#[test]
+fn an_administrator_ends_the_wait_for_members_that_are_gone() {
+    let Some(mut site) = Site::joined_after("members that are gone", down) else { return };
+    down(&site.trainer);
+    down(&site.store);
+    site.relay.kill();
+    up(&site.laptop, &[]);
+    site.replace_relay();
+    site.laptop.until_error(&["resolve", "store"], "peer_offline");
+    for changed in [true, false] {
+        assert_eq!(site.laptop.json(&["fleet", "relay", "complete"])["changed"], changed);
+    }
+    site.laptop.until_error(&["resolve", "store"], "not_found");
+}
+
+#[test]
+fn a_job_is_warned_while_only_an_outdated_keeper_is_back() {
+    let Some(mut site) = Site::new("an outdated keeper") else { return };
+    let second = site.clock.home();
+    join(&second, "second", &invite(&site.laptop, &["--tag", "store"]));
+    down(&site.laptop);
+    for (step, keeper) in [(1, &site.store), (2, &second)] {
+        let path = site.folder(step, SMALL);
+        site.trainer.json(&[
+            "publish",
+            "model",
+            "--file",
+            &path,
+            "--keepers",
+            "tag:store",
+            "--wait",
+        ]);
+        down(keeper);
+    }
+    down(&site.trainer);
+    site.replace_relay();
+    up(&site.store, &[]);
+    let next = site.with_key_of(&site.trainer);
+    join(&next, "trainer", &site.token);
+    assert_eq!(next.until_ok(&["fetch", "model"])["unconfirmed"], true);
+    up(&second, &[]);
+    next.until_json(&["fetch", "model"], |it| it["unconfirmed"].is_null());
+    site.fetch(&next, "model", 2);
+}
+
+#[test]
+fn a_relay_that_is_restored_over_its_own_files_does_not_say_never_saved() {
+    let Some(mut site) = Site::new("a restored relay") else { return };
+    down(&site.laptop);
+    down(&site.relay);
+    let files = fs::read_dir(site.relay.path("")).unwrap().map(|it| it.unwrap().path());
+    let backup: Vec<_> = files.filter_map(|path| Some((fs::read(&path).ok()?, path))).collect();
+    site.relay = relay_at(&site.port, site.relay).0;
+    ping(&site.trainer, "store.research");
+    site.save(1);
+    [&site.trainer, &site.store, &site.relay].into_iter().for_each(down);
+    for (bytes, path) in backup {
+        fs::write(path, bytes).unwrap();
+    }
+    site.relay = relay_at(&site.port, site.relay).0;
+    let next = site.with_key_of(&site.trainer);
+    join(&next, "trainer", &site.token);
+    assert_eq!(next.failure(&["fetch", "model"])["exit"], 7);
 }
 
 #[test]

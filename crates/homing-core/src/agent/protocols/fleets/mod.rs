@@ -75,6 +75,7 @@ impl FleetState {
     pub(crate) fn new(Setup { now, settings, key, stored, .. }: &mut Setup<'_>) -> Self {
         let mut machine =
             Fleets::new(*now, key.clone(), settings.public, settings.software.clone());
+        machine.set_stored_since(settings.references.stored_since);
         machine.restore(*now, &stored.fleets);
         machine.set_token_relays(settings.token_relays.clone());
         machine.take_over_stored(*now);
@@ -313,6 +314,9 @@ impl Context<'_, FleetState> {
                 let passed = active.map(|()| machine.pass_on(now, notices));
                 self.emit(Change::LedgersCompared);
                 passed
+            }
+            FleetCommand::DeclareComplete(fleet) => {
+                active.map(|()| machine.declare_complete(now, fleet))
             }
             FleetCommand::Announcement(fleet, notices) => {
                 Ok(machine.hear_announcement(now, fleet, notices))

@@ -95,7 +95,11 @@ impl Context<'_, FleetState> {
             return Ok(all);
         }
         match own_replica(self, self.now, &command.tag, command.service.as_ref()) {
-            None | Some(Err(Failure::Myself)) => Ok(all),
+            None | Some(Err(Failure::Myself)) => self
+                .fleets
+                .machine
+                .doubt_of_absence(command.tag.fleet.as_ref())
+                .map_or(Ok(all), Err),
             Some(own) => Ok(Answer::Replicas(vec![own?])),
         }
     }

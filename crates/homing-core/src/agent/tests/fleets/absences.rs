@@ -12,6 +12,16 @@ impl Fleet {
         fleet
     }
 
+    /// Starts the relay with an empty disk.
+    fn rebuild_relay(&mut self) {
+        self.world.disks.remove(&9);
+        self.restart_relay();
+        let mut settings = self.world.nodes[&9].settings.clone();
+        settings.references.stored_since = self.world.clock(9).wall;
+        self.world.kill(9);
+        self.world.start(9, settings);
+    }
+
     fn add_late(&mut self, n: u8, name: &str, tag: &str) {
         let expires = self.world.clock(ADMIN).wall.after(secs(86_400));
         let token = self.invite(tag, |it| (it.expires, it.lasting) = (expires, Some(true)));
@@ -73,12 +83,26 @@ fn members_give_a_relay_back_the_absent_holder_of_a_name() {
     let mut fleet = Fleet::without_database();
     fleet.add_late(3, "postgres", "guest");
     [ADMIN, WORKER, 9].into_iter().for_each(|n| fleet.world.kill(n));
-    fleet.world.disks.remove(&9);
-    fleet.restart_relay();
+    fleet.rebuild_relay();
     fleet.skip(0, &[3]);
     fleet.start(WORKER, "worker-1");
     fleet.world.run_for(secs(3));
     fleet.assert_database_is_offline(WORKER, "postgres");
+}
+
+#[test]
+fn a_new_relay_is_in_doubt_across_restarts_until_an_informed_member_returns() {
+    let mut fleet = Fleet::without_database();
+    [ADMIN, WORKER, 9].into_iter().for_each(|n| fleet.world.kill(n));
+    fleet.rebuild_relay();
+    fleet.start(ADMIN, "laptop");
+    fleet.add_late(3, "newcomer", "guest");
+    fleet.skip(1, &[3]);
+    let resolve = || Command::Resolve { peer: name("nobody"), timeout: secs(5) };
+    assert_refused(fleet.world.command(3, resolve()), "incomplete");
+    fleet.skip(1, &[WORKER]);
+    fleet.skip(1, &[3]);
+    assert!(matches!(fleet.world.command(3, resolve()), Err(Failure::NotFound { .. })));
 }
 
 #[test]
@@ -87,8 +111,7 @@ fn a_name_that_a_new_relay_has_given_back_survives_a_move() {
     fleet.confirm();
     fleet.add_late(3, "worker-1", "guest");
     [ADMIN, DB, WORKER, 9].into_iter().for_each(|n| fleet.world.kill(n));
-    fleet.world.disks.remove(&9);
-    fleet.restart_relay();
+    fleet.rebuild_relay();
     fleet.skip(0, &[3]);
     fleet.start(WORKER, "worker-1");
     fleet.world.run_for(secs(3));

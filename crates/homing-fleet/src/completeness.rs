@@ -1,0 +1,53 @@
+//! Reads and ends a relay's doubt that its list of members is complete.
+
+use homing_api::fleets::FleetChange;
+use homing_api::{ApiError, Code, HOMING};
+use homing_base::Name;
+use homing_base::fleet::Ledger;
+use homing_system::boxed;
+
+use crate::admin::Admin;
+
+impl Admin<'_> {
+    /// Tells the relays that no member is missing from their lists.
+    ///
+    /// It fails with `relay_unavailable` if none answers.
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn declare_complete(&self, fleet: Option<&str>) -> Result<FleetChange, ApiError> {
+        let mut ledger = self.ledger(fleet).await?;
+        self.hear(&mut ledger).await?;
+        if !self.keyring.public_key(&ledger).is_some_and(|key| ledger.may_administer(key)) {
+            return Err(ApiError::new(
+                Code::PermissionDenied,
+                "this key cannot administer the fleet",
+            )
+            .hint("run the command on the machine with the fleet key"));
+        }
+        let change = self.publish(&ledger).await?;
+        let changed = self.end_doubts(&ledger).await.ok_or_else(|| {
+            let message = format!("the relays of fleet {} do not answer", ledger.name());
+            ApiError::new(Code::RelayUnavailable, message)
+                .hint(format!("{HOMING} fleet relay list"))
+        })?;
+        Ok(FleetChange { changed, ..change })
+    }
+
+    /// Returns whether any relay was in doubt, or `None` if they could not be told.
+    pub(crate) async fn end_doubts(&self, ledger: &Ledger) -> Option<bool> {
+        let mut desks = Some(self.desks(ledger.id())).filter(|all| !all.is_empty())?;
+        desks.retain(|desk| desk.is_incomplete);
+        for desk in &mut desks {
+            desk.declare_complete(ledger).await.ok()?;
+        }
+        Some(!desks.is_empty())
+    }
+
+    /// Returns whether every relay that has answered says that it may lack members.
+    pub(crate) fn is_incomplete(&self, fleet: &Name) -> bool {
+        self.hearings.lock().values().any(|hearing| {
+            !hearing.desks.is_empty()
+                && hearing.desks.iter().all(|it| it.is_incomplete && it.ledger.name() == fleet)
+        })
+    }
+}
