@@ -13,7 +13,7 @@ const KEEPER: u32 = TRAINER - 1;
 const SLEEPER: u32 = TRAINER - 2;
 /// The first of the guests, each of which looks at the fleet once.
 const GUEST: u32 = 1 << 31;
-const MODEL: &str = "/the-model";
+const MODEL: &[u8] = b"the last weights";
 
 /// What is left of the first day. No action of the administrator is aimed at these hosts.
 pub(super) struct Elders {
@@ -24,6 +24,10 @@ pub(super) struct Elders {
 
 fn start(host: u32, name: &str, token: &Token) {
     world::with(|world| world.start(host, Some((token, name.parse().ok()))));
+}
+
+fn is_running(host: u32) -> bool {
+    world::with(|world| world.is_running(host))
 }
 
 impl History {
@@ -45,8 +49,11 @@ impl History {
             world::with(|world| world.wipe(host));
         }
         start(KEEPER, "keeper", &token);
-        self.elders =
-            Some(Elders { token, shelves: Shelves::publish(TRAINER, KEEPER, MODEL), guests: 0 });
+        self.elders = Some(Elders {
+            token,
+            shelves: Shelves::publish(TRAINER, KEEPER, &[b"early weights", MODEL]),
+            guests: 0,
+        });
     }
 
     pub(super) fn switch_keeper(&mut self) {
@@ -56,14 +63,24 @@ impl History {
         });
     }
 
-    /// Loses the relay's disk, and that of `host`, in a week in which the keeper is off.
+    /// Loses the relay's disk, and that of `host`, in a week in which the keeper and others are off.
     pub(super) async fn lose_relay(&mut self, host: u32) {
         self.audit().await;
         let has_backup = self.below(2) == 0;
+        let members = self.promises.members.keys().copied().chain([KEEPER]);
+        let informed: Vec<_> = members.filter(|it| *it != host && is_running(*it)).collect();
+        let mut off: Vec<_> = self.hosts.keys().copied().chain([KEEPER]).collect();
+        off.retain(|it| [host, KEEPER].contains(it) || self.below(4) > 0);
         self.note(format!("the relay and host {host} lose their disks; backup: {has_backup}"));
+        self.note(format!("  off: {off:?}; informed: {informed:?}"));
         world::with(|world| {
-            world.wipe(host);
-            world.stop(KEEPER);
+            for host in &off {
+                world.stop(*host);
+            }
+            // A membership cannot outlast every disk that it was on.
+            if !informed.is_empty() {
+                world.wipe(host);
+            }
             world.rebuild_relay(has_backup);
         });
         self.elders().shelves.lose_relay();
@@ -73,27 +90,60 @@ impl History {
             laptop.add_relay(&AddFleetRelay { fleet: None, relay, no_check: true }).await.unwrap();
             self.laptop().trust_relays(None, None).await.unwrap();
         }
-        world::with(|world| {
-            world.pass(DAY * 7);
-            world.start(KEEPER, None);
-        });
+        world::with(|world| world.pass(DAY * 7));
+        self.bring_back(off, &informed).await;
     }
 
-    /// Has a new member ask for the trainer's name, and then look up everyone who is away.
+    /// Starts hosts in any order. Whenever the relay calls its list complete, it has to be.
+    async fn bring_back(&mut self, mut off: Vec<u32>, informed: &[u32]) {
+        while !off.is_empty() {
+            // The documented limit: nobody can miss a host that joined while all who are back were off.
+            let knows_hosts = !is_running(KEEPER) || informed.iter().any(|it| is_running(*it));
+            self.ask_as_guest(knows_hosts).await;
+            let host = off.swap_remove(self.below(off.len() as u64) as usize);
+            self.note(format!("host {host} returns"));
+            if host == KEEPER { self.switch_keeper() } else { self.boot(host) }
+        }
+        world::with(|world| world.pass(Duration::from_secs(61)));
+        if world::with(|world| world.is_incomplete(RELAY, self.fleet)) {
+            self.note("the administrator declares the list complete".to_owned());
+            self.laptop().declare_complete(None).await.unwrap();
+        }
+        self.audit().await;
+    }
+
+    /// Checks that everyone who is away is known, whether the keeper runs or not.
     pub(super) async fn check_absent(&mut self) {
+        let is_incomplete = world::with(|world| world.is_incomplete(RELAY, self.fleet));
+        self.check(!is_incomplete, "the relay doubts its list");
+        self.ask_as_guest(true).await;
+    }
+
+    /// Has a new member ask for the trainer's name and its model, and look up those who are away.
+    async fn ask_as_guest(&mut self, knows_hosts: bool) {
         let Some(elders) = &mut self.elders else { return };
         elders.guests += 1;
         let guest = GUEST + elders.guests;
-        world::with(|world| world.start(KEEPER, None));
         start(guest, "trainer", &self.token_for("guest", Some(3_600)).await);
-        let mut names =
-            BTreeMap::from([(TRAINER, "trainer".to_owned()), (SLEEPER, "sleeper".to_owned())]);
+        if !world::with(|world| world.is_incomplete(guest, self.fleet)) {
+            self.check_names(guest, knows_hosts);
+        }
+        if is_running(KEEPER) {
+            let bytes = self.elders().shelves.fetch(guest, KEEPER, TRAINER);
+            self.check(bytes.as_deref() == Some(MODEL), &format!("the model is lost: {bytes:?}"));
+        }
+        world::with(|world| world.wipe(guest));
+    }
+
+    fn check_names(&self, guest: u32, knows_hosts: bool) {
+        let elders = [(TRAINER, "trainer"), (SLEEPER, "sleeper"), (KEEPER, "keeper")];
+        let mut names = BTreeMap::from(elders.map(|(host, name)| (host, name.to_owned())));
         for (host, invitations) in &self.promises.members {
             let is_revoked = invitations
                 .iter()
                 .chain([&self.hosts[host].invitation().key])
                 .any(|it| self.promises.revoked.contains(it));
-            if !is_revoked && !world::with(|world| world.is_running(*host)) {
+            if knows_hosts && !is_revoked && !is_running(*host) {
                 let entry = world::with(|world| world.listing(self.fleet, *host));
                 self.check(
                     entry.is_some_and(|it| it.holds_name),
@@ -106,9 +156,6 @@ impl History {
             let holder = world::with(|world| world.resolve(guest, &name));
             self.check(holder == Some(key(host).node_id()), &format!("{name} has lost its name"));
         }
-        let value = self.elders().shelves.read(guest, KEEPER, TRAINER);
-        self.check(value.as_deref() == Some(MODEL), &format!("the model is lost: {value:?}"));
-        world::with(|world| world.wipe(guest));
     }
 
     /// Ends every history with another lost relay, 400 days, and the sleeper's first boot line.

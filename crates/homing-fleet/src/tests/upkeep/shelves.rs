@@ -10,6 +10,7 @@ use homing_core::io::{
 };
 use homing_core::references::wire::ReferenceMessage;
 use homing_core::references::{PeerRole, References, ReferencesInput, ReferencesOutput};
+use sha2::{Digest, Sha256};
 
 use crate::tests::world::{self, RELAY, key};
 
@@ -17,6 +18,8 @@ use crate::tests::world::{self, RELAY, key};
 pub(super) struct Shelves {
     disks: BTreeMap<NodeId, StoredReferences>,
     running: BTreeMap<NodeId, References>,
+    /// Stands for the keeper's store, which drops what no kept reference names.
+    content: Vec<Vec<u8>>,
 }
 
 fn now() -> Now {
@@ -27,45 +30,62 @@ fn name() -> ReferenceName {
     "model".parse().unwrap()
 }
 
+fn value_of(bytes: &[u8]) -> String {
+    format!("/sha256/{}", data_encoding::HEXLOWER.encode(&Sha256::digest(bytes)))
+}
+
 fn model_of(owner: u32) -> ReferenceKey {
     ReferenceKey::Bound { owner: key(owner).node_id(), name: name() }
 }
 
 impl Shelves {
-    /// Has `owner` publish a value without choosing a lifetime, and `keeper` keep it.
-    pub(super) fn publish(owner: u32, keeper: u32, value: &str) -> Self {
+    /// Has `owner` publish versions without choosing a lifetime, and `keeper` keep them.
+    pub(super) fn publish(owner: u32, keeper: u32, versions: &[&[u8]]) -> Self {
         let mut shelves = Self::default();
-        shelves.start(RELAY);
-        let publisher = shelves.start(owner);
+        for bytes in versions {
+            shelves.save(owner, keeper, bytes);
+        }
+        shelves
+    }
+
+    fn save(&mut self, owner: u32, keeper: u32, bytes: &[u8]) {
+        self.content.push(bytes.to_vec());
+        self.running.clear();
+        self.start(RELAY);
+        let publisher = self.start(owner);
         let publish = ReferenceCommand::Publish {
             name: name(),
-            value: value.to_owned(),
+            value: value_of(bytes),
             lifetime: None,
             ttl: None,
             keepers: None,
         };
         publisher.command(now(), publish).unwrap();
         let reference = publisher.newest(&model_of(owner).slot()).unwrap();
-        let keeper = shelves.start(keeper);
+        let keeper = self.start(keeper);
         keeper.command(now(), ReferenceCommand::Keep { key: model_of(owner), keep: true }).unwrap();
         keeper.command(now(), ReferenceCommand::Offer(Box::new(reference))).unwrap();
-        shelves.settle();
-        shelves
+        self.settle();
     }
 
     pub(super) fn lose_relay(&mut self) {
         self.disks.remove(&key(RELAY).node_id());
     }
 
-    /// Resolves the reference for a `reader` that is linked only to the relay.
-    pub(super) fn read(&mut self, reader: u32, keeper: u32, owner: u32) -> Option<String> {
+    /// Gets the bytes with the hash in the reference, for a `reader` that is linked only to the relay.
+    pub(super) fn fetch(&mut self, reader: u32, keeper: u32, owner: u32) -> Option<Vec<u8>> {
         self.running.clear();
         self.start(RELAY);
         self.start(keeper).handle(now(), ReferencesInput::Wakeup);
         self.settle();
+        let views = self.running[&key(keeper).node_id()].views(now());
+        let kept =
+            views.into_iter().filter_map(|it| it.reference).filter(|it| it.stands(now().wall));
+        let named: Vec<_> = kept.map(|it| it.record.value_text()).collect();
+        self.content.retain(|bytes| named.contains(&value_of(bytes)));
         self.start(reader).resolve(now(), RequestId(1), model_of(owner), Duration::from_secs(5));
         let Answer::ReferenceResolved(found) = self.settle()? else { return None };
-        String::from_utf8(found.reference.record.value.clone()).ok()
+        self.content.iter().find(|it| value_of(it) == found.reference.record.value_text()).cloned()
     }
 
     fn start(&mut self, host: u32) -> &mut References {
