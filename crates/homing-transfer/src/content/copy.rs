@@ -12,15 +12,21 @@ use super::limits::{HOLE_BYTES_MIN, PIECE_BYTES};
 use super::store::shelves::Shelves;
 
 impl Shelves {
-    /// Writes a stored file to `path`, in one step unless that is a mount point.
+    /// Writes a stored file to `path`, in one step unless that file can only be overwritten.
     ///
     /// # Errors
     /// `InvalidData` if the stored copy is damaged, and those of the disk.
     pub fn export(&self, cid: ContentId, path: &Path) -> io::Result<()> {
         // A link stays a link, and its file is replaced.
         let real = path.canonicalize().unwrap_or_else(|_| path.to_owned());
+        // A container's user often cannot write to the directory in which its file is mounted.
         let is_mounted = |e: &io::Error| {
-            matches!(e.kind(), ErrorKind::ResourceBusy | ErrorKind::ReadOnlyFilesystem)
+            matches!(
+                e.kind(),
+                ErrorKind::ResourceBusy
+                    | ErrorKind::ReadOnlyFilesystem
+                    | ErrorKind::PermissionDenied
+            )
         };
         match self.replace(cid, &real) {
             Err(error) if is_mounted(&error) && real.is_file() => {
