@@ -1,6 +1,5 @@
 //! The operations behind `content` and `fetch`.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use homing_api::agent::Done;
@@ -38,7 +37,7 @@ impl Node {
     /// # Errors
     /// `usage` if it cannot be read; `limit_reached` or `disk_full` if it does not fit.
     pub async fn add_content(&self, request: AddContentRequest) -> Result<AddedContent, ApiError> {
-        let added = self.shared.content.keep_content(request.path, None, &Arc::default()).await?;
+        let added = self.shared.content.keep_content(request.path).await?;
         Ok(AddedContent {
             schema: Schema::new(),
             cid: added.cid,

@@ -44,6 +44,7 @@ impl Node {
         self.check_key().await?;
         let found = exceptions::list(&self.list_trust().await?, self.node_id(), None);
         let peers = self.views().await?;
+        self.shared.content.find_full_keepers().await;
         let mut doctor = self.health_checks(Some(&peers));
         let left = peers.iter().filter_map(|peer| self.left_path_check(peer));
         doctor.checks.extend(left.take(PEERS_NAMED_MAX));

@@ -32,6 +32,7 @@ impl Node {
     /// Returns the peers of this agent, or one of them, or the members that have a tag.
     pub(crate) async fn peer_status(&self, peer: Option<&str>) -> Result<Status, ApiError> {
         self.fleet_monitor().refresh().await?;
+        self.shared.content.find_full_keepers().await;
         let views = match peer {
             Some(peer) => self.views_of(peer).await?,
             None => self.views().await?,

@@ -1,7 +1,7 @@
 //! The operation behind `publish`: store, copy to the keepers, sign.
 //!
 //! A publisher that waits signs only once the copies exist. So if it dies at any point, the name
-//! leads to a version that its keepers have.
+//! leads to a version that its keepers have. Earlier versions make room only after that.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use homing_core::dht::Mode;
 use homing_core::dht::mode::SETTING_NAME;
 use homing_core::io::ReferenceCommand;
 use homing_transfer::content::keepers::{Keepers, content_in};
-use homing_transfer::content::{Label, Meter};
+use homing_transfer::content::{Draft, Meter};
 
 use super::references::reference_name;
 use crate::node::Node;
@@ -91,13 +91,13 @@ impl Node {
             chosen = Some(content.choose_keepers(name.as_str(), keepers).await?);
             agents = Some(self.agents_among(keepers).await?);
         }
-        let value = self.value_of(&name, &request, meters).await?;
+        let (value, draft) = self.value_of(&name, &request, meters).await?;
         if let (Some(keepers), Some(cid), true) = (&keepers, content_in(&value), request.wait) {
             let copied = content.copy_ahead(name.as_str(), cid, keepers, &meters.copying).await;
             chosen = Some(copied.map_err(|error| not_published(&name, error))?);
         }
         let command = ReferenceCommand::Publish {
-            name,
+            name: name.clone(),
             value,
             lifetime: request.lifetime_s.map(Duration::from_secs),
             ttl: request.ttl_s.map(Duration::from_secs),
@@ -106,8 +106,16 @@ impl Node {
         // Once it is signed, the store has to hear of it even if the caller has left.
         let node = self.clone();
         let view = homing_control::agent::uninterrupted(async move {
-            let view = node.reference_command(&request.name, command).await?;
-            node.shared.content.on_published(&view, new_keepers, chosen).await.map(|()| view)
+            let content = &node.shared.content;
+            if let Some(draft) = &draft {
+                content.enter_version(name.as_str(), draft).await?;
+            }
+            let view = node.reference_command(name.as_str(), command).await?;
+            content.on_published(&view, new_keepers, chosen).await?;
+            if let Some(draft) = draft {
+                content.settle(draft).await?;
+            }
+            Ok::<_, ApiError>(view)
         });
         let view = view.await??;
         if request.wait {
@@ -174,14 +182,14 @@ impl Node {
         name: &ReferenceName,
         request: &PublishContent,
         meters: &Meters,
-    ) -> Result<String, ApiError> {
+    ) -> Result<(String, Option<Draft>), ApiError> {
         let content = &self.shared.content;
-        let text = match (&request.path, &request.value) {
+        let (text, draft) = match (&request.path, &request.value) {
             (Some(path), None) => {
-                let label = Some(Label::Own(name.to_string()));
-                content.keep_content(path.clone(), label, &meters.storing).await?.cid.to_string()
+                let draft = content.draft_version(path.clone(), &meters.storing).await?;
+                (draft.added.cid.to_string(), Some(draft))
             }
-            (None, Some(value)) => value.trim().to_owned(),
+            (None, Some(value)) => (value.trim().to_owned(), None),
             _ => {
                 return Err(ApiError::new(
                     Code::Usage,
@@ -205,11 +213,11 @@ impl Node {
         {
             value = format!("/ipfs/{cid}/");
         }
-        Ok(value)
+        Ok((value, draft))
     }
 }
 
-/// Refuses what the core would, before earlier versions make room for a new one.
+/// Refuses what the core would, before anything is copied.
 fn check_lifetime(request: &PublishContent) -> Result<(), ApiError> {
     let Some(lifetime) = request.lifetime_s.filter(|it| *it > 0) else { return Ok(()) };
     let ttl = Duration::from_secs(request.ttl_s.unwrap_or(0));

@@ -16,7 +16,7 @@ use super::limits::{ANNOUNCED_MAX, FEW_REFERENCES};
 use super::role::Content;
 use super::store::Store;
 use super::store::shelves::{Shelf, listing};
-use super::store::versions::Label;
+use super::store::versions::{Group, Label};
 
 /// How long after a start the first word from the fleet is waited for.
 const SETTLING_MAX: Duration = Duration::from_secs(10);
@@ -92,9 +92,7 @@ impl Content {
 
     /// Announces a new version at once, or leaves that to the upkeep if its owner has many here.
     pub(super) async fn announce_version(self: &Arc<Self>, kept_for: Option<NodeId>) {
-        let count = self.store.read_book(|book| {
-            book.entries.iter().filter(|it| it.label.owner() == kept_for).count()
-        });
+        let count = self.store.read_book(|book| book.count(Group::For(kept_for)));
         if count <= FEW_REFERENCES {
             self.announce().await;
         }
@@ -108,7 +106,9 @@ impl Content {
         let is_private = !self.settings.serves || !self.has_fleet().await;
         let look =
             move |store: &Arc<Store>| Ok(if is_private { BTreeSet::new() } else { keys(store) });
-        if let Ok(keys) = self.with_store(look).await {
+        if let Ok(mut keys) = self.with_store(look).await {
+            let is_full = !is_private && !self.refusals.lock().own.is_empty();
+            keys.extend(is_full.then_some(Holding::FULL_KEEPER));
             let _ = self.dialer.agent.raw_command(Command::Hold(keys)).await;
         }
     }
@@ -119,16 +119,17 @@ fn keys(store: &Store) -> BTreeSet<Holding> {
         .filter_map(|(cid, entry)| Some((entry.metadata().ok()?.modified().ok()?, cid)));
     let mut dated: Vec<_> = dated.collect();
     dated.sort_unstable();
-    let entries = store.read_book(|book| book.entries.clone());
-    let owners = entries.iter().filter_map(|entry| entry.label.owner());
-    let owners: BTreeSet<_> = owners.collect();
+    let entries: Vec<_> =
+        store.read_book(|book| book.entries(Group::All).take(HOLDINGS_MAX).cloned().collect());
+    let owners: BTreeSet<_> = store
+        .read_book(|book| book.entries(Group::Kept).filter_map(|it| it.label.owner()).collect());
     let mut keys: BTreeSet<_> = owners.into_iter().map(|it| Subject::KeeperOf(it).key()).collect();
     let newest = dated.into_iter().rev().take(ANNOUNCED_MAX).map(|(_, cid)| cid);
     let complete: BTreeSet<_> = newest.filter(|cid| store.has_all(*cid)).collect();
     keys.extend(complete.iter().map(|cid| Subject::Content(*cid).key()));
     // What does not fit is found through its owner's keepers.
-    for entry in entries.iter().rev() {
-        if keys.len() + 2 > HOLDINGS_MAX {
+    for entry in &entries {
+        if keys.len() + 2 >= HOLDINGS_MAX {
             break;
         }
         if entry.current.is_none_or(|cid| complete.contains(&cid) || store.has_all(cid)) {

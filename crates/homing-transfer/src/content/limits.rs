@@ -37,6 +37,8 @@ pub(super) const RETRY_WINDOW: Duration = Duration::from_secs(60);
 pub(super) const RETRY: Backoff = Backoff::from_millis(250, 2_000);
 /// The maximum number of entries in a listing.
 pub(super) const LISTED_MAX: usize = 10_000;
+/// The causes that a health item lists.
+pub(super) const SHOWN_MAX: usize = 8;
 /// The holders that one download uses at once.
 pub(super) const SOURCES_MAX: usize = 4;
 /// A download with fewer missing bytes asks one holder after another.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use homing_api::content::ContentList;
-use homing_api::{ApiError, Code, Schema};
+use homing_api::{ApiError, Code, Schema, words};
 use homing_base::{ContentId, Mono, NodeId, Service};
 use homing_control::agent::blocking;
 use homing_streams::dialer::Dialer;
@@ -20,7 +20,7 @@ use super::folder::manifest::Manifest;
 use super::keepers::state::{Copies, Duties, Recovery, Refusals};
 use super::limits;
 use super::meter::Meter;
-use super::store::import::Added;
+use super::store::import::{Added, Draft};
 use super::store::shelves::Shelf;
 use super::store::versions::Label;
 use super::store::{Condition, Store};
@@ -59,7 +59,7 @@ pub struct Content {
     pub(super) crowds: Crowds,
     pub(super) copies: Copies,
     pub(super) duties: Duties,
-    pub(super) refusals: Refusals,
+    pub(super) refusals: Mutex<Refusals>,
     pub(super) recovery: Mutex<Recovery>,
     /// Wakes the upkeep after the store or a reference has changed.
     pub(super) changed: Notify,
@@ -72,8 +72,6 @@ impl Content {
     /// Opens the content store of the agent `me` in its home.
     pub fn open(home: &Path, me: NodeId, settings: Settings, dialer: Dialer) -> Arc<Self> {
         let store = Store::open(home, settings.max_bytes);
-        // Nothing may go before the upkeep has asked the core what its records name.
-        store.set_named(store.read_book(|book| book.automatic.clone()));
         Arc::new(Self {
             me,
             home: home.to_owned(),
@@ -90,7 +88,7 @@ impl Content {
             crowds: Crowds::default(),
             copies: Copies::default(),
             duties: Duties::default(),
-            refusals: Refusals::default(),
+            refusals: Mutex::default(),
             recovery: Mutex::default(),
             changed: Notify::new(),
             announcing: tokio::sync::Mutex::default(),
@@ -104,22 +102,46 @@ impl Content {
         (serving, limits::FETCHED_MAX - self.fetching.available_permits())
     }
 
-    /// Stores a copy of a file or folder, as a version of a reference or else for good. It stops
-    /// when the meter is dropped.
-    pub async fn keep_content(
+    /// Stores a copy of a file or folder for good.
+    pub async fn keep_content(self: &Arc<Self>, path: String) -> Result<Added, ApiError> {
+        let draft = self.import(path, false, &Arc::default()).await?;
+        self.settle(draft).await
+    }
+
+    /// Stores a copy that may become a version of a reference. It stops when the meter is dropped.
+    pub async fn draft_version(
         self: &Arc<Self>,
         path: String,
-        label: Option<Label>,
         meter: &Arc<Meter>,
-    ) -> Result<Added, ApiError> {
+    ) -> Result<Draft, ApiError> {
+        self.import(path, true, meter).await
+    }
+
+    /// Makes a draft a version of one of this agent's references, which is about to be signed.
+    pub async fn enter_version(&self, name: &str, draft: &Draft) -> Result<(), ApiError> {
+        let (label, cid) = (Label::Own(name.to_owned()), draft.added.cid);
+        self.with_store(move |store| store.edit_book(|book| book.complete(&label, cid))).await
+    }
+
+    /// Lets a draft that nobody has refused displace earlier versions, if it needs their room.
+    pub async fn settle(&self, draft: Draft) -> Result<Added, ApiError> {
+        self.with_store(move |store| Ok(draft.settle(store))).await
+    }
+
+    async fn import(
+        self: &Arc<Self>,
+        path: String,
+        is_version: bool,
+        meter: &Arc<Meter>,
+    ) -> Result<Draft, ApiError> {
         let meter = Arc::downgrade(meter);
-        let added = self.with_store(move |store| {
-            store.add(&path, label.as_ref(), &meter).inspect_err(|_| drop(store.tidy()))
+        let draft = self.with_store(move |store| {
+            store.add(&path, is_version, &meter).inspect_err(|_| drop(store.tidy()))
         });
-        let added = added.await?;
-        self.note_damage(added.cid, false);
+        let draft = draft.await?;
+        self.note_damage(draft.added.cid, false);
         self.announce_version(None).await;
-        Ok(added)
+        Ok(draft)
     }
 
     /// Returns whether stored content is a folder.
@@ -160,7 +182,9 @@ impl Content {
                 .hint("stop the download first")
         })?;
         let removed = self.with_store(move |store| store.remove(cid)).await?;
-        self.edit_refusals(|all| all.retain(|_, _| !removed));
+        if removed {
+            self.on_space_freed();
+        }
         self.note_damage(cid, false);
         self.announce().await;
         Ok(removed)
@@ -210,7 +234,9 @@ impl Content {
         } else if damaged.insert(cid) {
             self.damage_found.notify_one();
         }
-        let text = || damaged.iter().map(ContentId::to_string).collect::<Vec<_>>().join(", ");
+        let text = || {
+            words::abridged(damaged.iter().map(ContentId::to_string), limits::SHOWN_MAX).join(", ")
+        };
         self.dialer.health.set("content_damaged", !damaged.is_empty(), text);
     }
 }

@@ -3,6 +3,7 @@
 //! A round goes through the content in the order of its CIDs. `content/.scrub` says how far it has
 //! come, so an agent that restarts often still reaches the end.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +23,7 @@ use super::limits::{
 };
 use super::role::Content;
 use super::store::shelves::{Shelf, listing};
-use super::store::versions::{Entry, Label};
+use super::store::versions::{Entry, Group, Label};
 use super::store::{Condition, Store, unreadable};
 use super::tree::groups;
 
@@ -97,8 +98,13 @@ impl Content {
     /// Finds the versions that were whole once, also those whose damage an earlier run has found.
     async fn note_incomplete(&self) -> Result<(), ApiError> {
         let look = |store: &Arc<Store>| {
-            let mut roots: Vec<ContentId> = store
-                .read_book(|book| book.entries.iter().flat_map(|it| it.versions.clone()).collect());
+            let entries: Vec<Entry> =
+                store.read_book(|book| book.entries(Group::All).cloned().collect());
+            // A second name, such as `best`, has no versions of its own.
+            let named =
+                entries.iter().filter_map(|it| it.current).filter(|it| store.is_listed(*it));
+            let mut roots: BTreeSet<_> =
+                entries.iter().flat_map(|it| it.versions.clone()).chain(named).collect();
             roots.retain(|root| !store.has_all(*root));
             Ok(roots)
         };
@@ -138,11 +144,10 @@ impl Content {
     async fn repair(self: &Arc<Self>, root: ContentId) -> Result<(), ApiError> {
         let look = move |store: &Arc<Store>| {
             let has_it = |it: &&Entry| it.versions.contains(&root) || it.current == Some(root);
-            let label =
-                store.read_book(|book| Some(book.entries.iter().find(has_it)?.label.clone()));
-            let is_listed = store.shelves.path(Shelf::Top, root).exists()
-                || store.shelves.partial_path(Shelf::Top, root).exists();
-            Ok((label, is_listed && !store.has_all(root)))
+            let label = store.read_book(|book| {
+                Some(book.entries(Group::Needing(root)).find(has_it)?.label.clone())
+            });
+            Ok((label, store.is_listed(root) && !store.has_all(root)))
         };
         let owner = match self.with_store(look).await? {
             (Some(Label::Kept(Some(owner), _)), _) => owner,
@@ -156,8 +161,10 @@ impl Content {
         // A keeper whose damage is in another file does not announce the folder, but can help.
         let keepers = self.holders_of(Subject::KeeperOf(owner)).await.unwrap_or_default();
         let from = keepers.iter().map(ToString::to_string).collect();
-        self.fetch_content(&FetchSpec { from, purpose: Purpose::Repair, ..FetchSpec::of(root) })
-            .await?;
+        // The owner announces only its newest content.
+        let publisher = (owner != self.me).then_some((owner, false));
+        let wanted = FetchSpec { from, publisher, purpose: Purpose::Repair, ..FetchSpec::of(root) };
+        self.fetch_content(&wanted).await?;
         info!(cid = %root, "damaged content has been repaired");
         Ok(())
     }

@@ -32,6 +32,10 @@ impl Content {
                 .min(limits::RECHECK_PAUSE * 10);
             let has_many = views.len() > limits::FEW_REFERENCES;
             self.tend_kept(views);
+            let has_full_keepers = !self.refusals.lock().full_keepers.is_empty();
+            if has_full_keepers {
+                self.find_full_keepers().await;
+            }
             if let Err(error) = self.with_store(|store| store.collect()).await {
                 debug!(%error, "cannot remove old versions");
             }

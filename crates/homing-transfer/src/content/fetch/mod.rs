@@ -28,8 +28,9 @@ use self::holders::Holders;
 use super::download::{Download, FetchSpec, FetchSummary, Progress, Purpose, Tally};
 use super::folder::Destination;
 use super::folder::manifest::{Blob, Manifest};
-use super::limits::{SYNC_BYTES, SYNC_PAUSE};
+use super::limits::{MANIFEST_BYTES_MAX, SYNC_BYTES, SYNC_PAUSE};
 use super::role::Content;
+use super::store::quota::Loan;
 use super::store::shelves::Shelf;
 use super::store::{Condition, Lease, Store, unreadable, unstored};
 
@@ -40,6 +41,9 @@ struct Fetch<'a> {
     holders: Holders<'a>,
     tally: Arc<Mutex<Tally>>,
     lease: Arc<Lease>,
+    loan: Arc<Loan>,
+    /// Whether no further step can turn out to be too large. Until then, room is only borrowed.
+    is_last_step: bool,
     /// Taken once anything is missing.
     permit: Option<SemaphorePermit<'a>>,
     /// Whether a folder's files are read even if they look as they did when they were last verified.
@@ -84,7 +88,17 @@ impl Content {
         let lease = self.store.lease();
         // What goes to a destination is verified on its way there.
         let rereads = wanted.purpose == Purpose::Use && wanted.folder_to.is_none();
-        let mut fetch = Fetch { role: self, wanted, holders, tally, lease, permit: None, rereads };
+        let mut fetch = Fetch {
+            role: self,
+            wanted,
+            holders,
+            tally,
+            lease,
+            loan: Arc::new(self.store.loan()),
+            is_last_step: false,
+            permit: None,
+            rereads,
+        };
         let outcome = fetch.run().await;
         let done = fetch.tally.lock().done.clone();
         if fetch.permit.is_some() {
@@ -124,11 +138,13 @@ impl<'a> Fetch<'a> {
         };
         let label = self.wanted.label.clone();
         let is_cache = destination.is_some();
+        let loan = self.loan.clone();
         self.role
             .with_store(move |store| {
                 if !is_cache {
                     store.flush_all(cid).map_err(|e| unstored(&e))?;
                 }
+                store.repay(&loan);
                 label.map_or(Ok(()), |label| store.edit_book(|book| book.complete(&label, cid)))
             })
             .await?;
@@ -172,6 +188,7 @@ impl<'a> Fetch<'a> {
             return self.role.with_store(move |it| it.promote(cid).map_err(|e| unstored(&e))).await;
         };
         self.tally.lock().begin(size);
+        self.is_last_step = size > MANIFEST_BYTES_MAX;
         let place = (Shelf::Top, Output::Store);
         let batch = self.open_batch(place, cid.fmt_short(), vec![Blob { cid, size }]).await?;
         let batch = blocking(move || batch.store_proof(peer, &items).map(|()| batch)).await??;
@@ -196,6 +213,7 @@ impl<'a> Fetch<'a> {
         let cid = self.wanted.cid;
         let list = move |store: &Arc<Store>| store.contents(cid).map_err(|e| unreadable(&e));
         let files = self.role.with_store(list).await?[parts..].to_vec();
+        self.is_last_step = true;
         self.fetch_inner(files, output, self.rereads).await?;
         Ok(destination)
     }
@@ -262,10 +280,11 @@ impl<'a> Fetch<'a> {
         blobs: Vec<Blob>,
     ) -> Result<Batch, ApiError> {
         let (root, label) = (self.wanted.cid, self.wanted.label.clone());
+        let loan = (!self.is_last_step).then(|| self.loan.clone());
         let prepare = move |store: &Arc<Store>| {
             let more =
                 blobs.iter().map(|it| it.size.saturating_sub(store.allocated(shelf, it.cid)));
-            store.make_room(&what, more.sum())?;
+            store.make_room(&what, more.sum(), loan.as_deref())?;
             let grown = label.map(|label| Grown::find(store, &label, root, &blobs));
             Ok((grown.unwrap_or_default(), blobs))
         };

@@ -48,7 +48,7 @@ pub(crate) fn import(import: &Import<'_>) -> Result<(ContentId, u64), ApiError> 
     let root = blob_of(&manifest);
     folder.require(root, Origin::Manifest(manifest))?;
     source.check_unchanged()?;
-    import.store.make_room(import.what, folder.missing.keys().map(|blob| blob.size).sum())?;
+    import.borrow_room(folder.missing.keys().map(|blob| blob.size).sum())?;
     for (blob, origin) in &folder.missing {
         folder.store(*blob, origin)?;
     }

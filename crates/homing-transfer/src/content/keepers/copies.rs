@@ -4,7 +4,7 @@
 //! counting costs one small message, and no link to the keeper.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -15,10 +15,11 @@ use homing_base::{ContentId, NodeId, Wall};
 use homing_core::io::{ReferenceKey, ReferenceView};
 use tokio::time::{sleep, timeout};
 
+use super::keeping::label_of;
 use super::list::Keepers;
 use super::spread::{Outcome, Version};
 use super::state::{ANNOUNCING_TIME, Held};
-use super::value::{content_in, content_of};
+use super::value::content_of;
 use crate::content::holdings::Subject;
 use crate::content::limits::{
     RECHECK_PAUSE, RETRY, RETRY_WINDOW, TENDED_MAX, UPKEEP_PAUSE, VERSIONS_KEPT, WATCHED_MAX,
@@ -51,13 +52,11 @@ impl Content {
     /// `not_found` if that version has been removed since.
     pub async fn keepers_of_version(&self, cid: ContentId) -> Result<Option<Keepers>, ApiError> {
         let now = self.dialer.agent.now();
-        let mut views = self.dialer.agent.query(move |agent| agent.references(now)).await?;
-        views.retain(|view| {
-            let mut earlier = view.history.iter().map(|it| content_in(&it.value));
-            view.own
-                && (view.reference.as_ref().and_then(content_of) == Some(cid)
-                    || earlier.any(|it| it == Some(cid)))
-        });
+        let look = move |agent: &homing_core::Agent| {
+            [format!("/ipfs/{cid}"), format!("/ipfs/{cid}/")]
+                .map(|it| agent.references_with_value(now, &it))
+        };
+        let views = self.dialer.agent.query(look).await?.concat();
         let was_stored = |view: &ReferenceView| {
             let ReferenceKey::Bound { name, .. } = &view.key else { return false };
             let entry =
@@ -81,8 +80,14 @@ impl Content {
     /// Tells the store what the references of this agent, and the lasting ones that it keeps, name.
     pub(crate) fn note_named(&self, views: &[ReferenceView]) {
         let live = views.iter().filter(|view| view.own || view.is_lasting());
-        self.store
-            .set_named(live.filter_map(|view| content_of(view.reference.as_ref()?)).collect());
+        let named = live.filter_map(|view| {
+            let label = match &view.key {
+                ReferenceKey::Bound { name, .. } if view.own => Label::Own(name.to_string()),
+                key => label_of(key),
+            };
+            Some((label, content_of(view.reference.as_ref()?)?))
+        });
+        self.store.set_named(named.collect());
     }
 
     /// Finds the keepers for a version, so that a mistake shows before anything is published.
@@ -96,7 +101,7 @@ impl Content {
     ) -> Result<Vec<NodeId>, ApiError> {
         let version = self.unsigned(name, None, keepers);
         let mut chosen = Vec::new();
-        for group in self.groups(&version, &self.chosen(name)).await {
+        for group in self.groups(&version, &self.copies.chosen(name)).await {
             let group = group?;
             chosen.extend(group.candidates.into_iter().take(group.wanted));
         }
@@ -125,8 +130,8 @@ impl Content {
                 if is_withdrawn {
                     book.release(&label);
                 } else if keepers.is_some() || content.is_some() || book.get(&label).is_some() {
+                    book.set_current(&label, content);
                     let entry = book.entry(&label);
-                    entry.set_current(content);
                     entry.keepers = keepers.or(entry.keepers.take());
                 }
             })
@@ -186,7 +191,7 @@ impl Content {
         let mut last_progress = self.mono();
         loop {
             let sent = meter.done.load(Ordering::Relaxed);
-            let groups = self.groups(version, &self.chosen(&version.name)).await;
+            let groups = self.groups(version, &self.copies.chosen(&version.name)).await;
             if groups.is_empty() {
                 let alone = ApiError::new(Code::Usage, "this agent is its own only keeper");
                 return Outcome {
@@ -332,7 +337,7 @@ impl Content {
             // The next round looks again, because the version that has the turn may be an earlier one.
             return self.copies.with(name, |it| it.started = it.started.filter(|_| is_resting));
         };
-        let mut preferred = self.chosen(name);
+        let mut preferred = self.copies.chosen(name);
         preferred.extend(listed.into_iter().flatten());
         let groups = self.groups(&version, &preferred).await;
         let outcome = self.spread(&version, groups, &holders, &Meter::default()).await;
@@ -378,10 +383,6 @@ impl Content {
         });
     }
 
-    fn chosen(&self, name: &str) -> BTreeSet<NodeId> {
-        self.copies.with(name, |it| it.keepers.keys().copied().collect())
-    }
-
     fn unsigned(&self, name: &str, content: Option<ContentId>, keepers: &Keepers) -> Version {
         Version {
             owner: self.me,
@@ -392,36 +393,25 @@ impl Content {
         }
     }
 
-    /// Returns the latest version of one of this agent's references, if it has keepers.
-    fn signed(&self, view: &ReferenceView) -> Option<Version> {
-        self.signed_with(view, |name| self.keepers_of(name))
-    }
-
-    /// Does the same for many, and sorts them with the newest first.
+    /// Works like [`Self::signed`] for many, and sorts them with the newest first.
     fn all_signed(&self, views: &[ReferenceView]) -> Vec<Version> {
-        let lists: BTreeMap<_, _> = self.store.read_book(|book| {
-            let own = book.entries.iter().filter(|it| matches!(it.label, Label::Own(_)));
-            own.filter_map(|it| Some((it.label.clone(), it.keepers.clone()?))).collect()
-        });
-        let keepers_of = |name: &str| lists.get(&Label::Own(name.to_owned())).cloned();
-        let mut all: Vec<_> =
-            views.iter().filter_map(|it| self.signed_with(it, keepers_of)).collect();
-        all.sort_by_key(|it| Reverse(it.reference.as_ref().map(|it| it.record.sequence)));
+        let mut all: Vec<_> = views.iter().filter_map(|it| self.signed(it)).collect();
+        all.sort_by_cached_key(|it| Reverse(it.reference.as_ref().map(|it| it.record.sequence)));
         all
     }
 
-    fn signed_with(
-        &self,
-        view: &ReferenceView,
-        keepers_of: impl Fn(&str) -> Option<Keepers>,
-    ) -> Option<Version> {
+    /// Returns the latest version of one of this agent's references, if it has keepers.
+    fn signed(&self, view: &ReferenceView) -> Option<Version> {
         let ReferenceKey::Bound { name, .. } = &view.key else { return None };
         let reference = view.reference.clone().filter(|_| view.own)?;
         // An earlier version stored the keepers only in the core, as node IDs.
         let names = || view.keepers.iter().map(|(id, _)| id.to_string()).collect();
-        let keepers =
-            keepers_of(name.as_str()).unwrap_or_else(|| Keepers { names: names(), copies: None });
-        let is_over = (view.is_resting && view.is_withdrawn())
+        let keepers = self
+            .keepers_of(name.as_str())
+            .unwrap_or_else(|| Keepers { names: names(), copies: None });
+        let is_over = (view.is_resting
+            && view.is_withdrawn()
+            && self.copies.forget_once_told(name.as_str(), &reference))
             || (!view.is_lasting() && reference.record.ends() <= self.dialer.agent.now().wall);
         let is_due = !keepers.names.is_empty() && !is_over;
         let version = self.unsigned(name.as_str(), content_of(&reference), &keepers);

@@ -2,7 +2,7 @@
 //! for, and replaces lost copies in its tag, since the owner may be gone.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,11 +25,9 @@ use crate::content::limits::{
 };
 use crate::content::meter::Meter;
 use crate::content::role::Content;
-use crate::content::store::versions::{Book, Entry, Label};
+use crate::content::store::versions::{Book, Entry, Group, Label};
 use crate::content::wire::write_frame;
 
-/// The refusals that the health item lists.
-const REFUSALS_MAX: usize = 8;
 /// How long a volunteer looks for the latest version.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -125,30 +123,6 @@ impl Content {
         has_content
     }
 
-    /// Shows the administrator a version for which there was no room, and frees what came of it.
-    async fn note_outcome(&self, label: &Label, error: Option<&ApiError>) {
-        let Some(error) = error else { return self.edit_refusals(|all| drop(all.remove(label))) };
-        let (Label::Kept(Some(owner), name), Code::LimitReached | Code::DiskFull) =
-            (label, error.code)
-        else {
-            return;
-        };
-        let text = format!("{}/{name}: {}", self.label(*owner).await, error.message_with_cause());
-        self.edit_refusals(|all| {
-            if all.len() < REFUSALS_MAX {
-                all.insert(label.clone(), text);
-            }
-        });
-        let label = label.clone();
-        let _ = self.with_store(move |store| store.edit_book(|book| book.abandon(&label))).await;
-    }
-
-    pub(crate) fn edit_refusals(&self, edit: impl FnOnce(&mut BTreeMap<Label, String>)) {
-        let mut refusals = self.refusals.0.lock();
-        edit(&mut refusals);
-        self.dialer.health.set_all("keeper_full", refusals.values().cloned());
-    }
-
     fn read_version(
         &self,
         sender: NodeId,
@@ -218,7 +192,7 @@ impl Content {
                 let entry = book.entry(&label);
                 entry.ends_ms = ends_ms;
                 if content.is_none_or(|cid| entry.versions.contains(&cid)) {
-                    entry.set_current(content);
+                    book.set_current(&label, content);
                 }
             })
         })
@@ -238,10 +212,7 @@ impl Content {
             return Ok(());
         }
         self.with_store(move |store| store.edit_book(|book| book.release(&label))).await?;
-        self.edit_refusals(BTreeMap::clear);
-        // The next version must find the room at once.
-        let now = self.dialer.agent.now();
-        self.note_named(&self.dialer.agent.query(move |agent| agent.references(now)).await?);
+        self.on_space_freed();
         self.changed.notify_one();
         Ok(())
     }
@@ -249,13 +220,12 @@ impl Content {
     /// Starts a few of the duties that are due for the references that the core keeps.
     pub(crate) fn tend_kept(self: &Arc<Self>, views: Vec<ReferenceView>) {
         let now = self.mono();
-        let stored: BTreeSet<_> =
-            self.store.read_book(|book| book.entries.iter().map(|it| it.label.clone()).collect());
+        let is_stored = |label: &Label| self.store.read_book(|book| book.get(label).is_some());
         let kept = views.into_iter().filter(|view| !view.own);
         let mut kept: Vec<_> = kept
             .filter_map(|view| Some((label_of(&view.key), view.key, view.reference?)))
             .collect();
-        kept.retain(|(label, _, it)| !it.is_withdrawn() || stored.contains(label));
+        kept.retain(|(label, _, it)| !it.is_withdrawn() || is_stored(label));
         kept.sort_by_key(|(.., it)| Reverse(it.record.sequence));
         let labels: BTreeSet<_> = kept.iter().map(|(label, ..)| label.clone()).collect();
         let mut duties = self.duties.0.lock();
@@ -265,6 +235,7 @@ impl Content {
             let sequence = reference.record.sequence;
             // An old one has its first turn late, or every start would look at thousands.
             let first = now.after(spaced(UPKEEP_PAUSE, rank).saturating_sub(UPKEEP_PAUSE));
+            let first = if reference.is_withdrawn() { now } else { first };
             match *duties.entry(label.clone()).or_insert(Some((first, sequence))) {
                 Some((_, seen)) if seen != sequence => {
                     due.push((None, rank, label, key, reference))
@@ -396,11 +367,9 @@ fn admit(
     (label, keepers): (Label, Keepers),
     is_owners: bool,
 ) -> Result<(), ApiError> {
-    let owner_of =
-        |label: &Label| if let Label::Kept(owner, _) = label { Some(*owner) } else { None };
-    let owners: Vec<_> = book.entries.iter().filter_map(|entry| owner_of(&entry.label)).collect();
-    let of_owner = owners.iter().filter(|owner| Some(**owner) == owner_of(&label)).count();
-    if book.get(&label).is_none() && (owners.len() >= KEPT_MAX || of_owner >= KEPT_PER_PEER_MAX) {
+    let is_full = book.count(Group::Kept) >= KEPT_MAX
+        || book.count(Group::For(label.owner())) >= KEPT_PER_PEER_MAX;
+    if is_full && book.get(&label).is_none() {
         let message = format!(
             "it keeps at most {KEPT_PER_PEER_MAX} references of one owner, and {KEPT_MAX} in all"
         );
@@ -423,7 +392,7 @@ fn key_of(version: &Version) -> Result<ReferenceKey, ApiError> {
     Ok(ReferenceKey::Bound { owner: version.owner, name })
 }
 
-fn label_of(key: &ReferenceKey) -> Label {
+pub(super) fn label_of(key: &ReferenceKey) -> Label {
     match key {
         ReferenceKey::Bound { owner, name } => Label::Kept(Some(*owner), name.to_string()),
         ReferenceKey::Ipns(name) => Label::Kept(None, name.to_string()),

@@ -5,6 +5,7 @@
 //! | `spread` | chooses keepers, and hands one version to them |
 //! | `copies` | an owner's count of real copies, and its upkeep |
 //! | `keeping` | a keeper takes versions, and replaces lost copies while the owner is away |
+//! | `full` | shows a keeper that has no room, on that host and on the administrator's |
 //! | `recall` | gets references back from their keepers |
 //! | `certainty` | tells a reference that does not exist from one that nobody can be asked for |
 //!
@@ -12,6 +13,7 @@
 
 mod certainty;
 mod copies;
+mod full;
 mod keeping;
 pub(super) mod list;
 mod recall;

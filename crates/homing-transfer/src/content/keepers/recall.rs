@@ -27,9 +27,13 @@ use crate::content::holdings::Subject;
 use crate::content::limits::{IDLE_TIMEOUT, RECALL_TIMEOUT, RESTING_PAUSE, RETRY};
 use crate::content::meter::Meter;
 use crate::content::role::{Content, service};
-use crate::content::store::versions::{Book, Entry, Label};
+use crate::content::store::versions::{Book, Entry, Group, Label};
 use crate::content::wire::{Request, read_frame, write_frame};
 
+/// The records that go to the core at once, so that they share a write to the disk.
+const OFFERED_MAX: usize = 16;
+/// The time for a keeper's whole list, which can have megabytes.
+const LISTING_TIME_MAX: Duration = Duration::from_secs(600);
 /// The pauses between an owner's searches for keepers that were away.
 const RECOVERY_PAUSE: Backoff = Backoff::new(RETRY.first, Duration::from_secs(3_600));
 
@@ -74,11 +78,16 @@ impl Content {
             (Some(a), Some(b)) => b.precedence(a),
             (a, b) => a.is_none().cmp(&b.is_none()),
         });
-        for line in &lines {
-            if let Some(reference) = line.reference.clone() {
+        for batch in lines.chunks(OFFERED_MAX) {
+            let mut offers = Vec::new();
+            for line in batch {
+                let Some(reference) = line.reference.clone() else { continue };
                 let offer = Command::Reference(ReferenceCommand::Offer(Box::new(reference)));
-                let _ = self.dialer.agent.raw_command(offer).await;
+                offers.push(self.dialer.agent.raw_command(offer));
             }
+            join_all(offers).await;
+        }
+        for line in &lines {
             if let Some(cid) = line.stored {
                 recall.stored.entry(line.name.clone()).or_insert(cid);
             }
@@ -170,7 +179,7 @@ impl Content {
     ) -> Option<Vec<Listed>> {
         let limit = CallLimit { timeout: RECALL_TIMEOUT, extensible: false };
         let mut stream = self.dialer.try_connect(keeper, &service(), limit).await.ok()?;
-        let patience = if name.is_some() { RECALL_TIMEOUT } else { IDLE_TIMEOUT };
+        let patience = if name.is_some() { RECALL_TIMEOUT } else { LISTING_TIME_MAX };
         let name = name.map(str::to_owned);
         let request = Request { recall: Some(owner), name, ..Request::last_group(NO_CONTENT) };
         let exchange = async {
@@ -178,7 +187,8 @@ impl Content {
             stream.shutdown().await.ok()?;
             let mut all = Vec::new();
             while all.len() < OWN_MAX
-                && let Some(frame) = read_frame(&mut stream).await.ok()?
+                && let Some(frame) =
+                    timeout(IDLE_TIMEOUT, read_frame(&mut stream)).await.ok()?.ok()?
             {
                 all.push(Recalled::parse(&frame)?);
             }
@@ -205,19 +215,14 @@ impl Content {
         wanted: Option<String>,
     ) -> io::Result<()> {
         let line = |entry: &Entry| match &entry.label {
-            Label::Kept(Some(id), name)
-                if *id == owner && wanted.as_ref().is_none_or(|it| it == name) =>
-            {
-                Some((name.clone(), Some(entry.clone())))
-            }
+            Label::Kept(_, name) => Some((name.clone(), Some(entry.clone()))),
             _ => None,
         };
-        let mut lines: BTreeMap<_, _> =
-            self.store.read_book(|book| book.entries.iter().filter_map(line).collect());
-        // A withdrawal has no entry, and must win over a keeper that has missed it.
-        if let Some(name) = wanted {
-            lines.entry(name).or_default();
-        }
+        let lines: Vec<_> = self.store.read_book(|book| match wanted {
+            // A withdrawal has no entry, and must win over a keeper that has missed it.
+            Some(name) => vec![(name.clone(), book.get(&Label::Kept(Some(owner), name)).cloned())],
+            None => book.entries(Group::For(Some(owner))).filter_map(line).collect(),
+        });
         for (name, entry) in lines {
             let reference = self.known(owner, &name).await;
             let current = entry.as_ref().and_then(|it| it.current);

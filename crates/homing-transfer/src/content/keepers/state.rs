@@ -77,6 +77,22 @@ impl Copies {
         }
     }
 
+    /// Returns the keepers that were last chosen for a name.
+    pub(super) fn chosen(&self, name: &str) -> BTreeSet<NodeId> {
+        self.0.lock().get(name).map(|it| it.keepers.keys().copied().collect()).unwrap_or_default()
+    }
+
+    /// Forgets a withdrawn name unless a keeper still has to hear of that, and returns whether it has.
+    pub(super) fn forget_once_told(&self, name: &str, withdrawal: &Reference) -> bool {
+        let mut all = self.0.lock();
+        let is_told =
+            all.get(name).is_none_or(|it| it.keepers.is_empty() || it.is_settled(withdrawal));
+        if is_told {
+            all.remove(name);
+        }
+        is_told
+    }
+
     pub(super) fn with<T>(&self, name: &str, act: impl FnOnce(&mut Placement) -> T) -> T {
         act(self.0.lock().entry(name.to_owned()).or_default())
     }
@@ -86,9 +102,16 @@ impl Copies {
 #[derive(Debug, Default)]
 pub(crate) struct Duties(pub(super) Mutex<BTreeMap<Label, Option<(Mono, u64)>>>);
 
-/// What a keeper has lately had no room for, in its administrator's words.
+/// The causes of `keeper_full`.
 #[derive(Debug, Default)]
-pub(crate) struct Refusals(pub(super) Mutex<BTreeMap<Label, String>>);
+pub(crate) struct Refusals {
+    /// What this keeper has had no room for, and when.
+    pub own: BTreeMap<Label, (Mono, String)>,
+    /// The names of the other keepers that are full, if this agent administers their fleet.
+    pub full_keepers: Vec<String>,
+    /// When the trackers may be asked for them again.
+    pub next_search: Mono,
+}
 
 /// How far an owner has got its references back in this run.
 #[derive(Debug, Default)]

@@ -1,7 +1,8 @@
 //! Removes the versions that the [book](super::versions) has given up, and what only they contained.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
+use std::path::Path;
 use std::sync::Arc;
 
 use homing_api::ApiError;
@@ -53,26 +54,24 @@ impl Store {
     }
 
     pub(crate) fn read_book<T>(&self, read: impl FnOnce(&Book) -> T) -> T {
-        read(&self.book.lock())
+        read(&self.journal.lock().book)
     }
 
     /// Changes the book, and saves it before the change counts.
     pub(crate) fn edit_book<T>(&self, edit: impl FnOnce(&mut Book) -> T) -> Result<T, ApiError> {
-        let mut book = self.book.lock();
-        let mut edited = book.clone();
-        let result = edit(&mut edited);
-        if edited != *book {
-            edited.save(&self.shelves).map_err(|e| unstored(&e))?;
-            *book = edited;
-        }
-        Ok(result)
+        self.journal.lock().edit(&self.shelves, edit).map_err(|e| unstored(&e))
     }
 
     /// Notes content that is about to go on the top shelf, for a reference or else for good.
     pub(crate) fn expect(&self, label: Option<&Label>, cid: ContentId) -> Result<(), ApiError> {
-        let is_stored = self.shelves.path(Shelf::Top, cid).exists()
-            || self.shelves.partial_path(Shelf::Top, cid).exists();
+        let is_stored = self.is_listed(cid);
         self.edit_book(|book| book.expect(label, cid, is_stored))
+    }
+
+    /// Returns whether content is on the top shelf, whole or in part.
+    pub(crate) fn is_listed(&self, cid: ContentId) -> bool {
+        self.shelves.path(Shelf::Top, cid).exists()
+            || self.shelves.partial_path(Shelf::Top, cid).exists()
     }
 
     /// Removes content and returns whether it existed. Open readers are not affected.
@@ -86,19 +85,25 @@ impl Store {
     }
 
     /// Replaces the content that live references name, which is never removed to make room.
-    pub(crate) fn set_named(&self, named: BTreeSet<ContentId>) {
-        self.book.lock().named = named;
+    pub(crate) fn set_named(&self, named: BTreeMap<Label, ContentId>) {
+        self.journal.lock().book.named = Some(named);
     }
 
-    /// Measures what [`Self::evict`] can free in all, without removing anything.
-    pub(super) fn spare_bytes(&self) -> io::Result<u64> {
+    fn leased(&self) -> BTreeSet<ContentId> {
+        self.leases.lock().iter().flat_map(|lease| lease.0.lock().clone()).collect()
+    }
+
+    /// Lists the versions that can make room.
+    pub(super) fn spare(&self) -> BTreeSet<ContentId> {
         let _collecting = self.collecting.lock();
         self.end_leases();
-        let mut needed: BTreeSet<ContentId> =
-            self.leases.lock().iter().flat_map(|lease| lease.0.lock().clone()).collect();
-        let mut roots: BTreeSet<_> =
-            self.read_book(|book| book.spare(clock::wall())).into_iter().collect();
-        roots.retain(|root| !needed.contains(root));
+        &self.read_book(|book| book.spare(clock::wall())) - &self.leased()
+    }
+
+    /// Measures what the removal of these versions would free.
+    pub(super) fn bytes_only_in(&self, roots: &BTreeSet<ContentId>) -> io::Result<u64> {
+        let _collecting = self.collecting.lock();
+        let mut needed = self.leased();
         let mut spare = roots.clone();
         for (root, _) in listing(&self.shelves.dir(Shelf::Top)) {
             let side = if roots.contains(&root) { &mut spare } else { &mut needed };
@@ -112,18 +117,8 @@ impl Store {
         Ok(spare.difference(&needed).map(size).sum())
     }
 
-    /// Removes one more version than the rule asks for, and returns whether there was one.
-    pub(super) fn evict(&self) -> Result<bool, ApiError> {
-        if self.collect()? {
-            return Ok(true);
-        }
-        let has_evicted = self.edit_book(|book| book.evict(clock::wall()))?;
-        self.collect()?;
-        Ok(has_evicted)
-    }
-
-    /// Removes the versions that no reference needs, and returns whether there were any.
-    pub(crate) fn collect(&self) -> Result<bool, ApiError> {
+    /// Removes the versions that no reference needs.
+    pub(crate) fn collect(&self) -> Result<(), ApiError> {
         let _collecting = self.collecting.lock();
         self.end_leases();
         let mut retired = Vec::new();
@@ -132,17 +127,16 @@ impl Store {
             retired.extend(is_retired.map_err(|e| unstored(&e))?.then_some(cid));
         }
         if retired.is_empty() {
-            return Ok(false);
+            return Ok(());
         }
         self.sweep().map_err(|e| unstored(&e))?;
         self.edit_book(|book| {
             // Another operation may have begun to store one of them again.
-            let garbage = book.garbage();
+            let garbage = &book.garbage() - &self.leased();
             for cid in retired.into_iter().filter(|cid| garbage.contains(cid)) {
                 book.forget(cid);
             }
-        })?;
-        Ok(true)
+        })
     }
 
     /// Removes what an interrupted import has left on the inner shelf.
@@ -154,9 +148,9 @@ impl Store {
 
     /// Takes content off the top shelf. It goes to the inner one, since a folder may contain it.
     fn retire(&self, cid: ContentId) -> io::Result<bool> {
-        let _used = self.used.lock();
+        let mut used = self.used.lock();
         self.contents.lock().remove(&cid);
-        let was_partial = remove_with_tree(&self.shelves.partial_path(Shelf::Top, cid))?;
+        let was_partial = delete(&self.shelves.partial_path(Shelf::Top, cid), &mut used)?;
         let from = self.shelves.path(Shelf::Top, cid);
         if !from.exists() {
             return Ok(was_partial);
@@ -164,7 +158,7 @@ impl Store {
         let to = self.shelves.path(Shelf::Inner, cid);
         // On a full disk there may be no room for the other shelf.
         if self.shelves.prepare(Shelf::Inner).and_then(|()| move_with_tree(&from, &to)).is_err() {
-            remove_with_tree(&from)?;
+            delete(&from, &mut used)?;
         }
         Ok(true)
     }
@@ -181,7 +175,7 @@ impl Store {
         }
         for (cid, entry) in dirs.iter().flat_map(|dir| listing(dir)) {
             if !needed.contains(&cid) {
-                self.unless_leased(cid, || remove_with_tree(&entry.path()).map(drop))?;
+                self.unless_leased(cid, || delete(&entry.path(), &mut self.used.lock()).map(drop))?;
             }
         }
         Ok(())
@@ -201,4 +195,12 @@ impl Store {
             Err(e) => Err(e),
         }
     }
+}
+
+/// Removes a file, takes it off the bytes that are `used`, and returns whether it existed.
+fn delete(path: &Path, used: &mut u64) -> io::Result<bool> {
+    let bytes = path.metadata().map_or(0, |it| it.len());
+    let existed = remove_with_tree(path)?;
+    *used = used.saturating_sub(bytes);
+    Ok(existed)
 }

@@ -4,8 +4,8 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, BufReader, BufWriter, ErrorKind, Read, Seek, Write};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
-use std::sync::Weak;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 
 use bao_tree::blake3;
 use bao_tree::io::outboard::PreOrderOutboard;
@@ -14,8 +14,8 @@ use homing_api::{ApiError, Code};
 use homing_base::ContentId;
 use nix::fcntl::OFlag;
 
+use super::quota::Loan;
 use super::shelves::{FileStamp, Shelf, pairs_of, remove_with_tree};
-use super::versions::Label;
 use super::{Condition, Lease, Store, unreadable, unstored};
 use crate::content::folder::{
     self,
@@ -36,44 +36,61 @@ pub struct Added {
     pub is_new: bool,
 }
 
+/// Imported content that has displaced nothing yet. Unless it was stored for good, or has been
+/// entered as a version, it goes when this is dropped.
+#[derive(Debug)]
+pub struct Draft {
+    /// What was imported.
+    pub added: Added,
+    loan: Loan,
+    _lease: Arc<Lease>,
+}
+
+impl Draft {
+    pub(crate) fn settle(self, store: &Store) -> Added {
+        store.repay(&self.loan);
+        self.added
+    }
+}
+
 /// An import in progress. It stops when its meter is dropped.
 pub(crate) struct Import<'a> {
     pub store: &'a Store,
     pub lease: &'a Lease,
+    loan: &'a Loan,
     /// The path as the user gave it.
     pub what: &'a str,
     pub meter: &'a Weak<Meter>,
 }
 
 impl Store {
-    /// Imports a file or folder durably, as the latest version of a reference or else for good.
+    /// Imports a file or folder durably, for a reference or else for good.
     pub(crate) fn add(
         &self,
         what: &str,
-        label: Option<&Label>,
+        is_version: bool,
         meter: &Weak<Meter>,
-    ) -> Result<Added, ApiError> {
+    ) -> Result<Draft, ApiError> {
         let path = Path::new(what);
         if !path.is_absolute() {
             return Err(refusal(what, "the path is not absolute"));
         }
-        let lease = self.lease();
-        let import = Import { store: self, lease: &lease, what, meter };
-        self.recount();
+        let (lease, loan) = (self.lease(), self.loan());
+        let import = Import { store: self, lease: &lease, loan: &loan, what, meter };
         let (cid, size) = if path.is_dir() {
             folder::import::import(&import)?
         } else {
             import.single_file(path)?
         };
         let is_new = !self.shelves.path(Shelf::Top, cid).exists();
-        self.expect(label, cid)?;
+        // What a user has stored for good stays so when it becomes a version.
+        if !(is_version && self.is_listed(cid)) {
+            self.edit_book(|book| book.set_automatic(cid, is_version))?;
+        }
         self.promote(cid).map_err(|e| unstored(&e))?;
         remove_with_tree(&self.shelves.partial_path(Shelf::Top, cid)).map_err(|e| unstored(&e))?;
         self.flush_all(cid).map_err(|e| unstored(&e))?;
-        if let Some(label) = label {
-            self.edit_book(|book| book.complete(label, cid))?;
-        }
-        Ok(Added { cid, size, is_new })
+        Ok(Draft { added: Added { cid, size, is_new }, loan, _lease: lease })
     }
 
     /// Makes a file, or a folder with all its contents, survive a power loss.
@@ -92,7 +109,7 @@ impl Import<'_> {
         }
         self.expect_bytes(stamp.size);
         if stamp.size > self.store.max_bytes {
-            self.store.make_room(self.what, stamp.size)?;
+            self.borrow_room(stamp.size)?;
         }
         let check = || match file.metadata() {
             Ok(now) if is_steady(path, stamp, FileStamp::of(&now)) => Ok(()),
@@ -101,10 +118,15 @@ impl Import<'_> {
         let blob = self.hash(&file, stamp.size, self.what)?;
         check()?;
         if !self.is_stored(blob.cid)? {
+            self.borrow_room(blob.size)?;
             self.file(blob, &file, self.what)?;
         }
         check()?;
         Ok((blob.cid, blob.size))
+    }
+
+    pub(crate) fn borrow_room(&self, bytes: u64) -> Result<(), ApiError> {
+        self.store.make_room(self.what, bytes, Some(self.loan))
     }
 
     pub(crate) fn expect_bytes(&self, total: u64) {

@@ -16,6 +16,8 @@
 mod collection;
 mod condition;
 pub(super) mod import;
+mod journal;
+pub(super) mod quota;
 pub(super) mod shelves;
 pub(super) mod versions;
 
@@ -25,6 +27,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use homing_api::content::ContentItem;
 use homing_api::{ApiError, Code, HOMING, Stamp};
@@ -33,8 +36,8 @@ use parking_lot::Mutex;
 
 pub(super) use self::collection::Lease;
 pub(super) use self::condition::Condition;
+use self::journal::Journal;
 use self::shelves::{FileStamp, Shelf, Shelves, listing, move_with_tree, pairs_of};
-use self::versions::Book;
 use super::durable;
 use super::folder::manifest::{Blob, Manifest};
 use super::limits::LISTED_MAX;
@@ -44,13 +47,16 @@ use super::tree::Tree;
 pub(crate) struct Store {
     pub(super) shelves: Shelves,
     pub(super) max_bytes: u64,
-    /// The bytes that count against the quota. Holding it keeps files from being created or moved.
+    /// At least the bytes that count against the quota. They are measured when that seems too much.
+    /// Holding it keeps files from being created or moved.
     used: Mutex<u64>,
+    /// The bytes of all [`Loan`]s.
+    lent: Arc<AtomicU64>,
     /// The content that has been verified in this run, as it was then.
     verified: Mutex<HashMap<ContentId, FileStamp>>,
     /// What each folder consists of, since reading its manifest takes long.
     contents: Mutex<BTreeMap<ContentId, Arc<[Blob]>>>,
-    book: Mutex<Book>,
+    journal: Mutex<Journal>,
     leases: Mutex<Vec<Arc<Lease>>>,
     collecting: Mutex<()>,
 }
@@ -61,10 +67,11 @@ impl Store {
         let shelves = Shelves::at(home.join("content"));
         shelves::remove_leftovers(&shelves);
         Self {
-            book: Mutex::new(Book::load(&shelves)),
+            journal: Mutex::new(Journal::load(&shelves)),
             shelves,
             max_bytes,
-            used: Mutex::default(),
+            used: Mutex::new(u64::MAX),
+            lent: Arc::default(),
             verified: Mutex::default(),
             contents: Mutex::default(),
             leases: Mutex::default(),
@@ -190,68 +197,6 @@ impl Store {
         items.dedup_by_key(|item| item.cid);
         items.truncate(LISTED_MAX);
         items
-    }
-
-    /// Measures the bytes that count against the quota.
-    pub(super) fn recount(&self) -> u64 {
-        let lengths = |dir: &Path| -> u64 {
-            let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
-            let data = entries.filter(|entry| !entry.file_name().to_string_lossy().contains('.'));
-            data.filter_map(|entry| entry.metadata().ok()).map(|metadata| metadata.len()).sum()
-        };
-        let of_shelf = |it| lengths(&self.shelves.dir(it)) + lengths(&self.shelves.partial_dir(it));
-        let mut used = self.used.lock();
-        *used = of_shelf(Shelf::Top) + of_shelf(Shelf::Inner);
-        *used
-    }
-
-    /// Checks that more bytes fit. It removes earlier versions of references only if they then do.
-    pub(super) fn make_room(&self, what: &str, bytes: u64) -> Result<(), ApiError> {
-        let Err(refusal) = self.check_room(what, bytes, self.recount()) else { return Ok(()) };
-        let spare = self.spare_bytes().map_err(|e| unreadable(&e))?;
-        // A lowered quota can be below what is used.
-        let is_over = self.recount().saturating_sub(spare).saturating_add(bytes) > self.max_bytes;
-        if is_over || self.check_room(what, bytes.saturating_sub(spare), 0).is_err() {
-            return Err(refusal);
-        }
-        while let Err(refusal) = self.check_room(what, bytes, self.recount()) {
-            if !self.evict()? {
-                return Err(refusal);
-            }
-        }
-        Ok(())
-    }
-
-    /// Runs `create`, which makes the store larger by `bytes`, once there is room for that.
-    fn allocate<T>(
-        &self,
-        what: &str,
-        bytes: u64,
-        create: impl FnOnce() -> io::Result<T>,
-    ) -> Result<T, ApiError> {
-        let mut used = self.used.lock();
-        if self.check_room(what, bytes, *used).is_err() {
-            drop(used);
-            self.make_room(what, bytes)?;
-            used = self.used.lock();
-            self.check_room(what, bytes, *used)?;
-        }
-        *used += bytes;
-        create().map_err(|e| unstored(&e))
-    }
-
-    fn check_room(&self, what: &str, bytes: u64, used: u64) -> Result<(), ApiError> {
-        let left = self.max_bytes.saturating_sub(used);
-        if bytes > left {
-            let message = format!("{what} exceeds the content quota");
-            return Err(ApiError::new(Code::LimitReached, message)
-                .why(format!("it needs {bytes} bytes; {left} of {} are free", self.max_bytes))
-                .hint(format!(
-                    "{HOMING} content rm CID, or {HOMING} config set content.max_bytes BYTES and \
-                     start the daemon again"
-                )));
-        }
-        homing_system::disk::check_space(&self.shelves.dir(Shelf::Top), bytes).map_err(disk_full)
     }
 }
 

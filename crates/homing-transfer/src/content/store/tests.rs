@@ -6,17 +6,32 @@ use tempfile::TempDir;
 
 use super::versions::Label;
 use super::*;
-use crate::content::Meter;
+use crate::content::{Draft, Meter};
 
 pub(crate) fn add(
     store: &Store,
     path: &Path,
     label: Option<&Label>,
 ) -> Result<ContentId, ApiError> {
-    let meter = Arc::new(Meter::default());
-    let added = store.add(path.to_str().unwrap(), label, &Arc::downgrade(&meter))?;
+    let draft = draft(store, path, label.is_some())?;
+    if let Some(label) = label {
+        store.edit_book(|book| book.complete(label, draft.added.cid))?;
+    }
+    let added = draft.settle(store);
     store.collect()?;
     Ok(added.cid)
+}
+
+fn draft(store: &Store, path: &Path, is_version: bool) -> Result<Draft, ApiError> {
+    let meter = Arc::new(Meter::default());
+    store.add(path.to_str().unwrap(), is_version, &Arc::downgrade(&meter))
+}
+
+/// Opens a store whose agent has no records.
+fn open(home: &Path, max_bytes: u64) -> Store {
+    let store = Store::open(home, max_bytes);
+    store.set_named(BTreeMap::new());
+    store
 }
 
 /// A job whose checkpoint has 1,000 bytes that stay and 1,000 that change.
@@ -31,7 +46,7 @@ impl Job {
         let dir = TempDir::new().unwrap();
         std::fs::create_dir(dir.path().join("ckpt")).unwrap();
         std::fs::write(dir.path().join("ckpt/weights"), [255; 1_000]).unwrap();
-        let store = Store::open(&dir.path().join("home"), max_bytes);
+        let store = open(&dir.path().join("home"), max_bytes);
         Self { dir, store, label: Label::Own("model".to_owned()) }
     }
 
@@ -51,7 +66,7 @@ fn a_job_that_saves_for_ever_keeps_three_versions_and_one_copy_of_what_they_shar
     let mut versions: Vec<_> = (0..3).map(|step| job.save(step).unwrap()).collect();
     let used = job.store.recount();
     assert!((4_000..5_000).contains(&used), "{used}");
-    job.store = Store::open(&job.dir.path().join("home"), 1 << 20);
+    job.store = open(&job.dir.path().join("home"), 1 << 20);
     versions.extend((3..5).map(|step| job.save(step).unwrap()));
     assert_eq!(job.stored(&versions), [false, false, true, true, true]);
     assert_eq!(job.store.recount(), used);
@@ -70,12 +85,12 @@ fn earlier_versions_make_room_but_the_latest_never_does() {
 #[test]
 fn a_version_that_is_not_signed_displaces_none_and_a_named_one_stays() {
     let job = Job::new(1 << 20);
-    let sign = |cid| job.store.edit_book(|book| book.entry(&job.label).set_current(Some(cid)));
+    let sign = |cid| job.store.edit_book(|book| book.set_current(&job.label, Some(cid)));
     let versions: Vec<_> = (0..3).map(|step| job.save(step).unwrap()).collect();
     sign(versions[2]).unwrap();
     job.save(3).unwrap();
     assert_eq!(job.stored(&versions), [true; 3]);
-    job.store.set_named([versions[0]].into());
+    job.store.set_named([(Label::Own("best".to_owned()), versions[0])].into());
     sign(job.save(4).unwrap()).unwrap();
     job.store.collect().unwrap();
     assert_eq!(job.stored(&versions), [true, false, true]);
@@ -90,8 +105,8 @@ fn a_last_version_makes_room_only_after_a_chosen_lifetime_and_not_after_the_expi
         let book = std::fs::read_to_string(&path).unwrap();
         std::fs::write(&path, book.replace(r#""ends_ms":null"#, &format!(r#""{field}":1"#)))
             .unwrap();
-        let store = Store::open(&job.dir.path().join("home"), 3_000);
-        assert_eq!(store.make_room("another", 2_000).is_ok(), goes);
+        let store = open(&job.dir.path().join("home"), 3_000);
+        assert_eq!(store.make_room("another", 2_000, None).is_ok(), goes);
         assert_eq!(store.has_all(kept), !goes);
     }
 }
@@ -138,4 +153,27 @@ fn a_running_operation_keeps_what_it_relies_on() {
     drop(lease);
     job.store.collect().unwrap();
     assert!(!job.store.has_all(first));
+}
+
+#[test]
+fn a_draft_that_is_refused_leaves_a_full_store_as_it_was() {
+    let job = Job::new(3_600);
+    let versions: Vec<_> = (0..2).map(|step| job.save(step).unwrap()).collect();
+    let used = job.store.recount();
+    std::fs::write(job.dir.path().join("ckpt/state"), [9; 1_000]).unwrap();
+    let refused = draft(&job.store, &job.dir.path().join("ckpt"), true).unwrap();
+    job.store.collect().unwrap();
+    assert!(job.store.has_all(refused.added.cid));
+    drop(refused);
+    job.store.collect().unwrap();
+    assert_eq!((job.stored(&versions), job.store.recount()), (vec![true; 2], used));
+}
+
+#[test]
+fn a_version_that_was_never_signed_does_not_block_the_next() {
+    let job = Job::new(3_600);
+    let signed = job.save(0).unwrap();
+    job.store.edit_book(|book| book.set_current(&job.label, Some(signed))).unwrap();
+    let versions = [signed, job.save(1).unwrap(), job.save(2).unwrap()];
+    assert_eq!(job.stored(&versions), [true, false, true]);
 }
