@@ -32,6 +32,7 @@ mod removals;
 mod renaming;
 mod restores;
 mod routes;
+mod runs;
 mod scale;
 mod search;
 mod sessions;
