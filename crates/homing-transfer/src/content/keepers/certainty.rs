@@ -162,16 +162,16 @@ impl Content {
     /// no keeper has answered for them.
     async fn may_have_older(&self) -> Result<bool, ApiError> {
         let now = self.dialer.agent.now();
-        let mut views = self.dialer.agent.query(move |agent| agent.references(now)).await?;
-        views.retain(|it| it.own && it.reference.as_ref().and_then(content_of).is_some());
+        let mut views =
+            self.dialer.agent.query(move |agent| agent.announced_references(now)).await?;
+        views.retain(|it| it.reference.as_ref().and_then(content_of).is_some());
         let lacks_entry = |key: &ReferenceKey| match key {
             ReferenceKey::Bound { name, .. } => {
                 self.store.read_book(|book| book.get(&Label::Own(name.to_string())).is_none())
             }
             ReferenceKey::Ipns(_) => false,
         };
-        Ok(views.len() >= REPEATED_MAX
-            && views.iter().any(|it| !it.is_resting && lacks_entry(&it.key)))
+        Ok(views.len() >= REPEATED_MAX && views.iter().any(|it| lacks_entry(&it.key)))
     }
 
     async fn away(&self, members: &[NodeId]) -> Doubt {
