@@ -5,17 +5,14 @@ use homing_base::{InstanceId, NodeId};
 use homing_mcp::observe::Framing;
 use homing_mcp::observe::shared::{Reading, SharedObserver};
 use homing_retry::Fate;
-use hyper::header::{HeaderName, HeaderValue};
+use hyper::header::HeaderValue;
 use hyper::{Method, Response, StatusCode};
 
 use crate::failure::Failure;
 use crate::forwarded::{Content, Forwarded};
+use crate::hop::{REPLICA, REPLICA_ID};
 use crate::mesh::{Holder, Replica};
 use crate::outcome::Judge;
-
-/// The response headers that name the member which served a request to a tag.
-const REPLICA: HeaderName = HeaderName::from_static("homing-replica");
-const REPLICA_ID: HeaderName = HeaderName::from_static("homing-replica-id");
 
 /// What has become of a request.
 pub(crate) type Sent = Result<Answer, Failure>;

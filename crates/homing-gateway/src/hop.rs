@@ -20,6 +20,11 @@ pub const INTERCHANGEABLE: HeaderName = HeaderName::from_static("homing-intercha
 /// Marks the responses of an MCP server that its host starts for each session.
 pub const ON_DEMAND: HeaderName = HeaderName::from_static("homing-on-demand");
 
+/// Names the member that has served a request to a tag.
+pub(crate) const REPLICA: HeaderName = HeaderName::from_static("homing-replica");
+/// Gives that member's node ID.
+pub const REPLICA_ID: HeaderName = HeaderName::from_static("homing-replica-id");
+
 /// Names the rule behind a refusal of a peer's daemon.
 pub(crate) const RULE: HeaderName = HeaderName::from_static("homing-rule");
 

@@ -1,36 +1,103 @@
-//! Calls tools in the sessions that this agent keeps.
+//! Sends each request to the session that its client has with the server, and reports a lost one.
 
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use homing_api::tools::{ToolCall, ToolResult};
 use homing_api::{ApiError, Code, HOMING, words};
-use homing_base::NodeId;
+use homing_base::{NodeId, Service};
 use homing_control::agent::{expect_answer, peer_ref};
 use homing_core::{Answer, Command};
 use homing_gateway::{Gateway, Peer, Target};
+use homing_mcp::message::Message;
+use homing_mcp::wire::CALL_TOOL;
 use homing_streams::dialer::Dialer;
-use tokio::time::timeout;
+use hyper::HeaderMap;
+use parking_lot::Mutex;
+use serde_json::{Map, Value};
+use tokio::time::sleep;
 
-use crate::client::link::Link;
-use crate::client::session::{Failure, OnProgress, Session};
-use crate::limits::{ANSWER_WAIT, START_TIMEOUT};
-use crate::sessions::Sessions;
+use crate::client::session::{Failure, News, OnNews, OnProgress, RawObject, Session};
+use crate::kept::{Kept, ListChanges, replica};
+use crate::limits::{ANSWER_WAIT, ATTEMPTS_MAX, REPORT_DELAY, START_TIMEOUT};
+use crate::route::Route;
+use crate::sessions::{Listener, Sessions};
 use crate::{hosts, names};
 
-/// This agent's calls of tools. All local programs share one session with a server.
+/// The requests whose failure a model or user gets to see. Clients send others by themselves.
+const CALLS: [&str; 3] = [CALL_TOOL, "resources/read", "prompts/get"];
+
+/// This agent's requests to MCP servers, for all of its clients.
+#[derive(Clone)]
 pub struct Calls {
     pub(crate) dialer: Dialer,
     pub(crate) gateway: Gateway,
-    pub(crate) sessions: Sessions,
+    shared: Arc<Sessions>,
+    clients: Arc<Mutex<BTreeMap<String, Weak<Sessions>>>>,
 }
 
+/// A response, and who has given it.
+pub(crate) struct Answered<T> {
+    /// The server as it was asked for.
+    pub(crate) server: String,
+    pub(crate) member: String,
+    pub(crate) node_id: NodeId,
+    /// Whether the client must be told if the session is lost.
+    pub(crate) has_state: bool,
+    /// What the response means, if it is a JSON-RPC error.
+    pub(crate) refusal: Option<ApiError>,
+    pub(crate) value: T,
+}
+
+/// What a session has returned.
+struct Response<T> {
+    value: T,
+    headers: HeaderMap,
+    refusal: Option<ApiError>,
+}
+
+type Sending<'a, T> = BoxFuture<'a, Result<Response<T>, Failure>>;
+
 impl Calls {
-    /// Creates the table of sessions.
+    /// Creates the table of clients.
     #[must_use]
     pub fn new(dialer: &Dialer, gateway: Gateway) -> Self {
-        Self { dialer: dialer.clone(), gateway, sessions: Sessions::new(&dialer.agent) }
+        let shared = Sessions::new(&dialer.agent, Map::new(), None);
+        Self { dialer: dialer.clone(), gateway, shared, clients: Arc::default() }
     }
 
-    /// Calls a tool at most once. Dropping the future cancels the call.
+    /// Adds a client with sessions of its own, which end when the result is dropped.
+    pub(crate) fn client(
+        &self,
+        id: &str,
+        capabilities: Map<String, Value>,
+        listener: Listener,
+    ) -> Arc<Sessions> {
+        let client = Sessions::new(&self.dialer.agent, capabilities, Some(listener));
+        let mut clients = self.clients.lock();
+        clients.retain(|_, client| client.strong_count() > 0);
+        clients.insert(id.to_owned(), Arc::downgrade(&client));
+        client
+    }
+
+    /// Returns the client with this ID, or without one the shared client.
+    pub(crate) fn sessions_of(&self, id: Option<&str>) -> Result<Arc<Sessions>, ApiError> {
+        let Some(id) = id else { return Ok(self.shared.clone()) };
+        self.clients.lock().get(id).and_then(Weak::upgrade).ok_or_else(|| {
+            ApiError::new(Code::NotFound, "that MCP client has ended").hint("open a new one")
+        })
+    }
+
+    /// Returns the session that any client has with a server.
+    pub(crate) fn any_session(&self, member: NodeId, service: &Service) -> Option<Arc<Session>> {
+        let clients: Vec<_> = self.clients.lock().values().filter_map(Weak::upgrade).collect();
+        let mut all = clients.iter().chain([&self.shared]);
+        all.find_map(|client| client.with_member(member, service)?.session())
+    }
+
+    /// Calls a tool at most once, as the shared client. Dropping the future cancels the call.
     ///
     /// # Errors
     /// Why the server cannot be reached or has refused. A tool's own failure is a result.
@@ -44,56 +111,115 @@ impl Calls {
                 return Err(ApiError::new(Code::Usage, "the arguments must be a JSON object")
                     .hint(r#"name each one, as in {"a": 2, "b": 3}"#));
             }
-            let (peer, service) = names::parse(&call.server)?;
-            let target = Target { peer, service: service.unwrap_or_else(names::default_service) };
-            let mut key = target.clone();
-            if !matches!(target.peer, Peer::Tag(_)) {
-                key.peer = Peer::NodeId(identify(&self.dialer, &target.peer).await?);
-            }
-            if !call.assume_mcp && target.service.as_str() != names::SERVICE {
-                self.check_protocol(&target).await?;
-            }
-            match self.attempt(&key, &target, call, on_progress).await {
-                Err(Failure::SessionLost(_)) => {
-                    Ok(self.attempt(&key, &target, call, on_progress).await?)
+            let target = self.target(&call.server, call.assume_mcp).await?;
+            let send = move |session: Arc<Session>, _: ListChanges| {
+                async move {
+                    let (value, headers) = session.call_tool(call, on_progress).await?;
+                    Ok::<_, Failure>(Response { value, headers, refusal: None })
                 }
-                outcome => Ok(outcome?),
-            }
+                .boxed()
+            };
+            let answered = self.deliver(&self.shared, &target, true, send).await?;
+            let mut done = ToolResult::default();
+            done.server = answered.server;
+            done.member = Some(answered.member);
+            done.node_id = Some(answered.node_id);
+            done.result = answered.value;
+            Ok(done)
         })
     }
 
-    async fn attempt(
+    /// Sends any request at most once, and returns its response, which may be a JSON-RPC error.
+    pub(crate) fn request<'a>(
+        &'a self,
+        client: &'a Sessions,
+        server: &'a str,
+        method: &'a str,
+        params: RawObject,
+        on_news: OnNews<'a>,
+    ) -> BoxFuture<'a, Result<Answered<Message>, ApiError>> {
+        Box::pin(async move {
+            let target = self.target(server, false).await?;
+            let send = move |session: Arc<Session>, list_changes: ListChanges| {
+                let params = params.clone();
+                let on_news = move |news: News| {
+                    list_changes.note(&news);
+                    on_news(news);
+                };
+                async move {
+                    let (value, headers) = session.exchange(method, params, &on_news).await?;
+                    let refusal = session.result(&value).err().map(ApiError::from);
+                    match refusal {
+                        // The host answers in place of a process that has exited.
+                        Some(error) if error.code == Code::StreamBroken => {
+                            Err(Failure::Other(error))
+                        }
+                        refusal => Ok(Response { value, headers, refusal }),
+                    }
+                }
+                .boxed()
+            };
+            self.deliver(client, &target, CALLS.contains(&method), send).await
+        })
+    }
+
+    async fn target(&self, server: &str, assume_mcp: bool) -> Result<Target, ApiError> {
+        let (peer, service) = names::parse(server)?;
+        let target = Target { peer, service: service.unwrap_or_else(names::default_service) };
+        if !assume_mcp && target.service.as_str() != names::SERVICE {
+            self.check_protocol(&target).await?;
+        }
+        Ok(target)
+    }
+
+    /// Sends a request until a server has taken it, or the client has to hear of a loss first.
+    async fn deliver<'a, T>(
         &self,
-        key: &Target,
+        client: &Sessions,
         target: &Target,
-        call: &ToolCall,
-        on_progress: OnProgress<'_>,
-    ) -> Result<ToolResult, Failure> {
-        let agent = &self.dialer.agent;
-        let mut done = ToolResult::default();
-        done.server = names::of(&target.peer, &target.service);
-        if let Some(kept) = self.sessions.find(key).await
-            && let Some(session) = kept.session.get()
-            && session.is_stuck().await
-        {
-            self.sessions.remove(&kept);
+        is_call: bool,
+        send: impl Fn(Arc<Session>, ListChanges) -> Sending<'a, T>,
+    ) -> Result<Answered<T>, ApiError> {
+        let route = Route { calls: self, client, target };
+        let server = names::of(&target.peer, &target.service);
+        let mut error = lost(&server);
+        for _ in 0..ATTEMPTS_MAX {
+            let kept = route.session().await?;
+            if let Some(session) = kept.session() {
+                let running = is_call.then(|| kept.begin_call());
+                let outcome = send(session, kept.list_changes.clone()).await;
+                let is_unsent = matches!(outcome, Err(Failure::SessionLost(_)));
+                if let Some(running) = running {
+                    running.finish(!is_unsent);
+                }
+                match outcome {
+                    Ok(response) => return self.answered(server, &kept, response).await,
+                    Err(failure) if is_unsent => error = failure.into(),
+                    Err(failure) => return Err(explain(client, &kept, is_call, failure).await),
+                }
+                kept.end();
+            }
+            if kept.needs_report() {
+                if is_call {
+                    mark_reported(client, &kept).await;
+                }
+                return Err(lost(&names::of(&kept.name, &target.service)));
+            }
         }
-        let kept = self.sessions.entry(key, target);
-        let peer = kept.target.peer.to_string();
-        let link = Link::new(agent, &self.gateway, kept.target.clone(), &peer);
-        let opening = kept.session.get_or_try_init(|| Session::open(link));
-        let session =
-            timeout(START_TIMEOUT, opening).await.map_err(|_| too_slow(&done.server))??;
-        let outcome = session.call_tool(call, on_progress).await;
-        *kept.used.lock() = agent.clock.mono();
-        if outcome.as_ref().is_err_and(Failure::ends_session) {
-            self.sessions.remove(&kept);
-        }
-        done.result = outcome.map_err(|failure| match failure {
-            Failure::Refused(_, error) | Failure::Other(error) => warn_if_run(error).into(),
-            unread => unread,
-        })?;
-        Ok(done)
+        Err(error)
+    }
+
+    async fn answered<T>(
+        &self,
+        server: String,
+        kept: &Kept,
+        Response { value, headers, refusal }: Response<T>,
+    ) -> Result<Answered<T>, ApiError> {
+        let unnamed =
+            || ApiError::new(Code::AgentFailed, format!("no member of {server} answered"));
+        let node_id = kept.member.or_else(|| replica(&headers)).ok_or_else(unnamed)?;
+        let member = hosts::name_of(&self.dialer.agent, node_id).await;
+        Ok(Answered { server, member, node_id, has_state: kept.needs_report(), refusal, value })
     }
 
     /// Fails if the call could reach a service that is not known to speak MCP.
@@ -126,12 +252,35 @@ impl Calls {
     }
 }
 
-fn warn_if_run(mut error: ApiError) -> ApiError {
-    if error.code != Code::StreamBroken {
+/// Words the failure of a request that the server may have acted on.
+async fn explain(client: &Sessions, kept: &Arc<Kept>, is_call: bool, failure: Failure) -> ApiError {
+    if failure.ends_session() && !kept.needs_report() {
+        kept.end();
+    }
+    let mut error = ApiError::from(failure);
+    if error.code != Code::StreamBroken || !is_call {
         return error;
     }
     error.message += ", and the tool may have run";
+    if kept.needs_report() && kept.is_silent().await && kept.session().is_none() {
+        mark_reported(client, kept).await;
+        error.message += "; the session and its state are lost";
+    }
     error.hint("call again, if it can safely run twice")
+}
+
+/// Lets later calls begin a new session. Those that were sent together with this one fail too.
+async fn mark_reported(client: &Sessions, kept: &Arc<Kept>) {
+    sleep(REPORT_DELAY).await;
+    client.remove(kept);
+}
+
+/// Tells a client that its session is gone, in place of running its call.
+pub(crate) fn lost(server: &str) -> ApiError {
+    let message = format!("the session with {server} was lost, so this call has not run");
+    ApiError::new(Code::StreamBroken, message)
+        .why("whatever earlier calls had opened, such as a page or a transaction, is gone")
+        .hint("start over from the first step; the next call begins a new session")
 }
 
 /// Returns the agent that a name or address means.

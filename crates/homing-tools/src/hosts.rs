@@ -12,10 +12,11 @@ use futures_util::FutureExt;
 use futures_util::future::join_all;
 use homing_api::tools::ToolHost;
 use homing_api::{ApiError, Code};
-use homing_base::fleet::FleetId;
+use homing_base::fleet::{FleetError, FleetId};
 use homing_base::limits::SERVICES_MAX;
 use homing_base::statement::SignedStatement;
 use homing_base::{Address, NodeId, Now, Record, Service, ServiceProtocol};
+use homing_control::agent::AgentHandle;
 use homing_core::Agent;
 use homing_core::io::{FleetView, PeerRef, RosterEntry, TrustState};
 use homing_core::view::PeerView;
@@ -23,9 +24,9 @@ use homing_fleet::roster;
 use homing_streams::dialer::Dialer;
 use homing_streams::reports::{self, Reply};
 
-use crate::cache::{Cache, Demand};
+use crate::cache::{Cache, Demand, Version};
 use crate::limits::{
-    DOUBT_FRESH, OLD_ROSTER_WAIT, RECENT_ROSTER_WAIT, REPORTED_MAX, ROSTER_RECENT,
+    CACHE_AGE_MAX, DOUBT_FRESH, OLD_ROSTER_WAIT, RECENT_ROSTER_WAIT, REPORTED_MAX, ROSTER_RECENT,
 };
 use crate::names;
 
@@ -44,10 +45,13 @@ pub(crate) struct Host {
     /// Whether its record may lack services, because it is full or unknown.
     pub(crate) has_more: bool,
     pub(crate) is_offline: bool,
+    pub(crate) is_own: bool,
+    /// Whether this agent has a connection to it, so that a silent server may be starting.
+    pub(crate) is_linked: bool,
     /// The services whose program it has reported as down.
     pub(crate) down: Vec<Service>,
     /// Changes with its record, and with the rules that this agent has there.
-    pub(crate) version: u64,
+    pub(crate) version: Version,
 }
 
 pub(crate) struct Hosts {
@@ -61,8 +65,8 @@ impl Hosts {
         let wait = |age| if age < ROSTER_RECENT { RECENT_ROSTER_WAIT } else { OLD_ROSTER_WAIT };
         Self {
             dialer: dialer.clone(),
-            rosters: Cache::new(&dialer.agent, Duration::ZERO, wait),
-            reports: Cache::new(&dialer.agent, DOUBT_FRESH, |_| RECENT_ROSTER_WAIT),
+            rosters: Cache::new(&dialer.agent, Duration::ZERO, CACHE_AGE_MAX, wait),
+            reports: Cache::new(&dialer.agent, DOUBT_FRESH, CACHE_AGE_MAX, |_| RECENT_ROSTER_WAIT),
         }
     }
 
@@ -70,11 +74,12 @@ impl Hosts {
     pub(crate) async fn all(&self, demand: Demand) -> Result<(Vec<Host>, bool), ApiError> {
         let now = self.dialer.agent.now();
         let mut fleets = self.dialer.agent.query(move |agent| agent.fleets(now)).await?;
+        let is_joining = fleets.iter().any(is_joining);
         fleets.retain(|fleet| matches!(fleet.validity, Some(Ok(()))));
         let rosters = join_all(fleets.iter().map(|it| self.roster(it.ledger.id(), demand))).await;
         let describe = move |agent: &Agent| {
             let mut hosts = Vec::new();
-            let mut is_complete = true;
+            let mut is_complete = !is_joining;
             for (fleet, roster) in fleets.iter().zip(&rosters) {
                 let Some((entries, is_whole)) = roster.as_deref() else {
                     is_complete = false;
@@ -99,8 +104,8 @@ impl Hosts {
 
     async fn roster(&self, fleet: FleetId, demand: Demand) -> Option<Arc<Roster>> {
         let agent = self.dialer.agent.clone();
-        let load = move || async move { roster::all(&agent, fleet).await }.boxed();
-        self.rosters.read(fleet, 0, demand, load).await?.ok()
+        let load = move |_| async move { roster::all(&agent, fleet).await.map(Arc::new) }.boxed();
+        self.rosters.read(fleet, Version::default(), demand, load).await?.ok()
     }
 
     /// Asks a host for its services, among them `wanted` even if that is unlisted.
@@ -111,14 +116,24 @@ impl Hosts {
         demand: Demand,
     ) -> Option<Services> {
         let id = host.about.node_id;
-        let load = || {
+        let load = |_| {
             let dialer = self.dialer.clone();
             let wanted = wanted.clone();
-            async move { report(&dialer, id, &wanted).await }.boxed()
+            async move { report(&dialer, id, &wanted).await.map(Arc::new) }.boxed()
         };
         let read = self.reports.read((id, wanted.clone()), host.version, demand, load).await;
         Arc::unwrap_or_clone(read?.ok()?)
     }
+}
+
+/// Returns whether this agent cannot ask a fleet until its membership is confirmed or renewed.
+fn is_joining(fleet: &FleetView) -> bool {
+    matches!(
+        fleet.validity,
+        Some(Err(FleetError::Uncounted
+            | FleetError::Reassigned { .. }
+            | FleetError::Expired { .. }))
+    )
 }
 
 /// Describes a peer, or this agent as a peer would see it.
@@ -150,8 +165,7 @@ fn member(
     if is_excluded || fleet.ledger.check(now.wall, membership).is_err() {
         return None;
     }
-    let name = membership.name.as_ref().filter(|_| entry.holds_name);
-    let name = name.map(|name| format!("{name}.{}", fleet.ledger.name()));
+    let name = member_name(entry);
     let is_offline = !is_own && knows_presence && !entry.presence.online && view.links.is_empty();
     // It has been replaced, or nobody would know which server is missing.
     if is_offline && name.is_none() {
@@ -162,7 +176,7 @@ fn member(
     about.tags = membership.tags.iter().map(ToString::to_string).collect();
     let record = entry.record.iter().chain(&view.record).max_by(|a, b| a.precedence(b));
     let policy = fleet.ledger.policy().map(|(version, _)| version);
-    let mut host = Host::new(about, &view, record, (policy, &own.tags, &membership.tags));
+    let mut host = Host::new(agent, about, &view, record, (policy, &own.tags, &membership.tags));
     host.services.retain(|service, _| {
         if is_trusted {
             return agent.access(now, id).outgoing(service).is_permitted();
@@ -180,7 +194,7 @@ fn peer(agent: &Agent, now: Now, view: &PeerView) -> Host {
         agent.resolve_locally(now, &PeerRef::Name((*name).clone())).is_ok_and(|holder| holder == id)
     });
     let name = name.map_or_else(|| Address::of(&id).to_string(), ToString::to_string);
-    let mut host = Host::new(ToolHost::new(id, name), view, view.record.as_ref(), ());
+    let mut host = Host::new(agent, ToolHost::new(id, name), view, view.record.as_ref(), ());
     host.services.retain(|service, _| agent.access(now, id).outgoing(service).is_permitted());
     host
 }
@@ -191,19 +205,50 @@ impl Host {
         !self.is_offline && !self.down.contains(service)
     }
 
-    fn new(about: ToolHost, view: &PeerView, record: Option<&Record>, rules: impl Hash) -> Self {
-        let mut version = DefaultHasher::new();
+    fn new(
+        agent: &Agent,
+        about: ToolHost,
+        view: &PeerView,
+        record: Option<&Record>,
+        rules: impl Hash,
+    ) -> Self {
+        let is_own = view.node_id == agent.node_id();
         let grant = view.trust.theirs.as_ref().map(SignedStatement::bytes);
-        (record.map(Record::bytes), grant, rules).hash(&mut version);
         Self {
             about,
             services: record.map(recorded).unwrap_or_default(),
             has_more: record.is_none_or(|record| record.services.len() >= SERVICES_MAX),
             is_offline: false,
+            is_own,
+            is_linked: is_own || !view.links.is_empty(),
             down: Vec::new(),
-            version: version.finish(),
+            version: Version {
+                source: digest(record.map(Record::bytes)),
+                rules: digest((grant, rules)),
+            },
         }
     }
+}
+
+fn digest(value: impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
+}
+
+/// Returns the name under which an agent's servers are listed.
+pub(crate) async fn name_of(agent: &AgentHandle, id: NodeId) -> String {
+    let now = agent.now();
+    let name = agent.query(move |agent| {
+        let name = agent.memberships(now, id).iter().find_map(member_name);
+        name.unwrap_or_else(|| peer(agent, now, &view_of(agent, now, id)).about.peer)
+    });
+    name.await.unwrap_or_else(|_| Address::of(&id).to_string())
+}
+
+fn member_name(entry: &RosterEntry) -> Option<String> {
+    let name = entry.membership.name.as_ref().filter(|_| entry.holds_name)?;
+    Some(format!("{name}.{}", entry.membership.fleet_name()))
 }
 
 fn is_mcp(service: &Service, stated: Option<&str>) -> bool {

@@ -6,11 +6,21 @@ use std::time::Duration;
 pub(crate) const ANSWER_WAIT: Duration = Duration::from_secs(3);
 /// How long a server has to start, and again to list its tools. `npx` may download it first.
 pub(crate) const START_TIMEOUT: Duration = Duration::from_secs(60);
-/// The age at which a search renews a list in the background, which may start a process.
+/// How long a server counts as starting, so that a search without a match waits for it.
+pub(crate) const START_WAIT: Duration = Duration::from_secs(20);
+/// The age at which a command is started again for its list, if nothing has changed at its host.
+pub(crate) const COMMAND_LIST_FRESH: Duration = Duration::from_secs(24 * 3_600);
+/// How long a server's last good list is kept if nobody renews it.
+pub(crate) const LIST_AGE_MAX: Duration = Duration::from_secs(7 * 24 * 3_600);
+/// The prompts of a server that are kept, and again its resources and its templates.
+pub(crate) const OFFER_BYTES_MAX: usize = 256 * 1_024;
+/// The part of a server's instructions that is kept.
+pub(crate) const INSTRUCTIONS_CHARS_MAX: usize = 16 * 1_024;
+/// The age at which a search renews a list in the background.
 pub(crate) const LIST_FRESH: Duration = Duration::from_secs(60);
 /// The same for a failure, and for a list from just after a change that its host may have missed.
 pub(crate) const DOUBT_FRESH: Duration = Duration::from_secs(3);
-/// How long an answer is kept if nobody renews it.
+/// How long any other answer is kept if nobody renews it.
 pub(crate) const CACHE_AGE_MAX: Duration = Duration::from_secs(15 * 60);
 /// A list of members that is younger than this is hardly worth waiting for again.
 pub(crate) const ROSTER_RECENT: Duration = Duration::from_secs(10);
@@ -24,7 +34,7 @@ pub(crate) const LISTINGS_MAX: usize = 64;
 pub(crate) const LISTING_TURN: Duration = Duration::from_millis(500);
 /// The servers of one host that are asked at once: half of the processes that it gives a caller.
 pub(crate) const LISTINGS_PER_HOST_MAX: usize = 8;
-/// If this many members with the same tags and service have the same tools, no others are asked.
+/// The members of a tag that are asked for a service which none of their records has.
 pub(crate) const SAMPLE_MAX: usize = 32;
 /// The servers in one search. Those that are down are left out first.
 pub(crate) const SERVERS_MAX: usize = 4_096;
@@ -41,9 +51,15 @@ pub(crate) const TEXT_CHARS_MAX: usize = 2_048;
 /// A tool with a longer name is left out. MCP advises 128 characters.
 pub(crate) const NAME_BYTES_MAX: usize = 512;
 
-/// The servers with which a session is kept. The one that was used longest ago is closed.
+/// The sessions of one client. The oldest that it does not rely on is closed, or else the call fails.
 pub(crate) const SESSIONS_MAX: usize = 256;
-/// How long a session outlasts its latest call.
+/// The sessions that one request tries, as long as it has certainly not run.
+pub(crate) const ATTEMPTS_MAX: usize = 4;
+/// After this many calls in a row were given up, their session may be stuck.
+pub(crate) const ABANDONED_MAX: usize = 2;
+/// The calls that arrive within this time of each other all hear of a lost session.
+pub(crate) const REPORT_DELAY: Duration = Duration::from_millis(200);
+/// How long a shared session outlasts its latest call.
 pub(crate) const SESSION_IDLE_MAX: Duration = Duration::from_secs(15 * 60);
 /// A session that takes longer over a ping or a list is busy with a call.
 pub(crate) const BUSY_WAIT: Duration = Duration::from_secs(2);
@@ -58,6 +74,12 @@ pub(crate) const SEARCH_ROUNDS_MAX: usize = 20;
 pub(crate) const FOUND_MAX: u32 = 100;
 /// The servers that it names, and again those that have not answered.
 pub(crate) const SERVERS_SHOWN_MAX: usize = 50;
+/// The servers without an answer that it names beside the matches of a query.
+pub(crate) const FAILURES_SHOWN_MAX: usize = 8;
+/// The tools that come with their schema.
+pub(crate) const DETAILED_MAX: usize = 5;
+/// Their size with their servers' instructions, which keeps a result below 6 kB.
+pub(crate) const DETAILED_BYTES_MAX: usize = 3_200;
 /// The replicas that it names for each.
 pub(crate) const HOSTS_SHOWN_MAX: usize = 8;
 /// The tools or messages in one result, which a model has to read. The first may be larger.

@@ -1,15 +1,17 @@
-//! Ranks tools by the words in their names and descriptions.
+//! Ranks tools by the words in their names and descriptions, and in the names of their servers.
 //!
 //! Models ask in whole phrases, so one matching word is enough, and rare words count most.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use homing_api::tools::{Tool, ToolList, ToolQuery};
+use homing_api::tools::{ServerOffer, Tool, ToolList, ToolQuery, ToolServer};
 use homing_api::{ApiError, Code};
+use homing_base::Mono;
 use serde_json::Value;
 
 use crate::limits::{NAME_BYTES_MAX, QUERY_BYTES_MAX, RESPONSE_BYTES_MAX, TEXT_CHARS_MAX};
+use crate::names;
 use crate::replicas::Server;
 
 /// Words that say nothing about a tool, unless the query has no others.
@@ -23,6 +25,21 @@ pub(crate) struct Listing {
     tools: Vec<Listed>,
     /// Equal for servers with the same tools.
     pub(crate) digest: u64,
+    pub(crate) about: About,
+}
+
+/// What a server and its host have said besides the tools.
+#[derive(Default)]
+pub(crate) struct About {
+    /// The name that the server gives itself.
+    pub(crate) program: String,
+    pub(crate) instructions: Option<String>,
+    pub(crate) offer: ServerOffer,
+    /// Whether it has prompts or resources that it was not asked for.
+    pub(crate) lacks_offer: bool,
+    pub(crate) is_interchangeable: bool,
+    /// When it was listed, if that takes a process of its own.
+    pub(crate) started: Option<Mono>,
 }
 
 struct Listed {
@@ -42,19 +59,15 @@ impl Listing {
         for tool in by_name.values() {
             tool.definition.hash(&mut digest);
         }
-        Self { tools: by_name.into_values().collect(), digest: digest.finish() }
+        Self {
+            tools: by_name.into_values().collect(),
+            digest: digest.finish(),
+            about: About::default(),
+        }
     }
 
     pub(crate) fn names(self) -> Vec<String> {
         self.tools.into_iter().map(|tool| tool.name).collect()
-    }
-
-    /// Returns whether it has every tool of `other`, with the same definition.
-    pub(crate) fn includes(&self, other: &Self) -> bool {
-        other.tools.iter().all(|tool| {
-            let found = self.tools.binary_search_by(|own| own.name.cmp(&tool.name));
-            found.is_ok_and(|at| self.tools[at].definition == tool.definition)
-        })
     }
 
     pub(crate) fn tool_count(&self) -> usize {
@@ -129,8 +142,35 @@ impl Word {
     }
 }
 
+/// The words that all tools of a server are found by.
+struct ServerWords {
+    own: String,
+    of_hosts: String,
+}
+
+impl ServerWords {
+    fn new((server, listing): &Server) -> Self {
+        let program = listing.as_ref().map_or("", |listing| &listing.about.program);
+        let mut own = indexed(&format!("{} {program}", server.service));
+        // Nearly every server has these in a name.
+        for word in [names::SERVICE, "server"] {
+            own = own.replace(&format!(" {word} "), " ");
+        }
+        let peers = server.hosts.iter().map(|host| host.peer.as_str());
+        let peers = peers.chain(server.server.strip_prefix("tag:"));
+        let short: Vec<_> = peers.filter_map(|peer| peer.split('.').next()).collect();
+        Self { own, of_hosts: indexed(&short.join(" ")) }
+    }
+
+    /// Only a whole word finds a member, or else "work" would find all tools of every worker.
+    fn fit(&self, word: &Word) -> f64 {
+        0.8 * word.fit(&self.own).max(word.fit(&self.of_hosts).floor())
+    }
+}
+
 struct Hit<'a> {
     server: &'a str,
+    server_words: &'a ServerWords,
     tool: &'a Listed,
     score: f64,
     /// Its rank among the hits of its server.
@@ -156,10 +196,12 @@ impl<'a> Search<'a> {
 
     pub(crate) fn run(&self, servers: Vec<Server>) -> ToolList {
         let mut hits = Vec::new();
-        for (server, listing) in &servers {
+        let server_words: Vec<_> = servers.iter().map(ServerWords::new).collect();
+        for ((server, listing), server_words) in servers.iter().zip(&server_words) {
             let tools = listing.iter().flat_map(|listing| &listing.tools);
             hits.extend(tools.map(|tool| Hit {
                 server: &server.server,
+                server_words,
                 tool,
                 score: 0.0,
                 place: 0,
@@ -189,14 +231,29 @@ impl<'a> Search<'a> {
         if self.words.is_empty() {
             list.tools.sort_by(|a, b| a.server.cmp(&b.server));
         }
-        list.servers = servers.into_iter().map(|(server, _)| server).collect();
+        list.servers = servers.into_iter().map(|it| self.describe_server(it, &mut bytes)).collect();
         list
+    }
+
+    /// Adds what was asked for, as long as the response has room.
+    fn describe_server(&self, (mut server, listing): Server, bytes: &mut usize) -> ToolServer {
+        let Some(listing) = listing else { return server };
+        let instructions = listing.about.instructions.as_ref().filter(|_| self.query.definitions);
+        let offer = self.query.offers.then_some(&listing.about.offer);
+        let size = serde_json::to_vec(&(instructions, offer)).expect("API types serialise").len();
+        if *bytes + size <= RESPONSE_BYTES_MAX {
+            *bytes += size;
+            server.instructions = instructions.cloned();
+            server.offer = offer.cloned();
+        }
+        server
     }
 
     fn score(&self, hits: &mut [Hit<'_>]) {
         let mut weights = 0.0;
         for word in &self.words {
-            let fits: Vec<_> = hits.iter().map(|hit| hit.tool.fit(word)).collect();
+            let fits: Vec<_> =
+                hits.iter().map(|hit| hit.tool.fit(word).max(hit.server_words.fit(word))).collect();
             let matching = fits.iter().filter(|fit| **fit > 0.0).count().max(1);
             let weight = (hits.len() as f64 / matching as f64).ln_1p();
             weights += weight;
@@ -223,11 +280,11 @@ impl<'a> Search<'a> {
 
 #[cfg(test)]
 mod tests {
-    use homing_api::tools::ToolServer;
+    use homing_api::tools::ToolHost;
+    use homing_base::NodeId;
     use serde_json::json;
 
     use super::*;
-    use crate::names::default_service;
 
     fn found(text: &str) -> Vec<String> {
         let tool = |name: &str, about: &str| json!({ "name": name, "description": about });
@@ -238,7 +295,9 @@ mod tests {
             json!({ "name": 7 }),
         ];
         let servers = [("large", large), ("small", small)].map(|(name, tools)| {
-            let server = ToolServer::new(name.into(), default_service(), Vec::new());
+            let host = ToolHost::new(NodeId([0; 32]), format!("{name}host.lab"));
+            let service = names::service(&format!("{name}base")).unwrap();
+            let server = ToolServer::new(name.into(), service, vec![host]);
             (server, Some(Listing::new(tools).into()))
         });
         let mut query = ToolQuery::default();
@@ -256,6 +315,13 @@ mod tests {
         assert_eq!(found("github"), ["issue"]);
         assert_eq!(found("read_49")[0], "read_49");
         assert!(found("a zebra").is_empty());
+    }
+
+    #[test]
+    fn the_name_of_a_server_or_member_finds_its_tools() {
+        assert_eq!(found("SmallBase"), ["getWeather", "issue"]);
+        assert_eq!(found("smallhost.lab"), ["getWeather", "issue"]);
+        assert!(found("smallho lab").is_empty());
     }
 
     #[test]

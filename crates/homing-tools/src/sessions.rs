@@ -1,119 +1,157 @@
-//! The sessions that calls and lists share, each kept until it has been idle for a while.
+//! One client's sessions: at most one with each server of a member, however that was named.
+//!
+//! An assistant's sessions end with it. Commands and SDKs count as one *shared* client, whose
+//! sessions end when they have been idle for a while.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
-use homing_api::tools::ToolHost;
-use homing_base::{Mono, Service};
+use homing_api::{ApiError, Code};
+use homing_base::fleet::TagRef;
+use homing_base::{NodeId, Service};
 use homing_control::agent::AgentHandle;
 use homing_gateway::{Peer, Target};
+use homing_mcp::message::Message;
 use parking_lot::Mutex;
-use tokio::sync::OnceCell;
-use tokio::time::{sleep, timeout};
+use serde_json::{Map, Value};
+use tokio::time::sleep;
 
-use crate::client::session::Session;
-use crate::limits::{BUSY_WAIT, SESSION_IDLE_MAX, SESSIONS_MAX};
-use crate::search::Listing;
+use crate::client::session::News;
+use crate::kept::Kept;
+use crate::limits::{SESSION_IDLE_MAX, SESSIONS_MAX};
 
-/// The sessions by tag or by node ID, so that all names of an agent lead to the same one.
-#[derive(Clone)]
+/// Takes what belongs to no request, with the name of the server that has sent it.
+pub(crate) type Listener = Arc<dyn Fn(&str, News) + Send + Sync>;
+type Turn = tokio::sync::Mutex<()>;
+
+/// Dropping it ends the sessions.
 pub(crate) struct Sessions {
-    agent: AgentHandle,
-    table: Arc<Mutex<HashMap<Target, Arc<Kept>>>>,
+    pub(crate) agent: AgentHandle,
+    pub(crate) capabilities: Map<String, Value>,
+    /// `None` for the shared client.
+    pub(crate) listener: Option<Listener>,
+    rows: Mutex<Vec<Row>>,
+    turns: Mutex<HashMap<Target, Weak<Turn>>>,
 }
 
-pub(crate) struct Kept {
-    /// The server as its first caller named it. The gateway follows a name to its next holder.
-    pub(crate) target: Target,
-    pub(crate) session: OnceCell<Session>,
-    pub(crate) used: Mutex<Mono>,
+struct Row {
+    kept: Arc<Kept>,
+    /// The names and tags that have led to it.
+    spellings: Vec<Peer>,
 }
 
 impl Sessions {
-    pub(crate) fn new(agent: &AgentHandle) -> Self {
-        Self { agent: agent.clone(), table: Arc::default() }
+    pub(crate) fn new(
+        agent: &AgentHandle,
+        capabilities: Map<String, Value>,
+        listener: Option<Listener>,
+    ) -> Arc<Self> {
+        let (rows, turns) = Default::default();
+        Arc::new(Self { agent: agent.clone(), capabilities, listener, rows, turns })
     }
 
-    /// Returns the place of the session under `key`. A new one is for `target`.
-    pub(crate) fn entry(&self, key: &Target, target: &Target) -> Arc<Kept> {
-        let mut table = self.table.lock();
-        if let Some(kept) = table.get(key) {
-            return kept.clone();
+    pub(crate) fn is_shared(&self) -> bool {
+        self.listener.is_none()
+    }
+
+    /// Sends a notification in every open session.
+    pub(crate) fn notify(&self, message: &Message) {
+        for session in self.rows.lock().iter().filter_map(|row| row.kept.session()) {
+            session.notify(message.clone());
         }
-        if table.len() >= SESSIONS_MAX
-            && let Some((oldest, _)) = table.iter().min_by_key(|(_, kept)| *kept.used.lock())
-        {
-            let oldest = oldest.clone();
-            table.remove(&oldest);
-        }
-        if table.is_empty() {
-            self.close_idle();
-        }
-        let used = Mutex::new(self.agent.clock.mono());
-        let kept = Arc::new(Kept { target: target.clone(), session: OnceCell::new(), used });
-        table.insert(key.clone(), kept.clone());
-        kept
     }
 
-    /// Ends a session once its running calls have finished.
-    pub(crate) fn remove(&self, kept: &Arc<Kept>) {
-        self.table.lock().retain(|_, other| !Arc::ptr_eq(other, kept));
+    /// Returns the lock that keeps simultaneous calls from opening a session each.
+    pub(crate) fn turn(&self, key: Target) -> Arc<Turn> {
+        let mut turns = self.turns.lock();
+        turns.retain(|_, turn| turn.strong_count() > 0);
+        let turn = turns.get(&key).and_then(Weak::upgrade).unwrap_or_default();
+        turns.insert(key, Arc::downgrade(&turn));
+        turn
     }
 
-    /// Returns the session under `key`, unless the name that it follows has passed to another agent.
-    pub(crate) async fn find(&self, key: &Target) -> Option<Arc<Kept>> {
-        let kept = self.table.lock().get(key).cloned()?;
-        if kept.target != *key {
-            let holder = self.agent.holder(&kept.target.peer.to_string()).await;
-            if holder.is_some_and(|id| Peer::NodeId(id) != key.peer) {
-                self.remove(&kept);
-                return None;
-            }
-        }
-        Some(kept)
+    pub(crate) fn find(
+        &self,
+        service: &Service,
+        is_wanted: impl Fn(&Kept) -> bool,
+    ) -> Option<Arc<Kept>> {
+        let rows = self.rows.lock();
+        let mut all = rows.iter().map(|row| &row.kept);
+        all.find(|kept| kept.target.service == *service && is_wanted(kept)).cloned()
     }
 
-    /// Lists the tools of the process that takes the calls, if there is one and it is not busy.
-    pub(crate) async fn list(&self, key: &Target) -> Option<Listing> {
-        self.find(key).await?.list().await
+    pub(crate) fn with_member(&self, member: NodeId, service: &Service) -> Option<Arc<Kept>> {
+        self.find(service, |kept| kept.member == Some(member))
     }
 
-    /// Ends the sessions that may be with `host`, and that lack a tool of its `fresh` list.
-    pub(crate) async fn end_outdated(&self, host: &ToolHost, service: &Service, fresh: &Listing) {
-        let leads_there = |peer: &Peer| match peer {
-            Peer::Tag(tag) => {
-                (tag.fleet.is_none() || tag.fleet == host.fleet)
-                    && host.tags.contains(&tag.tag.to_string())
-            }
-            peer => *peer == Peer::NodeId(host.node_id),
+    /// Returns the session that this name or tag has led to before.
+    pub(crate) fn known_as(&self, target: &Target) -> Option<Arc<Kept>> {
+        let is_same = |peer: &Peer| match (peer, &target.peer) {
+            (Peer::Tag(one), Peer::Tag(other)) => is_same_tag(one, other),
+            (one, other) => one == other,
         };
-        let mut open = self.table.lock().clone();
-        open.retain(|key, _| key.service == *service && leads_there(&key.peer));
-        for kept in open.into_values() {
-            if kept.list().await.is_some_and(|old| !old.includes(fresh)) {
-                self.remove(&kept);
-            }
+        let rows = self.rows.lock();
+        let mut all = rows.iter().filter(|row| row.kept.target.service == target.service);
+        all.find(|row| row.spellings.iter().any(is_same)).map(|row| row.kept.clone())
+    }
+
+    /// Notes that a name or tag has led to a session.
+    pub(crate) fn remember(&self, peer: &Peer, kept: &Arc<Kept>) {
+        let mut rows = self.rows.lock();
+        for row in rows.iter_mut().filter(|row| row.kept.target.service == kept.target.service) {
+            row.spellings.retain(|other| other != peer);
+            row.spellings.extend(Arc::ptr_eq(&row.kept, kept).then(|| peer.clone()));
         }
     }
 
-    /// Starts the task that closes idle sessions until none is left.
-    fn close_idle(&self) {
+    /// Adds a new session, or returns the one that its member has already.
+    pub(crate) fn insert(&self, new: Arc<Kept>) -> Result<Arc<Kept>, ApiError> {
+        let mut rows = self.rows.lock();
+        rows.retain(|row| !row.kept.is_spent());
+        let is_same =
+            |it: &Kept| it.member == new.member && it.target.service == new.target.service;
+        if let Some(row) = rows.iter().find(|row| new.member.is_some() && is_same(&row.kept)) {
+            return Ok(row.kept.clone());
+        }
+        if rows.len() >= SESSIONS_MAX {
+            let all = rows.iter().map(|row| &row.kept).enumerate();
+            let spare = all.filter(|(_, it)| !it.needs_report() || it.session().is_none());
+            let oldest = spare.min_by_key(|(_, it)| (it.needs_report(), it.usage().latest));
+            let (at, _) = oldest.ok_or_else(too_many)?;
+            rows.remove(at);
+        }
+        if self.is_shared() {
+            self.end_when_idle(Arc::downgrade(&new));
+        }
+        rows.push(Row { kept: new.clone(), spellings: Vec::new() });
+        Ok(new)
+    }
+
+    pub(crate) fn remove(&self, kept: &Arc<Kept>) {
+        kept.end();
+        self.rows.lock().retain(|row| !Arc::ptr_eq(&row.kept, kept));
+    }
+
+    fn end_when_idle(&self, kept: Weak<Kept>) {
         let clock = self.agent.clock;
-        let table = self.table.clone();
         self.agent.spawn(async move {
-            while !table.lock().is_empty() {
+            loop {
                 sleep(SESSION_IDLE_MAX / 10).await;
-                table.lock().retain(|_, kept| {
-                    let is_calling = Arc::strong_count(kept) > 1;
-                    is_calling || clock.mono().since(*kept.used.lock()) < SESSION_IDLE_MAX
-                });
+                let Some(kept) = kept.upgrade() else { return };
+                let usage = kept.usage();
+                if usage.running == 0 && clock.mono().since(usage.latest) >= SESSION_IDLE_MAX {
+                    return kept.end();
+                }
             }
         });
     }
 }
 
-impl Kept {
-    async fn list(&self) -> Option<Listing> {
-        timeout(BUSY_WAIT, self.session.get()?.list_tools()).await.ok()?.ok().map(Listing::new)
-    }
+fn is_same_tag(one: &TagRef, other: &TagRef) -> bool {
+    one.tag == other.tag && one.fleet.iter().zip(&other.fleet).all(|(a, b)| a == b)
+}
+
+fn too_many() -> ApiError {
+    ApiError::new(Code::LimitReached, format!("this client has {SESSIONS_MAX} MCP sessions"))
+        .hint("restart the client, which ends them")
 }

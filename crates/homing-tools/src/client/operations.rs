@@ -5,13 +5,14 @@ use std::sync::atomic::Ordering;
 use homing_api::tools::{ToolCall, ToolProgress};
 use homing_api::{ApiError, Code, HOMING, Schema};
 use homing_mcp::message::{Message, Part};
-use homing_mcp::wire::{CALL_TOOL, LIST_TOOLS, METHOD_NOT_FOUND, PING};
+use homing_mcp::wire::{CALL_TOOL, LIST_TOOLS, METHOD_NOT_FOUND};
+use hyper::HeaderMap;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
 
 use super::limits::PAGES_MAX;
 use super::session::{Failure, News, OnProgress, RawObject, Session, raw};
-use crate::limits::{BUSY_WAIT, LIST_BYTES_MAX};
+use crate::limits::LIST_BYTES_MAX;
 
 impl Session {
     pub(crate) async fn list_tools(&self) -> Result<Vec<Value>, Failure> {
@@ -52,7 +53,7 @@ impl Session {
         &self,
         call: &ToolCall,
         on_progress: OnProgress<'_>,
-    ) -> Result<Box<RawValue>, Failure> {
+    ) -> Result<(Box<RawValue>, HeaderMap), Failure> {
         let mut meta = call.meta.clone().unwrap_or_default();
         meta.insert("progressToken".into(), self.next_id.load(Ordering::Relaxed).into());
         let params = RawObject::from([
@@ -66,20 +67,15 @@ impl Session {
             }
             news => self.board.tell_owner(news),
         };
-        let result = self.result(&self.request(CALL_TOOL, params, &on_news).await?)?;
+        let (response, headers) = self.exchange(CALL_TOOL, params, &on_news).await?;
+        let result = self.result(&response)?;
         let members: RawObject = serde_json::from_str(result.get()).unwrap_or_default();
         if members.get("resultType").is_some_and(|it| it.get() != r#""complete""#) {
             let why = "the tool needs a client that can answer its questions";
             let error = self.board.link.failure(&Value::Null, why);
             return Err(error.hint(self.own_entry_hint()).into());
         }
-        Ok(result)
-    }
-
-    /// Returns whether a call that was given up keeps the server from answering others.
-    pub(crate) async fn is_stuck(&self) -> bool {
-        self.take_abandoned()
-            && tokio::time::timeout(BUSY_WAIT, self.ask(PING, RawObject::new())).await.is_err()
+        Ok((result, headers))
     }
 
     fn own_entry_hint(&self) -> String {

@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use homing_api::tools::ToolProgress;
 use homing_api::{ApiError, Code};
@@ -17,7 +17,7 @@ use homing_gateway::hop::STICKY;
 use homing_mcp::message::{Message, Part};
 use homing_mcp::moves::router::Letter;
 use homing_mcp::wire::{
-    CALL_TOOL, DISCOVER, INITIALIZE, INITIALIZED, LATEST_SESSION_VERSION, LISTEN, STATELESS_VERSION,
+    DISCOVER, INITIALIZE, INITIALIZED, LATEST_SESSION_VERSION, LISTEN, STATELESS_VERSION,
 };
 use hyper::HeaderMap;
 use serde_json::value::{RawValue, to_raw_value};
@@ -87,7 +87,6 @@ pub(crate) struct Session {
     is_stateless: bool,
     has_state: bool,
     pub(super) next_id: AtomicU64,
-    has_abandoned: AtomicBool,
 }
 
 /// Withdraws a request if its caller leaves before the response.
@@ -117,7 +116,6 @@ impl Session {
             is_stateless: false,
             has_state: false,
             next_id: AtomicU64::new(0),
-            has_abandoned: AtomicBool::new(false),
         };
         session.board.link.agent.spawn(async move {
             tokio::select! {
@@ -313,18 +311,12 @@ impl Session {
             r#"{{"jsonrpc":"2.0","id":{id},"method":{method},"params":{params}}}"#
         ))
     }
-
-    /// Returns whether a call has been given up since this was last asked.
-    pub(super) fn take_abandoned(&self) -> bool {
-        self.has_abandoned.swap(false, Ordering::Relaxed)
-    }
 }
 
 impl Drop for Cancellation<'_> {
     fn drop(&mut self) {
         // MCP forbids cancelling the handshake.
         if self.session.board.withdraw(self.id) && self.method != INITIALIZE {
-            self.session.has_abandoned.fetch_or(self.method == CALL_TOOL, Ordering::Relaxed);
             self.session.notify(Message::cancellation(self.id));
         }
     }

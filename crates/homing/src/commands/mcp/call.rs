@@ -50,6 +50,10 @@ pub(super) async fn run(session: &Session, args: &CallArgs) -> Outcome {
     } else {
         let text = result.as_ref().map_or_else(|_| format!("{}\n", done.result), text);
         output::print_bytes(text.as_bytes());
+        // A name says who answers, but a tag does not.
+        if let Some(member) = done.member.as_ref().filter(|_| done.server.starts_with("tag:")) {
+            session.out.advise(&format!("answered by {member}"));
+        }
     }
     if result.is_ok_and(|result| result["isError"] == true) {
         // Most servers report an unknown tool or a wrong argument like a failure of the tool.

@@ -26,7 +26,7 @@ pub(crate) struct ListArgs {
     /// Ask only this peer or tag:TAG, and optionally only this service [default: all peers]
     #[arg(value_name = "PEER[/SERVER]")]
     server: Option<String>,
-    /// List only the tools with one of these words in their name or description
+    /// List only the tools with one of these words in their name, description or server's name
     #[arg(long, value_name = "WORDS")]
     search: Option<String>,
     /// Ask every server again instead of using cached lists; a PEER is always asked
@@ -47,7 +47,7 @@ pub(super) async fn run(session: &Session, args: &ListArgs) -> Outcome {
     let wait = session.timeout.or(args.server.is_some().then_some(PEER_WAIT));
     query.timeout_ms = wait.map(|wait| wait.as_millis() as u64);
     let mut list = session.client()?.tools(&query).await?;
-    if wait.is_none() && list.tools.is_empty() && list.is_pending() {
+    if wait.is_none() && homing_tools::is_worth_waiting(&list) {
         session
             .out
             .advise(&format!("waiting up to {} s for the servers to start", PEER_WAIT.as_secs()));
