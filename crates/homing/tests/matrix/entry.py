@@ -93,7 +93,7 @@ async def start_servers(admin: Caller) -> Agent:
     urls = json.loads(await servers.stdout.readline())
     for number in range(3):
         replica = await join(admin, f"render-{number}", "render")
-        await replica.run("mcp", "expose", "--url", urls["render"])
+        await replica.run("mcp", "expose", "--interchangeable", "--url", urls["render"])
     del urls["render"]
     # It has more services than its record has room for.
     hub = await join(admin, "hub", "tools")
@@ -194,6 +194,9 @@ async def join_move_and_remove(admin: Caller, assistants: list[Assistant]) -> No
         await late.run("mcp", "expose", *plain("sessions", tool))
         for assistant in assistants:
             await assistant.until_found(tool, ["late.lab"])
+            if home == "new-host":
+                lost = await assistant.use("call_tool", server="late.lab", tool=tool)
+                assert "has not run" in lost["structuredContent"]["message"], lost
             await assistant.ok("call_tool", server="late.lab", tool=tool)
         if home == "old-host":
             late.daemon.kill()

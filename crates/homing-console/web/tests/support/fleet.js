@@ -64,7 +64,8 @@ export async function buildFleet(mesh) {
     for (let number = 1; number <= size; number++) {
       const member = await mesh.agent(`${tag}-${number}`);
       members[member.name] = member;
-      if (TOOLS[tag]) await member.run("mcp", "expose", "--", process.execPath, TOOL_SERVER, ...TOOLS[tag]);
+      const expose = ["mcp", "expose", "--interchangeable", "--"];
+      if (TOOLS[tag]) await member.run(...expose, process.execPath, TOOL_SERVER, ...TOOLS[tag]);
       if (tag === "notes") await member.publishCard("Notes", "Keeps the team's notes.");
       // Nothing listens on the database's socket.
       if (tag === "db") await member.run("expose", `unix:${mesh.dir}/down.sock`, "--name", "5432", "--tcp");

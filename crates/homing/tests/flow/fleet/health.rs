@@ -106,18 +106,18 @@ fn a_restart_gives_every_spelling_the_new_list_and_the_new_process() {
     until_tools(admin, &["host.research add"]);
     let id = host.node_id();
     let counts = || ["host", "host.research", &id, "tag:worker"].map(|name| count(admin, name));
-    assert_eq!(counts(), [1, 2, 3, 1]);
+    assert_eq!(counts(), [1, 2, 3, 4]);
     admin.json(&["mcp", "tools", "--refresh", "--timeout", "60s"]);
-    assert_eq!(counts(), [4, 5, 6, 2], "an unchanged server keeps its sessions");
+    assert_eq!(counts(), [5, 6, 7, 8], "an unchanged server keeps its session");
 
     edit(&host, "", "add mul");
     assert_eq!(host.json(&["expose", "restart", "mcp"])["trial"]["tools"], json!(["add", "mul"]));
     until_tools(admin, &["host.research add", "host.research mul"]);
-    assert_eq!(counts(), [1, 2, 3, 1]);
+    assert_eq!(counts(), [1, 2, 3, 4]);
 
     edit(&host, "", "add mul sub");
     admin.until_json(&["mcp", "tools", "host"], |list| list["total"] == 3);
-    assert_eq!(counts(), [1, 2, 3, 1], "the calls follow a refreshed list");
+    assert_eq!(counts(), [1, 2, 3, 4], "the calls follow a refreshed list");
     assert_eq!(host.failure(&["expose", "restart", "other"])["code"], "not_found");
 }
 

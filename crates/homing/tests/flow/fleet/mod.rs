@@ -40,6 +40,7 @@ mod slow_disks;
 mod tags;
 mod token_files;
 mod tokens;
+mod tool_sessions;
 mod tools;
 mod tunnels;
 mod unlinked;

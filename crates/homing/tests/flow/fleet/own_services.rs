@@ -5,7 +5,7 @@ use std::net::TcpStream;
 
 use homing_testing::{WAIT_LIMIT, until};
 
-use super::tools::{expose, until_tools};
+use super::tools::{expose, expose_with, until_tools};
 use super::{
     Fleet, LOOPBACK, expose_echo, invite, member, open, set_policy, text, until_refused,
     wait_until_closed,
@@ -75,7 +75,7 @@ fn a_replica_takes_its_turn_at_its_own_tag_until_it_drains() {
     let [one, two] = ["one", "two"].map(|name| member(name, &token));
     for replica in [&one, &two] {
         expose_mirror(replica);
-        expose(replica, "mcp", &["sessions", "add"]);
+        expose_with(replica, &["--interchangeable"], &["sessions", "add"]);
     }
     until_answer(&one, "/@one.research/web/", "from one worker");
     for name in ["one", "two"] {

@@ -17,8 +17,12 @@ use crate::support::{
 const SERVER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/matrix/plain_server.py");
 
 pub(super) fn expose(home: &Home, name: &str, server: &[&str]) {
-    let command = ["mcp", "expose", "--name", name, "--", "python3", "-IS", SERVER];
-    let done = home.run(&[&command[..], server].concat());
+    expose_with(home, &["--name", name], server);
+}
+
+pub(super) fn expose_with(home: &Home, options: &[&str], server: &[&str]) {
+    let command = ["--", "python3", "-IS", SERVER];
+    let done = home.run(&[&["mcp", "expose"][..], options, &command, server].concat());
     assert_eq!(done.code, 0, "{done:?}");
 }
 
@@ -79,7 +83,7 @@ fn a_member_sees_and_finds_the_tools_that_it_may_call() {
     expose(&one, "mcp", &["sessions", "add", "erase"]);
     expose(&two, "mcp", &["stateless", "notes"]);
     for replica in [&one, &two] {
-        expose(replica, "art", &["sessions", "draw"]);
+        expose_with(replica, &["--name", "art", "--interchangeable"], &["sessions", "draw"]);
     }
     let draw = "tag:worker.research/art draw";
     until_tools(admin, &["one.research add", "one.research erase", draw, "two.research notes"]);
@@ -118,7 +122,7 @@ fn a_member_sees_and_finds_the_tools_that_it_may_call() {
 }
 
 #[test]
-fn calls_share_a_session_and_pass_on_numbers_progress_and_cancellation() {
+fn commands_share_a_session_and_calls_pass_on_numbers_progress_and_cancellation() {
     let (_relay, url) = relay();
     let [caller, host] = ["caller", "host"].map(|name| agent(name, &url));
     establish_trust(&caller, &host, "host");
@@ -126,14 +130,21 @@ fn calls_share_a_session_and_pass_on_numbers_progress_and_cancellation() {
     expose(&host, "old", &["sessions", "echo"]);
     until_tools(&caller, &["host/new echo", "host/old echo"]);
     let mut assistant = Assistant::start(&caller, "connect");
-    for server in ["host/new", "host/old"] {
+    // The stateless requests of one agent share a process.
+    for (server, calls) in [("host/new", 4), ("host/old", 1)] {
         let call = |arguments| ["mcp", "call", server, "echo", arguments];
         let done = caller.run(&call("{\n\"n\": 18446744073709551617}"));
         assert!(done.stdout.contains(r#""n": 18446744073709551617"#), "{done:?}");
         assert_eq!(caller.run(&call(r#"{"fail": true}"#)).code, 1);
         assert_eq!(caller.failure(&call("[]"))["code"], "usage");
-        let facts = assistant.call("call_tool", &json!({ "server": server, "tool": "echo" }));
-        assert_eq!((&facts["calls"], &facts["caller"]), (&json!(3), &json!("caller")), "{facts}");
+        assert_eq!(caller.json(&call("{}"))["result"]["structuredContent"]["calls"], 3);
+        let echo = json!({ "server": server, "tool": "echo" });
+        let facts = assistant.call("call_tool", &echo);
+        assert_eq!(
+            (&facts["calls"], &facts["caller"]),
+            (&json!(calls), &json!("caller")),
+            "{facts}"
+        );
 
         let held = json!({ "server": server, "tool": "echo", "arguments": { "hold": true } });
         let held =
@@ -141,7 +152,10 @@ fn calls_share_a_session_and_pass_on_numbers_progress_and_cancellation() {
         assert_eq!(assistant.ask("tools/call", &held)["params"]["progressToken"], "p");
         assistant
             .send(json!({ "method": "notifications/cancelled", "params": { "requestId": 1 } }));
-        caller.until_json(&call("{}"), |it| it["result"]["structuredContent"]["cancelled"] == 1);
+        until("the cancellation", || {
+            let facts = assistant.call("call_tool", &echo);
+            if facts["cancelled"] == 1 { Ok(()) } else { Err(facts.to_string()) }
+        });
 
         assert_eq!(caller.failure(&call(r#"{"exit": true}"#))["code"], "stream_broken");
         assert_eq!(caller.until_ok(&call("{}"))["result"]["structuredContent"]["calls"], 1);
