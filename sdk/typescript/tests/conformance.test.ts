@@ -106,6 +106,7 @@ async function call(me: Client, operation: string, args: Values): Promise<unknow
       return feedHandle(me.inbox(args), exact);
     case "expose_held":
     case "follow_calls":
+    case "open_tool_client":
       return feedHandle(me.follow(operation, args), ({ name, data }) =>
         name === "ready" ? undefined : data,
       );

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Mapping
+from typing import Any
 
 from .. import models
 from .._api import post
+from .._feed import Sink, Subscription, follow
 from .base import Operations, milliseconds
 
 
@@ -60,3 +63,42 @@ class ToolOperations(Operations):
         )
         done = await self._report_progress(request, models.ToolProgress.from_json, progress)
         return models.ToolResult.from_json(done)
+
+    def open_tool_client(
+        self, capabilities: Mapping[str, object] | None = None
+    ) -> Subscription[models.ToolMessage]:
+        """Opens an MCP client, whose sessions last as long as the subscription.
+
+        The first item only gives its ID. So does the first after a restart, which ends them.
+        """
+        request = post("/v1/tools/client", capabilities=dict(capabilities or {}))
+
+        async def start(put: Sink[models.ToolMessage]) -> asyncio.Task[None]:
+            async def on_event(name: str, data: Any) -> None:
+                if name == "message":
+                    await put(models.ToolMessage.from_json(data))
+
+            return await follow(self._api, self._tasks, request, on_event)
+
+        return Subscription(start)
+
+    async def send_tool_request(
+        self,
+        client: str,
+        server: str,
+        method: str,
+        params: Mapping[str, object],
+        *,
+        progress: Callable[[models.ToolMessage], object] | None = None,
+    ) -> models.ToolResponse:
+        """Sends any MCP request; `progress` receives the server's notifications and questions."""
+        request = post(
+            "/v1/tools/request", client=client, server=server, method=method, params=dict(params)
+        )
+        done = await self._report_progress(request, models.ToolMessage.from_json, progress)
+        return models.ToolResponse.from_json(done)
+
+    async def answer_tool_question(self, client: str, message: Mapping[str, object]) -> models.Done:
+        """Answers a server's question with a JSON-RPC response."""
+        request = post("/v1/tools/answer", client=client, message=dict(message))
+        return await self._call(models.Done, request)
