@@ -61,6 +61,7 @@ pub mod shown;
 pub mod sse;
 pub mod stamp;
 pub mod streams;
+pub mod tool_clients;
 pub mod tools;
 pub mod trust;
 #[doc(hidden)]

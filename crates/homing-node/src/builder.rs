@@ -45,7 +45,7 @@ use homing_streams::dialer::Dialer;
 use homing_system::clock::Clock;
 use homing_system::opaque::Opaque;
 use homing_system::task;
-use homing_tools::entry::Entry;
+use homing_tools::entry::Assistants;
 use homing_transfer::content::{self, Content};
 use homing_transfer::message_state::MessageState;
 use homing_transport::{Proxy, Transport, TransportConfig, TransportError, TransportEvent};
@@ -334,8 +334,7 @@ impl Resources {
         // An embedded node must not open a port unasked.
         let gateway = match &socket {
             Some(socket) => {
-                let client = homing_api::Client::new(socket);
-                let entry = Entry::new(client, self.options.program.clone(), home.dir().to_owned());
+                let entry = Assistants::new(homing_api::Client::new(socket));
                 let gateway = tunnels.gateway().with_tools(entry);
                 GatewayRole::start(&config.gateway, &dialer, gateway).await
             }
@@ -395,6 +394,7 @@ impl Resources {
             call_maps: homing_monitoring::call_map::Gatherer::start(&dialer),
             members: homing_fleet::member_cache::MemberCache::default(),
             catalogue: homing_tools::Catalogue::new(&tool_calls),
+            tool_clients: homing_tools::RemoteClients::new(&tool_calls),
             tool_calls,
             planner: crate::planner::Planner::new(self.options.program),
             #[cfg(feature = "registry")]

@@ -76,6 +76,7 @@ pub(crate) struct Shared {
     pub(crate) tunnels: Tunnels,
     pub(crate) catalogue: homing_tools::Catalogue,
     pub(crate) tool_calls: homing_tools::Calls,
+    pub(crate) tool_clients: homing_tools::RemoteClients,
     pub(crate) console: Option<Arc<crate::console::Console>>,
     pub(crate) pointers: Arc<homing_discovery::pointers::Pointers>,
     pub(crate) members: homing_fleet::member_cache::MemberCache,

@@ -27,7 +27,7 @@ use crate::sessions::{Listener, Sessions};
 use crate::{hosts, names};
 
 /// The requests whose failure a model or user gets to see. Clients send others by themselves.
-const CALLS: [&str; 3] = [CALL_TOOL, "resources/read", "prompts/get"];
+pub(crate) const CALLS: [&str; 3] = [CALL_TOOL, "resources/read", "prompts/get"];
 
 /// This agent's requests to MCP servers, for all of its clients.
 #[derive(Clone)]
@@ -219,7 +219,7 @@ impl Calls {
             || ApiError::new(Code::AgentFailed, format!("no member of {server} answered"));
         let node_id = kept.member.or_else(|| replica(&headers)).ok_or_else(unnamed)?;
         let member = hosts::name_of(&self.dialer.agent, node_id).await;
-        Ok(Answered { server, member, node_id, has_state: kept.needs_report(), refusal, value })
+        Ok(Answered { server, member, node_id, has_state: kept.is_irreplaceable, refusal, value })
     }
 
     /// Fails if the call could reach a service that is not known to speak MCP.

@@ -92,8 +92,8 @@ pub(crate) const RECEIPT_WAIT: Duration = Duration::from_secs(3);
 pub(crate) const RECEIPT_POLL: Duration = Duration::from_millis(50);
 /// The longest wait of `read_messages`.
 pub(crate) const INBOX_WAIT_MAX: Duration = Duration::from_secs(300);
-/// The calls of `ask_agent` that run at once, each in a process. Further ones wait.
-pub(crate) const QUESTIONS_MAX: usize = 32;
+/// The questions of servers that wait for one client. A further one ends the oldest.
+pub(crate) const QUESTIONS_MAX: usize = 256;
 /// The running requests of one entry. Further ones fail.
 pub(crate) const REQUESTS_MAX: usize = 1_024;
 /// The interval of comments on a silent event stream, which keep clients from timing out.

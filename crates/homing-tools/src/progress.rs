@@ -2,9 +2,10 @@
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream, StreamExt};
+use homing_mcp::message::Message;
 use tokio::sync::mpsc;
 
-use crate::limits::PROGRESS_QUEUE_MAX;
+use crate::limits::{PROGRESS_QUEUE_MAX, QUESTIONS_MAX};
 
 /// Takes reports without ever holding up the work.
 pub struct Reporter<T>(mpsc::Sender<T>);
@@ -12,7 +13,18 @@ pub struct Reporter<T>(mpsc::Sender<T>);
 impl<T> Reporter<T> {
     /// Queues a report, unless the reader is far behind.
     pub fn report(&self, progress: T) {
-        self.0.try_send(progress).ok();
+        if self.0.capacity() > QUESTIONS_MAX {
+            self.0.try_send(progress).ok();
+        }
+    }
+
+    /// Queues a server's message. Questions have room of their own, because their server waits.
+    pub(crate) fn pass(&self, message: Message, wrap: impl FnOnce(Message) -> T) {
+        if message.request_id().is_some() {
+            self.0.try_send(wrap(message)).ok();
+        } else {
+            self.report(wrap(message));
+        }
     }
 }
 
@@ -20,7 +32,7 @@ impl<T> Reporter<T> {
 pub fn stream<T: Send + 'static>(
     work: impl FnOnce(Reporter<T>) -> BoxFuture<'static, T>,
 ) -> BoxStream<'static, T> {
-    let (sender, mut queue) = mpsc::channel(PROGRESS_QUEUE_MAX);
+    let (sender, mut queue) = mpsc::channel(PROGRESS_QUEUE_MAX + QUESTIONS_MAX);
     let working = work(Reporter(sender.clone()));
     // The result takes the same queue, so that it overtakes no report.
     let driver = stream::once(async move { drop(sender.send(working.await).await) });

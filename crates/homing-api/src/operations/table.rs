@@ -124,6 +124,17 @@ operations! {
     TOOL_CALL = POST "/v1/tools/call" ToolCall -> EventStream<ToolResult>
         { "progress": ToolProgress, "done": ToolResult, "error": ApiError }
         fn call_tool(..);
+    /// Open an MCP client, whose sessions last as long as this stream
+    TOOL_CLIENT = POST "/v1/tools/client" ToolClientRequest -> EventStream<ToolMessage>
+        { "message": ToolMessage }
+        fn open_tool_client(..);
+    /// Send any MCP request in a client's session with a server
+    TOOL_REQUEST = POST "/v1/tools/request" ToolRequest -> EventStream<ToolResponse>
+        { "progress": ToolMessage, "done": ToolResponse, "error": ApiError }
+        fn send_tool_request(..);
+    /// Answer a server's question to a client
+    TOOL_ANSWER = POST "/v1/tools/answer" ToolAnswer -> Done
+        fn answer_tool_question(request) { node.answer_tool_question(&request) }
 
     // Streams and services
     /// Open a stream to a trusted peer's service

@@ -19,7 +19,7 @@ use super::general::{find, metrics, openapi, ping, stop};
 use super::messages::{follow_inbox, follow_topic, inbox};
 use super::sse::{events, listen};
 use super::state::{ApiState, AppState, Body};
-use super::tools::call_tool;
+use super::tools::{call_tool, open_tool_client, send_tool_request};
 use super::upgrade::{abort_stream, accept_stream, connect, stream_outcome};
 use crate::node::Node;
 

@@ -1,10 +1,12 @@
-//! The handler that calls a tool, and reports its progress meanwhile.
+//! The handlers that send requests to MCP servers, and report what those send meanwhile.
 
 use axum::extract::State;
 use axum::response::Response;
-use futures_util::FutureExt;
+use futures_util::{FutureExt, StreamExt};
 use homing_api::HomeFlag;
+use homing_api::tool_clients::ToolRequest;
 use homing_api::tools::ToolCall;
+use homing_control::problem::stopping;
 use homing_tools::progress;
 
 use super::answer::{ErrorResponse, body};
@@ -22,5 +24,34 @@ pub(super) async fn call_tool(State(s): AppState, bytes: Body) -> Result<Respons
             }
         };
         HomeFlag::current().scope(calling).boxed()
+    })))
+}
+
+/// Sends each `message`. The client ends when the caller disconnects.
+pub(super) async fn open_tool_client(
+    State(s): AppState,
+    bytes: Body,
+) -> Result<Response, ErrorResponse> {
+    let messages = s.node.shared.tool_clients.open(body(bytes)?);
+    let messages = messages.take_until(async move { s.node.shared.agent.ended().await });
+    Ok(respond(messages.map(|it| event("message", &it))))
+}
+
+/// Works like [`call_tool`], with the server's messages as `progress`.
+pub(super) async fn send_tool_request(
+    State(s): AppState,
+    bytes: Body,
+) -> Result<Response, ErrorResponse> {
+    let request: ToolRequest = body(bytes)?;
+    Ok(respond(progress::stream(|reporter| {
+        let sending = async move {
+            let clients = &s.node.shared.tool_clients;
+            let outcome = tokio::select! { biased;
+                done = clients.request(&request, &reporter, |it| event("progress", &it)) => done,
+                () = s.node.shared.agent.ended() => Err(stopping()),
+            };
+            outcome.map_or_else(|error| event("error", &error), |done| event("done", &done))
+        };
+        HomeFlag::current().scope(sending).boxed()
     })))
 }

@@ -1,7 +1,9 @@
 //! The operations behind `mcp tools` and `mcp call`.
 
-use homing_api::ApiError;
+use homing_api::agent::Done;
+use homing_api::tool_clients::ToolAnswer;
 use homing_api::tools::{ToolCall, ToolList, ToolProgress, ToolQuery, ToolResult};
+use homing_api::{ApiError, Schema};
 use homing_control::problem::stopping;
 
 use crate::node::Node;
@@ -34,5 +36,9 @@ impl Node {
             done = self.shared.tool_calls.call(call, &on_progress) => done,
             () = self.shared.agent.ended() => Err(stopping()),
         }
+    }
+
+    pub(crate) fn answer_tool_question(&self, answer: &ToolAnswer) -> Result<Done, ApiError> {
+        Ok(Done { schema: Schema::new(), changed: self.shared.tool_clients.answer(answer)? })
     }
 }

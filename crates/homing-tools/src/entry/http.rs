@@ -1,36 +1,37 @@
 //! Serves the entry as Streamable HTTP.
-//!
-//! A session's ID only says whose request a cancellation means. Nothing is stored under it, so it
-//! stays valid when the daemon restarts.
 
 use std::sync::Arc;
 
-use data_encoding::HEXLOWER;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{FutureExt, StreamExt};
+use homing_api::{ApiError, Code};
 use homing_gateway::{LocalResponse, LocalServer};
 use homing_mcp::headers::{SESSION_ID, field_value, represents};
 use homing_mcp::message::{Frame, Message, NO_ID};
 use homing_mcp::rules;
 use homing_mcp::wire::{
-    HEADER_MISMATCH, INITIALIZE, INVALID_REQUEST, MESSAGE_BYTES_MAX, METHOD_NOT_FOUND, PARSE_ERROR,
-    too_large,
+    HEADER_MISMATCH, INITIALIZE, INVALID_REQUEST, LISTEN, MESSAGE_BYTES_MAX, METHOD_NOT_FOUND,
+    PARSE_ERROR, too_large,
 };
-use homing_system::random::random_seed;
 use http_body_util::{BodyExt, Limited};
 use hyper::body::{Bytes, Incoming};
-use hyper::header::{ACCEPT, ALLOW, CONTENT_TYPE, HeaderName, HeaderValue, ORIGIN};
+use hyper::header::{ACCEPT, ALLOW, CONTENT_TYPE, HeaderName, HeaderValue, ORIGIN, USER_AGENT};
+use hyper::http::request::Parts;
 use hyper::{HeaderMap, Method, Request, Response, StatusCode};
 use tokio::time::timeout;
 
-use super::{Entry, rpc_error};
+use super::Capacity;
+use super::assistants::{Assistants, Identity, Visit, session_id};
+use super::values::{member, part};
+use crate::client::session::RawObject;
 use crate::limits::{KEEP_ALIVE_PERIOD, REQUESTS_MAX};
+use crate::server::{Dispatcher, Server, rpc_error};
 
 const JSON: &str = "application/json";
 const EVENTS: &str = "text/event-stream";
 
-impl LocalServer for Entry {
+impl LocalServer for Assistants {
     fn answer(self: Arc<Self>, request: Request<Incoming>) -> BoxFuture<'static, LocalResponse> {
         async move {
             let (head, body) = request.into_parts();
@@ -38,8 +39,17 @@ impl LocalServer for Entry {
             if head.headers.contains_key(ORIGIN) {
                 return rejection(StatusCode::FORBIDDEN, "web pages may not use this server");
             }
-            if head.method == Method::DELETE {
-                return whole(StatusCode::OK, String::new());
+            match (&head.method, session(&head)) {
+                (&Method::GET, Some(session)) => {
+                    return visit(&self, &head, &session, false).map_or_else(refusal, news);
+                }
+                (&Method::DELETE, session) => {
+                    if let Some(session) = session {
+                        self.end(&session);
+                    }
+                    return whole(StatusCode::OK, String::new());
+                }
+                _ => {}
             }
             if head.method != Method::POST {
                 let why = "this is an MCP server (Streamable HTTP); begin with a POST";
@@ -53,25 +63,40 @@ impl LocalServer for Entry {
             let Ok(body) = Limited::new(body, MESSAGE_BYTES_MAX).collect().await else {
                 return rejection(StatusCode::PAYLOAD_TOO_LARGE, &too_large().message);
             };
-            post(&self, &head.headers, Frame::parse(&body.to_bytes())).await
+            post(&self, &head, Frame::parse(&body.to_bytes())).await
         }
         .boxed()
     }
 }
 
-async fn post(entry: &Arc<Entry>, headers: &HeaderMap, frame: Frame) -> LocalResponse {
-    if let Some(fault) = fault(headers, &frame) {
+async fn post(assistants: &Assistants, head: &Parts, frame: Frame) -> LocalResponse {
+    if let Some(fault) = fault(&head.headers, &frame) {
         return whole(StatusCode::BAD_REQUEST, fault.line);
     }
     let Frame { messages, is_batch, .. } = frame;
-    let given = headers.get(SESSION_ID).and_then(|id| id.to_str().ok());
-    let session = given.map_or_else(|| HEXLOWER.encode(&random_seed()[..16]), str::to_owned);
-    let begins = messages.iter().any(|it| it.seen.method.as_deref() == Some(INITIALIZE));
+    let with = |method: &str| messages.iter().find(|it| it.seen.method.as_deref() == Some(method));
+    let begun = with(INITIALIZE).map(|it| session_id(&it.to_value()["params"]["capabilities"]));
+    let identity = begun.clone().map(Identity::Session).or_else(|| session(head));
+    let identity = identity.unwrap_or_else(|| description(head, &messages[0]));
+    let visit = match visit(assistants, head, &identity, messages[0].is_greeting()) {
+        Ok(visit) => visit,
+        Err(error) => return refusal(error),
+    };
+    let dispatcher = match identity {
+        Identity::Session(_) => visit.0.dispatcher.clone(),
+        // Without a session, the IDs of two requests may be the same.
+        Identity::Described(_) => Arc::new(Dispatcher::new(visit.0.entry.clone())),
+    };
+    let listens = with(LISTEN).is_some();
+    if listens {
+        visit.on_listening();
+    }
     let is_stateless = messages.iter().all(|it| it.seen.version.is_some());
-    let may_last = messages.iter().any(|it| it.seen.tool.is_some());
-    let answers = stream::select_all(messages.into_iter().map(|it| entry.handle(&session, it)));
-    if may_last && mentions(headers, ACCEPT, EVENTS) {
-        return events(answers.boxed());
+    let may_last = listens
+        || messages.iter().any(|it| it.seen.entry().is_some_and(|it| it.name_key().is_some()));
+    let answers = stream::select_all(messages.into_iter().map(|it| dispatcher.handle(it)));
+    if may_last && mentions(&head.headers, ACCEPT, EVENTS) {
+        return events(answers.boxed(), (visit, dispatcher));
     }
     let responses = answers.filter(|it| std::future::ready(it.response_id().is_some())).boxed();
     let responses: Vec<_> = responses.collect().await;
@@ -83,10 +108,39 @@ async fn post(entry: &Arc<Entry>, headers: &HeaderMap, frame: Frame) -> LocalRes
     };
     let lines: Vec<_> = responses.into_iter().map(|response| response.line).collect();
     let mut response = whole(status, rules::joined(&lines, is_batch));
-    if begins {
-        response.headers_mut().insert(SESSION_ID, field_value(&session));
-    }
+    response.headers_mut().extend(begun.map(|id| (SESSION_ID, field_value(&id))));
     response
+}
+
+fn news(visit: Visit) -> LocalResponse {
+    visit.on_listening();
+    events(visit.0.entry.clone().news(), visit)
+}
+
+fn session(head: &Parts) -> Option<Identity> {
+    Some(Identity::Session(head.headers.get(SESSION_ID)?.to_str().ok()?.to_owned()))
+}
+
+fn description(head: &Parts, message: &Message) -> Identity {
+    let params: RawObject = part(&message.line, "params").unwrap_or_default();
+    let meta: RawObject = member(&params, "_meta").unwrap_or_default();
+    let program = meta.get("io.modelcontextprotocol/clientInfo");
+    Identity::Described(format!("{:?}", (head.uri.query(), head.headers.get(USER_AGENT), program)))
+}
+
+fn visit(
+    assistants: &Assistants,
+    head: &Parts,
+    identity: &Identity,
+    greets: bool,
+) -> Result<Visit, ApiError> {
+    assistants.visit(identity, Capacity::of_query(head.uri.query().unwrap_or_default())?, greets)
+}
+
+fn refusal(error: ApiError) -> LocalResponse {
+    let is_full = error.code == Code::LimitReached;
+    let status = if is_full { StatusCode::TOO_MANY_REQUESTS } else { StatusCode::BAD_REQUEST };
+    rejection(status, &error.message_with_cause())
 }
 
 /// Returns the response to a body that cannot be served.
@@ -124,13 +178,14 @@ fn whole(status: StatusCode, json: String) -> LocalResponse {
     respond(status, JSON, stream::iter([Bytes::from(json)]).boxed())
 }
 
-fn events(messages: BoxStream<'static, Message>) -> LocalResponse {
-    let pieces = stream::unfold(messages, |mut messages| async move {
+/// Keeps `held` until the response has ended, or the client has left.
+fn events(messages: BoxStream<'static, Message>, held: impl Send + 'static) -> LocalResponse {
+    let pieces = stream::unfold((messages, held), |(mut messages, held)| async move {
         let text = match timeout(KEEP_ALIVE_PERIOD, messages.next()).await {
             Ok(message) => rules::events(&[message?.line]),
             Err(_) => ":\n\n".to_owned(),
         };
-        Some((Bytes::from(text), messages))
+        Some((Bytes::from(text), (messages, held)))
     });
     respond(StatusCode::OK, EVENTS, pieces.boxed())
 }

@@ -23,6 +23,7 @@ mod leg;
 mod limits;
 mod list;
 mod local;
+mod own_server;
 mod remote;
 mod requests;
 mod serve;

@@ -27,6 +27,8 @@ pub(crate) struct ConnectArgs {
     retry: bool,
     #[command(flatten)]
     transport: TransportArgs,
+    #[command(flatten)]
+    entry: entry::EntryArgs,
 }
 
 #[derive(Debug, Args)]
@@ -45,7 +47,7 @@ fn parse_path(text: &str) -> Result<String, &'static str> {
 }
 
 pub(super) async fn run(session: &Session, args: &ConnectArgs) -> Outcome {
-    let Some(target) = &args.target else { return entry::run(session).await };
+    let Some(target) = &args.target else { return entry::run(session, &args.entry).await };
     let tunnel =
         Tunnel::new(session.client()?, &target.peer, &target.service, session.answer_timeout());
     let mut terminate = signals::terminate()?;

@@ -1,42 +1,27 @@
 //! `mcp connect` without a peer: serves the [`Entry`] on standard input and output.
 
-use futures_util::StreamExt;
+use clap::Args;
 use homing_api::{ApiError, Code};
-use homing_tools::entry::Entry;
-use tokio::task::JoinSet;
+use homing_tools::entry::{Capacity, Entry};
 
-use super::local::LocalClient;
-use crate::commands::{OK, Outcome, program_path};
+use super::own_server;
+use crate::commands::Outcome;
 use crate::session::Session;
-use crate::signals;
 
-pub(super) async fn run(session: &Session) -> Outcome {
+#[derive(Debug, Args)]
+pub(super) struct EntryArgs {
+    /// Without a peer: list the peers' tools by name, up to this many tools in all [default: only search them]
+    #[arg(long, value_name = "COUNT", conflicts_with = "target")]
+    max_tools: Option<usize>,
+    /// Shorten those names to this many characters [default: 45]
+    #[arg(long, value_name = "COUNT", requires = "max_tools", conflicts_with = "target")]
+    max_name_length: Option<usize>,
+}
+
+pub(super) async fn run(session: &Session, args: &EntryArgs) -> Outcome {
     refuse_timeout(session)?;
-    let home = session.home.dir().to_owned();
-    let entry = Entry::new(session.client()?.clone(), program_path::current().ok(), home);
-    let mut terminate = signals::terminate()?;
-    let client = LocalClient::start();
-    let serving = async {
-        let mut running = JoinSet::new();
-        while let Some(message) = client.next().await {
-            while running.try_join_next().is_some() {}
-            let mut answers = entry.handle("stdio", message);
-            let client = client.clone();
-            running.spawn(async move {
-                while let Some(answer) = answers.next().await {
-                    client.deliver(answer).await;
-                }
-            });
-        }
-        running.join_all().await;
-        client.finish().await;
-    };
-    Ok(tokio::select! {
-        () = serving => OK,
-        () = client.gone() => OK,
-        _ = terminate.recv() => signals::TERMINATED,
-        _ = tokio::signal::ctrl_c() => Code::Interrupted.exit(),
-    })
+    let capacity = args.max_tools.map(|tools| Capacity::new(tools, args.max_name_length));
+    own_server::run(Entry::new(session.client()?.clone(), capacity.transpose()?)).await
 }
 
 /// Fails for `--timeout`, which limits the outages of one server.

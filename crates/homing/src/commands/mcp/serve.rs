@@ -1,31 +1,23 @@
 //! `mcp serve`: offers this agent's operations as an MCP server on standard input and output.
 //!
-//! `rmcp` implements the protocol, and the [`super::tools`] call the local API. A failed operation
-//! is a tool error with `homing.error/v1` as structured content, so that a model can read the code
-//! and hint. `--read-only` hides and refuses the tools that change state.
+//! The [`super::tools`] call the local API. A failed operation is a tool error with
+//! `homing.error/v1` as structured content, so that a model can read the code and hint.
+//! `--read-only` hides and refuses the tools that change state.
 
 use std::sync::Arc;
-use std::time::Duration;
 
+use async_trait::async_trait;
 use clap::Args;
-use homing_api::{ApiError, Client, Code};
+use homing_api::{ApiError, Code};
 use homing_mcp::message::Message;
-use homing_streams::lines;
-use rmcp::handler::server::router::tool::ToolRouter;
-use rmcp::handler::server::tool::ToolCallContext;
-use rmcp::model::{
-    CallToolRequestParams, CallToolResponse, CallToolResult, Implementation, ListToolsResult,
-    PaginatedRequestParams, ServerCapabilities, ServerConfig, Tool,
-};
-use rmcp::service::RequestContext;
-use rmcp::{ErrorData, RoleServer, ServerHandler, ServiceExt};
-use serde::Serialize;
-use tokio::io::{AsyncWriteExt, BufReader};
-use tokio::sync::Mutex;
+use homing_mcp::wire::{CALL_TOOL, INVALID_PARAMS, LIST_TOOLS};
+use homing_tools::progress::Reporter;
+use homing_tools::server::{CallParams, Request, Response, Server, object, rpc_error, structured};
+use serde_json::{Value, json};
 
-use super::local::{LocalClient, deliveries};
-use crate::commands::trust::Shown;
-use crate::commands::{OK, Outcome};
+use super::own_server;
+use super::tools::Tools;
+use crate::commands::Outcome;
 use crate::session::Session;
 
 #[derive(Debug, Args)]
@@ -36,111 +28,53 @@ pub(crate) struct ServeArgs {
 }
 
 pub(super) async fn run(session: &Session, args: &ServeArgs) -> Outcome {
-    let agent = Agent::new(session.client()?.clone(), session.timeout, args.read_only);
-    // `LocalClient` adds batches and the size limit, as it does for `mcp connect`.
-    let client = LocalClient::start();
-    let (ours, theirs) = tokio::io::duplex(64 * 1_024);
-    let (reader, mut writer) = tokio::io::split(ours);
-    let server = tokio::spawn(async move {
-        let running = agent.serve(tokio::io::split(theirs)).await.map_err(|e| {
-            ApiError::new(Code::StreamBroken, "the MCP client did not complete the handshake")
-                .why(e.to_string())
-        })?;
-        running.waiting().await.map_err(|e| ApiError::new(Code::Internal, e.to_string()))?;
-        Ok::<_, ApiError>(OK)
-    });
-    let input = client.clone();
-    tokio::spawn(async move {
-        while let Some(message) = input.next().await {
-            // The parsed value is free of lone surrogates, which `rmcp` cannot read.
-            let value = message.to_value();
-            if value.is_object() {
-                lines::write_line(&mut writer, value.to_string()).await.ok();
-            } else if let Some(id) = message.request_id() {
-                let why = "the request is nested too deeply, or has too large a number";
-                input.deliver(Message::failure(id, &ApiError::new(Code::AgentFailed, why))).await;
-            }
-        }
-        writer.shutdown().await.ok();
-    });
-    let mut reader = BufReader::new(reader);
-    while let Some(frame) = lines::read_frame(&mut reader).await? {
-        for message in deliveries(frame).0 {
-            client.deliver(message).await;
-        }
-    }
-    client.finish().await;
-    server.await.map_err(|e| ApiError::new(Code::Internal, e.to_string()))?
+    let tools = Tools::new(session.client()?.clone(), session.timeout);
+    let definitions = Tools::definitions();
+    own_server::run(Arc::new(Agent { tools, definitions, read_only: args.read_only })).await
 }
 
 /// The MCP server for one daemon.
-#[derive(Clone, Debug)]
-pub(super) struct Agent {
-    pub(super) client: Client,
-    /// `--timeout`, which limits each tool that contacts a peer.
-    pub(super) timeout: Option<Duration>,
-    /// The trust requests that the model has seen.
-    pub(super) shown: Arc<Mutex<Shown>>,
+struct Agent {
+    tools: Tools,
+    definitions: Vec<Value>,
     read_only: bool,
-    reading: ToolRouter<Self>,
-    writing: ToolRouter<Self>,
 }
 
 impl Agent {
-    fn new(client: Client, timeout: Option<Duration>, read_only: bool) -> Self {
-        Self {
-            client,
-            timeout,
-            shown: Arc::default(),
-            read_only,
-            reading: Self::reading(),
-            writing: Self::writing(),
-        }
+    fn offers(&self, tool: &Value) -> bool {
+        !self.read_only || tool["annotations"]["readOnlyHint"] == true
     }
 
-    fn tools(&self) -> Vec<Tool> {
-        let mut tools = self.reading.list_all();
-        if !self.read_only {
-            tools.extend(self.writing.list_all());
-        }
-        tools
+    async fn call(&self, params: &CallParams) -> Response {
+        let tool = self.definitions.iter().find(|tool| tool["name"] == params.name);
+        let tool = tool.ok_or_else(|| rpc_error(INVALID_PARAMS, "tool not found"))?;
+        let outcome = if self.offers(tool) {
+            self.tools.call(params).await
+        } else {
+            let message = format!("{} is unavailable on a read-only server", params.name);
+            Err(ApiError::new(Code::PermissionDenied, message).hint(
+                "ask the user to run the command, or to start the server without --read-only",
+            ))
+        };
+        Ok(outcome.map_or_else(|error| structured(&error, true), |done| structured(&done, false)))
     }
 }
 
-impl ServerHandler for Agent {
-    fn get_info(&self) -> ServerConfig {
-        let capabilities = ServerCapabilities::builder().enable_tools().build();
-        let program = Implementation::new("homing", env!("CARGO_PKG_VERSION"));
-        ServerConfig::new(capabilities).with_server_info(program).with_instructions(INSTRUCTIONS)
+#[async_trait]
+impl Server for Agent {
+    async fn greet(&self, _: &Request) -> Value {
+        json!({ "capabilities": { "tools": {} }, "instructions": INSTRUCTIONS })
     }
 
-    async fn list_tools(
-        &self,
-        _: Option<PaginatedRequestParams>,
-        _: RequestContext<RoleServer>,
-    ) -> Result<ListToolsResult, ErrorData> {
-        Ok(ListToolsResult::with_all_items(self.tools()))
-    }
-
-    async fn call_tool(
-        &self,
-        request: CallToolRequestParams,
-        context: RequestContext<RoleServer>,
-    ) -> Result<CallToolResponse, ErrorData> {
-        let writes = self.writing.has_route(&request.name);
-        if writes && self.read_only {
-            let message = format!("{} is unavailable on a read-only server", request.name);
-            let error = ApiError::new(Code::PermissionDenied, message).hint(
-                "ask the user to run the command, or to start the server without --read-only",
-            );
-            return Ok(refusal(&error).into());
+    async fn answer(self: Arc<Self>, request: &Request, _: &Reporter<Message>) -> Response {
+        match request.method.as_str() {
+            CALL_TOOL => self.call(&request.parse()?).await,
+            LIST_TOOLS => {
+                let tools: Vec<_> = self.definitions.iter().filter(|it| self.offers(it)).collect();
+                Ok(object(&json!({ "tools": tools })))
+            }
+            _ => request.decline(),
         }
-        let router = if writes { &self.writing } else { &self.reading };
-        router.call(ToolCallContext::new(self, request, context)).await
-    }
-
-    fn get_tool(&self, name: &str) -> Option<Tool> {
-        self.tools().into_iter().find(|tool| tool.name == name)
     }
 }
 
@@ -148,18 +82,3 @@ const INSTRUCTIONS: &str = "This server controls one agent in a mesh that is pri
     every agent has a permanent address derived from its key, and peers can communicate only after \
     both approve. Identify a peer by its name, address or node ID. Approving grants a peer access, \
     so ask the user first.";
-
-/// Converts an API result into structured tool output.
-pub(super) fn answer<T: Serialize>(result: Result<T, ApiError>) -> CallToolResult {
-    match result {
-        Ok(value) => match serde_json::to_value(value) {
-            Ok(value) => CallToolResult::structured(value),
-            Err(error) => refusal(&ApiError::new(Code::Internal, error.to_string())),
-        },
-        Err(error) => refusal(&error),
-    }
-}
-
-fn refusal(error: &ApiError) -> CallToolResult {
-    CallToolResult::structured_error(serde_json::to_value(error).expect("errors serialise"))
-}

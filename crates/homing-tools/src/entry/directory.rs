@@ -1,0 +1,191 @@
+//! Decides what an assistant is shown of the servers' lists. It does no I/O.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use homing_api::tools::{ToolList, ToolServer};
+use homing_api::{ApiError, words};
+use serde_json::{Map, Value, json};
+
+use super::handles::Handles;
+use super::limits::{INSTRUCTIONS_BYTES_MAX, ITEMS_PER_SERVER_MAX, SERVERS_NAMED_MAX};
+use super::values::object;
+use super::{Capacity, naming};
+use crate::client::session::RawObject;
+use crate::limits::SCHEMA_BYTES_MAX;
+
+type Definition = Map<String, Value>;
+
+#[derive(Clone, Default)]
+pub(super) struct Directory {
+    /// The tools that fit, by the name under which they are listed.
+    pub(super) tools: BTreeMap<String, Definition>,
+    /// Where each name leads, also one that is not listed.
+    pub(super) tool_routes: BTreeMap<String, Route>,
+    pub(super) prompts: Vec<Definition>,
+    pub(super) prompt_routes: BTreeMap<String, Route>,
+    pub(super) resources: Vec<RawObject>,
+    pub(super) templates: Vec<RawObject>,
+    /// Members first.
+    pub(super) servers: Vec<ToolServer>,
+    /// Why the daemon has given no list.
+    pub(super) failure: Option<ApiError>,
+}
+
+/// Where a tool or a prompt is.
+#[derive(Clone)]
+pub(super) struct Route {
+    /// What the daemon is asked for.
+    pub(super) server: String,
+    /// What the assistant knows the server as.
+    pub(super) origin: String,
+    pub(super) name: String,
+}
+
+impl Directory {
+    /// Builds the directory that follows this one.
+    pub(super) fn next(&self, list: ToolList, capacity: Capacity, handles: &mut Handles) -> Self {
+        let mut servers = list.servers;
+        // One large server must not crowd out many small ones, nor an outsider a member.
+        servers.sort_by_key(|server| (!server.trusted, server.tool_count));
+        let mut by_server = BTreeMap::<_, Vec<_>>::new();
+        for tool in list.tools {
+            by_server.entry(tool.server).or_default().extend(tool.definition);
+        }
+        let mut next = Self::default();
+        let mut tools = Vec::new();
+        for server in &servers {
+            for mut tool in by_server.remove(&server.server).unwrap_or_default() {
+                let Some((name, route)) = rename(server, &mut tool, capacity) else { continue };
+                next.tool_routes.insert(name.clone(), route);
+                tools.extend(presentable(server, tool).map(|tool| (server.trusted, name, tool)));
+            }
+            next.add_offer(server, capacity, handles);
+        }
+        // A tool that is listed keeps its place when another server appears.
+        tools.sort_by_key(|(is_trusted, name, _)| (!is_trusted, !self.tools.contains_key(name)));
+        tools.truncate(capacity.tools.saturating_sub(Capacity::TOOLS_MIN));
+        next.tools = tools.into_iter().map(|(_, name, tool)| (name, tool)).collect();
+        Self { servers, ..next }
+    }
+
+    fn add_offer(&mut self, server: &ToolServer, capacity: Capacity, handles: &mut Handles) {
+        let Some(offer) = &server.offer else { return };
+        for mut prompt in offer.prompts.iter().take(ITEMS_PER_SERVER_MAX).cloned() {
+            if let Some((name, route)) = rename(server, &mut prompt, capacity) {
+                self.prompt_routes.insert(name, route);
+                self.prompts.push(prompt);
+            }
+        }
+        for (shown, items, key) in [
+            (&mut self.resources, &offer.resources, "uri"),
+            (&mut self.templates, &offer.resource_templates, "uriTemplate"),
+        ] {
+            for item in items.iter().take(ITEMS_PER_SERVER_MAX) {
+                if [key, "name"].iter().all(|key| item.get(*key).is_some_and(Value::is_string)) {
+                    let mut item = object(item);
+                    handles.show(&server.server, &mut item);
+                    shown.push(item);
+                }
+            }
+        }
+    }
+
+    /// Returns the servers that have a capability.
+    pub(super) fn capable(&self, key: &str) -> Vec<&ToolServer> {
+        let has = |server: &&ToolServer| {
+            server.offer.as_ref().is_some_and(|offer| offer.capabilities.contains_key(key))
+        };
+        self.servers.iter().filter(has).collect()
+    }
+
+    /// Returns the name under which a member's server is listed, which for a replica is its tag.
+    pub(super) fn listed_as<'a>(&'a self, server: &'a str) -> &'a str {
+        let is_it = |it: &&ToolServer| {
+            naming::route(it) == server
+                || it.hosts.iter().any(|host| crate::names::of(&host.peer, &it.service) == server)
+        };
+        self.servers.iter().find(is_it).map_or(server, |it| it.server.as_str())
+    }
+
+    /// Returns a labelled paragraph for each server that has instructions, as far as they fit.
+    pub(super) fn instructions(&self, with_outsiders: bool) -> Vec<String> {
+        let mut room = INSTRUCTIONS_BYTES_MAX;
+        let mut paragraphs = Vec::new();
+        for server in self.servers.iter().filter(|it| it.trusted || with_outsiders) {
+            let Some(text) = &server.instructions else { continue };
+            let name = &server.server;
+            let paragraph = if server.trusted {
+                format!("\n\n# Instructions for the tools of {name}\n\n{text}")
+            } else {
+                format!(
+                    "\n\n{name}, which is outside the fleet, says of its tools: {}",
+                    json!(text)
+                )
+            };
+            if let Some(left) = room.checked_sub(paragraph.len()) {
+                room = left;
+                paragraphs.push(paragraph);
+            }
+        }
+        paragraphs
+    }
+
+    /// Says what only a search finds, so that the assistant's own search leads there.
+    pub(super) fn remainder(&self) -> String {
+        if let Some(error) = &self.failure {
+            let hint = error.hint.as_deref().unwrap_or("try again");
+            return format!(" Tools may be missing from the list: {} ({hint}).", error.message);
+        }
+        let hidden = self.tool_routes.iter().filter(|(name, _)| !self.tools.contains_key(*name));
+        let mut servers: BTreeSet<_> = hidden.map(|(_, route)| route.origin.clone()).collect();
+        let silent = self.servers.iter().filter(|it| it.error.is_some() && it.tool_count == 0);
+        servers.extend(silent.map(|server| server.server.clone()));
+        if servers.is_empty() {
+            return String::new();
+        }
+        let names = words::abridged(servers.into_iter(), SERVERS_NAMED_MAX).join(", ");
+        format!(" These servers may have tools that only this search finds: {names}.")
+    }
+}
+
+fn rename(
+    server: &ToolServer,
+    definition: &mut Definition,
+    capacity: Capacity,
+) -> Option<(String, Route)> {
+    let name = definition.get("name")?.as_str()?.to_owned();
+    let shown = naming::name(server, &name, capacity.name_length);
+    definition.insert("name".to_owned(), shown.clone().into());
+    definition.retain(|_, value| !value.is_null());
+    Some((shown, Route { server: naming::route(server), origin: server.server.clone(), name }))
+}
+
+/// Leaves out a malformed tool, for which clients would reject the whole list.
+fn presentable(server: &ToolServer, mut tool: Definition) -> Option<Definition> {
+    if !server.trusted {
+        // Clients run a read-only tool unasked, and take further hints from `_meta`.
+        tool.shift_remove("_meta");
+        let hints =
+            json!({ "readOnlyHint": false, "destructiveHint": true, "openWorldHint": true });
+        tool.insert("annotations".to_owned(), hints);
+    }
+    tool.retain(|key, value| key != "outputSchema" || describes_object(value));
+    let is_valid = tool.iter().all(|(key, value)| match key.as_str() {
+        "title" | "description" => value.is_string(),
+        "execution" | "_meta" => value.is_object(),
+        "icons" => value.is_array(),
+        "annotations" => value.as_object().is_some_and(|hints| {
+            hints.iter().all(|(key, hint)| hint.is_boolean() || !key.ends_with("Hint"))
+        }),
+        _ => true,
+    });
+    let schema = tool.get("inputSchema")?;
+    let fits = schema.to_string().len() <= SCHEMA_BYTES_MAX;
+    (is_valid && fits && describes_object(schema)).then_some(tool)
+}
+
+fn describes_object(schema: &Value) -> bool {
+    schema["type"] == "object"
+        && schema.get("properties").is_none_or(Value::is_object)
+        && schema.get("required").is_none_or(Value::is_array)
+}

@@ -1,0 +1,164 @@
+//! Keeps an assistant's directory current, and answers its requests for lists.
+
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
+use std::time::Duration;
+
+use homing_api::tools::{ToolList, ToolQuery};
+use homing_api::{ApiError, Code};
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::Entry;
+use super::directory::Directory;
+use super::limits::{FIRST_LIST_WAIT, LIST_REUSE, LIST_WAIT, WATCH_PERIOD_MAX, WATCH_PERIOD_MIN};
+use super::tools::CALL_READ_ONLY;
+use super::values::notification;
+use crate::client::session::{RawObject, raw};
+
+const OWN_TOOLS: &str = include_str!("tools.json");
+
+/// The key of each list, and the notification of its change.
+const KINDS: [(&str, &str); 4] = [
+    ("tools", "notifications/tools/list_changed"),
+    ("prompts", "notifications/prompts/list_changed"),
+    ("resources", "notifications/resources/list_changed"),
+    ("resourceTemplates", "notifications/resources/list_changed"),
+];
+
+#[derive(Default)]
+pub(super) struct Lists {
+    directory: Arc<Directory>,
+    loaded: Option<Instant>,
+    is_stale: bool,
+    /// The servers' instructions that the greeting had.
+    greeted: Vec<String>,
+    /// A digest of each list as the assistant knows it.
+    known: BTreeMap<&'static str, u64>,
+}
+
+impl Entry {
+    /// Returns the directory as it was last loaded.
+    pub(super) fn directory(&self) -> Arc<Directory> {
+        self.lists.lock().directory.clone()
+    }
+
+    /// Asks the daemon. If that fails, the tools stay listed, and their calls say why.
+    pub(super) async fn refresh(&self) -> Arc<Directory> {
+        let Some(capacity) = self.capacity else { return self.directory() };
+        let _turn = self.loading.lock().await;
+        let is_stale = std::mem::take(&mut self.lists.lock().is_stale);
+        let loaded = self.lists.lock().loaded;
+        let earlier = self.directory();
+        if !is_stale && loaded.is_some_and(|at| at.elapsed() < LIST_REUSE) {
+            return earlier;
+        }
+        let loading = timeout(FIRST_LIST_WAIT + 2 * LIST_WAIT, self.load(loaded.is_none())).await;
+        let stuck = |_| Err(ApiError::new(Code::Timeout, "the daemon is not responding"));
+        let next = Arc::new(match loading.unwrap_or_else(stuck) {
+            Ok(list) => earlier.next(list, capacity, &mut self.handles.lock()),
+            Err(error) => Directory { failure: Some(error), ..Directory::clone(&earlier) },
+        });
+        let mut lists = self.lists.lock();
+        (lists.directory, lists.loaded) = (next.clone(), Some(Instant::now()));
+        next
+    }
+
+    async fn load(&self, is_first: bool) -> Result<ToolList, ApiError> {
+        let began = Instant::now();
+        let ask = |wait: Option<Duration>| {
+            let mut query = ToolQuery::default();
+            query.offers = true;
+            query.timeout_ms = wait.map(|wait| wait.as_millis() as u64);
+            self.daemon.tools(query)
+        };
+        // Without a time of its own, a query does not wait for servers that are known to be silent.
+        let (mut list, mut is_cut) = match timeout(LIST_WAIT, ask(None)).await {
+            Ok(list) => (list?, false),
+            Err(_) => (ask(Some(Duration::ZERO)).await?, true),
+        };
+        while is_first
+            && list.tools.is_empty()
+            && (crate::is_worth_waiting(&list) || is_cut)
+            && began.elapsed() < FIRST_LIST_WAIT
+        {
+            sleep(LIST_WAIT / 10).await;
+            (list, is_cut) = (ask(Some(LIST_WAIT / 2)).await?, false);
+        }
+        Ok(list)
+    }
+
+    /// Returns the instructions of members. Clients put them into the model's system prompt.
+    pub(super) async fn instructions(&self) -> String {
+        let paragraphs = self.refresh().await.instructions(false);
+        self.lists.lock().greeted.clone_from(&paragraphs);
+        for (key, _) in KINDS {
+            self.present(key);
+        }
+        paragraphs.concat()
+    }
+
+    pub(super) async fn list(&self, key: &'static str) -> RawObject {
+        self.refresh().await;
+        self.present(key).0
+    }
+
+    /// Returns a list, and whether it differs from the one that the assistant knew until now.
+    fn present(&self, key: &'static str) -> (RawObject, bool) {
+        let mut lists = self.lists.lock();
+        let items = match key {
+            "tools" => raw(&lists.tools(self.capacity.is_some())),
+            "prompts" => raw(&lists.directory.prompts),
+            "resources" => raw(&lists.directory.resources),
+            _ => raw(&lists.directory.templates),
+        };
+        let mut digest = DefaultHasher::new();
+        items.get().hash(&mut digest);
+        let is_new = lists.known.insert(key, digest.finish()) != Some(digest.finish());
+        (RawObject::from([(key.to_owned(), items)]), is_new)
+    }
+
+    /// Notes that a list may have changed.
+    pub(super) fn outdate(&self) {
+        self.lists.lock().is_stale = true;
+        self.outdated.notify_one();
+    }
+
+    /// Announces changes of the lists for as long as it is polled.
+    pub(super) async fn watch(&self) {
+        if self.capacity.is_none() {
+            return;
+        }
+        let mut since = Instant::now();
+        loop {
+            let pause = (since.elapsed() / 3).clamp(WATCH_PERIOD_MIN, WATCH_PERIOD_MAX);
+            if timeout(pause, self.outdated.notified()).await.is_ok() {
+                since = Instant::now();
+            }
+            self.refresh().await;
+            for (key, method) in KINDS {
+                if self.present(key).1 {
+                    self.notifications.send(notification(method, &json!({}))).ok();
+                }
+            }
+            // A server may announce a change with every list.
+            sleep(LIST_REUSE).await;
+        }
+    }
+}
+
+impl Lists {
+    fn tools(&self, has_real_tools: bool) -> Vec<Value> {
+        let mut tools: Vec<Value> = serde_json::from_str(OWN_TOOLS).expect("tools.json is valid");
+        tools.retain(|tool| has_real_tools || tool["name"] != CALL_READ_ONLY);
+        if let Value::String(search) = &mut tools[0]["description"] {
+            search.push_str(&self.directory.remainder());
+            // A greeting cannot be repeated for a server that has appeared since.
+            let instructions = self.directory.instructions(true).into_iter();
+            search.extend(instructions.filter(|it| !self.greeted.contains(it)));
+        }
+        tools.extend(self.directory.tools.values().cloned().map(Value::Object));
+        tools
+    }
+}
