@@ -100,7 +100,8 @@ fn document(file: &Path, text: &str) -> Result<(Value, Dialect), ApiError> {
     }
 }
 
-fn from_toml(item: &Item) -> Value {
+/// Converts TOML to JSON. Dates and arrays of tables become null.
+pub fn from_toml(item: &Item) -> Value {
     if let Some(table) = item.as_table_like() {
         return table.iter().map(|(key, item)| (key, from_toml(item))).collect();
     }
@@ -149,7 +150,7 @@ fn servers(settings: &Value) -> Vec<(&String, &Value)> {
 }
 
 /// Reads the lists with which Claude Code and Gemini CLI switch servers off.
-fn excludes(settings: &Value, name: &str) -> bool {
+pub fn excludes(settings: &Value, name: &str) -> bool {
     let lists =
         |pointer: &str| Some(settings.pointer(pointer)?.as_array()?.iter().any(|it| it == name));
     ["/disabledMcpServers", "/mcp/excluded"].into_iter().any(|it| lists(it) == Some(true))

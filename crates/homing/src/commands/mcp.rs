@@ -27,7 +27,6 @@ mod own_server;
 mod remote;
 mod requests;
 mod serve;
-mod settings;
 mod stdio;
 mod tools;
 
@@ -60,7 +59,7 @@ pub(crate) enum McpCommand {
     /// Connect standard input and output to a peer's MCP server, or to all
     #[command(after_help = help_text!("mcp-connect"))]
     Connect(connect::ConnectArgs),
-    /// Add all peers' tools, or one server, to an MCP client
+    /// Add all peers' tools, or one server, to an MCP client, or remove them
     #[command(after_help = help_text!("mcp-install"))]
     Install(install::InstallArgs),
     /// Serve this agent's operations as MCP tools on standard input and output

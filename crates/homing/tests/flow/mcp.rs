@@ -343,6 +343,9 @@ fn an_entry_is_merged_into_a_clients_file_once_and_nothing_else_changes() {
                 .env("HOME", home.dir())
                 .env_remove("XDG_CONFIG_HOME")
                 .env_remove("CODEX_HOME")
+                .env_remove("CLAUDE_CONFIG_DIR")
+                .env_remove("VSCODE_APPDATA")
+                .env_remove("VSCODE_PORTABLE")
                 .output()
                 .unwrap(),
         )

@@ -38,6 +38,7 @@ mod local_servers;
 mod matrix;
 mod mcp;
 mod mcp_bridge;
+mod mcp_install;
 mod mcp_moves;
 mod mcp_transports;
 mod messages;

@@ -1,25 +1,11 @@
-//! The configuration file and entry format of each supported MCP client, as of 2026.
+//! The configuration files, entry format and limits of each supported MCP client, as of 2026.
 //!
-//! ```text
-//! claude-desktop  <config>/Claude/claude_desktop_config.json      mcpServers.NAME
-//! claude-code     ~/.claude.json, or in $CLAUDE_CONFIG_DIR        mcpServers.NAME, "type":"stdio"
-//! cursor          ~/.cursor/mcp.json                              mcpServers.NAME
-//! gemini          ~/.gemini/settings.json                         mcpServers.NAME
-//! vscode          <config>/Code/User/mcp.json                     servers.NAME, "type":"stdio"
-//! codex           ~/.codex/config.toml, or in $CODEX_HOME         [mcp_servers.NAME]
-//! windsurf        ~/.codeium/windsurf/mcp_config.json             mcpServers.NAME
-//! zed             ~/.config/zed/settings.json                     context_servers.NAME
-//! generic         ./.mcp.json                                     mcpServers.NAME
-//! ```
-//! `<config>` is `~/Library/Application Support` on macOS, and otherwise `$XDG_CONFIG_HOME` or
-//! `~/.config`.
+//! `docs/reference/mcp-install.md` has the table.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::ValueEnum;
 use serde_json::{Value, json};
-
-use super::settings::{edit_json, edit_toml};
 
 /// A program that starts MCP servers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -29,6 +15,7 @@ pub(super) enum Program {
     Codex,
     Cursor,
     Gemini,
+    Opencode,
     Vscode,
     Windsurf,
     Zed,
@@ -37,38 +24,81 @@ pub(super) enum Program {
 }
 
 impl Program {
-    /// Returns the configuration file, or `None` if the home directory is unknown.
-    pub(super) fn file(self) -> Option<PathBuf> {
-        match self {
-            Program::ClaudeDesktop => Some(config()?.join("Claude/claude_desktop_config.json")),
-            Program::ClaudeCode => Some(directory("CLAUDE_CONFIG_DIR", "")?.join(".claude.json")),
-            Program::Cursor => Some(home()?.join(".cursor/mcp.json")),
-            Program::Gemini => Some(home()?.join(".gemini/settings.json")),
-            Program::Vscode => Some(config()?.join("Code/User/mcp.json")),
-            Program::Codex => Some(directory("CODEX_HOME", ".codex")?.join("config.toml")),
-            Program::Windsurf => Some(home()?.join(".codeium/windsurf/mcp_config.json")),
-            Program::Zed if cfg!(target_os = "macos") => {
-                Some(home()?.join(".config/zed/settings.json"))
-            }
-            Program::Zed => Some(config()?.join("zed/settings.json")),
-            Program::Generic => Some(PathBuf::from(".mcp.json")),
+    /// Recognises the files that an entry in the generic format would break.
+    pub(super) fn of_file(file: &Path) -> Self {
+        if file.extension().is_some_and(|it| it == "toml") {
+            Program::Codex
+        } else if file.file_stem().is_some_and(|it| it == "opencode") {
+            Program::Opencode
+        } else {
+            Program::Generic
         }
     }
 
+    /// Returns the configuration file, or `None` if the home directory is unknown.
+    pub(super) fn file(self) -> Option<PathBuf> {
+        Some(match self {
+            Program::ClaudeDesktop => config()?.join("Claude/claude_desktop_config.json"),
+            Program::ClaudeCode => claude_code()?,
+            Program::Codex => {
+                variable("CODEX_HOME").or_else(|| in_home(".codex"))?.join("config.toml")
+            }
+            Program::Cursor => in_home(".cursor/mcp.json")?,
+            Program::Gemini => {
+                variable("GEMINI_CLI_HOME").or_else(home)?.join(".gemini/settings.json")
+            }
+            Program::Opencode => self.merged_files().into_iter().next()?,
+            Program::Vscode => vscode()?.join("User/mcp.json"),
+            Program::Windsurf => in_home(".codeium/windsurf/mcp_config.json")?,
+            Program::Zed if cfg!(target_os = "macos") => in_home(".config/zed/settings.json")?,
+            Program::Zed => config()?.join("zed/settings.json"),
+            Program::Generic => PathBuf::from(".mcp.json"),
+        })
+    }
+
+    /// Lists the user's files whose servers the client merges, the strongest first.
+    pub(super) fn merged_files(self) -> Vec<PathBuf> {
+        if self != Program::Opencode {
+            return self.file().into_iter().collect();
+        }
+        let in_folder = |folder: PathBuf| {
+            let commented = Some(folder.join("opencode.jsonc")).filter(|file| file.exists());
+            commented.into_iter().chain([folder.join("opencode.json")])
+        };
+        let global = xdg_config().map(|folder| folder.join("opencode"));
+        let mut files: Vec<_> =
+            variable("OPENCODE_CONFIG_DIR").into_iter().flat_map(in_folder).collect();
+        files.extend(variable("OPENCODE_CONFIG"));
+        files.extend(global.iter().cloned().flat_map(in_folder));
+        files.extend(global.map(|folder| folder.join("config.json")));
+        files
+    }
+
     /// Returns the key under which the file lists servers.
-    fn section(self) -> &'static str {
+    pub(super) fn section(self) -> &'static str {
         match self {
             Program::Vscode => "servers",
             Program::Codex => "mcp_servers",
+            Program::Opencode => "mcp",
             Program::Zed => "context_servers",
             _ => "mcpServers",
         }
     }
 
-    /// Returns the text of a configuration file with the entry added, or the reason why it cannot be.
-    pub(super) fn edit(self, text: &str, name: &str, entry: &Value) -> Result<String, String> {
-        let edit = if self == Program::Codex { edit_toml } else { edit_json };
-        edit(text, self.section(), name, entry)
+    /// Returns how many tools the entry lists, which leaves room for the client's other tools.
+    pub(super) fn tools_max(self) -> usize {
+        match self {
+            // It searches its tools, and shows the model only those that it has found.
+            Program::ClaudeCode => 500,
+            // Gemini's API takes 512 functions.
+            Program::Gemini => 250,
+            // These take 128 and 100 in all, and have dozens of their own.
+            Program::Vscode | Program::Windsurf => 60,
+            // Older versions pass no more to the model.
+            Program::Cursor => 40,
+            // Many models' APIs refuse a request with more than 128.
+            _ => 100,
+        }
     }
 
     /// Builds an entry that starts `command` with `args`.
@@ -77,22 +107,45 @@ impl Program {
             Program::ClaudeCode | Program::Vscode => {
                 json!({ "type": "stdio", "command": command, "args": args })
             }
+            Program::Opencode => {
+                let words: Vec<_> =
+                    [command].into_iter().chain(args.iter().map(String::as_str)).collect();
+                json!({ "type": "local", "command": words })
+            }
             _ => json!({ "command": command, "args": args }),
         }
     }
 }
 
-fn config() -> Option<PathBuf> {
-    if cfg!(target_os = "macos") {
-        return Some(home()?.join("Library/Application Support"));
-    }
-    directory("XDG_CONFIG_HOME", ".config")
+/// Prefers the file of early versions where it exists, as Claude Code does.
+fn claude_code() -> Option<PathBuf> {
+    let folder = variable("CLAUDE_CONFIG_DIR");
+    let early = folder.clone().or_else(|| in_home(".claude"))?.join(".config.json");
+    Some(if early.exists() { early } else { folder.or_else(home)?.join(".claude.json") })
 }
 
-/// Returns the directory in an environment variable, or `default` in the user's home directory.
-fn directory(variable: &str, default: &str) -> Option<PathBuf> {
-    let configured = std::env::var_os(variable).map(PathBuf::from);
-    configured.filter(|path| path.is_absolute()).or_else(|| Some(home()?.join(default)))
+fn vscode() -> Option<PathBuf> {
+    let portable = variable("VSCODE_PORTABLE").map(|folder| folder.join("user-data"));
+    portable.or_else(|| Some(variable("VSCODE_APPDATA").or_else(config)?.join("Code")))
+}
+
+fn config() -> Option<PathBuf> {
+    if cfg!(target_os = "macos") { in_home("Library/Application Support") } else { xdg_config() }
+}
+
+/// Ignores a relative path, as the XDG specification demands.
+fn xdg_config() -> Option<PathBuf> {
+    let configured = std::env::var_os("XDG_CONFIG_HOME").map(PathBuf::from);
+    configured.filter(|path| path.is_absolute()).or_else(|| in_home(".config"))
+}
+
+/// Returns the path in an environment variable, unless that is empty.
+fn variable(name: &str) -> Option<PathBuf> {
+    std::path::absolute(std::env::var_os(name)?).ok()
+}
+
+fn in_home(path: &str) -> Option<PathBuf> {
+    Some(home()?.join(path))
 }
 
 fn home() -> Option<PathBuf> {

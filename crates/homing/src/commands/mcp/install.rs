@@ -1,36 +1,38 @@
-//! `mcp install`: prints or writes the entry with which an MCP client starts `mcp connect`.
-//!
-//! The configuration file is replaced atomically, and its previous version is kept as
-//! `FILE.before-homing`.
+//! `mcp install`: prints, writes or removes the entry with which an MCP client starts `mcp connect`.
 
-use std::fs::{File, OpenOptions, Permissions};
-use std::io::{ErrorKind, Read, Write};
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
-use std::path::{Path, PathBuf};
+mod change;
+mod file;
+mod ownership;
+mod settings;
+
+use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
+use homing_api::tools::ToolQuery;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::Name;
 use homing_base::fleet::TagRef;
 use homing_gateway::TOOLS_PATH;
+use homing_tools::entry::Capacity;
 use serde::Serialize;
 use serde_json::Value;
 
+use self::change::{Change, Slot};
 use super::clients::Program;
 use super::connect::TransportArgs;
 use super::{Target, entry};
-use crate::commands::card::write_error;
 use crate::commands::{OK, Outcome, program_path, url, warn_if_unknown};
 use crate::output;
 use crate::session::Session;
 
 /// The name of the entry for all peers. `homing` is what people call that of `mcp serve`.
 const ALL_PEERS: &str = "homing-tools";
-/// Larger files are not edited.
-const FILE_BYTES_MAX: usize = 64 * 1_024 * 1_024;
-/// The mode of a new file; such files often come to hold API keys.
-const PRIVATE: u32 = 0o600;
+/// Models take tool names of 64 characters, and clients put up to `mcp__ENTRY__` before ours.
+const NAMES_LENGTH_MAX: usize = 64 - "mcp____".len();
+/// How long the daemon has to begin listing the servers' tools.
+const WARM_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Args)]
 pub(crate) struct InstallArgs {
@@ -43,22 +45,29 @@ pub(crate) struct InstallArgs {
     /// Write the entry to the client's configuration file instead of printing it
     #[arg(long)]
     write: bool,
+    /// Remove the entry from that file
+    #[arg(long, conflicts_with_all = ["max_tools", "http", "path"])]
+    remove: bool,
     /// Use this configuration file instead of the client's default
     #[arg(long, value_name = "FILE")]
     file: Option<PathBuf>,
     /// The server's name in the configuration [default: homing-tools, or from peer and service]
     #[arg(long = "as", value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     name: Option<String>,
+    /// List at most this many tools; the rest stay behind a search [default: what the client takes]
+    #[arg(long, value_name = "N", conflicts_with = "target")]
+    max_tools: Option<usize>,
     #[command(flatten)]
     transport: TransportArgs,
 }
 
 /// The output `homing.mcp_install/v1`.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 struct Installed {
     schema: &'static str,
     name: String,
     file: Option<String>,
+    /// Null with `--remove`.
     entry: Value,
     written: bool,
     changed: bool,
@@ -75,19 +84,54 @@ struct Installed {
 pub(super) async fn run(session: &Session, args: &InstallArgs) -> Outcome {
     let name = args.name.clone().or(args.target.as_ref().map(label));
     let name = name.unwrap_or_else(|| ALL_PEERS.to_owned());
-    let entry = args.client.entry(&program()?, &arguments(session, args));
-    let file = args.file.clone().or_else(|| args.client.file());
+    let client = match (args.client, &args.file) {
+        (Program::Generic, Some(file)) => Program::of_file(file),
+        (client, _) => client,
+    };
+    let file = args.file.clone().or_else(|| change::default_file(client, &name));
     let mut done = Installed {
         schema: "homing.mcp_install/v1",
-        name,
+        name: name.clone(),
         file: file.as_ref().map(|file| file.display().to_string()),
-        entry,
-        written: args.write,
-        changed: false,
-        backup: None,
-        offered: None,
-        url: None,
+        written: args.write || args.remove,
+        ..Installed::default()
     };
+    if !args.remove {
+        describe(session, args, client, &mut done).await?;
+    }
+    if done.written {
+        let file = file.as_deref().ok_or_else(|| {
+            ApiError::new(Code::NotFound, "cannot determine your home directory")
+                .hint("pass the configuration file with --file")
+        })?;
+        let (home, target) = (session.home.dir(), args.target.as_ref());
+        let slot = Slot { client, file, name: &name, home, target };
+        let change = if args.remove { slot.remove()? } else { slot.add(&mut done.entry)? };
+        done.changed = change.is_changed;
+        done.backup = change.backup.as_ref().map(|backup| backup.display().to_string());
+        session.out.result(&done, || vec![name.clone()], || text(session, &done, &change));
+    } else {
+        show(session, client, &done);
+    }
+    if args.target.is_none() && !args.remove {
+        explain(session, &done.entry);
+        if args.write {
+            warm_up(session).await;
+        }
+    }
+    Ok(OK)
+}
+
+/// Fills in the entry, and what the daemon knows about its servers.
+async fn describe(
+    session: &Session,
+    args: &InstallArgs,
+    client: Program,
+    done: &mut Installed,
+) -> Result<(), ApiError> {
+    let room = NAMES_LENGTH_MAX.saturating_sub(done.name.len()).max(Capacity::NAME_LENGTH_MIN);
+    let capacity = Capacity::new(args.max_tools.unwrap_or(client.tools_max()), Some(room))?;
+    done.entry = client.entry(&program()?, &arguments(session, args, capacity));
     if let Some(target) = &args.target {
         warn_if_unknown(session, &target.peer).await;
         done.offered = is_offered(session, target).await;
@@ -97,37 +141,37 @@ pub(super) async fn run(session: &Session, args: &InstallArgs) -> Outcome {
                 target.peer, target.service
             ));
         }
-    } else {
-        entry::refuse_timeout(session)?;
-        done.url = url::gateway(session).await.ok().map(|gateway| gateway.url + TOOLS_PATH);
+        return Ok(());
     }
-    let outcome = if args.write {
-        write(session, args.client, file, done)?
-    } else {
-        show(session, args.client, &done)?
-    };
-    if args.target.is_none() {
-        session.out.advise(
-            "note: the assistant reaches your peers' tools through find_tools and call_tool; \
-             it also gets send_message, read_messages and ask_agent",
-        );
+    entry::refuse_timeout(session)?;
+    let gateway = url::gateway(session).await.ok();
+    done.url = gateway.map(|gateway| format!("{}{TOOLS_PATH}?{}", gateway.url, capacity.query()));
+    // Codex begins without any other server that needs over a second for its list. This entry can
+    // be required, because it starts even while the daemon and the peers are down.
+    if client == Program::Codex {
+        done.entry["required"] = true.into();
     }
-    Ok(outcome)
+    Ok(())
 }
 
-fn write(
-    session: &Session,
-    client: Program,
-    file: Option<PathBuf>,
-    mut done: Installed,
-) -> Outcome {
-    let file = file.ok_or_else(|| {
-        ApiError::new(Code::NotFound, "cannot determine your home directory")
-            .hint("pass the configuration file with --file")
-    })?;
-    let (changed, backup) = merge(&file, client, &done.name, &done.entry)?;
-    (done.changed, done.backup) = (changed, backup.map(|b| b.display().to_string()));
-    session.finish(&done, || vec![done.name.clone()], || text(session, &done))
+fn explain(session: &Session, entry: &Value) {
+    session.out.advise(
+        "note: besides your peers' tools, the assistant gets find_tools, ask_agent, send_message \
+         and read_messages",
+    );
+    if entry["required"] == true {
+        session
+            .out
+            .advise("note: Codex waits for this entry, so --remove it before you uninstall Homing");
+    }
+}
+
+/// Has the daemon fetch the lists of tools, because some clients ask only once, when they start.
+async fn warm_up(session: &Session) {
+    let Ok(client) = session.client() else { return };
+    let mut query = ToolQuery::default();
+    query.timeout_ms = Some(0);
+    tokio::time::timeout(WARM_UP_TIMEOUT, client.tools(&query)).await.ok();
 }
 
 /// Asks without starting the server. A no is not an error, because scripts install entries early.
@@ -148,30 +192,37 @@ async fn is_offered(session: &Session, Target { peer, service }: &Target) -> Opt
     Some(url::services(session, peer, service).await?.0.contains(service))
 }
 
-fn text(session: &Session, done: &Installed) -> String {
-    let file = done.file.as_deref().unwrap_or_default();
-    if !done.changed {
-        return format!("unchanged: {file} already contains {}\n", done.name);
-    }
+fn text(session: &Session, done: &Installed, change: &Change) -> String {
+    let (name, file) = (&done.name, done.file.as_deref().unwrap_or_default());
+    let is_removal = done.entry.is_null();
+    let what = match (done.changed, is_removal) {
+        (false, true) => format!("unchanged: {file} does not contain {name}"),
+        (false, false) => format!("unchanged: {file} already contains {name}"),
+        (true, true) => format!("removed {name} from {file}"),
+        (true, false) if change.before.is_null() => format!("added {name} to {file}"),
+        (true, false) => format!("updated {name} in {file}"),
+    };
     let kept = done.backup.as_ref().map(|b| format!("backup: {b}\n")).unwrap_or_default();
-    let name = &done.name;
-    if done.offered == Some(false) {
-        return format!(
-            "added {name} to {file}, but it will not work until the service exists\n{kept}"
-        );
+    if change.is_disabled && !is_removal {
+        format!("{what}, but that file switches it off; enable it in the client\n{kept}")
+    } else if !done.changed {
+        format!("{what}\n")
+    } else if done.offered == Some(false) {
+        format!("{what}, but it will not work until the service exists\n{kept}")
+    } else {
+        format!("{} {what}; restart the client\n{kept}", session.out.good("✓"))
     }
-    format!("{} added {name} to {file}; restart the client\n{kept}", session.out.good("✓"))
 }
 
-fn show(session: &Session, client: Program, shown: &Installed) -> Outcome {
-    let snippet = client.edit("", &shown.name, &shown.entry).expect("an empty file can be edited");
+fn show(session: &Session, client: Program, shown: &Installed) {
+    let snippet =
+        settings::edit(client, "", &shown.name, &shown.entry).expect("an empty file can be edited");
     session.out.result(shown, || vec![shown.name.clone()], || snippet);
     let file = shown.file.as_deref().unwrap_or("the client's configuration");
     session.out.advise(&format!("add this to {file}, or run again with --write"));
     if let Some(url) = &shown.url {
         session.out.advise(&format!("a client that takes a URL can use {url}"));
     }
-    Ok(OK)
 }
 
 /// Derives a server name from the characters that all clients accept.
@@ -190,10 +241,12 @@ fn program() -> Result<String, ApiError> {
 }
 
 /// Builds the arguments, including a custom home because the client may not pass on `HOMING_HOME`.
-fn arguments(session: &Session, args: &InstallArgs) -> Vec<String> {
+fn arguments(session: &Session, args: &InstallArgs, capacity: Capacity) -> Vec<String> {
     let mut arguments = vec!["mcp".to_owned(), "connect".to_owned()];
     if let Some(target) = &args.target {
         arguments.extend([target.to_string(), "--retry".to_owned()]);
+    } else {
+        arguments.extend(capacity.args());
     }
     arguments.extend(args.transport.http.then(|| "--http".to_owned()));
     if let Some(path) = &args.transport.path {
@@ -202,77 +255,10 @@ fn arguments(session: &Session, args: &InstallArgs) -> Vec<String> {
     if let Some(timeout) = session.timeout {
         arguments.extend(["--timeout".to_owned(), format!("{}ms", timeout.as_millis())]);
     }
-    if session.home_given || std::env::var_os("HOMING_HOME").is_some() {
+    if session.names_home() {
         let home = std::path::absolute(session.home.dir());
         let home = home.unwrap_or_else(|_| session.home.dir().to_owned());
         arguments.extend(["--home".to_owned(), home.display().to_string()]);
     }
     arguments
-}
-
-/// Adds the entry to the file, and returns whether it changed and the path of the backup.
-fn merge(
-    file: &Path,
-    client: Program,
-    name: &str,
-    entry: &Value,
-) -> Result<(bool, Option<PathBuf>), ApiError> {
-    let before = read(file)?;
-    let bytes = before.as_deref().unwrap_or_default();
-    let text = homing_base::text::decode(bytes).map_err(|e| not_editable(file, &e.to_string()))?;
-    let mut edited = client.edit(&text, name, entry).map_err(|why| not_editable(file, &why))?;
-    if edited == text {
-        return Ok((false, None));
-    }
-    if bytes.starts_with("\u{feff}".as_bytes()) {
-        edited.insert(0, '\u{feff}');
-    }
-    // Resolve symbolic links, so that the rename does not replace them.
-    let target = std::fs::canonicalize(file).unwrap_or_else(|_| file.to_owned());
-    if let Some(folder) = target.parent().filter(|p| !p.as_os_str().is_empty()) {
-        std::fs::create_dir_all(folder).map_err(|e| write_error(folder, &e))?;
-    }
-    let mode = std::fs::metadata(&target).map_or(PRIVATE, |m| m.permissions().mode());
-    let mut backup = target.clone().into_os_string();
-    backup.push(".before-homing");
-    let backup = before.as_ref().map(|_| PathBuf::from(backup));
-    if let (Some(backup), Some(bytes)) = (&backup, &before) {
-        save(backup, bytes, mode)?;
-    }
-    save(&target, edited.as_bytes(), mode)?;
-    Ok((true, backup))
-}
-
-fn read(file: &Path) -> Result<Option<Vec<u8>>, ApiError> {
-    let mut bytes = Vec::new();
-    match File::open(file).and_then(|f| f.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)) {
-        Ok(count) if count <= FILE_BYTES_MAX => Ok(Some(bytes)),
-        Ok(_) => Err(not_editable(file, "it is larger than 64 MiB")),
-        Err(e) if e.kind() == ErrorKind::NotFound => Ok(None),
-        Err(e) => Err(write_error(file, &e)),
-    }
-}
-
-/// Writes a file atomically, keeping it private until it has its final mode.
-fn save(file: &Path, bytes: &[u8], mode: u32) -> Result<(), ApiError> {
-    let mut draft = file.as_os_str().to_owned();
-    draft.push(format!(".{}.tmp", std::process::id()));
-    let draft = PathBuf::from(draft);
-    let write = || {
-        let mut to = OpenOptions::new().write(true).create_new(true).mode(PRIVATE).open(&draft)?;
-        to.write_all(bytes)?;
-        to.set_permissions(Permissions::from_mode(mode))?;
-        to.sync_all()?;
-        std::fs::rename(&draft, file)
-    };
-    write().map_err(|e| {
-        std::fs::remove_file(&draft).ok();
-        write_error(file, &e)
-    })
-}
-
-fn not_editable(file: &Path, why: &str) -> ApiError {
-    ApiError::new(Code::ConfigInvalid, format!("cannot edit {}", file.display()))
-        .why(why)
-        .hint("fix the file, or run without --write and paste the entry yourself")
 }
