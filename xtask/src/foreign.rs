@@ -225,6 +225,24 @@ pub fn install_servers(root: &Path) -> Tools {
     vec![(SERVERS_NODE.variable, install_packages(root, &SERVERS_NODE).into())]
 }
 
+/// Real assistants, and a server whose sessions each have a browser.
+const ASSISTANTS: NodePackages = NodePackages {
+    name: "assistant-tools",
+    variable: "HOMING_ASSISTANT_TOOLS",
+    packages: &[
+        "@anthropic-ai/claude-code@2.1.358",
+        "@google/gemini-cli@0.72.0",
+        "@openai/codex@0.177.4",
+        "@playwright/mcp@0.0.88",
+    ],
+    mark: "node_modules/.bin/codex",
+};
+
+/// Installs the assistants. They need the Node of [`install_clients`].
+pub fn install_assistants(root: &Path) -> Tools {
+    vec![(ASSISTANTS.variable, install_packages(root, &ASSISTANTS).into())]
+}
+
 /// The OpenAI client, and what [`MODEL_SCRIPT`] needs.
 const MODEL: Environment = Environment {
     name: "model-tools",

@@ -22,6 +22,7 @@ pub enum Need {
     Matrix,
     Sandbox,
     Servers,
+    Assistants,
     Model,
     Chain,
     Pkarr,
@@ -42,6 +43,7 @@ impl Need {
             "+matrix" => Self::Matrix,
             "+sandbox" => Self::Sandbox,
             "+servers" => Self::Servers,
+            "+assistants" => Self::Assistants,
             "+model" => Self::Model,
             "+chain" => Self::Chain,
             "+pkarr" => Self::Pkarr,
@@ -59,6 +61,7 @@ impl Need {
                 | Self::Containers
                 | Self::Sandbox
                 | Self::Servers
+                | Self::Assistants
                 | Self::Model
                 | Self::Pkarr
                 | Self::Release
@@ -92,6 +95,7 @@ impl Need {
                 tools = foreign::install_sandbox(root);
             }
             Self::Servers => tools = foreign::install_servers(root),
+            Self::Assistants => tools = foreign::install_assistants(root),
             Self::Model => tools = foreign::install_model(root),
             Self::Chain => {
                 tools.push((foreign::CHAIN_VARIABLE, foreign::install_chain(root).into()));

@@ -43,6 +43,50 @@ fn run(script: &str, args: &[&str]) {
     assert_eq!(done.code, 0, "{}{}", done.stdout, done.stderr);
 }
 
+mod assistants {
+    use std::path::PathBuf;
+
+    use homing_testing::namespace::in_namespace;
+    use homing_testing::skip;
+    use homing_testing::swtpm::program;
+
+    /// A network with only loopback, whose processes end with the test.
+    const OFFLINE: &[&str] = &["--map-root-user", "--net", "--pid", "--kill-child", "--mount-proc"];
+
+    #[test]
+    fn each_calls_a_fleets_tool_by_its_name_and_codex_only_reads_unasked() {
+        story("files");
+    }
+
+    #[test]
+    fn two_use_one_playwright_server_each_on_its_own_page() {
+        if program("chromium").is_none() {
+            return skip("two assistants with a browser", "`chromium` is missing");
+        }
+        story("browser");
+    }
+
+    fn story(name: &str) {
+        // A skip inside the namespace would count as a pass.
+        for (variable, program) in [
+            ("HOMING_ASSISTANT_TOOLS", "codex"),
+            ("HOMING_MATRIX_TOOLS", "mcp-inspector"),
+            ("HOMING_SERVER_TOOLS", "mcp-server-filesystem"),
+        ] {
+            let tools = PathBuf::from(std::env::var_os(variable).unwrap_or_default());
+            if !tools.join("node_modules/.bin").join(program).is_file() {
+                return skip(
+                    "real assistants",
+                    &format!("{variable} names no folder with {program}"),
+                );
+            }
+        }
+        if in_namespace(OFFLINE) {
+            super::run("assistant_stories.py", &[name]);
+        }
+    }
+}
+
 mod timed {
     #[test]
     fn official_clients_use_thirty_servers_through_one_entry() {
