@@ -105,7 +105,7 @@ impl Store {
         let _collecting = self.collecting.lock();
         let mut needed = self.leased();
         let mut spare = roots.clone();
-        for (root, _) in listing(&self.shelves.dir(Shelf::Top)) {
+        for root in self.roots() {
             let side = if roots.contains(&root) { &mut spare } else { &mut needed };
             side.insert(root);
             side.extend(self.known_contents(root)?);
@@ -170,7 +170,7 @@ impl Store {
             return Ok(());
         }
         let mut needed = BTreeSet::new();
-        for (root, _) in listing(&self.shelves.dir(Shelf::Top)) {
+        for root in self.roots() {
             needed.extend(self.known_contents(root)?);
         }
         for (cid, entry) in dirs.iter().flat_map(|dir| listing(dir)) {
@@ -179,6 +179,13 @@ impl Store {
             }
         }
         Ok(())
+    }
+
+    /// Lists the top shelf, and the folders whose files wait for their manifest's repair.
+    fn roots(&self) -> Vec<ContentId> {
+        let partial = listing(&self.shelves.partial_dir(Shelf::Top));
+        let damaged = partial.filter(|(root, _)| self.contents.lock().contains_key(root));
+        listing(&self.shelves.dir(Shelf::Top)).chain(damaged).map(|(root, _)| root).collect()
     }
 
     /// Lists what a folder contains, as far as its manifest has arrived.

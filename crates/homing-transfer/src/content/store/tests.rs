@@ -177,3 +177,13 @@ fn a_version_that_was_never_signed_does_not_block_the_next() {
     let versions = [signed, job.save(1).unwrap(), job.save(2).unwrap()];
     assert_eq!(job.stored(&versions), [true, false, true]);
 }
+
+#[test]
+fn a_folder_keeps_its_files_while_its_manifest_waits_for_a_repair() {
+    let job = Job::new(1 << 20);
+    let version = job.save(0).unwrap();
+    let used = job.store.recount();
+    job.store.demote(version).unwrap();
+    job.store.tidy().unwrap();
+    assert_eq!(job.store.recount(), used);
+}
