@@ -15,6 +15,7 @@ use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::process::{Child, ChildStderr, ChildStdin, ChildStdout, Command};
+use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 /// How often to check whether a group leader has exited.
@@ -59,6 +60,14 @@ impl Program {
     #[doc(hidden)]
     pub fn take_stderr(&mut self) -> Option<ChildStderr> {
         self.child.stderr.take()
+    }
+
+    /// Returns the sender with which the reader of stderr says that there is something in it.
+    #[doc(hidden)]
+    pub fn on_error_output(&mut self) -> oneshot::Sender<()> {
+        let (sender, receiver) = oneshot::channel();
+        self.stdout.error_output = Some(receiver);
+        sender
     }
 
     /// Waits for the process after its stream ended cleanly, terminates it if necessary, and
@@ -176,15 +185,22 @@ pub struct Output {
     stdout: ChildStdout,
     group: Option<Group>,
     has_output: bool,
-    /// The wait for the exit, started at end of file.
-    ending: Option<Pin<Box<dyn Future<Output = Option<ProcessExit>> + Send>>>,
+    error_output: Option<oneshot::Receiver<()>>,
+    /// The check for a failure, started at end of file.
+    ending: Option<Pin<Box<dyn Future<Output = Option<String>> + Send>>>,
 }
 
 impl Output {
     /// Takes the stdout of a group leader. Returns `None` if it is not piped.
     pub fn of(child: &mut Child) -> Option<Self> {
         let stdout = child.stdout.take()?;
-        Some(Self { stdout, group: Group::of(child), has_output: false, ending: None })
+        Some(Self {
+            stdout,
+            group: Group::of(child),
+            has_output: false,
+            error_output: None,
+            ending: None,
+        })
     }
 }
 
@@ -208,27 +224,36 @@ impl AsyncRead for Output {
             if buffer.filled().len() > before || buffer.remaining() == 0 {
                 return Poll::Ready(Ok(()));
             }
-            let exit = async move { timeout(KILLED_MAX, group.exit()).await.ok() };
-            self.ending = Some(Box::pin(exit));
+            let check = failure(group, self.has_output, self.error_output.take());
+            self.ending = Some(Box::pin(check));
         }
         let Some(ending) = &mut self.ending else { return Poll::Ready(Ok(())) };
-        let exit = ready!(ending.as_mut().poll(cx));
+        let failed = ready!(ending.as_mut().poll(cx));
         // Later reads return the same result.
-        self.ending = Some(Box::pin(std::future::ready(exit)));
-        let failure = match exit {
-            Some(ProcessExit::Killed(signal)) => format!("the process was killed by {signal}"),
-            // After output, the status may be part of the answer, as that of `diff` is.
-            Some(ProcessExit::Status(status @ 1..)) if !self.has_output => {
-                format!("the process exited with status {status}")
-            }
-            _ => return Poll::Ready(Ok(())),
-        };
-        Poll::Ready(Err(io::Error::other(failure)))
+        self.ending = Some(Box::pin(std::future::ready(failed.clone())));
+        Poll::Ready(failed.map_or(Ok(()), |how| Err(io::Error::other(how))))
+    }
+}
+
+/// Says how a process that has closed its output has failed, if it has.
+async fn failure(
+    group: Group,
+    has_output: bool,
+    error_output: Option<oneshot::Receiver<()>>,
+) -> Option<String> {
+    match timeout(KILLED_MAX, group.exit()).await.ok()? {
+        ProcessExit::Killed(signal) => Some(format!("the process was killed by {signal}")),
+        // A status can be an answer: that of `diff` after its output, and the silent 1 of `grep`.
+        ProcessExit::Status(status @ 1..) if !has_output => {
+            let is_error =
+                status > 1 || matches!(timeout(KILLED_MAX, error_output?).await, Ok(Ok(())));
+            is_error.then(|| format!("the process exited with status {status}"))
+        }
+        ProcessExit::Status(_) => None,
     }
 }
 
 /// How a process has ended.
-#[derive(Clone, Copy)]
 enum ProcessExit {
     Status(i32),
     Killed(Signal),
@@ -291,6 +316,7 @@ mod tests {
         for (script, expected) in [
             ("echo all", Ok("all\n")),
             ("echo all; exit 3", Ok("all\n")),
+            ("exit 1", Ok("")),
             ("exit 3", Err("exited with status 3")),
             // A kill after stdout was closed is not an error.
             ("echo all; exec >&- 2>&-; sleep 20; kill -9 $$", Ok("all\n")),
@@ -304,7 +330,9 @@ mod tests {
             let mut printed = String::new();
             let read = tokio::io::AsyncReadExt::read_to_string(&mut output, &mut printed).await;
             match expected {
-                Ok(all) => assert_eq!((read.map_err(|e| e.to_string()), &*printed), (Ok(4), all)),
+                Ok(all) => {
+                    assert_eq!((read.map_err(|e| e.to_string()), &*printed), (Ok(all.len()), all))
+                }
                 Err(why) => {
                     let error = read.unwrap_err().to_string();
                     assert!(error.contains(why), "{script}: {error}");

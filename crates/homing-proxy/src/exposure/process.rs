@@ -157,7 +157,7 @@ impl CommandLine {
         }
         let mut program = Program::spawn(&mut command).map_err(failed)?;
         debug!(group = ?program.group(), "process started");
-        let watch = ProcessWatch::begin(&self.monitor, program.take_stderr(), secrets);
+        let watch = ProcessWatch::begin(&self.monitor, &mut program, secrets);
         Ok(Process { program, watch, slot })
     }
 }

@@ -10,9 +10,9 @@ use futures_util::future::join_all;
 use homing_api::documents::OutputSource;
 use homing_api::shown::Secrets;
 use homing_mcp::observe::{Framing, Observer};
+use homing_system::child::Program;
 use homing_system::task;
-use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
-use tokio::process::ChildStderr;
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, BufReader, DuplexStream, ReadBuf};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -51,11 +51,7 @@ pub(crate) struct Stdout<'a, R> {
 }
 
 impl ProcessWatch {
-    pub(crate) fn begin(
-        monitor: &Arc<Monitor>,
-        stderr: Option<ChildStderr>,
-        secrets: Secrets,
-    ) -> Self {
+    pub(crate) fn begin(monitor: &Arc<Monitor>, program: &mut Program, secrets: Secrets) -> Self {
         let mut watch = Self {
             monitor: monitor.clone(),
             secrets,
@@ -67,14 +63,21 @@ impl ProcessWatch {
             owes_answer: false,
             observer: None,
         };
-        if let Some(stderr) = stderr {
-            watch.record(OutputSource::Stderr, stderr);
+        if let Some(stderr) = program.take_stderr() {
+            let (log, secrets) = (monitor.log.clone(), watch.secrets.clone());
+            let on_output = program.on_error_output();
+            watch.record(async move {
+                let mut stderr = BufReader::new(stderr);
+                if stderr.fill_buf().await.is_ok_and(|bytes| !bytes.is_empty()) {
+                    on_output.send(()).ok();
+                    log.record(OutputSource::Stderr, stderr, secrets).await;
+                }
+            });
         }
         watch
     }
 
-    fn record(&mut self, source: OutputSource, output: impl AsyncRead + Send + Unpin + 'static) {
-        let recording = self.monitor.log.clone().record(source, output, self.secrets.clone());
+    fn record(&mut self, recording: impl Future<Output = ()> + Send + 'static) {
         self.recorders.push(task::spawn_in(Span::current(), recording));
     }
 
@@ -88,7 +91,8 @@ impl ProcessWatch {
         if is_mcp {
             let (near, far) = tokio::io::duplex(READ_BYTES_MAX);
             self.stray = Some(near);
-            self.record(OutputSource::Stdout, far);
+            let log = self.monitor.log.clone();
+            self.record(log.record(OutputSource::Stdout, far, self.secrets.clone()));
         }
         let (sieve, ready) = Default::default();
         Stdout { stdout, watch: self, on_no_answer: None, sieve, ready, error: None }

@@ -189,9 +189,12 @@ fn until_row(sides: [&Home; 2], words: &str) -> [String; 2] {
 #[test]
 fn a_plain_command_that_fails_without_output_has_failed_on_both_sides() {
     let [caller, host, _relay] = pair();
-    for (name, script, code, outcome) in
-        [("crash", CRASH, 7, "failed"), ("diff", "echo differs; exit 1", 0, "ok")]
-    {
+    for (name, script, code, outcome) in [
+        ("crash", CRASH, 7, "failed"),
+        ("error", "echo oops >&2; exit 1", 7, "failed"),
+        ("grep", "exit 1", 0, "ok"),
+        ("diff", "echo differs; exit 1", 0, "ok"),
+    ] {
         assert_eq!(host.run(&["expose", "--name", name, "--", "sh", "-c", script]).code, 0);
         assert_eq!(caller.run(&["connect", "host", name]).code, code);
         until_row([&caller, &host], &format!("{name} stream {outcome}"));
