@@ -14,10 +14,10 @@ use homing_base::{Name, NodeId, Now, Wall, cbor};
 use minicbor::{Decode, Encode};
 
 use super::directory::{Directory, Member};
-use super::limits::CENSUS_AT_ONCE_MAX;
+use super::limits::{CENSUS_AT_ONCE_MAX, SLEEP_MIN};
 use super::rows::Row;
 use super::wire::{Census, Edition, Exchange};
-use super::{Fleets, failure, is_provisional};
+use super::{Fleet, Fleets, failure, is_provisional};
 use crate::io::{Failure, FleetCause};
 
 /// What a carrier knows about its own list.
@@ -40,8 +40,8 @@ pub(super) struct CensusState {
     list: Option<ListState>,
     /// What a carrier announces, or what a member has last heard.
     pub latest: Option<Census>,
-    /// Whether a member has heard that in this run.
-    is_live: bool,
+    /// When a member was last awake, if it has been running since it heard that.
+    awake_at: Option<Wall>,
     /// Whether a carrier has to count again.
     is_due: bool,
     /// The members that a refilling carrier has seen with a confirmation from before its store.
@@ -145,10 +145,11 @@ impl Fleets {
                 self.take_census(now, id);
                 continue;
             }
+            self.fleet_mut(id).note_awake(now.wall);
             // The message that ended the doubt may have been lost.
             let doubting = self.seeds_of(id).filter(|seed| self.says_incomplete(*seed, id));
             for seed in doubting.collect::<Vec<_>>() {
-                self.send_recollection(seed, id);
+                self.send_recollection(now, seed, id);
             }
         }
     }
@@ -211,12 +212,14 @@ impl Fleets {
             directory.has_place(now.wall, it)
                 || directory.ledger.removal(it.membership.node_id()) > Some(census.at)
         };
-        let known: Vec<_> = directory.iter().filter(is_earlier).collect();
+        let is_covered =
+            |it: &&Member| is_earlier(it) || (it.is_counted() && it.membership.since <= census.at);
+        let known: Vec<_> = directory.iter().filter(is_covered).collect();
         let explains_tokens = !has_unused_token(&directory.ledger, &known, census.at, since);
         // Others may have joined while a witness was off. An administrator is off or asleep for
         // most of the time, and is the first to return, because it replaces the relay.
         let is_informed = |&(_, is_live, administers): &(Census, bool, bool)| {
-            if administers { is_live && explains_tokens } else { is_live || explains_tokens }
+            is_live || (explains_tokens && !administers)
         };
         known.into_iter().filter(was_counted).count() >= census.members as usize
             && witnesses.iter().any(is_informed)
@@ -236,20 +239,30 @@ impl Fleets {
         }
     }
 
-    fn send_recollection(&mut self, to: NodeId, id: FleetId) {
-        let state = &self.fleets[&id].census;
-        let recollection = Exchange::Recollection(state.is_live, state.latest);
+    fn send_recollection(&mut self, now: Now, to: NodeId, id: FleetId) {
+        self.fleet_mut(id).note_awake(now.wall);
+        let fleet = &self.fleets[&id];
+        let recollection = match fleet.census_as_hub(now.wall, self.stored_since) {
+            Some(own) => Exchange::Recollection(true, Some(own)),
+            None => Exchange::Recollection(fleet.census.awake_at.is_some(), fleet.census.latest),
+        };
         self.send(to, id, recollection);
     }
 
-    pub(super) fn on_census(&mut self, from: NodeId, id: FleetId, census: Option<Census>) {
+    pub(super) fn on_census(
+        &mut self,
+        now: Now,
+        from: NodeId,
+        id: FleetId,
+        census: Option<Census>,
+    ) {
         let is_believed = !self.public && self.is_carrying_seed(id, from);
         let Some(peer) = self.peers.get_mut(&from).filter(|peer| peer.info.public) else { return };
         let Some(census) = census else {
             peer.censuses.remove(&id);
             peer.incomplete.insert(id);
             if is_believed {
-                self.send_recollection(from, id);
+                self.send_recollection(now, from, id);
             }
             return;
         };
@@ -258,7 +271,7 @@ impl Fleets {
         self.schedule_census(id);
         if is_believed && !self.is_ephemeral(self.me) {
             let state = &mut self.fleet_mut(id).census;
-            state.is_live = true;
+            state.awake_at = Some(now.wall);
             if state.latest.replace(census) != Some(census) {
                 self.write(id, Row::Census, Some(&cbor::encode(&census)));
             }
@@ -298,6 +311,28 @@ impl Fleets {
             known.has_only_asked() || (is_refilled && known.seniority >= began)
         });
         directory.rank_before(began, claim).filter(|_| is_unranked)
+    }
+}
+
+impl Fleet {
+    /// An administrator is usually a laptop, which misses as much asleep as switched off.
+    fn note_awake(&mut self, now: Wall) {
+        let is_unbroken = |at: &Wall| !self.administered || now.since(*at) < SLEEP_MIN;
+        self.census.awake_at = self.census.awake_at.filter(is_unbroken).map(|_| now);
+    }
+
+    /// Counts the members for a fleet's first relay. So far, all have joined through this node.
+    fn census_as_hub(&self, now: Wall, stored_since: Wall) -> Option<Census> {
+        let ledger = &self.directory.ledger;
+        // A relay of version 0.3 has given no census either. The new one may just have been trusted.
+        let had_relay = ledger.authority().any(|it| {
+            matches!(it.body(), Body::Confirmer { .. }) && now.since(it.issued()) >= SLEEP_MIN
+        });
+        let is_hub = self.administered
+            && self.census.latest.is_none()
+            && !had_relay
+            && !was_in_use(ledger, stored_since);
+        is_hub.then(|| Census { at: now, members: self.directory.count(now) })
     }
 }
 

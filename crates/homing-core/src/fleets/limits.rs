@@ -30,6 +30,8 @@ pub const COPY_HOLDERS: usize = 3;
 pub const RING_SCAN_MAX: usize = 1_024;
 /// Known members up to which each change is counted and announced at once, and not once a [`ROUND`].
 pub const CENSUS_AT_ONCE_MAX: usize = 32;
+/// The pause between two rounds from which a host is taken to have slept.
+pub const SLEEP_MIN: Duration = Duration::from_secs(300);
 /// Unconfirmed members that are offered to a signer, or confirmed, at one time.
 pub const UNCONFIRMED_MAX: usize = 512;
 /// How long a membership that has ended is kept, so that errors and warnings can name it.

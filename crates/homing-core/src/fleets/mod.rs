@@ -363,7 +363,7 @@ impl Fleets {
             Exchange::Offer(editions) => self.on_offer(from, id, &editions),
             Exchange::Want(members, next) => self.on_want(now, from, id, &members, next),
             Exchange::Copies(listings) => self.on_copies(now, from, id, &listings),
-            Exchange::Census(census) => self.on_census(from, id, census),
+            Exchange::Census(census) => self.on_census(now, from, id, census),
             Exchange::Recollection(is_live, census) => {
                 self.on_recollection(from, id, is_live, census)
             }

@@ -100,6 +100,26 @@ fn absent_hosts_return_to_a_restricted_relay_that_was_rebuilt_twice() {
 }
 
 #[test]
+fn a_first_and_a_second_relay_learn_the_whole_list_unaided() {
+    let laptop = Home::new();
+    laptop.json(&[&["up", "--hostname", "laptop"], &LOOPBACK[..]].concat());
+    laptop.json(&["fleet", "create", "research"]);
+    join(Home::new(), "away", &invite(&laptop, &[])).json(&["down"]);
+    invite(&laptop, &["--tag", "unused"]);
+    let (ports, mut relays) = ([ReservedPort::any(), ReservedPort::any()], Vec::new());
+    for port in &ports {
+        let (relay, url) = relay_at(port, Home::new());
+        laptop.json(&["fleet", "relay", "add", &url]);
+        laptop.until_json(&["fleet", "members"], |list| list["complete"] == true);
+        relays.push(relay);
+    }
+    relays[0].json(&["down"]);
+    let newcomer = join(Home::new(), "newcomer", &invite(&laptop, &[]));
+    newcomer.until_error(&["resolve", "nobody"], "not_found");
+    assert_eq!(names(&newcomer), ["away", "laptop", "newcomer"]);
+}
+
+#[test]
 fn a_theft_ends_only_the_members_that_nobody_lists() {
     declare_theft(|admin, name| {
         assert!(said(admin, &["fleet", "revoke", name, "--stolen"]).contains("relay trust"));
