@@ -4,8 +4,10 @@ use std::time::Duration;
 
 /// How long a list waits for slow servers, while the assistant's user waits too.
 pub(super) const LIST_WAIT: Duration = Duration::from_secs(1);
-/// The same for the first list while it has no tool. Codex lists once, and gives up after 10 s.
-pub(super) const FIRST_LIST_WAIT: Duration = Duration::from_secs(7);
+/// The same for the first list while it has no tool, or if it is the only one. Codex waits 10 s.
+pub(super) const FIRST_LIST_WAIT: Duration = Duration::from_secs(6);
+/// How long the daemon may take over a list that it has at hand.
+pub(super) const DAEMON_WAIT: Duration = Duration::from_secs(3);
 /// How long a list answers further requests, since a client asks for four kinds at once.
 pub(super) const LIST_REUSE: Duration = Duration::from_millis(500);
 /// The shortest pause between two looks for changes. It grows while the assistant is idle.

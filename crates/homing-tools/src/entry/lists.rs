@@ -5,17 +5,20 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 
-use homing_api::tools::{ToolList, ToolQuery};
+use homing_api::tools::{ToolList, ToolQuery, ToolServer};
 use homing_api::{ApiError, Code};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Entry;
 use super::directory::Directory;
-use super::limits::{FIRST_LIST_WAIT, LIST_REUSE, LIST_WAIT, WATCH_PERIOD_MAX, WATCH_PERIOD_MIN};
+use super::limits::{
+    DAEMON_WAIT, FIRST_LIST_WAIT, LIST_REUSE, LIST_WAIT, WATCH_PERIOD_MAX, WATCH_PERIOD_MIN,
+};
 use super::tools::CALL_READ_ONLY;
-use super::values::notification;
+use super::values::{member, notification};
 use crate::client::session::{RawObject, raw};
+use crate::server::Request;
 
 const OWN_TOOLS: &str = include_str!("tools.json");
 
@@ -32,6 +35,8 @@ pub(super) struct Lists {
     directory: Arc<Directory>,
     loaded: Option<Instant>,
     is_stale: bool,
+    /// Whether the assistant ignores changes of the list, which no capability says.
+    lists_once: bool,
     /// The servers' instructions that the greeting had.
     greeted: Vec<String>,
     /// A digest of each list as the assistant knows it.
@@ -54,9 +59,7 @@ impl Entry {
         if !is_stale && loaded.is_some_and(|at| at.elapsed() < LIST_REUSE) {
             return earlier;
         }
-        let loading = timeout(FIRST_LIST_WAIT + 2 * LIST_WAIT, self.load(loaded.is_none())).await;
-        let stuck = |_| Err(ApiError::new(Code::Timeout, "the daemon is not responding"));
-        let next = Arc::new(match loading.unwrap_or_else(stuck) {
+        let next = Arc::new(match self.load(loaded.is_none()).await {
             Ok(list) => earlier.next(list, capacity, &mut self.handles.lock()),
             Err(error) => Directory { failure: Some(error), ..Directory::clone(&earlier) },
         });
@@ -67,20 +70,22 @@ impl Entry {
 
     async fn load(&self, is_first: bool) -> Result<ToolList, ApiError> {
         let began = Instant::now();
-        let ask = |wait: Option<Duration>| {
+        let ask = |wait: Option<Duration>| async move {
             let mut query = ToolQuery::default();
             query.offers = true;
             query.timeout_ms = wait.map(|wait| wait.as_millis() as u64);
-            self.daemon.tools(query)
+            let stuck = |_| ApiError::new(Code::Timeout, "the daemon is not responding");
+            timeout(DAEMON_WAIT, self.daemon.tools(query)).await.map_err(stuck)?
         };
         // Without a time of its own, a query does not wait for servers that are known to be silent.
         let (mut list, mut is_cut) = match timeout(LIST_WAIT, ask(None)).await {
             Ok(list) => (list?, false),
             Err(_) => (ask(Some(Duration::ZERO)).await?, true),
         };
+        let lists_once = self.lists.lock().lists_once;
         while is_first
-            && list.tools.is_empty()
-            && (crate::is_worth_waiting(&list) || is_cut)
+            && (list.tools.is_empty() || lists_once)
+            && (list.servers.iter().any(is_starting) || is_cut)
             && began.elapsed() < FIRST_LIST_WAIT
         {
             sleep(LIST_WAIT / 10).await;
@@ -90,7 +95,12 @@ impl Entry {
     }
 
     /// Returns the instructions of members. Clients put them into the model's system prompt.
-    pub(super) async fn instructions(&self) -> String {
+    pub(super) async fn instructions(&self, request: &Request) -> String {
+        let about = member(&request.meta(), "io.modelcontextprotocol/clientInfo");
+        let about: Value =
+            about.or_else(|| member(&request.params, "clientInfo")).unwrap_or_default();
+        self.lists.lock().lists_once =
+            about["name"].as_str().is_some_and(|it| it.starts_with("codex"));
         let paragraphs = self.refresh().await.instructions(false);
         self.lists.lock().greeted.clone_from(&paragraphs);
         for (key, _) in KINDS {
@@ -146,6 +156,11 @@ impl Entry {
             sleep(LIST_REUSE).await;
         }
     }
+}
+
+fn is_starting(server: &ToolServer) -> bool {
+    let error = server.error.as_ref().filter(|_| server.tool_count == 0);
+    error.is_some_and(|it| it.code == Code::Timeout && it.retry_after_ms.is_none())
 }
 
 impl Lists {
