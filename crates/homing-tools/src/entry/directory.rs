@@ -48,7 +48,9 @@ impl Directory {
         // One large server must not crowd out many small ones, nor an outsider a member.
         servers.sort_by_key(|server| (!server.trusted, server.tool_count));
         let mut by_server = BTreeMap::<_, Vec<_>>::new();
+        let mut namesakes = BTreeMap::<_, usize>::new();
         for tool in list.tools {
+            *namesakes.entry(tool.name).or_default() += 1;
             by_server.entry(tool.server).or_default().extend(tool.definition);
         }
         let mut next = Self::default();
@@ -56,6 +58,12 @@ impl Directory {
         for server in &servers {
             for mut tool in by_server.remove(&server.server).unwrap_or_default() {
                 let Some((name, route)) = rename(server, &mut tool, capacity) else { continue };
+                if next.tool_routes.contains_key(&name) {
+                    continue;
+                }
+                if namesakes.get(&route.name) > Some(&1) {
+                    name_server(&mut tool, server);
+                }
                 next.tool_routes.insert(name.clone(), route);
                 tools.extend(presentable(server, tool).map(|tool| (server.trusted, name, tool)));
             }
@@ -158,6 +166,13 @@ fn rename(
     definition.insert("name".to_owned(), shown.clone().into());
     definition.retain(|_, value| !value.is_null());
     Some((shown, Route { server: naming::route(server), origin: server.server.clone(), name }))
+}
+
+/// Tells a model which machine a tool acts on, which a shortened name may not.
+fn name_server(tool: &mut Definition, server: &ToolServer) {
+    let own = tool.get("description").and_then(Value::as_str).unwrap_or_default();
+    let description = format!("[{}] {own}", server.server);
+    tool.insert("description".to_owned(), description.into());
 }
 
 /// Leaves out a malformed tool, for which clients would reject the whole list.

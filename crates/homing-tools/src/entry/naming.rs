@@ -1,11 +1,10 @@
 //! The names under which the entry lists tools and prompts.
 //!
 //! ```text
-//! box_research_fs__read_file      a member's, if that fits
-//! box_fs_k3vq7a2mxe_read_file     any other, cut to fit
+//! box_fs_k3vq7a2mxe_read_file     the server for a reader, its digest, and the tool
 //! ```
-//! Users approve tools by name, so a name depends on nothing but its server and its tool. Labels
-//! have no underscore, which makes the first form unambiguous. The second never has two in a row.
+//! Users approve tools by name, so a name depends on nothing but its server and its tool. The digest
+//! covers the agent's address, because the agent's name can pass to another.
 
 use data_encoding::BASE32_NOPAD;
 use homing_api::tools::ToolServer;
@@ -14,31 +13,34 @@ use sha2::{Digest, Sha256};
 
 use crate::names;
 
-/// 50 bits, so that nobody can search for a tool whose name is that of another server's.
-const DIGEST_CHARS: usize = 10;
+/// 50 bits, which makes it costly to search for a server with another's digest.
+const SERVER_DIGEST_CHARS: usize = 10;
+/// Enough to tell apart the tools of one server whose names had to be changed.
+const ITEM_DIGEST_CHARS: usize = 6;
 /// What a long tool name leaves to the name of its server.
-const LABEL_CHARS_MIN: usize = 8;
+const LABEL_CHARS_MIN: usize = 3;
 
-/// Returns the name by which a server is called. Outside a fleet, anyone can claim a peer's name.
+/// Returns the name by which a server is called: its tag, or else its agent's address.
 pub(super) fn route(server: &ToolServer) -> String {
-    match server.hosts.first().filter(|host| host.fleet.is_none()) {
+    match server.hosts.first().filter(|_| !server.server.starts_with("tag:")) {
         Some(host) => names::of(&Address::of(&host.node_id), &server.service),
         None => server.server.clone(),
     }
 }
 
 pub(super) fn name(server: &ToolServer, item: &str, length: usize) -> String {
-    let route = route(server);
-    let plain = format!("{}__{item}", route.replace(['.', '/'], "_"));
-    // Tags and addresses have a colon. Some models need a letter first.
-    if plain.len() <= length && plain.chars().all(is_allowed) && starts_with_letter(&plain) {
-        return plain;
+    let room = length - SERVER_DIGEST_CHARS - 2;
+    let mut shown = words(item, room - LABEL_CHARS_MIN);
+    if shown != item {
+        let start = words(item, room - LABEL_CHARS_MIN - ITEM_DIGEST_CHARS - 1);
+        shown = format!("{start}-{}", digest(item, ITEM_DIGEST_CHARS));
     }
-    let digest = BASE32_NOPAD.encode(&Sha256::digest(format!("{route}\0{item}")));
-    let digest = digest[..DIGEST_CHARS].to_ascii_lowercase();
-    let room = length - DIGEST_CHARS - 2;
-    let item = words(item, room - LABEL_CHARS_MIN);
-    words(&format!("{}_{digest}_{item}", label(server, room - item.len())), length)
+    let label = label(server, room - shown.len());
+    format!("{label}_{}_{shown}", digest(&route(server), SERVER_DIGEST_CHARS))
+}
+
+fn digest(text: &str, length: usize) -> String {
+    BASE32_NOPAD.encode(&Sha256::digest(text.as_bytes()))[..length].to_ascii_lowercase()
 }
 
 /// Shortens a server's name. Its service says most about the tools.
@@ -48,13 +50,14 @@ fn label(server: &ToolServer, length: usize) -> String {
     if label.len() > length && server.service.as_str() != names::SERVICE {
         label = server.service.to_string();
     }
+    // Some models need a letter first.
     if !starts_with_letter(&label) {
         label.insert(0, 'x');
     }
     words(&label, length)
 }
 
-/// Joins the words of a text with single underscores.
+/// Joins the words of a text with single underscores, since clients split names at double ones.
 fn words(text: &str, length: usize) -> String {
     let words = text.split(|c: char| c == '_' || !is_allowed(c)).filter(|it| !it.is_empty());
     words.collect::<Vec<_>>().join("_").chars().take(length).collect()
@@ -79,18 +82,15 @@ mod tests {
     fn server(name: &str, key: u8) -> ToolServer {
         let (peer, service) = name.split_once('/').unwrap_or((name, "mcp"));
         let id = format!("{key:02x}").repeat(32).parse().unwrap();
-        let mut host = ToolHost::new(id, peer.to_owned());
-        host.fleet = peer.split_once('.').map(|(_, fleet)| fleet.parse().unwrap());
+        let host = ToolHost::new(id, peer.to_owned());
         ToolServer::new(name.to_owned(), service.parse().unwrap(), vec![host])
     }
 
     #[test]
     fn names_are_pinned_because_approvals_refer_to_them() {
-        assert_eq!(name(&server("box.lab/fs", 1), "read_file", 51), "box_lab_fs__read_file");
-        assert_eq!(
-            name(&server("tag:gpu.lab/fs", 1), "read.file", 51),
-            "gpu_fs_ytefq6gilc_read_file"
-        );
+        let replicas = server("tag:gpu.lab/fs", 1);
+        assert_eq!(name(&replicas, "read_file", 45), "gpu_fs_ajyiveazap_read_file");
+        assert_eq!(name(&replicas, "read.file", 45), "gpu_fs_ajyiveazap_read_file-3uzm35");
     }
 
     #[test]
@@ -98,7 +98,7 @@ mod tests {
         let long = "a".repeat(60);
         let far = format!("{long}.b/{}", &long[..20]);
         let servers =
-            ["a", "a", "a/b", "a.b", "a.b/c", "a-b.c", "tag:a.b", "tag.a/b", "1a.b", &far];
+            ["a.b", "a", "a/b", "a.b", "a.b/c", "a-b.c", "tag:a.b", "tag.a/b", "1a.b", &far];
         let longer = format!("{long}b");
         let tools = ["c", "_c", "c__c", "c.c", "c_c", "c c", "ü", "é", &long, &longer];
         for length in 32..=128 {
