@@ -15,6 +15,15 @@ fn real_clients_lose_no_call_in_a_rolling_restart() {
 
 #[test]
 fn one_import_offers_ten_real_servers_to_a_fleet() {
+    run_with_servers("imported.py");
+}
+
+#[test]
+fn the_reference_server_gives_the_same_through_the_entry_as_directly() {
+    run_with_servers("entry_everything.py");
+}
+
+fn run_with_servers(script: &str) {
     let tools = std::env::var_os("HOMING_SERVER_TOOLS").map(PathBuf::from).unwrap_or_default();
     if !["bin/mcp-server-git", "node_modules/.bin/tavily-mcp"]
         .iter()
@@ -22,7 +31,7 @@ fn one_import_offers_ten_real_servers_to_a_fleet() {
     {
         return skip("real servers", "HOMING_SERVER_TOOLS names no folder with the servers");
     }
-    run("imported.py", &[]);
+    run(script, &[]);
 }
 
 /// Runs a script, whose last argument is the folder for its homes.

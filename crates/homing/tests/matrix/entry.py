@@ -48,7 +48,7 @@ class Assistant:
         address = [entry["command"], *entry["args"]] if self.is_stdio else [installed["url"]]
         self.process = await start(self.name, self.program + address)
         ready = await self.read()
-        assert ready["tools"] == TOOLS, ready
+        assert ready["tools"][:6] == [*TOOLS, "call_read_only_tool"], ready
         return float(ready["ms"])
 
     async def read(self) -> Any:

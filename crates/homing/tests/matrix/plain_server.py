@@ -3,7 +3,7 @@
 It speaks only that generation of MCP, and lists its tools one to a page. A tool returns its
 request, its caller and the number of calls so far. With the argument `fail` it fails, with `exit`
 the server exits, and with `hold` it reports progress and waits to be cancelled. With `sleep`, it
-reads nothing for that many seconds.
+reads nothing for that many seconds. With `ask`, it first needs input. Only `read` is read-only.
 """
 
 import json
@@ -23,6 +23,7 @@ def send(**message: Any) -> None:
 def page(at: int) -> dict[str, Any]:
     schema = {"type": "object", "properties": {"text": {"type": "string"}}}
     tool = {"name": TOOLS[at], "description": f"Handles {TOOLS[at][::-1]}", "inputSchema": schema}
+    tool["annotations"] = {"readOnlyHint": TOOLS[at] == "read"}
     return {"tools": [tool], "nextCursor": str(at + 1) if TOOLS[at + 1 :] else None}
 
 
@@ -35,7 +36,12 @@ def call(request_id: int, params: dict[str, Any]) -> None:
         progress = {"progressToken": params["_meta"]["progressToken"], "progress": 1}
         send(method="notifications/progress", params=progress)
         return
-    facts = params | counts | {"caller": os.environ["HOMING_PEER_NAME"]}
+    if "ask" in params["arguments"] and params.get("requestState") != "asked":
+        question = {"method": "elicitation/create", "params": {"message": "Who are you?"}}
+        asking = {"requestState": "asked", "inputRequests": {"who": question}}
+        send(id=request_id, result={"resultType": "input_required", **asking})
+        return
+    facts = params | counts | {"caller": os.environ["HOMING_PEER_NAME"], "pid": os.getpid()}
     result = {"content": [{"type": "text", "text": json.dumps(facts)}], "structuredContent": facts}
     send(id=request_id, result=result | {"isError": "fail" in params["arguments"]})
 

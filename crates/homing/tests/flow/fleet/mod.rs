@@ -22,6 +22,7 @@ mod lost_relays;
 mod members;
 mod messages;
 mod mixed_upkeep;
+mod named_tools;
 mod names;
 mod oidc;
 mod own_services;

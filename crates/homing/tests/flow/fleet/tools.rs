@@ -42,7 +42,11 @@ pub(super) struct Assistant {
 
 impl Assistant {
     pub(super) fn start(home: &Home, command: &str) -> Self {
-        let mut server = Running(converse_with(&mut home.command(&["mcp", command])));
+        Self::with(home, &["mcp", command])
+    }
+
+    pub(super) fn with(home: &Home, args: &[&str]) -> Self {
+        let mut server = Running(converse_with(&mut home.command(args)));
         let output = BufReader::new(server.0.stdout.take().unwrap());
         let mut assistant = Self { server, output };
         let about = json!({ "name": "test", "version": "1" });
@@ -58,9 +62,14 @@ impl Assistant {
         writeln!(self.server.0.stdin.as_mut().unwrap(), "{message}").unwrap();
     }
 
-    /// Sends a request, and returns the next message.
-    fn ask(&mut self, method: &str, params: &Value) -> Value {
+    /// Sends a request, and returns the next message that is not about a changed list.
+    pub(super) fn ask(&mut self, method: &str, params: &Value) -> Value {
         self.send(json!({ "id": 1, "method": method, "params": params }));
+        let mut messages = std::iter::repeat_with(|| self.receive());
+        messages.find(|it| it["method"] != "notifications/tools/list_changed").unwrap()
+    }
+
+    pub(super) fn receive(&mut self) -> Value {
         let mut line = String::new();
         self.output.read_line(&mut line).unwrap();
         serde_json::from_str(&line).unwrap()
@@ -170,7 +179,7 @@ fn commands_share_a_session_and_calls_pass_on_numbers_progress_and_cancellation(
     let gateway = text(&caller.json(&["mcp", "install"])["url"]);
     let read =
         r#"{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"read_messages"}}"#;
-    let page = format!("origin: {}", gateway.trim_end_matches("/mcp"));
+    let page = format!("origin: {}", gateway.split_once("/mcp").unwrap().0);
     for (header, is_served) in [("accept: */*", true), (&page, false)] {
         let mut curl = Command::new("curl");
         curl.args(["-s", "--noproxy", "*", "-H", "content-type: application/json", "-H", header]);
