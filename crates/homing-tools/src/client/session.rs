@@ -22,7 +22,7 @@ use homing_mcp::wire::{
 use hyper::HeaderMap;
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Map, Value, json};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
 use super::http_session::HttpSession;
@@ -82,7 +82,7 @@ pub(crate) struct Session {
     pub(super) board: Arc<Switchboard>,
     inputs: mpsc::Sender<Input>,
     /// Closes when the session is dropped.
-    alive: watch::Sender<()>,
+    _alive: oneshot::Sender<()>,
     greeting: Value,
     is_stateless: bool,
     has_state: bool,
@@ -104,14 +104,14 @@ impl Session {
 
     pub(crate) async fn open_for(link: Link, owner: Owner) -> Result<Self, ApiError> {
         let (inputs, queue) = mpsc::channel(INPUT_QUEUE_MAX);
-        let (alive, mut dropped) = watch::channel(());
+        let (alive, dropped) = oneshot::channel();
         let board = Switchboard::new(link, owner, &inputs);
         let http = HttpSession::new(board.clone(), None);
         let mut running = transport::run(board.clone(), http.clone(), queue);
         let mut session = Self {
             board: board.clone(),
             inputs,
-            alive,
+            _alive: alive,
             greeting: Value::Null,
             is_stateless: false,
             has_state: false,
@@ -120,7 +120,7 @@ impl Session {
         session.board.link.agent.spawn(async move {
             tokio::select! {
                 () = &mut running => return,
-                _ = dropped.changed() => {}
+                _ = dropped => {}
             }
             // Cancellations and the DELETE still go out. An unanswered handshake is cut off.
             if board.headers.get().is_some() {
@@ -182,11 +182,6 @@ impl Session {
         self.board.headers.get().expect("an open session has been greeted")
     }
 
-    /// Returns whether the server speaks only the revision that has no handshake.
-    pub(crate) fn is_stateless(&self) -> bool {
-        self.is_stateless
-    }
-
     pub(crate) fn is_sticky(&self) -> bool {
         self.headers().contains_key(STICKY)
     }
@@ -198,19 +193,7 @@ impl Session {
 
     /// Returns why the session takes no more requests, if it does not.
     pub(crate) fn loss(&self) -> Option<ApiError> {
-        self.board.loss.borrow().clone()
-    }
-
-    /// Resolves when the session is lost or dropped.
-    pub(crate) fn lost(&self) -> impl Future<Output = ()> + Send + use<> {
-        let mut loss = self.board.loss.subscribe();
-        let mut dropped = self.alive.subscribe();
-        async move {
-            tokio::select! {
-                _ = async { loss.wait_for(Option::is_some).await.is_ok() } => {}
-                _ = dropped.changed() => {}
-            }
-        }
+        self.board.loss.get().cloned()
     }
 
     pub(crate) fn notify(&self, notification: Message) {
@@ -238,7 +221,7 @@ impl Session {
             return Err(Failure::SessionLost(why));
         }
         self.subscribe();
-        let ended = || self.loss().unwrap_or_else(|| self.board.link.broken(&"the agent stops"));
+        let ended = || self.board.link.broken(&"the session has ended");
         let room = self.inputs.reserve().await.map_err(|_| Failure::SessionLost(ended()))?;
         let id = self.next_id.fetch_add(1, Ordering::Relaxed).to_string();
         let mut message = self.compose(&id, method, params);

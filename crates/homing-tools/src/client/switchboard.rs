@@ -18,7 +18,7 @@ use hyper::body::Bytes;
 use hyper::{HeaderMap, Request};
 use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 use tracing::debug;
 
 use super::headers::ToolHeaders;
@@ -75,7 +75,7 @@ pub(super) struct Switchboard {
     pub(super) outbox: Outbox,
     /// The headers of the reply to the handshake, once that has succeeded.
     pub(super) headers: OnceLock<HeaderMap>,
-    pub(super) loss: watch::Sender<Option<ApiError>>,
+    pub(super) loss: OnceLock<ApiError>,
     pub(super) is_subscribed: AtomicBool,
     pending: Mutex<BTreeMap<String, Pending>>,
     tool_headers: Mutex<ToolHeaders>,
@@ -88,7 +88,7 @@ impl Switchboard {
             owner,
             outbox: Outbox(inputs.downgrade()),
             headers: OnceLock::new(),
-            loss: watch::Sender::default(),
+            loss: OnceLock::new(),
             is_subscribed: AtomicBool::new(false),
             pending: Mutex::default(),
             tool_headers: Mutex::default(),
@@ -144,7 +144,7 @@ impl Switchboard {
 
     /// Requests that the server has read go on, since a draining host still answers them.
     async fn on_loss(&self, unread: Option<Message>, why: &ApiError) {
-        self.loss.send_replace(Some(why.clone()));
+        self.loss.get_or_init(|| why.clone());
         if let Some(id) = unread.as_ref().and_then(Message::request_id) {
             self.settle(id, Err(Failure::SessionLost(why.clone()))).await;
         }

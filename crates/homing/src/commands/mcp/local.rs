@@ -5,14 +5,13 @@
 use std::sync::Arc;
 
 use homing_api::ApiError;
-use homing_mcp::message::{Frame, Message};
+use homing_mcp::message::Message;
 use homing_streams::lines::{read_frame, write_line};
 use tokio::io::BufReader;
 use tokio::sync::{Mutex, mpsc};
 
 use super::limits::QUEUE_MAX;
 use super::requests::Requests;
-use crate::output;
 
 #[derive(Debug)]
 pub(super) struct LocalClient {
@@ -81,15 +80,6 @@ impl LocalClient {
         self.output.send(None).await.ok();
         self.gone().await;
     }
-}
-
-/// Splits a server's frame as [`Frame::into_deliveries`] does, with a warning if it is defective.
-pub(super) fn deliveries(frame: Frame) -> (Vec<Message>, Vec<Message>) {
-    if let Some(defect) = &frame.defect {
-        let why = defect.why.as_ref().unwrap_or(&defect.message);
-        output::inform(&format!("warning: dropped output of the MCP server: {why}"));
-    }
-    frame.into_deliveries()
 }
 
 async fn write_stdout(mut queue: mpsc::Receiver<Option<Vec<String>>>) -> Result<(), ApiError> {
