@@ -5,12 +5,13 @@ use homing_api::sse::SseDecoder;
 use homing_api::{ApiError, Code, HOMING};
 use homing_mcp::observe::TaskState;
 use homing_registry::cards::Dialect;
+use homing_system::clock::awake_since_boot;
 use homing_system::spelling::is_tag;
 use http_body_util::BodyExt;
 use hyper::Response;
 use hyper::body::Incoming;
 use serde_json::Value;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::agent::Agent;
 use super::dialect::{Interface, Question};
@@ -144,16 +145,17 @@ impl Call {
 
     /// Polls a task until it settles, tolerating brief outages.
     async fn poll(&self, task: &str, mut on_update: impl FnMut(&Reply)) -> Result<Reply, ApiError> {
-        let mut last_reply = Instant::now();
+        let mut last_reply = awake_since_boot();
         loop {
             sleep(TASK_POLL_INTERVAL).await;
             let response = self.agent.send(self.interface.task_request(task)).await;
             let unavailable =
                 response.as_ref().is_ok_and(|r| matches!(r.status().as_u16(), 429 | 502..=504));
             match async { self.read(response?).await }.await.inspect(&mut on_update) {
-                Ok(reply) if is_running(&reply) => last_reply = Instant::now(),
+                Ok(reply) if is_running(&reply) => last_reply = awake_since_boot(),
                 Err(error)
-                    if (unavailable || error.retryable) && last_reply.elapsed() < OUTAGE_MAX => {}
+                    if (unavailable || error.retryable)
+                        && awake_since_boot().since(last_reply) < OUTAGE_MAX => {}
                 result => return result,
             }
         }

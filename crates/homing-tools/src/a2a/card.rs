@@ -9,8 +9,9 @@ use homing_base::{PublicKey, Service};
 use homing_registry::cards::target::TargetError;
 use homing_registry::cards::wire::{self, Validators};
 use homing_registry::cards::{FetchError, Fetcher, WELL_KNOWN_PATH};
+use homing_system::clock::awake_since_boot;
 use sha2::{Digest, Sha256};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::limits::{FIRST_CARD_LAG_MAX, RECORD_LAG_MAX, RECORD_POLL_INTERVAL};
 
@@ -35,7 +36,7 @@ pub async fn of_peer(
     fetcher: &Fetcher,
 ) -> Result<FetchedCard, ApiError> {
     let mut record = client.resolve_agent(peer, timeout).await?;
-    let started = Instant::now();
+    let started = awake_since_boot();
     loop {
         let found = fetch_for_record(&record, client, peer, timeout, fetcher).await;
         let lag_max = match &found {
@@ -46,7 +47,7 @@ pub async fn of_peer(
         // The card may be newer than the known record, so wait for the next record.
         let old = record.sequence;
         while record.sequence == old {
-            if started.elapsed() >= lag_max {
+            if awake_since_boot().since(started) >= lag_max {
                 return found;
             }
             sleep(RECORD_POLL_INTERVAL).await;

@@ -6,6 +6,8 @@ use std::time::Duration;
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long a question of an assistant waits for a stream to its agent.
 pub(crate) const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long it waits for the agent's card.
+pub(crate) const CARD_TIMEOUT: Duration = Duration::from_secs(60);
 /// The interval at which a running task is polled.
 pub(super) const TASK_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long polling continues while the agent is unreachable.

@@ -3,10 +3,10 @@
 use homing_api::{ApiError, Client, Code};
 use serde::Deserialize;
 use serde_json::json;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::timeout;
 
 use super::values::{CallParams, structured};
-use crate::a2a::limits::{ANSWER_TIMEOUT, OPEN_TIMEOUT};
+use crate::a2a::limits::{ANSWER_TIMEOUT, CARD_TIMEOUT, OPEN_TIMEOUT};
 use crate::a2a::{Call, Ending, Question, SERVICE};
 use crate::client::session::RawObject;
 use crate::names;
@@ -44,13 +44,12 @@ pub(super) async fn ask(client: &Client, params: &CallParams) -> Result<RawObjec
 }
 
 async fn answer(tunnel: Tunnel, question: Question) -> Result<(Call, Ending), ApiError> {
-    let deadline = Instant::now() + ANSWER_TIMEOUT;
     let late = ApiError::new(Code::Timeout, format!("{} did not finish in time", tunnel.peer));
-    let Ok(prepared) = timeout_at(deadline, Call::prepare(tunnel, question, &mut ())).await else {
+    let Ok(prepared) = timeout(CARD_TIMEOUT, Call::prepare(tunnel, question, &mut ())).await else {
         return Err(late);
     };
     let mut call = prepared?;
-    let ending = timeout_at(deadline, whole_answer(&mut call)).await.unwrap_or(Err(late));
+    let ending = timeout(ANSWER_TIMEOUT, whole_answer(&mut call)).await.unwrap_or(Err(late));
     let ending = ending.map_err(|error| call.with_task(error))?;
     Ok((call, ending))
 }
