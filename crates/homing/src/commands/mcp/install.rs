@@ -31,8 +31,9 @@ use crate::session::Session;
 const ALL_PEERS: &str = "homing-tools";
 /// Models take tool names of 64 characters, and clients put up to `mcp__ENTRY__` before ours.
 const NAMES_LENGTH_MAX: usize = 64 - "mcp____".len();
-/// How long the daemon has to begin listing the servers' tools.
-const WARM_UP_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long an installation waits for the servers' tools before it says so, and how long after that.
+const QUIET_WAIT: Duration = Duration::from_secs(2);
+const START_WAIT: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Args)]
 pub(crate) struct InstallArgs {
@@ -169,9 +170,24 @@ fn explain(session: &Session, entry: &Value) {
 /// Has the daemon fetch the lists of tools, because some clients ask only once, when they start.
 async fn warm_up(session: &Session) {
     let Ok(client) = session.client() else { return };
-    let mut query = ToolQuery::default();
-    query.timeout_ms = Some(0);
-    tokio::time::timeout(WARM_UP_TIMEOUT, client.tools(&query)).await.ok();
+    let is_pending = async |wait: Duration| {
+        let mut query = ToolQuery::default();
+        query.offers = true;
+        query.timeout_ms = Some(wait.as_millis() as u64);
+        let listed = tokio::time::timeout(wait + QUIET_WAIT, client.tools(&query)).await;
+        matches!(listed, Ok(Ok(list)) if list.is_pending())
+    };
+    if !is_pending(QUIET_WAIT).await {
+        return;
+    }
+    session
+        .out
+        .advise(&format!("waiting up to {} s for the servers to start", START_WAIT.as_secs()));
+    if is_pending(START_WAIT).await {
+        session
+            .out
+            .advise(&format!("note: some servers have not answered; see: {HOMING} mcp tools"));
+    }
 }
 
 /// Asks without starting the server. A no is not an error, because scripts install entries early.
