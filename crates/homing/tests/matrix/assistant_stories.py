@@ -18,7 +18,7 @@ from scripted_model import Step
 
 
 async def fleet_with(service: str, *server: str) -> Agent:
-    """Exposes a server on `box`, and returns another member, which has not listed its tools."""
+    """Exposes a server on `box`, and returns another member."""
     caller, host = Caller("caller"), Agent("box")
     await caller.create_fleet()
     Path("policy.toml").write_text('default = "allow"')
@@ -26,8 +26,9 @@ async def fleet_with(service: str, *server: str) -> Agent:
     await host.start("--hostname", "box", "--join", caller.token)
     await host.until_ok("ping", "caller")
     await host.run("mcp", "expose", "--name", service, "--", *server)
-    async for _ in attempts(f"the caller knows of {service}"):
-        if any(it["service"] == service for it in (await caller.until_ok("services"))["services"]):
+    # Codex asks for the tools only once, and on a busy machine a server outlasts any wait.
+    async for _ in attempts(f"{service} has started"):
+        if (await caller.until_ok("mcp", "tools"))["tools"]:
             break
     return caller
 
@@ -43,15 +44,15 @@ async def files() -> None:
         await assistant.install(caller, "--write")
         written = notes / assistant.client
         model = await assistant.converse(
-            Step("box_lab_fs__read_text_file", {"path": str(notes / "plan.txt")}),
-            Step("box_lab_fs__write_file", {"path": str(written), "content": "hello"}),
+            Step("_read_text_file", {"path": str(notes / "plan.txt")}),
+            Step("_write_file", {"path": str(written), "content": "hello"}),
         )
         print(assistant.client, *model.results, sep="\n  ")
         assert "ship it" in model.results[0]
         assert written.exists() == (assistant is not codex)
         assert written.exists() or "approval" in model.results[1]
     await codex.install(caller, "--remove")
-    assert not any("box_lab" in name for name in (await codex.converse()).offered)
+    assert not any("read_text_file" in name for name in (await codex.converse()).offered)
 
 
 async def browser() -> None:
@@ -62,8 +63,8 @@ async def browser() -> None:
     async def visit(assistant: Assistant, own: str, other: str) -> None:
         await assistant.install(caller, "--write")
         model = await assistant.converse(
-            Step("box_lab_web__browser_navigate", {"url": f"data:text/html,<h1>{own}</h1>"}),
-            Step("box_lab_web__browser_snapshot", {}, before=both_have_opened.wait),
+            Step("_browser_navigate", {"url": f"data:text/html,<h1>{own}</h1>"}),
+            Step("_browser_snapshot", {}, before=both_have_opened.wait),
         )
         print(assistant.client, *model.results, sep="\n  ")
         assert own in model.results[1]

@@ -131,7 +131,7 @@ class Model(ThreadingHTTPServer):
             return Call(f"call_{len(results)}", tool, step.arguments)
         if SEARCH in self.offered and len(results) < SEARCHES_MAX:
             time.sleep(1)
-            query = step.tool.replace("_", " ")
+            query = step.tool.replace("_", " ").strip()
             return Call(f"{SEARCH}_{len(results)}", {"name": SEARCH}, {"query": query})
         return None
 
