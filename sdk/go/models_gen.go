@@ -902,6 +902,9 @@ type ExposeRequest struct {
 	AllowRoots bool `json:"allow_roots,omitzero"`
 	// Whether each caller stays with one member of a tag, and is told when its session is lost.
 	Sticky bool `json:"sticky,omitzero"`
+	// Whether any member of a tag can answer for this MCP server, so that callers list them as
+	// one.
+	Interchangeable bool `json:"interchangeable,omitzero"`
 	// The absolute path of a file with Name: value lines, which are added to each request.
 	HeaderFile string `json:"header_file,omitzero"`
 	// A command's variables. With any, it gets only a few of the daemon's. A row hides the values.
@@ -2323,6 +2326,8 @@ type PreviewFleetChange struct {
 	Revoke string `json:"revoke,omitzero"`
 	// Stands for the removal of every member that has not been seen for this long.
 	AwayS uint64 `json:"away_s,omitzero"`
+	// With revoke, declares a trusted relay's key stolen.
+	Stolen bool `json:"stolen,omitzero"`
 }
 
 // PublishCardRequest is the request body of POST /v1/card.
@@ -2706,8 +2711,11 @@ type Retirement struct {
 type RevokeInvitation struct {
 	// The fleet's name or ID.
 	Fleet string `json:"fleet,omitzero"`
-	// The invitation's ID or token, or a delegate's name.
+	// The invitation's ID or token, or the name of a delegate or a trusted relay.
 	Invitation string `json:"invitation"`
+	// Declares a trusted relay's key stolen, so that of the members which it confirmed only the
+	// listed ones stay. Anything else is always revoked as if it were stolen.
+	Stolen bool `json:"stolen,omitzero"`
 }
 
 // SendRequest is the request body of POST /v1/messages; exactly one of text, json and file
@@ -2765,6 +2773,18 @@ type ServedRelay struct {
 	Clients uint64 `json:"clients"`
 	// The node IDs that may use the relay; empty allows all.
 	Allowed []string `json:"allowed"`
+}
+
+// ServerOffer: What an MCP server has besides tools, as it has written it.
+type ServerOffer struct {
+	// MCP's ServerCapabilities.
+	Capabilities map[string]any `json:"capabilities"`
+	// Its Prompt objects.
+	Prompts []map[string]any `json:"prompts"`
+	// Its Resource objects.
+	Resources []map[string]any `json:"resources"`
+	// Its ResourceTemplate objects.
+	ResourceTemplates []map[string]any `json:"resource_templates"`
 }
 
 // ServiceLimits is a grant's limits on the calls to one service.
@@ -2850,6 +2870,9 @@ type ServiceView struct {
 	AllowRoots bool `json:"allow_roots,omitzero"`
 	// Whether each caller stays with one member of a tag, and is told when its session is lost.
 	Sticky bool `json:"sticky,omitzero"`
+	// Whether any member of a tag can answer for this MCP server, so that callers list them as
+	// one.
+	Interchangeable bool `json:"interchangeable,omitzero"`
 	// The absolute path of a file with Name: value lines, which are added to each request.
 	HeaderFile string `json:"header_file,omitzero"`
 	// A command's variables. With any, it gets only a few of the daemon's. A row hides the values.
@@ -3046,6 +3069,14 @@ type Tool struct {
 	Definition map[string]any `json:"definition,omitzero"`
 }
 
+// ToolAnswer is the request body of POST /v1/tools/answer.
+type ToolAnswer struct {
+	// The ID of the client.
+	Client string `json:"client"`
+	// The JSON-RPC response, with the id of the question.
+	Message map[string]any `json:"message"`
+}
+
 // ToolCall is the request body of POST /v1/tools/call.
 type ToolCall struct {
 	// PEER or tag:TAG, followed by /SERVICE unless that is mcp.
@@ -3058,6 +3089,12 @@ type ToolCall struct {
 	Meta map[string]any `json:"meta,omitzero"`
 	// Whether to take the service for MCP although its host does not say so.
 	AssumeMcp bool `json:"assume_mcp,omitzero"`
+}
+
+// ToolClientRequest is the request body of POST /v1/tools/client.
+type ToolClientRequest struct {
+	// MCP's ClientCapabilities, which each server is told. roots is left out.
+	Capabilities map[string]any `json:"capabilities,omitzero"`
 }
 
 // ToolEdge is the calls from one agent to one MCP tool of another.
@@ -3106,6 +3143,17 @@ type ToolList struct {
 	Complete bool `json:"complete"`
 }
 
+// ToolMessage is a server's notification, or its question to the client. A new client's first
+// event has neither.
+type ToolMessage struct {
+	// The ID of the client, for its requests.
+	Client string `json:"client"`
+	// The server that has sent it.
+	Server string `json:"server,omitzero"`
+	// The JSON-RPC message. The id of a question is unique among all servers.
+	Message map[string]any `json:"message,omitzero"`
+}
+
 // ToolProgress is a running tool's report.
 type ToolProgress struct {
 	// How much is done, in the tool's own unit.
@@ -3118,7 +3166,7 @@ type ToolProgress struct {
 
 // ToolQuery is the request body of POST /v1/tools. All fields are optional.
 type ToolQuery struct {
-	// Words to look for in names and descriptions, at most 512 bytes.
+	// Words to look for in descriptions and in the names of tools and servers, at most 512 bytes.
 	Query string `json:"query,omitzero"`
 	// Only the servers of PEER or tag:TAG; with /SERVICE, only that one.
 	Server string `json:"server,omitzero"`
@@ -3134,17 +3182,50 @@ type ToolQuery struct {
 	AssumeMcp bool `json:"assume_mcp,omitzero"`
 	// How long to wait for servers. By default, each has 3,000 ms from when it was first asked.
 	TimeoutMs uint64 `json:"timeout_ms,omitzero"`
+	// The ID of an open client, whose sessions and capabilities decide what is listed.
+	Client string `json:"client,omitzero"`
+	// Whether each server comes with its offer, and one that is away with its last known tools.
+	Offers bool `json:"offers,omitzero"`
+}
+
+// ToolRequest is the request body of POST /v1/tools/request.
+type ToolRequest struct {
+	// The ID of the client.
+	Client string `json:"client"`
+	// PEER or tag:TAG, followed by /SERVICE unless that is mcp.
+	Server string `json:"server"`
+	// MCP's method, such as prompts/get.
+	Method string `json:"method"`
+	// Its parameters, which pass as they are written.
+	Params map[string]any `json:"params"`
+}
+
+// ToolResponse is a server's response.
+type ToolResponse struct {
+	// The agent that has answered.
+	Member string `json:"member"`
+	// Whether the session may hold state, which would end with the client.
+	HasState bool `json:"has_state"`
+	// The JSON-RPC response, with its result or error.
+	Message map[string]any `json:"message"`
+	// What its error means.
+	Refusal *Error `json:"refusal,omitzero"`
 }
 
 // ToolResult: What a tool has returned.
 type ToolResult struct {
 	// The server that was called.
 	Server string `json:"server"`
+	// The agent that has answered, such as gpu-1.research. An older daemon does not say.
+	Member string `json:"member,omitzero"`
+	// That agent's node ID.
+	NodeID string `json:"node_id,omitzero"`
 	// MCP's CallToolResult, unchanged. A tool that has failed sets isError in it.
 	Result map[string]any `json:"result"`
 }
 
-// ToolServer is an MCP server, or the replicas behind a tag that all offer the same tools.
+// ToolServer is an MCP server, or the replicas behind a tag that are exposed as
+// interchangeable.
 type ToolServer struct {
 	// The name to call it by: PEER or tag:TAG, followed by /SERVICE unless that is mcp.
 	Server string `json:"server"`
@@ -3154,8 +3235,15 @@ type ToolServer struct {
 	Hosts []ToolHost `json:"hosts"`
 	// The number of its tools that this agent may call.
 	ToolCount int `json:"tool_count"`
-	// Why its tools are not known. The code is timeout if it has not answered yet.
+	// Why its tools are unknown or may be outdated. The code is timeout if it has not answered
+	// yet.
 	Error *Error `json:"error,omitzero"`
+	// Whether this agent or a member of its fleets runs it.
+	Trusted bool `json:"trusted,omitzero"`
+	// What it tells a model about its use, if definitions were asked for.
+	Instructions string `json:"instructions,omitzero"`
+	// What it has besides tools, if offers were asked for.
+	Offer *ServerOffer `json:"offer,omitzero"`
 }
 
 // TopicList is the response to GET /v1/topics.

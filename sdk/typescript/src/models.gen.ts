@@ -913,6 +913,8 @@ export interface ExposeRequest {
   allow_roots?: boolean;
   /** Whether each caller stays with one member of a tag, and is told when its session is lost. */
   sticky?: boolean;
+  /** Whether any member of a tag can answer for this MCP server, so that callers list them as one. */
+  interchangeable?: boolean;
   /** The absolute path of a file with `Name: value` lines, which are added to each request. */
   header_file?: string | null;
   /** A command's variables. With any, it gets only a few of the daemon's. A row hides the values. */
@@ -2358,6 +2360,8 @@ export interface PreviewFleetChange {
   revoke?: string | null;
   /** Stands for the removal of every member that has not been seen for this long. */
   away_s?: number | null;
+  /** With `revoke`, declares a trusted relay's key stolen. */
+  stolen?: boolean;
 }
 
 /** The request body of `POST /v1/card`. */
@@ -2752,8 +2756,11 @@ export interface Retirement {
 export interface RevokeInvitation {
   /** The fleet's name or ID. */
   fleet?: string | null;
-  /** The invitation's ID or token, or a delegate's name. */
+  /** The invitation's ID or token, or the name of a delegate or a trusted relay. */
   invitation: string;
+  /** Declares a trusted relay's key stolen, so that of the members which it confirmed only the listed
+   * ones stay. Anything else is always revoked as if it were stolen. */
+  stolen?: boolean;
 }
 
 /** The request body of `POST /v1/messages`; exactly one of `text`, `json` and `file` must be set. */
@@ -2811,6 +2818,18 @@ export interface ServedRelay {
   clients: number;
   /** The node IDs that may use the relay; empty allows all. */
   allowed: Array<string>;
+}
+
+/** What an MCP server has besides tools, as it has written it. */
+export interface ServerOffer {
+  /** MCP's `ServerCapabilities`. */
+  capabilities: { [key: string]: unknown };
+  /** Its `Prompt` objects. */
+  prompts: Array<{ [key: string]: unknown }>;
+  /** Its `Resource` objects. */
+  resources: Array<{ [key: string]: unknown }>;
+  /** Its `ResourceTemplate` objects. */
+  resource_templates: Array<{ [key: string]: unknown }>;
 }
 
 /** A grant's limits on the calls to one service. */
@@ -2898,6 +2917,8 @@ export interface ServiceView {
   allow_roots?: boolean;
   /** Whether each caller stays with one member of a tag, and is told when its session is lost. */
   sticky?: boolean;
+  /** Whether any member of a tag can answer for this MCP server, so that callers list them as one. */
+  interchangeable?: boolean;
   /** The absolute path of a file with `Name: value` lines, which are added to each request. */
   header_file?: string | null;
   /** A command's variables. With any, it gets only a few of the daemon's. A row hides the values. */
@@ -3096,6 +3117,14 @@ export interface Tool {
   definition?: { [key: string]: unknown } | null;
 }
 
+/** The request body of `POST /v1/tools/answer`. */
+export interface ToolAnswer {
+  /** The ID of the client. */
+  client: string;
+  /** The JSON-RPC response, with the `id` of the question. */
+  message: { [key: string]: unknown };
+}
+
 /** The request body of `POST /v1/tools/call`. */
 export interface ToolCall {
   /** `PEER` or `tag:TAG`, followed by `/SERVICE` unless that is `mcp`. */
@@ -3108,6 +3137,12 @@ export interface ToolCall {
   meta?: { [key: string]: unknown } | null;
   /** Whether to take the service for MCP although its host does not say so. */
   assume_mcp?: boolean;
+}
+
+/** The request body of `POST /v1/tools/client`. */
+export interface ToolClientRequest {
+  /** MCP's `ClientCapabilities`, which each server is told. `roots` is left out. */
+  capabilities?: { [key: string]: unknown };
 }
 
 /** The calls from one agent to one MCP tool of another. */
@@ -3157,6 +3192,17 @@ export interface ToolList {
   complete: boolean;
 }
 
+/** A server's notification, or its question to the client. A new client's first event has neither. */
+export interface ToolMessage {
+  schema: "homing.tool_message/v1";
+  /** The ID of the client, for its requests. */
+  client: string;
+  /** The server that has sent it. */
+  server?: string | null;
+  /** The JSON-RPC message. The `id` of a question is unique among all servers. */
+  message?: { [key: string]: unknown } | null;
+}
+
 /** A running tool's report. */
 export interface ToolProgress {
   schema: "homing.tool_progress/v1";
@@ -3170,7 +3216,7 @@ export interface ToolProgress {
 
 /** The request body of `POST /v1/tools`. All fields are optional. */
 export interface ToolQuery {
-  /** Words to look for in names and descriptions, at most 512 bytes. */
+  /** Words to look for in descriptions and in the names of tools and servers, at most 512 bytes. */
   query?: string;
   /** Only the servers of `PEER` or `tag:TAG`; with `/SERVICE`, only that one. */
   server?: string | null;
@@ -3186,6 +3232,35 @@ export interface ToolQuery {
   assume_mcp?: boolean;
   /** How long to wait for servers. By default, each has 3,000 ms from when it was first asked. */
   timeout_ms?: number | null;
+  /** The ID of an open client, whose sessions and capabilities decide what is listed. */
+  client?: string | null;
+  /** Whether each server comes with its `offer`, and one that is away with its last known tools. */
+  offers?: boolean;
+}
+
+/** The request body of `POST /v1/tools/request`. */
+export interface ToolRequest {
+  /** The ID of the client. */
+  client: string;
+  /** `PEER` or `tag:TAG`, followed by `/SERVICE` unless that is `mcp`. */
+  server: string;
+  /** MCP's method, such as `prompts/get`. */
+  method: string;
+  /** Its parameters, which pass as they are written. */
+  params: { [key: string]: unknown };
+}
+
+/** A server's response. */
+export interface ToolResponse {
+  schema: "homing.tool_response/v1";
+  /** The agent that has answered. */
+  member: string;
+  /** Whether the session may hold state, which would end with the client. */
+  has_state: boolean;
+  /** The JSON-RPC response, with its `result` or `error`. */
+  message: { [key: string]: unknown };
+  /** What its `error` means. */
+  refusal?: ApiError | null;
 }
 
 /** What a tool has returned. */
@@ -3193,11 +3268,15 @@ export interface ToolResult {
   schema: "homing.tool_result/v1";
   /** The server that was called. */
   server: string;
+  /** The agent that has answered, such as `gpu-1.research`. An older daemon does not say. */
+  member?: string | null;
+  /** That agent's node ID. */
+  node_id?: string | null;
   /** MCP's `CallToolResult`, unchanged. A tool that has failed sets `isError` in it. */
   result: { [key: string]: unknown };
 }
 
-/** An MCP server, or the replicas behind a tag that all offer the same tools. */
+/** An MCP server, or the replicas behind a tag that are exposed as interchangeable. */
 export interface ToolServer {
   /** The name to call it by: `PEER` or `tag:TAG`, followed by `/SERVICE` unless that is `mcp`. */
   server: string;
@@ -3207,8 +3286,14 @@ export interface ToolServer {
   hosts: Array<ToolHost>;
   /** The number of its tools that this agent may call. */
   tool_count: number;
-  /** Why its tools are not known. The code is `timeout` if it has not answered yet. */
+  /** Why its tools are unknown or may be outdated. The code is `timeout` if it has not answered yet. */
   error?: ApiError | null;
+  /** Whether this agent or a member of its fleets runs it. */
+  trusted?: boolean;
+  /** What it tells a model about its use, if definitions were asked for. */
+  instructions?: string | null;
+  /** What it has besides tools, if offers were asked for. */
+  offer?: ServerOffer | null;
 }
 
 /** The response to `GET /v1/topics`. */

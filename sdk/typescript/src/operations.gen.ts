@@ -139,6 +139,17 @@ export interface Operations {
     result: models.ToolResult;
     progress: models.ToolProgress;
   };
+  /** Send any MCP request in a client's session with a server */
+  send_tool_request: {
+    input: models.ToolRequest;
+    result: models.ToolResponse;
+    progress: models.ToolMessage;
+  };
+  /** Answer a server's question to a client */
+  answer_tool_question: {
+    input: models.ToolAnswer;
+    result: models.Done;
+  };
   /** Get the outcome of a stream */
   stream_outcome: {
     input: {
@@ -722,6 +733,12 @@ export interface Operations {
 
 /** The operations that last until closed. */
 export interface Feeds {
+  /** Open an MCP client, whose sessions last as long as this stream */
+  open_tool_client: {
+    input: models.ToolClientRequest;
+    event:
+      | { name: "message"; data: models.ToolMessage };
+  };
   /** Expose a service; streams arrive as events */
   listen: {
     input: models.ListenRequest & {
@@ -819,6 +836,9 @@ export const routes = {
   find: ["POST", "/v1/find", ["fleet"]],
   tools: ["POST", "/v1/tools", []],
   call_tool: ["POST", "/v1/tools/call", []],
+  open_tool_client: ["POST", "/v1/tools/client", []],
+  send_tool_request: ["POST", "/v1/tools/request", []],
+  answer_tool_question: ["POST", "/v1/tools/answer", []],
   connect: ["POST", "/v1/connect"],
   listen: ["POST", "/v1/listen", ["group"]],
   accept_stream: ["POST", "/v1/streams/{id}"],

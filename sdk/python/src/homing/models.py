@@ -171,6 +171,7 @@ __all__ = [
     "ServedGateway",
     "ServedRegistry",
     "ServedRelay",
+    "ServerOffer",
     "ServiceLimits",
     "ServiceOutput",
     "ServicePreview",
@@ -193,7 +194,9 @@ __all__ = [
     "ToolEdge",
     "ToolHost",
     "ToolList",
+    "ToolMessage",
     "ToolProgress",
+    "ToolResponse",
     "ToolResult",
     "ToolServer",
     "TopicList",
@@ -3038,6 +3041,20 @@ class ServedRelay(Model):
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
+class ServerOffer(Model):
+    """What an MCP server has besides tools, as it has written it."""
+
+    capabilities: dict[str, Any]
+    """MCP's `ServerCapabilities`."""
+    prompts: list[dict[str, Any]]
+    """Its `Prompt` objects."""
+    resources: list[dict[str, Any]]
+    """Its `Resource` objects."""
+    resource_templates: list[dict[str, Any]]
+    """Its `ResourceTemplate` objects."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
 class ServiceLimits(Model):
     """A grant's limits on the calls to one service."""
 
@@ -3139,6 +3156,9 @@ class ServiceView(Model):
     sticky: bool = False
     """Whether each caller stays with one member of a tag, and is told when its session is
     lost."""
+    interchangeable: bool = False
+    """Whether any member of a tag can answer for this MCP server, so that callers list them as
+    one."""
     header_file: str | None = None
     """The absolute path of a file with `Name: value` lines, which are added to each request."""
     env: dict[str, str] = dataclasses.field(default_factory=dict)
@@ -3378,6 +3398,20 @@ class ToolList(Model):
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
+class ToolMessage(Model):
+    """A server's notification, or its question to the client. A new client's first event has
+    neither."""
+
+    schema = "homing.tool_message/v1"
+    client: str
+    """The ID of the client, for its requests."""
+    server: str | None = None
+    """The server that has sent it."""
+    message: dict[str, Any] | None = None
+    """The JSON-RPC message. The `id` of a question is unique among all servers."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
 class ToolProgress(Model):
     """A running tool's report."""
 
@@ -3391,19 +3425,38 @@ class ToolProgress(Model):
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
+class ToolResponse(Model):
+    """A server's response."""
+
+    schema = "homing.tool_response/v1"
+    member: str
+    """The agent that has answered."""
+    has_state: bool
+    """Whether the session may hold state, which would end with the client."""
+    message: dict[str, Any]
+    """The JSON-RPC response, with its `result` or `error`."""
+    refusal: ApiError | None = None
+    """What its `error` means."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
 class ToolResult(Model):
     """What a tool has returned."""
 
     schema = "homing.tool_result/v1"
     server: str
     """The server that was called."""
+    member: str | None = None
+    """The agent that has answered, such as `gpu-1.research`. An older daemon does not say."""
+    node_id: str | None = None
+    """That agent's node ID."""
     result: dict[str, Any]
     """MCP's `CallToolResult`, unchanged. A tool that has failed sets `isError` in it."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
 class ToolServer(Model):
-    """An MCP server, or the replicas behind a tag that all offer the same tools."""
+    """An MCP server, or the replicas behind a tag that are exposed as interchangeable."""
 
     server: str
     """The name to call it by: `PEER` or `tag:TAG`, followed by `/SERVICE` unless that is
@@ -3415,7 +3468,14 @@ class ToolServer(Model):
     tool_count: int
     """The number of its tools that this agent may call."""
     error: ApiError | None = None
-    """Why its tools are not known. The code is `timeout` if it has not answered yet."""
+    """Why its tools are unknown or may be outdated. The code is `timeout` if it has not
+    answered yet."""
+    trusted: bool = False
+    """Whether this agent or a member of its fleets runs it."""
+    instructions: str | None = None
+    """What it tells a model about its use, if definitions were asked for."""
+    offer: ServerOffer | None = None
+    """What it has besides tools, if offers were asked for."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
