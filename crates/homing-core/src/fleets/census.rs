@@ -361,10 +361,13 @@ fn is_for_creator(invitation: &Invitation) -> bool {
     matches!(&invitation.tags[..], [tag] if tag.as_str() == ADMIN_TAG)
 }
 
-/// Returns whether more was signed before a time than a fleet gets when it is created without a relay.
+/// Returns whether more was signed before a time than a fleet gets when it is created, which may be
+/// before its relay first starts.
 fn was_in_use(ledger: &Ledger, before: Wall) -> bool {
+    let listings = ledger.notices().filter(|it| matches!(it.body(), Body::Relays { .. })).count();
     ledger.notices().filter(|it| it.issued() < before).any(|notice| match notice.body() {
         Body::Invitation(invitation) => !is_for_creator(invitation),
+        Body::Relays { .. } => listings > 1,
         _ => notice.policy().is_none(),
     })
 }

@@ -73,7 +73,8 @@ pub(crate) async fn check_complete(
     is_complete: bool,
     is_empty: bool,
 ) -> Result<(), ApiError> {
-    if is_complete || is_hub(session).await? {
+    // A key holder can list the members without a daemon.
+    if is_complete || is_hub(session).await.unwrap_or(false) {
         return Ok(());
     }
     if is_empty {

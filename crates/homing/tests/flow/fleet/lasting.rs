@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::checkpoints::{assert_same, has_whole, noise};
 use super::clock::{Clock, wake};
 use super::upkeep::relay_at;
-use super::{LOOPBACK, invite, ping, text, until_confirmed, until_health};
+use super::{LOOPBACK, invite, ping, said, text, until_confirmed, until_health};
 use crate::support::Home;
 
 /// A fleet with a trusted relay, a trainer and a keeper, on a moved clock.
@@ -233,7 +233,7 @@ fn a_new_relay_calls_nobody_unknown_until_it_is_refilled() {
     let guest = site.clock.home();
     join(&guest, "trainer", &invite(&site.laptop, &["--tag", "guest"]));
     until_health(&guest, "fleet_list_incomplete");
-    assert_eq!(guest.json(&["fleet", "members"])["complete"], false);
+    assert!(said(&guest, &["fleet", "members"]).contains("some may be missing"));
     for command in [["resolve", "store"], ["fetch", "store/model"], ["status", "tag:store"]] {
         assert_eq!(guest.failure(&command)["exit"], 7, "{command:?}");
     }
