@@ -9,6 +9,7 @@ use homing_api::{ApiError, Code};
 use homing_gateway::{LocalResponse, LocalServer};
 use homing_mcp::headers::{SESSION_ID, field_value, represents};
 use homing_mcp::message::{Frame, Message, NO_ID};
+use homing_mcp::methods::Access;
 use homing_mcp::rules;
 use homing_mcp::wire::{
     HEADER_MISMATCH, INITIALIZE, INVALID_REQUEST, LISTEN, MESSAGE_BYTES_MAX, METHOD_NOT_FOUND,
@@ -92,8 +93,7 @@ async fn post(assistants: &Assistants, head: &Parts, frame: Frame) -> LocalRespo
         visit.on_listening();
     }
     let is_stateless = messages.iter().all(|it| it.seen.version.is_some());
-    let may_last = listens
-        || messages.iter().any(|it| it.seen.entry().is_some_and(|it| it.name_key().is_some()));
+    let may_last = listens || messages.iter().any(is_forwarded);
     let answers = stream::select_all(messages.into_iter().map(|it| dispatcher.handle(it)));
     if may_last && mentions(&head.headers, ACCEPT, EVENTS) {
         return events(answers.boxed(), (visit, dispatcher));
@@ -110,6 +110,12 @@ async fn post(assistants: &Assistants, head: &Parts, frame: Frame) -> LocalRespo
     let mut response = whole(status, rules::joined(&lines, is_batch));
     response.headers_mut().extend(begun.map(|id| (SESSION_ID, field_value(&id))));
     response
+}
+
+/// Returns whether a request goes to a server, which may send more than the response.
+fn is_forwarded(message: &Message) -> bool {
+    let access = message.request_id().and(message.seen.entry()).map(|method| method.access);
+    matches!(access, Some(Access::Tool | Access::OwnTask | Access::Other))
 }
 
 fn news(visit: Visit) -> LocalResponse {
