@@ -11,7 +11,6 @@ use homing_base::fleet::TagRef;
 use homing_base::{NodeId, Service};
 use homing_control::agent::AgentHandle;
 use homing_gateway::{Peer, Target};
-use homing_mcp::message::Message;
 use parking_lot::Mutex;
 use serde_json::{Map, Value};
 use tokio::time::sleep;
@@ -52,13 +51,6 @@ impl Sessions {
 
     pub(crate) fn is_shared(&self) -> bool {
         self.listener.is_none()
-    }
-
-    /// Sends a notification in every open session.
-    pub(crate) fn notify(&self, message: &Message) {
-        for session in self.rows.lock().iter().filter_map(|row| row.kept.session()) {
-            session.notify(message.clone());
-        }
     }
 
     /// Returns the lock that keeps simultaneous calls from opening a session each.
