@@ -278,7 +278,10 @@ async fn mark_reported(client: &Sessions, kept: &Arc<Kept>) {
 /// Tells a client that its session is gone, in place of running its call.
 pub(crate) fn lost(server: &str) -> ApiError {
     let message = format!("the session with {server} was lost, so this call has not run");
-    ApiError::new(Code::StreamBroken, message)
+    let mut error = ApiError::new(Code::StreamBroken, message);
+    // The same call would run on the lost state.
+    error.retryable = false;
+    error
         .why("whatever earlier calls had opened, such as a page or a transaction, is gone")
         .hint("start over from the first step; the next call begins a new session")
 }

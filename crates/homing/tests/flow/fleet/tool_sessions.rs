@@ -23,6 +23,7 @@ fn count(caller: &Home, server: &str) -> Value {
 #[track_caller]
 fn assert_lost(error: &Value) {
     assert!(error["message"].to_string().contains("this call has not run"), "{error}");
+    assert_eq!(error["retryable"], false);
 }
 
 /// Exposes a shell script that has the server as `$1`, and a file of its own as `$0`.
