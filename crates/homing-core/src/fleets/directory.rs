@@ -275,6 +275,14 @@ impl Directory {
         })
     }
 
+    /// Returns whether a member's name is also claimed with other tags.
+    pub(super) fn has_rival(&self, id: NodeId) -> bool {
+        self.member(id).map(|member| &member.membership).is_some_and(|claim| {
+            let mut claimants = claim.name.iter().flat_map(|name| self.claimants(name));
+            claimants.any(|other| !other.membership.has_tags(&claim.tags))
+        })
+    }
+
     /// Lists the twins that would keep a member with this status from holding its name, going by
     /// what was last reported of them.
     pub(super) fn reported_above(&self, id: NodeId, status: &Status) -> Vec<NodeId> {

@@ -111,6 +111,8 @@ impl Fleets {
         }
         self.outputs.extend(record_in(now, listing).map(Box::new).map(FleetsOutput::Record));
         let is_holder = listing.holds_name && self.is_seed(id, from);
+        // This agent may have signed its membership again since the seed saw it.
+        let is_own = listing.member == self.me;
         let directory = &mut self.fleet_mut(id).directory;
         let claimants = membership.name.iter().flat_map(|name| directory.claimants(name));
         let rival = claimants
@@ -120,7 +122,8 @@ impl Fleets {
         let member = directory.member_mut(listing.member)?;
         member.used = now.mono;
         if is_holder
-            && member.membership == membership
+            && (member.membership == membership
+                || (is_own && member.membership.name == membership.name))
             && let Some(rival) = rival.filter(|rival| *rival <= member.seniority)
         {
             member.seniority = rival - 1;

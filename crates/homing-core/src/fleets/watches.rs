@@ -116,10 +116,11 @@ impl Fleets {
     /// Returns whether a peer needs a listing. It needs its own only to learn that it holds a name
     /// which it would leave to another.
     pub(super) fn is_news_to(&self, node: NodeId, id: FleetId, listing: &Listing) -> bool {
+        let directory = &self.fleets[&id].directory;
         node != listing.member
             || (self.public
                 && listing.holds_name
-                && self.fleets[&id].directory.is_second_choice(node))
+                && (directory.is_second_choice(node) || directory.has_rival(node)))
     }
 
     /// Returns whether it matters here which of several claimants holds a name.

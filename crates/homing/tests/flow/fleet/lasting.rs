@@ -97,6 +97,11 @@ fn join(home: &Home, name: &str, token: &str) {
     until_confirmed(home);
 }
 
+/// Waits until a host knows that the name `trainer` is its own.
+fn until_named(home: &Home) {
+    home.until_json(&["fleet", "list"], |it| it["fleets"][0]["membership"]["name"] == "trainer");
+}
+
 fn keeping<'a>(name: &'a str, path: &'a str) -> [&'a str; 7] {
     ["publish", name, "--file", path, "--keepers", "store", "--wait"]
 }
@@ -219,6 +224,7 @@ fn a_boot_with_an_expired_token_waits_for_a_new_relay_and_gets_its_name_back() {
     up(&site.store, &[]);
     until_health(&guest, "fleet_name_taken");
     until_confirmed(&early);
+    until_named(&early);
     site.fetch(&site.laptop, "trainer/model", 1);
 }
 
@@ -243,6 +249,7 @@ fn a_new_relay_calls_nobody_unknown_until_it_is_refilled() {
     join(&next, "trainer", &site.token);
     up(&site.store, &[]);
     until_health(&guest, "fleet_name_taken");
+    until_named(&next);
     guest.until_error(&["resolve", "nobody"], "not_found");
 }
 
