@@ -7,7 +7,9 @@ use homing_api::{ApiError, words};
 use serde_json::{Map, Value, json};
 
 use super::handles::Handles;
-use super::limits::{INSTRUCTIONS_BYTES_MAX, ITEMS_PER_SERVER_MAX, SERVERS_NAMED_MAX};
+use super::limits::{
+    FORMER_NAMES_MAX, INSTRUCTIONS_BYTES_MAX, ITEMS_PER_SERVER_MAX, SERVERS_NAMED_MAX,
+};
 use super::values::object;
 use super::{Capacity, naming};
 use crate::client::session::RawObject;
@@ -19,12 +21,14 @@ type Definition = Map<String, Value>;
 pub(super) struct Directory {
     /// The tools that fit, by the name under which they are listed.
     pub(super) tools: BTreeMap<String, Definition>,
-    /// Where each name leads, also one that is not listed.
+    /// Where each name leads, also one that is not listed, or no longer.
     pub(super) tool_routes: BTreeMap<String, Route>,
     pub(super) prompts: Vec<Definition>,
     pub(super) prompt_routes: BTreeMap<String, Route>,
     pub(super) resources: Vec<RawObject>,
     pub(super) templates: Vec<RawObject>,
+    /// The servers that may have tools which are not listed.
+    pub(super) unlisted: BTreeSet<String>,
     /// Members first.
     pub(super) servers: Vec<ToolServer>,
     /// Why the daemon has given no list.
@@ -67,13 +71,35 @@ impl Directory {
                 next.tool_routes.insert(name.clone(), route);
                 tools.extend(presentable(server, tool).map(|tool| (server.trusted, name, tool)));
             }
+            tools.extend(
+                self.standing_in(server).into_iter().map(|it| (server.trusted, it.0, it.1)),
+            );
             next.add_offer(server, capacity, handles);
         }
         // A tool that is listed keeps its place when another server appears.
         tools.sort_by_key(|(is_trusted, name, _)| (!is_trusted, !self.tools.contains_key(name)));
         tools.truncate(capacity.tools.saturating_sub(Capacity::TOOLS_MIN));
         next.tools = tools.into_iter().map(|(_, name, tool)| (name, tool)).collect();
+        let hidden = next.tool_routes.iter().filter(|(name, _)| !next.tools.contains_key(*name));
+        next.unlisted = hidden.map(|(_, route)| route.origin.clone()).collect();
+        next.unlisted
+            .extend(servers.iter().filter(|it| is_unknown(it)).map(|it| it.server.clone()));
+        // The assistant may still call these, and their server says best why that fails.
+        for (name, route) in self.tool_routes.iter().take(FORMER_NAMES_MAX) {
+            next.tool_routes.entry(name.clone()).or_insert_with(|| route.clone());
+        }
         Self { servers, ..next }
+    }
+
+    /// Returns the listed tools of a server whose list the daemon has lost in a restart.
+    fn standing_in(&self, server: &ToolServer) -> Vec<(String, Definition)> {
+        if !is_unknown(server) {
+            return Vec::new();
+        }
+        let route = naming::route(server);
+        let is_its = |name: &str| self.tool_routes.get(name).is_some_and(|it| it.server == route);
+        let its = self.tools.iter().filter(|(name, _)| is_its(name.as_str()));
+        its.map(|(name, tool)| (name.clone(), tool.clone())).collect()
     }
 
     fn add_offer(&mut self, server: &ToolServer, capacity: Capacity, handles: &mut Handles) {
@@ -144,16 +170,16 @@ impl Directory {
             let hint = error.hint.as_deref().unwrap_or("try again");
             return format!(" Tools may be missing from the list: {} ({hint}).", error.message);
         }
-        let hidden = self.tool_routes.iter().filter(|(name, _)| !self.tools.contains_key(*name));
-        let mut servers: BTreeSet<_> = hidden.map(|(_, route)| route.origin.clone()).collect();
-        let silent = self.servers.iter().filter(|it| it.error.is_some() && it.tool_count == 0);
-        servers.extend(silent.map(|server| server.server.clone()));
-        if servers.is_empty() {
+        if self.unlisted.is_empty() {
             return String::new();
         }
-        let names = words::abridged(servers.into_iter(), SERVERS_NAMED_MAX).join(", ");
+        let names = words::abridged(self.unlisted.iter().cloned(), SERVERS_NAMED_MAX).join(", ");
         format!(" These servers may have tools that only this search finds: {names}.")
     }
+}
+
+fn is_unknown(server: &ToolServer) -> bool {
+    server.tool_count == 0 && server.error.as_ref().is_some_and(|it| !it.code.denies_access())
 }
 
 fn rename(

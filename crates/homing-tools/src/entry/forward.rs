@@ -2,15 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use homing_api::tools::ToolServer;
 use homing_api::{ApiError, Code};
 use homing_mcp::message::{Message, NO_ID};
 use homing_mcp::wire::{CALL_TOOL, INVALID_PARAMS};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
 
 use super::daemon::{OnMessage, answerer};
 use super::directory::{Directory, Route};
-use super::limits::{QUESTION_ROUNDS_MAX, TASK_PAGES_MAX};
+use super::limits::{DEFINITION_WAIT, LIST_REUSE, QUESTION_ROUNDS_MAX, TASK_PAGES_MAX};
+use super::lists::is_starting;
 use super::values::{member, object, part};
 use super::{Entry, naming};
 use crate::client::session::{RawObject, raw};
@@ -156,9 +159,15 @@ impl Exchange<'_> {
         table: fn(&Directory) -> &BTreeMap<String, Route>,
     ) -> Option<Route> {
         let mut directory = self.entry.directory();
-        if !table(&directory).contains_key(name) {
+        let began = Instant::now();
+        while !table(&directory).contains_key(name) && began.elapsed() < DEFINITION_WAIT {
             self.entry.outdate();
             directory = self.entry.refresh().await;
+            let may_have_it = |it: &ToolServer| is_starting(it) && naming::is_of(it, name);
+            if directory.failure.is_some() || !directory.servers.iter().any(may_have_it) {
+                break;
+            }
+            sleep(LIST_REUSE).await;
         }
         table(&directory).get(name).cloned()
     }

@@ -20,6 +20,8 @@ pub(super) const INSTRUCTIONS_BYTES_MAX: usize = 32 * 1_024;
 pub(super) const SERVERS_NAMED_MAX: usize = 40;
 /// The prompts, resources or templates that are listed of one server.
 pub(super) const ITEMS_PER_SERVER_MAX: usize = 1_000;
+/// The names from earlier lists that can still be called.
+pub(super) const FORMER_NAMES_MAX: usize = 16_384;
 /// The URIs or task IDs whose server is remembered. Further ones carry its name.
 pub(super) const HANDLES_MAX: usize = 16_384;
 /// A longer one carries it too.

@@ -158,7 +158,7 @@ impl Entry {
     }
 }
 
-fn is_starting(server: &ToolServer) -> bool {
+pub(super) fn is_starting(server: &ToolServer) -> bool {
     let error = server.error.as_ref().filter(|_| server.tool_count == 0);
     error.is_some_and(|it| it.code == Code::Timeout && it.retry_after_ms.is_none())
 }

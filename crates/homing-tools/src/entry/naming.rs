@@ -39,6 +39,10 @@ pub(super) fn name(server: &ToolServer, item: &str, length: usize) -> String {
     format!("{label}_{}_{shown}", digest(&route(server), SERVER_DIGEST_CHARS))
 }
 
+pub(super) fn is_of(server: &ToolServer, name: &str) -> bool {
+    name.contains(&digest(&route(server), SERVER_DIGEST_CHARS))
+}
+
 fn digest(text: &str, length: usize) -> String {
     BASE32_NOPAD.encode(&Sha256::digest(text.as_bytes()))[..length].to_ascii_lowercase()
 }

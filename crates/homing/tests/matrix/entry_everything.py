@@ -128,7 +128,8 @@ async def outlast_a_restart_and_die(caller: Caller, addresses: list[Any]) -> Non
     for client in clients:
         if client.session:
             await client.http("GET")
-        assert "Ada" in json.dumps(await client.call(ask, ask=True))
+        answered = await client.call(ask, ask=True)
+        assert "Ada" in json.dumps(answered), answered
         lost = await client.call("call_tool", server="host/sessions", tool="count")
         assert "has not run" in lost["structuredContent"]["message"], lost
         processes.append((await client.call(count))["structuredContent"]["pid"])
