@@ -6,10 +6,8 @@ use std::sync::{Arc, Weak};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use homing_api::tools::{ToolCall, ToolResult};
-use homing_api::{ApiError, Code, HOMING, words};
+use homing_api::{ApiError, Code};
 use homing_base::{NodeId, Service};
-use homing_control::agent::{expect_answer, peer_ref};
-use homing_core::{Answer, Command};
 use homing_gateway::{Gateway, Peer, Target};
 use homing_mcp::message::Message;
 use homing_mcp::wire::CALL_TOOL;
@@ -20,11 +18,13 @@ use serde_json::{Map, Value};
 use tokio::time::sleep;
 
 use crate::client::session::{Failure, News, OnNews, OnProgress, RawObject, Session};
-use crate::kept::{Kept, ListChanges, replica};
-use crate::limits::{ANSWER_WAIT, ATTEMPTS_MAX, REPORT_DELAY, START_TIMEOUT};
-use crate::route::Route;
-use crate::sessions::{Listener, Sessions};
+use crate::kept::{Kept, ListChanges, Listener, replica};
+use crate::limits::{ATTEMPTS_MAX, REPORT_DELAY};
+use crate::route::{Route, identify};
+use crate::sessions::Sessions;
 use crate::{hosts, names};
+
+pub(crate) use crate::kept::lost;
 
 /// The requests whose failure a model or user gets to see. Clients send others by themselves.
 pub(crate) const CALLS: [&str; 3] = [CALL_TOOL, "resources/read", "prompts/get"];
@@ -180,7 +180,7 @@ impl Calls {
         is_call: bool,
         send: impl Fn(Arc<Session>, ListChanges) -> Sending<'a, T>,
     ) -> Result<Answered<T>, ApiError> {
-        let route = Route { calls: self, client, target };
+        let route = Route { dialer: &self.dialer, gateway: &self.gateway, client, target };
         let server = names::of(&target.peer, &target.service);
         let mut error = lost(&server);
         for _ in 0..ATTEMPTS_MAX {
@@ -273,32 +273,4 @@ async fn explain(client: &Sessions, kept: &Arc<Kept>, is_call: bool, failure: Fa
 async fn mark_reported(client: &Sessions, kept: &Arc<Kept>) {
     sleep(REPORT_DELAY).await;
     client.remove(kept);
-}
-
-/// Tells a client that its session is gone, in place of running its call.
-pub(crate) fn lost(server: &str) -> ApiError {
-    let message = format!("the session with {server} was lost, so this call has not run");
-    let mut error = ApiError::new(Code::StreamBroken, message);
-    // The same call would run on the lost state.
-    error.retryable = false;
-    error
-        .why("whatever earlier calls had opened, such as a page or a transaction, is gone")
-        .hint("start over from the first step; the next call begins a new session")
-}
-
-/// Returns the agent that a name or address means.
-pub(crate) async fn identify(dialer: &Dialer, peer: &Peer) -> Result<NodeId, ApiError> {
-    let name = peer.to_string();
-    if let Some(id) = dialer.agent.holder(&name).await {
-        return Ok(id);
-    }
-    let lookup = Command::Resolve { peer: peer_ref(&name)?, timeout: ANSWER_WAIT };
-    expect_answer!(Answer::Resolved(found) = dialer.command(&name, lookup).await?);
-    Ok(found.record.node_id())
-}
-
-pub(crate) fn too_slow(server: &str) -> ApiError {
-    let message = format!("{server} did not answer within {}", words::duration(START_TIMEOUT));
-    ApiError::new(Code::Timeout, message)
-        .hint(format!("see the log on its host, or try again: {HOMING} mcp tools {server}"))
 }

@@ -10,12 +10,13 @@ use homing_base::Service;
 use homing_gateway::Peer;
 
 use crate::cache::Demand;
-use crate::calls::{Calls, identify};
+use crate::calls::Calls;
 use crate::hosts::{Host, Hosts, not_mcp};
 use crate::limits::{ANSWER_WAIT, SAMPLE_MAX, SERVERS_MAX, START_TIMEOUT};
 use crate::lists::{Inquiry, Lists};
 use crate::names;
 use crate::replicas::{self, Offer};
+use crate::route::identify;
 use crate::search::Search;
 use crate::sessions::Sessions;
 

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING, words};
 use homing_base::{Mono, NodeId};
 use homing_control::agent::AgentHandle;
 use homing_gateway::hop::{INTERCHANGEABLE, REPLICA_ID};
@@ -12,16 +12,18 @@ use homing_gateway::{Gateway, Peer, Target};
 use homing_mcp::wire::PING;
 use hyper::HeaderMap;
 use parking_lot::Mutex;
+use serde_json::{Map, Value};
 use tokio::time::timeout;
 
 use crate::cache::Cache;
-use crate::calls::too_slow;
 use crate::client::link::Link;
 use crate::client::session::{News, Owner, RawObject, Session};
 use crate::limits::{BUSY_WAIT, CACHE_AGE_MAX, LIST_FRESH, START_TIMEOUT};
 use crate::search::Listing;
-use crate::sessions::Sessions;
 use crate::{hosts, names};
+
+/// Takes what belongs to no request, with the name of the server that has sent it.
+pub(crate) type Listener = Arc<dyn Fn(&str, News) + Send + Sync>;
 
 /// A session, which stays in its client's table after its end until that has been reported.
 pub(crate) struct Kept {
@@ -66,18 +68,20 @@ pub(crate) struct RunningCall<'a> {
 impl Kept {
     /// Opens a session. `expected` is the agent that the target means, unless that is a tag.
     pub(crate) async fn open(
-        client: &Sessions,
+        agent: &AgentHandle,
+        capabilities: &Map<String, Value>,
+        listener: Option<&Listener>,
         gateway: &Gateway,
         target: &Target,
         expected: Option<NodeId>,
     ) -> Result<Arc<Self>, ApiError> {
-        let agent = &client.agent;
         let peer = target.peer.to_string();
         let link = Link::new(agent, gateway, target.clone(), &peer);
         let asked = link.name();
         let list_changes = ListChanges::default();
         let server = Arc::new(OnceLock::new());
-        let owner = owner(client, asked.clone(), server.clone(), list_changes.clone());
+        let owner =
+            owner(capabilities, listener, asked.clone(), server.clone(), list_changes.clone());
         let opening = timeout(START_TIMEOUT, Session::open_for(link, owner));
         let session = opening.await.map_err(|_| too_slow(&asked))??;
         let has_state = session.has_state();
@@ -93,7 +97,7 @@ impl Kept {
         server.get_or_init(|| names::of(&name, &target.service));
         let is_interchangeable = session.headers().contains_key(INTERCHANGEABLE);
         // Separate commands expect no common state, unless the server's owner says so.
-        let is_relied_on = session.is_sticky() || !(client.is_shared() || is_interchangeable);
+        let is_relied_on = session.is_sticky() || (listener.is_some() && !is_interchangeable);
         let usage = Usage { latest: agent.clock.mono(), running: 0, finished: 0, abandoned: 0 };
         Ok(Arc::new(Self {
             target: target.clone(),
@@ -160,19 +164,20 @@ pub(crate) fn replica(headers: &HeaderMap) -> Option<NodeId> {
 
 /// Passes on what a server sends between calls, under its member's name once that is known.
 fn owner(
-    client: &Sessions,
+    capabilities: &Map<String, Value>,
+    listener: Option<&Listener>,
     asked: String,
     server: Arc<OnceLock<String>>,
     list_changes: ListChanges,
 ) -> Owner {
-    let listener = client.listener.clone();
+    let listener = listener.cloned();
     let on_news = move |news: News| {
         list_changes.note(&news);
         if let Some(listener) = &listener {
             listener(server.get().unwrap_or(&asked), news);
         }
     };
-    Owner { capabilities: client.capabilities.clone(), on_news: Some(Arc::new(on_news)) }
+    Owner { capabilities: capabilities.clone(), on_news: Some(Arc::new(on_news)) }
 }
 
 impl ListChanges {
@@ -203,4 +208,21 @@ impl Drop for RunningCall<'_> {
         usage.finished += u64::from(self.has_run != Some(false));
         usage.abandoned = if self.has_run.is_some() { 0 } else { usage.abandoned + 1 };
     }
+}
+
+/// Tells a client that its session is gone, in place of running its call.
+pub(crate) fn lost(server: &str) -> ApiError {
+    let message = format!("the session with {server} was lost, so this call has not run");
+    let mut error = ApiError::new(Code::StreamBroken, message);
+    // The same call would run on the lost state.
+    error.retryable = false;
+    error
+        .why("whatever earlier calls had opened, such as a page or a transaction, is gone")
+        .hint("start over from the first step; the next call begins a new session")
+}
+
+pub(crate) fn too_slow(server: &str) -> ApiError {
+    let message = format!("{server} did not answer within {}", words::duration(START_TIMEOUT));
+    ApiError::new(Code::Timeout, message)
+        .hint(format!("see the log on its host, or try again: {HOMING} mcp tools {server}"))
 }

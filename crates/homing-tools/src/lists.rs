@@ -21,11 +21,11 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use crate::cache::{Cache, Demand, Loaded, Version};
-use crate::calls::{Calls, too_slow};
+use crate::calls::Calls;
 use crate::client::link::{Link, log_hint};
 use crate::client::session::{Owner, Session, raw};
 use crate::hosts::{self, Host};
-use crate::kept::Kept;
+use crate::kept::{Kept, too_slow};
 use crate::limits::{
     ANSWER_WAIT, BUSY_WAIT, COMMAND_LIST_FRESH, INSTRUCTIONS_CHARS_MAX, LIST_AGE_MAX, LIST_FRESH,
     LISTING_TURN, LISTINGS_MAX, LISTINGS_PER_HOST_MAX, OFFER_BYTES_MAX, START_TIMEOUT, START_WAIT,

@@ -5,17 +5,20 @@ use std::sync::Arc;
 use homing_api::ApiError;
 use homing_base::NodeId;
 use homing_base::fleet::TagRef;
-use homing_gateway::{Peer, Target};
+use homing_control::agent::{expect_answer, peer_ref};
+use homing_core::{Answer, Command};
+use homing_gateway::{Gateway, Peer, Target};
+use homing_streams::dialer::Dialer;
 use tokio::time::timeout;
 
-use crate::calls::{Calls, identify, lost, too_slow};
-use crate::kept::Kept;
-use crate::limits::{ABANDONED_MAX, START_TIMEOUT};
+use crate::kept::{Kept, lost, too_slow};
+use crate::limits::{ABANDONED_MAX, ANSWER_WAIT, START_TIMEOUT};
 use crate::sessions::Sessions;
 use crate::{hosts, names};
 
 pub(crate) struct Route<'a> {
-    pub(crate) calls: &'a Calls,
+    pub(crate) dialer: &'a Dialer,
+    pub(crate) gateway: &'a Gateway,
     pub(crate) client: &'a Sessions,
     pub(crate) target: &'a Target,
 }
@@ -26,7 +29,7 @@ impl Route<'_> {
         let Target { peer, service } = self.target;
         let member = match peer {
             Peer::Tag(_) => None,
-            _ => Some(identify(&self.calls.dialer, peer).await?),
+            _ => Some(identify(self.dialer, peer).await?),
         };
         let found = timeout(START_TIMEOUT, self.find_or_open(member)).await;
         let kept = found.map_err(|_| too_slow(&names::of(peer, service)))??;
@@ -34,7 +37,7 @@ impl Route<'_> {
     }
 
     async fn find_or_open(&self, member: Option<NodeId>) -> Result<Arc<Kept>, ApiError> {
-        let Self { calls, client, target } = *self;
+        let Self { client, target, .. } = *self;
         let peer = member.map_or_else(|| target.peer.clone(), Peer::NodeId);
         let turn = client.turn(Target { peer, service: target.service.clone() });
         let _turn = turn.lock().await;
@@ -45,7 +48,7 @@ impl Route<'_> {
         };
         let kept = match earlier.clone().filter(|kept| !kept.is_spent()) {
             Some(kept) => kept,
-            None => client.insert(Kept::open(client, &calls.gateway, target, member).await?)?,
+            None => client.insert(self.open(target, member).await?)?,
         };
         client.remember(&target.peer, &kept);
         // It takes the word of both owners to pass from one member to another unnoticed.
@@ -57,8 +60,13 @@ impl Route<'_> {
         Ok(kept)
     }
 
+    async fn open(&self, target: &Target, member: Option<NodeId>) -> Result<Arc<Kept>, ApiError> {
+        let Sessions { agent, capabilities, listener, .. } = self.client;
+        Kept::open(agent, capabilities, listener.as_ref(), self.gateway, target, member).await
+    }
+
     async fn of_member(&self, member: NodeId) -> Option<Arc<Kept>> {
-        let Self { calls, client, target } = *self;
+        let Self { client, target, .. } = *self;
         let own = client.with_member(member, &target.service);
         let mut by_name = client.known_as(target);
         if own.is_none() && by_name.is_none() {
@@ -74,7 +82,7 @@ impl Route<'_> {
         let followed = &kept.target.peer;
         if !matches!(followed, Peer::Tag(_))
             && *followed != target.peer
-            && identify(&calls.dialer, followed).await.ok() != Some(member)
+            && identify(self.dialer, followed).await.ok() != Some(member)
         {
             kept.end();
         }
@@ -83,14 +91,14 @@ impl Route<'_> {
 
     /// Returns the session that a tag has led to, or else one that is open with a member of it.
     async fn of_tag(&self, tag: &TagRef) -> Option<Arc<Kept>> {
-        let Self { calls, client, target } = *self;
+        let Self { client, target, .. } = *self;
         let known = client.known_as(target);
         // The gateway knows when the member of such a session has left the tag.
         if known.as_ref().is_some_and(|it| it.target == *target || it.member.is_none()) {
             return known;
         }
         client.find(&target.service, |kept| kept.has_state)?;
-        let running = calls.dialer.running_members(tag, &target.service).await;
+        let running = self.dialer.running_members(tag, &target.service).await;
         let is_running = |kept: &Kept| kept.member.is_some_and(|id| running.contains(&id));
         let is_usable = |kept: &Kept| kept.has_state && is_running(kept);
         let kept = known.or_else(|| client.find(&target.service, is_usable))?;
@@ -131,8 +139,19 @@ impl Route<'_> {
         } else if usage.running > 0 && !kept.is_irreplaceable && kept.is_silent().await {
             let target = Target { peer: Peer::NodeId(kept.member?), ..self.target.clone() };
             // If the server cannot run twice, the request waits for its turn.
-            return Kept::open(self.client, &self.calls.gateway, &target, kept.member).await.ok();
+            return self.open(&target, kept.member).await.ok();
         }
         None
     }
+}
+
+/// Returns the agent that a name or address means.
+pub(crate) async fn identify(dialer: &Dialer, peer: &Peer) -> Result<NodeId, ApiError> {
+    let name = peer.to_string();
+    if let Some(id) = dialer.agent.holder(&name).await {
+        return Ok(id);
+    }
+    let lookup = Command::Resolve { peer: peer_ref(&name)?, timeout: ANSWER_WAIT };
+    expect_answer!(Answer::Resolved(found) = dialer.command(&name, lookup).await?);
+    Ok(found.record.node_id())
 }

@@ -15,12 +15,9 @@ use parking_lot::Mutex;
 use serde_json::{Map, Value};
 use tokio::time::sleep;
 
-use crate::client::session::News;
-use crate::kept::Kept;
+use crate::kept::{Kept, Listener};
 use crate::limits::{SESSION_IDLE_MAX, SESSIONS_MAX};
 
-/// Takes what belongs to no request, with the name of the server that has sent it.
-pub(crate) type Listener = Arc<dyn Fn(&str, News) + Send + Sync>;
 type Turn = tokio::sync::Mutex<()>;
 
 /// Dropping it ends the sessions.
