@@ -107,7 +107,7 @@ impl Part for Context<'_, ReferenceState> {
 impl Protocol for Context<'_, ReferenceState> {
     // A message costs up to two signature checks; the burst covers all references of one agent.
     const BUDGET: Option<Budget> =
-        Some(Budget { per_second: 16, burst: 512, shed: |c| c.references_shed += 1 });
+        Some(Budget { per_second: 64, burst: 512, shed: |c| c.references_shed += 1 });
     const HIGH_VOLUME: bool = true;
 
     fn on_message(&mut self, link: LinkId, peer: NodeId, bytes: &[u8]) {
