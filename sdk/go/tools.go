@@ -25,7 +25,9 @@ func (c *Client) OpenToolClient(ctx context.Context, request ToolClientRequest) 
 
 // SendToolRequest sends any MCP request in a client's session. Unless it is nil, progress receives
 // the server's notifications and questions.
-func (c *Client) SendToolRequest(ctx context.Context, request ToolRequest, progress func(ToolMessage)) (ToolResponse, error) {
+func (c *Client) SendToolRequest(
+	ctx context.Context, request ToolRequest, progress func(ToolMessage),
+) (ToolResponse, error) {
 	return follow[ToolResponse](ctx, c, "/v1/tools/request", request, progress)
 }
 

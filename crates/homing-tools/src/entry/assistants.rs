@@ -3,17 +3,20 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
+use std::time::Instant;
 
 use data_encoding::BASE64URL_NOPAD;
 use homing_api::{ApiError, Client, Code};
+use homing_system::clock;
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
+use super::capacity::Capacity;
 use super::limits::{ASSISTANT_IDLE_MAX, ASSISTANTS_MAX, CAPABILITIES_BYTES_MAX, RECONNECT_WAIT};
+use super::state::Entry;
 use super::values::random_id;
-use super::{Capacity, Entry};
 use crate::server::{Dispatcher, Server};
 
 /// The entry as a server of Streamable HTTP.
@@ -97,7 +100,7 @@ impl Assistants {
 impl Assistant {
     fn start(entry: Arc<Entry>) -> Arc<Self> {
         let (presence, changes) =
-            watch::channel(Presence { requests: 0, listens: false, seen: Instant::now() });
+            watch::channel(Presence { requests: 0, listens: false, seen: clock::instant() });
         let dispatcher = Arc::new(Dispatcher::new(entry.clone()));
         let assistant = Arc::new(Self { entry, dispatcher, presence, is_gone: false.into() });
         homing_system::task::spawn(release_when_gone(Arc::downgrade(&assistant), changes));
@@ -136,7 +139,7 @@ impl Visit {
         assistant.presence.send_modify(|presence| {
             presence.requests += 1;
             presence.listens &= !was_gone;
-            presence.seen = Instant::now();
+            presence.seen = clock::instant();
         });
         Self(assistant)
     }

@@ -6,12 +6,13 @@ use homing_api::tools::{ToolList, ToolServer};
 use homing_api::{ApiError, words};
 use serde_json::{Map, Value, json};
 
+use super::capacity::Capacity;
 use super::handles::Handles;
 use super::limits::{
     FORMER_NAMES_MAX, INSTRUCTIONS_BYTES_MAX, ITEMS_PER_SERVER_MAX, SERVERS_NAMED_MAX,
 };
+use super::naming;
 use super::values::object;
-use super::{Capacity, naming};
 use crate::client::session::RawObject;
 use crate::limits::SCHEMA_BYTES_MAX;
 

@@ -1,21 +1,23 @@
 //! Finds the server that a request is about, and forwards the request.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use homing_api::tools::ToolServer;
 use homing_api::{ApiError, Code};
 use homing_mcp::message::{Message, NO_ID};
 use homing_mcp::wire::{CALL_TOOL, INVALID_PARAMS};
+use homing_system::clock;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::daemon::{OnMessage, answerer};
 use super::directory::{Directory, Route};
 use super::limits::{DEFINITION_WAIT, LIST_REUSE, QUESTION_ROUNDS_MAX, TASK_PAGES_MAX};
 use super::lists::is_starting;
+use super::naming;
+use super::state::Entry;
 use super::values::{member, object, part};
-use super::{Entry, naming};
 use crate::client::session::{RawObject, raw};
 use crate::server::{Request, Response, rpc_error};
 
@@ -37,13 +39,6 @@ pub(super) struct Reply {
     pub(super) response: Response,
     /// What its error means.
     pub(super) refusal: Option<ApiError>,
-}
-
-/// The level of logs that the assistant has set. A server learns it before its next request.
-#[derive(Default)]
-pub(super) struct Logging {
-    pub(super) level: Option<String>,
-    pub(super) told: BTreeSet<String>,
 }
 
 impl Exchange<'_> {
@@ -159,7 +154,7 @@ impl Exchange<'_> {
         table: fn(&Directory) -> &BTreeMap<String, Route>,
     ) -> Option<Route> {
         let mut directory = self.entry.directory();
-        let began = Instant::now();
+        let began = clock::instant();
         while !table(&directory).contains_key(name) && began.elapsed() < DEFINITION_WAIT {
             self.entry.outdate();
             directory = self.entry.refresh().await;

@@ -22,8 +22,8 @@ use hyper::http::request::Parts;
 use hyper::{HeaderMap, Method, Request, Response, StatusCode};
 use tokio::time::timeout;
 
-use super::Capacity;
 use super::assistants::{Assistants, Identity, Visit, session_id};
+use super::capacity::Capacity;
 use super::values::{member, part};
 use crate::client::session::RawObject;
 use crate::limits::{KEEP_ALIVE_PERIOD, REQUESTS_MAX};

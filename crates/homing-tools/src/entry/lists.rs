@@ -3,23 +3,24 @@
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use homing_api::tools::{ToolList, ToolQuery, ToolServer};
 use homing_api::{ApiError, Code};
+use homing_system::clock;
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
-use super::Entry;
 use super::directory::Directory;
 use super::limits::{
     DAEMON_WAIT, FIRST_LIST_WAIT, LIST_REUSE, LIST_WAIT, WATCH_PERIOD_MAX, WATCH_PERIOD_MIN,
 };
-use super::tools::CALL_READ_ONLY;
+use super::state::Entry;
 use super::values::{member, notification};
 use crate::client::session::{RawObject, raw};
 use crate::server::Request;
 
+pub(super) const CALL_READ_ONLY: &str = "call_read_only_tool";
 const OWN_TOOLS: &str = include_str!("tools.json");
 
 /// The key of each list, and the notification of its change.
@@ -64,12 +65,12 @@ impl Entry {
             Err(error) => Directory { failure: Some(error), ..Directory::clone(&earlier) },
         });
         let mut lists = self.lists.lock();
-        (lists.directory, lists.loaded) = (next.clone(), Some(Instant::now()));
+        (lists.directory, lists.loaded) = (next.clone(), Some(clock::instant()));
         next
     }
 
     async fn load(&self, is_first: bool) -> Result<ToolList, ApiError> {
-        let began = Instant::now();
+        let began = clock::instant();
         let ask = |wait: Option<Duration>| async move {
             let mut query = ToolQuery::default();
             query.offers = true;
@@ -140,11 +141,11 @@ impl Entry {
         if self.capacity.is_none() {
             return;
         }
-        let mut since = Instant::now();
+        let mut since = clock::instant();
         loop {
             let pause = (since.elapsed() / 3).clamp(WATCH_PERIOD_MIN, WATCH_PERIOD_MAX);
             if timeout(pause, self.outdated.notified()).await.is_ok() {
-                since = Instant::now();
+                since = clock::instant();
             }
             self.refresh().await;
             for (key, method) in KINDS {

@@ -8,8 +8,8 @@ use homing_mcp::message::{Message, Part};
 use serde_json::{Map, Value, json};
 use tokio::sync::broadcast::error::RecvError;
 
-use super::Entry;
 use super::forward::Exchange;
+use super::state::Entry;
 use super::values::{add_meta, member, notification, object, part, with_params};
 use crate::client::session::{RawObject, raw};
 use crate::progress::Reporter;

@@ -4,30 +4,24 @@
 //! returns `input_required`, and the client repeats it with the answers.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
 
 use futures_util::stream::BoxStream;
-use futures_util::{FutureExt, StreamExt};
-use homing_mcp::message::{Message, Part};
-use homing_mcp::wire::{INVALID_PARAMS, INVALID_REQUEST};
+use homing_mcp::message::Message;
+use homing_mcp::wire::INVALID_REQUEST;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot};
 
-use super::Entry;
 use super::daemon::OnMessage;
-use super::forward::Exchange;
-use super::values::{is_for_client, member, message_of, object, part, random_id};
-use crate::calls::CALLS;
+use super::values::{is_for_client, message_of, object, part, random_id};
 use crate::client::session::{RawObject, raw};
 use crate::limits::QUESTIONS_MAX;
-use crate::progress::{self, Reporter};
-use crate::server::{Request, Response, rpc_error};
+use crate::server::{Response, rpc_error};
 
 /// How the entry's own `requestState` begins.
-const STATE_PREFIX: &str = "homing-question-";
+pub(super) const STATE_PREFIX: &str = "homing-question-";
 /// The key of the one question in its `inputRequests`.
-const KEY: &str = "question";
+pub(super) const KEY: &str = "question";
 
 pub(super) struct Questions {
     /// Those that came outside any request. Whichever stream is open to the assistant takes them.
@@ -38,9 +32,9 @@ pub(super) struct Questions {
     suspended: Mutex<VecDeque<(String, Work)>>,
 }
 
-type Work = BoxStream<'static, Step>;
+pub(super) type Work = BoxStream<'static, Step>;
 
-enum Step {
+pub(super) enum Step {
     Message(Message),
     Done(Response),
 }
@@ -91,7 +85,7 @@ impl Questions {
         None
     }
 
-    fn suspend(&self, question: &Message, work: Work) -> RawObject {
+    pub(super) fn suspend(&self, question: &Message, work: Work) -> RawObject {
         let id = question.request_id().unwrap_or_default().to_owned();
         let state = format!("{STATE_PREFIX}{id}");
         let mut suspended = self.suspended.lock();
@@ -106,76 +100,13 @@ impl Questions {
         result
     }
 
-    fn resume(&self, id: &str) -> Option<Work> {
+    pub(super) fn resume(&self, id: &str) -> Option<Work> {
         let mut suspended = self.suspended.lock();
         let at = suspended.iter().position(|it| it.0 == id)?;
         Some(suspended.remove(at)?.1)
     }
 }
 
-impl Entry {
-    /// Runs a request whose server may ask the assistant something.
-    pub(super) async fn converse(
-        self: &Arc<Self>,
-        request: &Request,
-        reporter: &Reporter<Message>,
-    ) -> Response {
-        let mut work = self.begin_or_resume(request).await?;
-        let meta = request.meta();
-        let is_stateless = request.is_stateless();
-        let takes_logs = !is_stateless || meta.contains_key("io.modelcontextprotocol/logLevel");
-        let takes_questions = !is_stateless || CALLS.contains(&request.method.as_str());
-        let mut has_asked = false;
-        loop {
-            let step = tokio::select! { biased;
-                step = work.next() => step.expect("work ends with its response"),
-                question = self.questions.next_stray(), if takes_questions => Step::Message(question),
-                () = self.until_closed(), if has_asked => return Err(unanswered()),
-            };
-            let mut message = match step {
-                Step::Message(message) => message,
-                Step::Done(response) => return response,
-            };
-            has_asked |= message.request_id().is_some();
-            if has_asked && is_stateless {
-                return Ok(self.questions.suspend(&message, work));
-            }
-            if message.has(Part::Progress) {
-                // A repeated request has a token of its own.
-                let Some(token) = meta.get("progressToken") else { continue };
-                message.replace(Part::Progress, token.get());
-            }
-            if takes_logs || !message.is_log() {
-                reporter.pass(message, |it| it);
-            }
-        }
-    }
-
-    async fn begin_or_resume(self: &Arc<Self>, request: &Request) -> Result<Work, Value> {
-        let state: String = member(&request.params, "requestState").unwrap_or_default();
-        let Some(id) = state.strip_prefix(STATE_PREFIX) else {
-            let (entry, request) = (self.clone(), request.clone());
-            return Ok(progress::stream(|reporter| {
-                async move {
-                    let on_message = &|message: Message| reporter.pass(message, Step::Message);
-                    let exchange = Exchange { entry: &entry, request: &request, on_message };
-                    Step::Done(exchange.run().await)
-                }
-                .boxed()
-            }));
-        };
-        let ended = || rpc_error(INVALID_PARAMS, "the call that asked this question has ended");
-        let work = self.questions.resume(id).ok_or_else(ended)?;
-        let answers: RawObject = member(&request.params, "inputResponses").unwrap_or_default();
-        let response = match answers.get(KEY) {
-            Some(answer) => Message::response(id, answer.get()),
-            None => Message::error_response(id, &unanswered()),
-        };
-        self.daemon.answer(response).await;
-        Ok(work)
-    }
-}
-
-fn unanswered() -> Value {
+pub(super) fn unanswered() -> Value {
     rpc_error(INVALID_REQUEST, "the client has not answered the server's question")
 }

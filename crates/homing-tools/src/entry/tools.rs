@@ -11,13 +11,12 @@ use serde_json::{Map, Value, json};
 use super::directory::Route;
 use super::forward::{Exchange, Reply, in_transit};
 use super::limits::DEFINITION_WAIT;
+use super::lists::CALL_READ_ONLY;
 use super::values::{CallParams, add_meta, member, object, structured};
 use super::{agents, find, messages};
 use crate::client::session::{RawObject, raw};
 use crate::names;
 use crate::server::{Response, rpc_error};
-
-pub(super) const CALL_READ_ONLY: &str = "call_read_only_tool";
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
