@@ -565,16 +565,10 @@ impl Agent {
         self.state.mail.machine.subscribers()
     }
 
-    /// Returns this identity's references that neither rest nor are withdrawn.
+    /// Gives read access to the references, for queries that need only a few.
     #[must_use]
-    pub fn announced_references(&self, now: Now) -> Vec<ReferenceView> {
-        self.state.references.machine.announced_views(now)
-    }
-
-    /// Returns a few of this identity's references that have, or have had, a value.
-    #[must_use]
-    pub fn references_with_value(&self, now: Now, value: &str) -> Vec<ReferenceView> {
-        self.state.references.machine.views_with_value(now, value)
+    pub fn reference_state(&self) -> &crate::references::References {
+        &self.state.references.machine
     }
 
     /// References of this identity and those kept for others.

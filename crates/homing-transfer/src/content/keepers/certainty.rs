@@ -162,8 +162,11 @@ impl Content {
     /// no keeper has answered for them.
     async fn may_have_older(&self) -> Result<bool, ApiError> {
         let now = self.dialer.agent.now();
-        let mut views =
-            self.dialer.agent.query(move |agent| agent.announced_references(now)).await?;
+        let mut views = self
+            .dialer
+            .agent
+            .query(move |agent| agent.reference_state().announced_views(now))
+            .await?;
         views.retain(|it| it.reference.as_ref().and_then(content_of).is_some());
         let lacks_entry = |key: &ReferenceKey| match key {
             ReferenceKey::Bound { name, .. } => {

@@ -54,7 +54,7 @@ impl Content {
         let now = self.dialer.agent.now();
         let look = move |agent: &homing_core::Agent| {
             [format!("/ipfs/{cid}"), format!("/ipfs/{cid}/")]
-                .map(|it| agent.references_with_value(now, &it))
+                .map(|it| agent.reference_state().views_with_value(now, &it))
         };
         let views = self.dialer.agent.query(look).await?.concat();
         let was_stored = |view: &ReferenceView| {
