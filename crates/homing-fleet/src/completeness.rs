@@ -4,6 +4,7 @@ use homing_api::fleets::FleetChange;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::Name;
 use homing_base::fleet::Ledger;
+use homing_control::problem::fleet as problem;
 use homing_system::boxed;
 
 use crate::admin::Admin;
@@ -41,6 +42,14 @@ impl Admin<'_> {
             desk.declare_complete(ledger).await.ok()?;
         }
         Some(!desks.is_empty())
+    }
+
+    /// Refuses a change that keeps only the listed members, while the list may lack some.
+    pub(crate) fn require_complete(&self, fleet: &Name) -> Result<(), ApiError> {
+        if self.is_incomplete(fleet) {
+            return Err(problem::incomplete("which members this would lock out"));
+        }
+        Ok(())
     }
 
     /// Returns whether every relay that has answered says that it may lack members.

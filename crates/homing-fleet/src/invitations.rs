@@ -215,6 +215,7 @@ impl Admin<'_> {
             return Err(self.members_unknown(&ledger));
         }
         if changed {
+            self.require_complete(ledger.name())?;
             let bodies = closure(&notice, &roster, &[]);
             self.keyring.edit(&mut ledger, |signer| signer.sign_all(bodies))?;
         }

@@ -88,6 +88,7 @@ impl Admin<'_> {
     pub async fn plan_rotation(&self, fleet: Option<&str>) -> Result<Plan, ApiError> {
         let mut ledger = self.ledger(fleet).await?;
         self.hear(&mut ledger).await?;
+        self.require_complete(ledger.name())?;
         let (roster, root) = (self.roster(&ledger).await?, ledger.root());
         let mut plan = Plan::new(ledger, &roster);
         plan.retires = Some(Retired::FleetKey);

@@ -177,6 +177,7 @@ impl Admin<'_> {
                 format!("to end an invitation and keep its members: {HOMING} fleet close {id}"),
             ));
         }
+        self.require_complete(ledger.name())?;
         let entries = self.whole_roster(&ledger).await?;
         let mut plan = Plan::new(ledger, &roster);
         plan.adoptions = self.adoptions(&plan.ledger, &entries, key)?;

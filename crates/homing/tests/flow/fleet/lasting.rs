@@ -262,6 +262,8 @@ fn an_administrator_ends_the_wait_for_members_that_are_gone() {
     up(&site.laptop, &[]);
     site.replace_relay();
     site.laptop.until_error(&["resolve", "store"], "peer_offline");
+    site.laptop.until_error(&["fleet", "close", &site.token], "peer_offline");
+    site.laptop.until_error(&["fleet", "rotate", "--yes"], "peer_offline");
     for changed in [true, false] {
         assert_eq!(site.laptop.json(&["fleet", "relay", "complete"])["changed"], changed);
     }
