@@ -13,7 +13,7 @@ from pathlib import Path
 
 from assistants import PACKAGES, Assistant, ClaudeCode, Codex, Gemini
 from fleet import Agent, Caller
-from processes import WAIT_LIMIT_SECONDS, attempts, kill_all
+from processes import WAIT_LIMIT_SECONDS, kill_all
 from scripted_model import Step
 
 
@@ -26,10 +26,6 @@ async def fleet_with(service: str, *server: str) -> Agent:
     await host.start("--hostname", "box", "--join", caller.token)
     await host.until_ok("ping", "caller")
     await host.run("mcp", "expose", "--name", service, "--", *server)
-    # Codex asks for the tools only once, and on a busy machine a server outlasts any wait.
-    async for _ in attempts(f"{service} has started"):
-        if (await caller.until_ok("mcp", "tools"))["tools"]:
-            break
     return caller
 
 
