@@ -84,7 +84,9 @@ pub(crate) async fn run(session: &Session, command: RefCommand) -> Outcome {
             let done = client.keep_reference(&reference, !stop).await?;
             let text = match (stop, done.changed) {
                 (false, _) => format!("keeping {reference} available\n"),
-                (true, true) => format!("{reference} is no longer kept\n"),
+                (true, true) => {
+                    format!("{reference} is no longer kept, unless its owner asks again\n")
+                }
                 (true, false) => format!("{reference} was not kept\n"),
             };
             session.finish(&done, || vec![reference.clone()], || text)

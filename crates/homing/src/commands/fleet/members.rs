@@ -80,7 +80,7 @@ pub(crate) async fn check_complete(
     if is_empty {
         return Err(ApiError::new(Code::NoRoute, "cannot tell who is in the fleet")
             .why("no relay or administrator has given the whole list")
-            .hint(format!("check the connection, then retry: {HOMING} status")));
+            .hint(format!("see why, then retry: {HOMING} status")));
     }
     output::inform("note: no relay or member gave the whole list, so some may be missing");
     Ok(())
