@@ -21,6 +21,7 @@ impl Content {
     pub async fn find_agent(&self, text: &str) -> Result<NodeId, ApiError> {
         let peer = peer_ref(text)?;
         if let Some(id) = self.present_holder(text).await {
+            self.refuse_provisional_name(text, id).await?;
             return Ok(id);
         }
         let command = Command::Resolve { peer, timeout: LOOKUP_TIMEOUT };

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use homing_api::{ApiError, Code, HOMING, words};
+use homing_base::fleet::Membership;
 use homing_base::{NodeId, ReferenceName, Wall};
 use homing_control::problem;
 use homing_core::io::{FleetView, ReferenceKey, RosterEntry};
@@ -16,6 +17,7 @@ use homing_core::references::limits::REPEATED_MAX;
 
 use super::recall::Recall;
 use super::value::content_of;
+use crate::content::holdings::Subject;
 use crate::content::role::{Content, service};
 use crate::content::store::versions::Label;
 
@@ -93,6 +95,34 @@ impl Content {
         Ok(self.doubt(recall).await?.is_some())
     }
 
+    /// Fails if a newcomer holds a name that may belong to a member whom the relay has lost. It must
+    /// neither receive that member's checkpoints, nor supply its own in their place.
+    pub(crate) async fn refuse_provisional_name(
+        &self,
+        text: &str,
+        holder: NodeId,
+    ) -> Result<(), ApiError> {
+        let agent = &self.dialer.agent;
+        let now = agent.now();
+        let name = text.split('.').next().unwrap_or(text).to_lowercase();
+        let look = move |core: &homing_core::Agent| {
+            let mut all = core.memberships(now, holder).into_iter().map(|it| it.membership);
+            all.find(|it| {
+                core.fleet_state().is_incomplete(it.fleet())
+                    && it.name.as_ref().is_some_and(|own| own.as_str() == name)
+            })
+        };
+        let Some(claim) = agent.query(look).await?.filter(|_| holder != self.me) else {
+            return Ok(());
+        };
+        // A relay tells its age only along with an answer.
+        self.holders_of(Subject::KeeperOf(holder)).await;
+        if claim.since < agent.query(homing_core::Agent::remembered_since).await? {
+            return Ok(());
+        }
+        Err(problem::fleet::incomplete(&format!("whether {text} is the name of an absent member")))
+    }
+
     /// Another agent's reference needs the word of that agent, or of its keepers.
     async fn doubt_about(&self, owner: NodeId, recall: Option<Recall>) -> Option<Doubt> {
         let now = self.dialer.agent.now();
@@ -105,7 +135,33 @@ impl Content {
         let has_word = recall.is_some_and(|it| it.silent.is_empty() && !it.answered.is_empty());
         let is_away =
             view.links.is_empty() && (view.trust.relation.is_trusted() || self.has_fleet().await);
-        if is_away && !has_word { Some(self.away(&[owner]).await) } else { None }
+        if has_word {
+            return None;
+        }
+        let mut absent = self.unheard_keepers(owner, &fleets).await.unwrap_or_default();
+        absent.extend(is_away.then_some(owner));
+        if absent.is_empty() { None } else { Some(self.away(&absent).await) }
+    }
+
+    /// Lists the members that may keep what an owner has saved before the relays' stores began.
+    /// One that has signed its membership since may have moved, and then does not know either.
+    async fn unheard_keepers(&self, owner: NodeId, fleets: &[FleetView]) -> Option<Vec<NodeId>> {
+        let now = self.dialer.agent.now();
+        let look = move |agent: &homing_core::Agent| {
+            (agent.memberships(now, owner), agent.remembered_since())
+        };
+        let (entries, since) = self.dialer.agent.query(look).await.ok()?;
+        let mut unheard = Vec::new();
+        for fleet in fleets {
+            let mut all = entries.iter().map(|it| &it.membership);
+            let moved = all.find(|it| it.fleet() == fleet.ledger.id() && it.from >= since);
+            let Some(moved) = moved else { continue };
+            let roster = self.roster(fleet.ledger.id()).await?;
+            let mut absent = possible_keepers(fleet, moved, &roster, &[]);
+            absent.retain(|it| is_unheard(it, since));
+            unheard.extend(absent.iter().map(|it| it.membership.node_id()));
+        }
+        Some(unheard)
     }
 
     async fn doubt(&self, recall: Option<Recall>) -> Result<Option<Doubt>, ApiError> {
@@ -152,7 +208,7 @@ impl Content {
             return Some(Doubt::NoRelay);
         };
         others.retain(|it| it.membership.node_id() != self.me);
-        let mut absent = possible_keepers(fleet, &others, answered);
+        let mut absent = possible_keepers(fleet, fleet.membership.as_ref()?, &others, answered);
         absent.retain(|it| has_gaps || is_unheard(it, since));
         let absent: Vec<_> = absent.iter().map(|it| it.membership.node_id()).collect();
         if absent.is_empty() { None } else { Some(self.away(&absent).await) }
@@ -215,19 +271,19 @@ impl Doubt {
     }
 }
 
-/// Lists the absent members that the policy lets this agent save at. Once a keeper has answered,
+/// Lists the absent members that the policy lets an owner save at. Once a keeper has answered,
 /// only those with its tags count, or every finished job would hold the others up for good.
 fn possible_keepers<'a>(
     fleet: &FleetView,
+    owner: &Membership,
     roster: &'a [RosterEntry],
     answered: &[NodeId],
 ) -> Vec<&'a RosterEntry> {
-    let Some(own) = &fleet.membership else { return Vec::new() };
     let known = roster.iter().filter(|it| answered.contains(&it.membership.node_id()));
     let tags: Vec<_> = known.flat_map(|it| &it.membership.tags).collect();
     let is_possible = |it: &&RosterEntry| {
         !it.presence.online
-            && fleet.ledger.decide(own.party(), it.membership.party(), &service()).allowed
+            && fleet.ledger.decide(owner.party(), it.membership.party(), &service()).allowed
             && (tags.is_empty() || it.membership.tags.iter().any(|tag| tags.contains(&tag)))
     };
     roster.iter().filter(is_possible).collect()

@@ -244,6 +244,11 @@ fn a_new_relay_calls_nobody_unknown_until_it_is_refilled() {
         assert_eq!(guest.failure(&command)["exit"], 7, "{command:?}");
     }
     assert_eq!(site.laptop.failure(&["fleet", "remove", "store"])["exit"], 7);
+    let path = site.folder(1, SMALL);
+    guest.json(&["publish", "model", "--file", &path]);
+    assert_eq!(site.laptop.failure(&["fetch", "trainer/model"])["exit"], 7);
+    let save = ["publish", "notes", "--file", &path, "--keepers", "trainer"];
+    assert_eq!(site.laptop.failure(&save)["exit"], 7);
 
     let next = site.with_key_of(&site.trainer);
     join(&next, "trainer", &site.token);
@@ -268,6 +273,24 @@ fn an_administrator_ends_the_wait_for_members_that_are_gone() {
         assert_eq!(site.laptop.json(&["fleet", "relay", "complete"])["changed"], changed);
     }
     site.laptop.until_error(&["resolve", "store"], "not_found");
+}
+
+#[test]
+fn a_reader_does_not_take_the_word_of_an_owner_that_has_only_its_key() {
+    let Some(mut site) = Site::new("an owner that cannot tell") else { return };
+    site.save(1);
+    down(&site.trainer);
+    down(&site.store);
+    site.replace_relay();
+    let next = site.with_key_of(&site.trainer);
+    join(&next, "trainer", &site.token);
+    let reader = site.clock.home();
+    join(&reader, "reader", &invite(&site.laptop, &[]));
+    site.laptop.json(&["fleet", "relay", "complete"]);
+    ping(&reader, "trainer.research");
+    reader.until_error(&["resolve", "nobody"], "not_found");
+    reader.until_json(&["fleet", "members"], |it| it["members"].as_array().unwrap().len() == 4);
+    assert_eq!(reader.failure(&["fetch", "trainer/model"])["exit"], 7);
 }
 
 #[test]
