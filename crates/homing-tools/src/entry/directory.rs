@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use homing_api::tools::{ToolList, ToolServer};
-use homing_api::{ApiError, words};
+use homing_api::{ApiError, Code, words};
 use serde_json::{Map, Value, json};
 
 use super::capacity::Capacity;
@@ -32,6 +32,8 @@ pub(super) struct Directory {
     pub(super) unlisted: BTreeSet<String>,
     /// Members first.
     pub(super) servers: Vec<ToolServer>,
+    /// The groups of replicas whose names their members still bear, although no tag is listed.
+    pub(super) split_groups: Vec<ToolServer>,
     /// Why the daemon has given no list.
     pub(super) failure: Option<ApiError>,
 }
@@ -44,6 +46,18 @@ pub(super) struct Route {
     /// What the assistant knows the server as.
     pub(super) origin: String,
     pub(super) name: String,
+}
+
+impl Route {
+    /// Puts the name that the user knows in place of the address that was called.
+    pub(super) fn name_in(&self, mut error: ApiError) -> ApiError {
+        let [called, known] =
+            [&self.server, &self.origin].map(|it| it.split('/').next().unwrap_or(it));
+        for text in [&mut error.message].into_iter().chain(&mut error.why).chain(&mut error.hint) {
+            *text = text.replace(called, known);
+        }
+        error
+    }
 }
 
 impl Directory {
@@ -61,8 +75,12 @@ impl Directory {
         let mut next = Self::default();
         let mut tools = Vec::new();
         for server in &servers {
+            let group = self.split_group(server, &servers);
+            next.split_groups.extend(group.cloned());
             for mut tool in by_server.remove(&server.server).unwrap_or_default() {
-                let Some((name, route)) = rename(server, &mut tool, capacity) else { continue };
+                let Some((name, route)) = rename(server, group, &mut tool, capacity) else {
+                    continue;
+                };
                 if next.tool_routes.contains_key(&name) {
                     continue;
                 }
@@ -75,7 +93,7 @@ impl Directory {
             tools.extend(
                 self.standing_in(server).into_iter().map(|it| (server.trusted, it.0, it.1)),
             );
-            next.add_offer(server, capacity, handles);
+            next.add_offer(server, group, capacity, handles);
         }
         // A tool that is listed keeps its place when another server appears.
         tools.sort_by_key(|(is_trusted, name, _)| (!is_trusted, !self.tools.contains_key(name)));
@@ -103,10 +121,34 @@ impl Directory {
         its.map(|(name, tool)| (name.clone(), tool.clone())).collect()
     }
 
-    fn add_offer(&mut self, server: &ToolServer, capacity: Capacity, handles: &mut Handles) {
+    /// Returns the group that a replica was listed in, while a newcomer has not said what it offers.
+    /// The tag could lead there, so the group's names lead to this replica instead of vanishing.
+    fn split_group(&self, server: &ToolServer, all: &[ToolServer]) -> Option<&ToolServer> {
+        let is_group = |it: &ToolServer| it.server.starts_with("tag:");
+        let host = server.hosts.first().filter(|_| !is_group(server) && server.error.is_none())?;
+        let group = self.servers.iter().chain(&self.split_groups).find(|it| {
+            is_group(it)
+                && it.service == server.service
+                && it.hosts.iter().any(|other| other.node_id == host.node_id)
+        })?;
+        let is_silent = |it: &ToolServer| {
+            it.service == server.service
+                && it.tool_count == 0
+                && it.error.as_ref().is_some_and(|error| error.code == Code::Timeout)
+        };
+        all.iter().any(is_silent).then_some(group)
+    }
+
+    fn add_offer(
+        &mut self,
+        server: &ToolServer,
+        group: Option<&ToolServer>,
+        capacity: Capacity,
+        handles: &mut Handles,
+    ) {
         let Some(offer) = &server.offer else { return };
         for mut prompt in offer.prompts.iter().take(ITEMS_PER_SERVER_MAX).cloned() {
-            if let Some((name, route)) = rename(server, &mut prompt, capacity) {
+            if let Some((name, route)) = rename(server, group, &mut prompt, capacity) {
                 self.prompt_routes.insert(name, route);
                 self.prompts.push(prompt);
             }
@@ -185,11 +227,12 @@ fn is_unknown(server: &ToolServer) -> bool {
 
 fn rename(
     server: &ToolServer,
+    group: Option<&ToolServer>,
     definition: &mut Definition,
     capacity: Capacity,
 ) -> Option<(String, Route)> {
     let name = definition.get("name")?.as_str()?.to_owned();
-    let shown = naming::name(server, &name, capacity.name_length);
+    let shown = naming::name(group.unwrap_or(server), &name, capacity.name_length);
     definition.insert("name".to_owned(), shown.clone().into());
     definition.retain(|_, value| !value.is_null());
     Some((shown, Route { server: naming::route(server), origin: server.server.clone(), name }))
@@ -230,4 +273,48 @@ fn describes_object(schema: &Value) -> bool {
     schema["type"] == "object"
         && schema.get("properties").is_none_or(Value::is_object)
         && schema.get("required").is_none_or(Value::is_array)
+}
+
+#[cfg(test)]
+mod tests {
+    use homing_api::tools::{Tool, ToolHost};
+    use homing_base::NodeId;
+
+    use super::*;
+
+    fn server(name: &str, key: u8) -> ToolServer {
+        let host = ToolHost::new(NodeId([key; 32]), name.to_owned());
+        ToolServer::new(name.to_owned(), crate::names::default_service(), vec![host])
+    }
+
+    /// Only the first server has a tool.
+    fn next(earlier: &Directory, servers: Vec<ToolServer>) -> Directory {
+        let (mut list, mut tool) = (ToolList::default(), Tool::default());
+        tool.server.clone_from(&servers[0].server);
+        tool.definition =
+            json!({ "name": "add", "inputSchema": { "type": "object" } }).as_object().cloned();
+        (list.tools, list.servers) = (vec![tool], servers);
+        earlier.next(list, Capacity::new(40, None).unwrap(), &mut Handles::default())
+    }
+
+    #[test]
+    fn replicas_keep_their_names_while_another_starts_and_no_call_goes_to_that_one() {
+        let mut directory = next(&Directory::default(), vec![server("tag:gpu.lab", 1)]);
+        let name = directory.tools.keys().next().unwrap().clone();
+        let (known, mut starting) = (server("one.lab", 1), server("two.lab", 2));
+        starting.error = Some(ApiError::new(Code::Timeout, "no answer yet"));
+        for _ in 0..2 {
+            directory = next(&directory, vec![known.clone(), starting.clone()]);
+            assert_eq!(directory.tool_routes[&name].server, naming::route(&known));
+        }
+        assert!(!next(&directory, vec![known, server("two.lab", 2)]).tools.contains_key(&name));
+    }
+
+    #[test]
+    fn an_error_names_the_member_and_not_its_address() {
+        let directory = next(&Directory::default(), vec![server("one.lab", 1)]);
+        let route = directory.tool_routes.values().next().unwrap();
+        let error = ApiError::new(Code::PeerOffline, format!("{} is offline", route.server));
+        assert_eq!(route.name_in(error).message, "one.lab is offline");
+    }
 }

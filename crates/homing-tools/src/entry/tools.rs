@@ -60,6 +60,7 @@ impl Exchange<'_> {
             Ok(reply) => return reply.response,
             Err(error) => error,
         };
+        let error = route.name_in(error);
         if self.request.params.contains_key("task") {
             return Err(in_transit(error));
         }
