@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use homing_api::tools::ToolList;
+use homing_api::tools::{ToolList, ToolServer};
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::{Mono, NodeId, Service};
 use homing_gateway::hop::{INTERCHANGEABLE, ON_DEMAND};
@@ -332,7 +332,11 @@ fn overdue(mut error: ApiError) -> ApiError {
 /// Returns whether a list is empty so far, and a server that is starting may soon add to it.
 #[must_use]
 pub fn is_worth_waiting(list: &ToolList) -> bool {
-    let mut errors = list.servers.iter().filter_map(|server| server.error.as_ref());
-    list.tools.is_empty()
-        && errors.any(|it| it.code == Code::Timeout && it.retry_after_ms.is_none())
+    list.tools.is_empty() && list.servers.iter().any(is_starting)
+}
+
+/// Returns whether a server has given no list yet, and is not overdue.
+pub(crate) fn is_starting(server: &ToolServer) -> bool {
+    let error = server.error.as_ref().filter(|_| server.tool_count == 0);
+    error.is_some_and(|it| it.code == Code::Timeout && it.retry_after_ms.is_none())
 }

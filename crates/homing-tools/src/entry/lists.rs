@@ -5,7 +5,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use homing_api::tools::{ToolList, ToolQuery, ToolServer};
+use homing_api::tools::{ToolList, ToolQuery};
 use homing_api::{ApiError, Code};
 use homing_system::clock;
 use serde_json::{Value, json};
@@ -18,6 +18,7 @@ use super::limits::{
 use super::state::Entry;
 use super::values::{member, notification};
 use crate::client::session::{RawObject, raw};
+use crate::lists::is_starting;
 use crate::server::Request;
 
 pub(super) const CALL_READ_ONLY: &str = "call_read_only_tool";
@@ -34,7 +35,8 @@ const KINDS: [(&str, &str); 4] = [
 #[derive(Default)]
 pub(super) struct Lists {
     directory: Arc<Directory>,
-    loaded: Option<Instant>,
+    /// Until when the directory answers further requests. It is `None` before the first load.
+    fresh_until: Option<Instant>,
     is_stale: bool,
     /// Whether the assistant ignores changes of the list, which no capability says.
     lists_once: bool,
@@ -55,17 +57,20 @@ impl Entry {
         let Some(capacity) = self.capacity else { return self.directory() };
         let _turn = self.loading.lock().await;
         let is_stale = std::mem::take(&mut self.lists.lock().is_stale);
-        let loaded = self.lists.lock().loaded;
+        let fresh_until = self.lists.lock().fresh_until;
         let earlier = self.directory();
-        if !is_stale && loaded.is_some_and(|at| at.elapsed() < LIST_REUSE) {
+        let began = clock::instant();
+        if !is_stale && fresh_until.is_some_and(|end| began < end) {
             return earlier;
         }
-        let next = Arc::new(match self.load(loaded.is_none()).await {
+        let next = Arc::new(match self.load(fresh_until.is_none()).await {
             Ok(list) => earlier.next(list, capacity, &mut self.handles.lock()),
             Err(error) => Directory { failure: Some(error), ..Directory::clone(&earlier) },
         });
+        // The list that follows a greeting must not wait for the same slow servers again.
+        let reuse = if began.elapsed() < LIST_WAIT { LIST_REUSE } else { WATCH_PERIOD_MIN };
         let mut lists = self.lists.lock();
-        (lists.directory, lists.loaded) = (next.clone(), Some(clock::instant()));
+        (lists.directory, lists.fresh_until) = (next.clone(), Some(clock::instant() + reuse));
         next
     }
 
@@ -157,11 +162,6 @@ impl Entry {
             sleep(LIST_REUSE).await;
         }
     }
-}
-
-pub(super) fn is_starting(server: &ToolServer) -> bool {
-    let error = server.error.as_ref().filter(|_| server.tool_count == 0);
-    error.is_some_and(|it| it.code == Code::Timeout && it.retry_after_ms.is_none())
 }
 
 impl Lists {
