@@ -202,9 +202,7 @@ impl Fleets {
         };
         let witnesses = self.followers(id).filter_map(|(node, peer)| {
             directory.placed(now.wall, node).filter(is_earlier)?;
-            let (census, is_live) =
-                *peer.censuses.get(&id).filter(|_| peer.synced.contains(&id))?;
-            Some((census, is_live, peer.administers.contains(&id)))
+            peer.censuses.get(&id).filter(|_| peer.synced.contains(&id)).copied()
         });
         let witnesses: Vec<_> = witnesses.collect();
         let Some(census) = witnesses.iter().map(|it| it.0).max() else { return false };
@@ -214,15 +212,10 @@ impl Fleets {
         };
         let is_covered =
             |it: &&Member| is_earlier(it) || (it.is_counted() && it.membership.since <= census.at);
-        let known: Vec<_> = directory.iter().filter(is_covered).collect();
-        let explains_tokens = !has_unused_token(&directory.ledger, &known, census.at, since);
-        // Others may have joined while a witness was off. An administrator is off or asleep for
-        // most of the time, and is the first to return, because it replaces the relay.
-        let is_informed = |&(_, is_live, administers): &(Census, bool, bool)| {
-            is_live || (explains_tokens && !administers)
-        };
-        known.into_iter().filter(was_counted).count() >= census.members as usize
-            && witnesses.iter().any(is_informed)
+        // Others may have joined while a witness was off, so one must have run throughout.
+        witnesses.iter().any(|(_, is_live)| *is_live)
+            && directory.iter().filter(is_covered).filter(was_counted).count()
+                >= census.members as usize
     }
 
     fn knows_census(&self, node: NodeId) -> bool {
@@ -369,18 +362,5 @@ fn was_in_use(ledger: &Ledger, before: Wall) -> bool {
         Body::Invitation(invitation) => !is_for_creator(invitation),
         Body::Relays { .. } => listings > 1,
         _ => notice.policy().is_none(),
-    })
-}
-
-/// Returns whether a token was open between two times, and none of these members has used it.
-fn has_unused_token(ledger: &Ledger, members: &[&Member], from: Wall, until: Wall) -> bool {
-    let used: BTreeSet<_> = members.iter().map(|it| it.membership.invitation().key).collect();
-    ledger.invitations().any(|(notice, it)| {
-        notice.issued() < until
-            && it.expires > from
-            && is_open_ended(it)
-            && !is_for_creator(it)
-            && !ledger.is_revoked(&it.key)
-            && !used.contains(&it.key)
     })
 }

@@ -91,15 +91,13 @@ impl History {
             self.laptop().trust_relays(None, None).await.unwrap();
         }
         world::with(|world| world.pass(DAY * 7));
-        self.bring_back(off, &informed).await;
+        self.bring_back(off).await;
     }
 
     /// Starts hosts in any order. Whenever the relay calls its list complete, it has to be.
-    async fn bring_back(&mut self, mut off: Vec<u32>, informed: &[u32]) {
+    async fn bring_back(&mut self, mut off: Vec<u32>) {
         while !off.is_empty() {
-            // The documented limit: nobody can miss a host that joined while all who are back were off.
-            let knows_hosts = !is_running(KEEPER) || informed.iter().any(|it| is_running(*it));
-            self.ask_as_guest(knows_hosts).await;
+            self.ask_as_guest().await;
             let host = off.swap_remove(self.below(off.len() as u64) as usize);
             self.note(format!("host {host} returns"));
             if host == KEEPER { self.switch_keeper() } else { self.boot(host) }
@@ -116,17 +114,17 @@ impl History {
     pub(super) async fn check_absent(&mut self) {
         let is_incomplete = world::with(|world| world.is_incomplete(RELAY, self.fleet));
         self.check(!is_incomplete, "the relay doubts its list");
-        self.ask_as_guest(true).await;
+        self.ask_as_guest().await;
     }
 
     /// Has a new member ask for the trainer's name and its model, and look up those who are away.
-    async fn ask_as_guest(&mut self, knows_hosts: bool) {
+    async fn ask_as_guest(&mut self) {
         let Some(elders) = &mut self.elders else { return };
         elders.guests += 1;
         let guest = GUEST + elders.guests;
         start(guest, "trainer", &self.token_for("guest", Some(3_600)).await);
         if !world::with(|world| world.is_incomplete(guest, self.fleet)) {
-            self.check_names(guest, knows_hosts);
+            self.check_names(guest);
         }
         if is_running(KEEPER) {
             let bytes = self.elders().shelves.fetch(guest, KEEPER, TRAINER);
@@ -135,7 +133,7 @@ impl History {
         world::with(|world| world.wipe(guest));
     }
 
-    fn check_names(&self, guest: u32, knows_hosts: bool) {
+    fn check_names(&self, guest: u32) {
         let elders = [(TRAINER, "trainer"), (SLEEPER, "sleeper"), (KEEPER, "keeper")];
         let mut names = BTreeMap::from(elders.map(|(host, name)| (host, name.to_owned())));
         for (host, invitations) in &self.promises.members {
@@ -143,7 +141,7 @@ impl History {
                 .iter()
                 .chain([&self.hosts[host].invitation().key])
                 .any(|it| self.promises.revoked.contains(it));
-            if knows_hosts && !is_revoked && !is_running(*host) {
+            if !is_revoked && !is_running(*host) {
                 let entry = world::with(|world| world.listing(self.fleet, *host));
                 self.check(
                     entry.is_some_and(|it| it.holds_name),

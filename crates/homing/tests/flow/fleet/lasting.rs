@@ -255,6 +255,9 @@ fn a_new_relay_calls_nobody_unknown_until_it_is_refilled() {
     up(&site.store, &[]);
     until_health(&guest, "fleet_name_taken");
     until_named(&next);
+    // Everyone has been off, so yet another host may have used one of the tokens.
+    assert_eq!(guest.failure(&["resolve", "nobody"])["exit"], 7);
+    site.laptop.json(&["fleet", "relay", "complete"]);
     guest.until_error(&["resolve", "nobody"], "not_found");
 }
 
@@ -317,6 +320,7 @@ fn a_job_is_warned_while_only_an_outdated_keeper_is_back() {
     up(&site.store, &[]);
     let next = site.with_key_of(&site.trainer);
     join(&next, "trainer", &site.token);
+    site.laptop.json(&["fleet", "relay", "complete"]);
     assert_eq!(next.until_ok(&["fetch", "model"])["unconfirmed"], true);
     up(&second, &[]);
     next.until_json(&["fetch", "model"], |it| it["unconfirmed"].is_null());

@@ -91,7 +91,7 @@ fn members_give_a_relay_back_the_absent_holder_of_a_name() {
 }
 
 #[test]
-fn a_new_relay_is_in_doubt_across_restarts_until_an_informed_member_returns() {
+fn a_new_relay_is_in_doubt_across_restarts_if_every_member_has_been_off() {
     let mut fleet = Fleet::without_database();
     [ADMIN, WORKER, 9].into_iter().for_each(|n| fleet.world.kill(n));
     fleet.rebuild_relay();
@@ -101,6 +101,9 @@ fn a_new_relay_is_in_doubt_across_restarts_until_an_informed_member_returns() {
     let resolve = || Command::Resolve { peer: name("nobody"), timeout: secs(5) };
     assert_refused(fleet.world.command(3, resolve()), "incomplete");
     fleet.skip(1, &[WORKER]);
+    fleet.skip(1, &[3]);
+    assert_refused(fleet.world.command(3, resolve()), "incomplete");
+    fleet.command(9, FleetCommand::DeclareComplete(fleet.ledger.id())).unwrap();
     fleet.skip(1, &[3]);
     assert!(matches!(fleet.world.command(3, resolve()), Err(Failure::NotFound { .. })));
 }
