@@ -125,7 +125,7 @@ impl Call {
         }
         let mut reply = self.read(response).await?;
         self.question.task = reply.task_id().map(str::to_owned);
-        // Without a message there is no stream, so each change of the task is an event.
+        // Only a message starts a stream. Otherwise, report each change of the task as an event.
         let is_streamed = stream && !has_message;
         let mut reported = None;
         let mut on_update = |reply: &Reply| {

@@ -20,7 +20,7 @@ pub(super) const RESUME_FAILURES_MAX: u32 = 10;
 pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The delays before the server's own stream is requested again during an outage.
 pub(super) const OUTAGE: Backoff = Backoff::from_millis(20, 5_000);
-/// The delay before a failed subscription is reported, so that renewing it is no busy loop.
+/// The delay before a failed subscription is reported, so that retries do not spin.
 pub(super) const SUBSCRIPTION_DELAY: Duration = Duration::from_millis(200);
 /// The messages of a session that wait for its transport. Further requests wait for room.
 pub(super) const INPUT_QUEUE_MAX: usize = 4_096;

@@ -79,7 +79,7 @@ impl Assistants {
             table.remove(&oldest);
         }
         let entry = Entry::new(self.client.clone(), capacity);
-        // After a 404, clients begin anew and repeat their call, as if nothing had been lost.
+        // After a 404, clients reconnect and repeat their call, as if nothing had been lost.
         if let (Identity::Session(id), false) = (identity, greets) {
             entry.daemon.assume_losses();
             *entry.daemon.capabilities.lock() = capabilities_in(id).unwrap_or_default();

@@ -18,7 +18,7 @@ use crate::content::store::versions::Label;
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Content {
-    /// Reports a version for which there was no room, and frees what came of it.
+    /// Reports a version that did not fit, and deletes the parts that had arrived.
     pub(super) async fn note_outcome(&self, label: &Label, error: Option<&ApiError>) {
         let now = self.mono();
         let Some(error) = error else {
