@@ -128,7 +128,9 @@ impl Agent {
         let is_approval = matches!(inner, Command::Approve { .. } | Command::ApproveIf { .. });
         let command = if is_approval { inner.clone() } else { command };
         let outcome = match command {
-            Command::BeyondPolicy(_) | Command::Limited(..) if !is_handshake => {
+            Command::BeyondPolicy(_) | Command::Limited(..) | Command::Offering(..)
+                if !is_handshake =>
+            {
                 Err(Failure::Invalid(
                     "only a handshake or approval can have limits or go beyond a policy".into(),
                 ))
@@ -140,6 +142,7 @@ impl Agent {
             Command::Handshake { .. }
             | Command::BeyondPolicy(_)
             | Command::Limited(..)
+            | Command::Offering(..)
             | Command::Resolve { .. }
             | Command::Ping { .. }
             | Command::Connect { .. }

@@ -26,7 +26,7 @@ impl TrustView {
     pub fn pending_services(&self) -> Option<Option<Vec<Service>>> {
         let theirs = self.theirs.as_ref()?;
         match self.state {
-            TrustState::Pending => Some(theirs.services.clone()),
+            TrustState::Pending => Some(services_of(request::asked(theirs))),
             TrustState::Mutual => open_request(theirs, self.ours.as_ref()?).map(services_of),
             _ => None,
         }

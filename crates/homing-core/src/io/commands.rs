@@ -102,6 +102,9 @@ pub enum Command {
     /// Runs a handshake or approval whose grant limits the calls to some services. Other services
     /// keep their limits, unless none is listed.
     Limited(GrantLimits, Box<Command>),
+    /// Runs a handshake or approval that opens exactly these services of this agent, which may be
+    /// none. The handshake's own list then only says what it asks for.
+    Offering(Vec<Service>, Box<Command>),
     /// Runs an approval that answers only the request with this [ID](crate::view::RequestView::id).
     /// Without an ID it answers none, and only changes a grant that is in force.
     Answering(Option<String>, Box<Command>),

@@ -61,6 +61,13 @@ impl Pair {
             .filter(|_| self.state(now) == TrustState::Mutual)
     }
 
+    /// Returns what the peer last granted, or else what we last asked for apart from our offer.
+    pub(crate) fn last_wanted(&self) -> Option<Scope> {
+        let granted = self.theirs.as_ref().and_then(|theirs| theirs.services.clone());
+        let granted = granted.filter(|services| !services.is_empty()).map(scope_of);
+        granted.or_else(|| self.ours.as_ref()?.requested())
+    }
+
     /// Returns terms that repeat our current grant.
     pub(crate) fn same_grant(&self, now: Now) -> Option<Terms> {
         let ours = self.ours.as_ref()?;

@@ -2,9 +2,9 @@
 //! cannot differ.
 
 use data_encoding::HEXLOWER;
-use homing_base::Scope;
 use homing_base::permit::GrantLimits;
 use homing_base::statement::SignedStatement;
+use homing_base::{Scope, StatementKind};
 use sha2::{Digest, Sha256};
 
 use super::access::{open_request, scope_of};
@@ -13,6 +13,19 @@ use crate::io::{RequestView, TrustState};
 /// The requester chooses both the terms that are shown and those that replace them, so an ID has to
 /// resist collisions.
 const ID_BYTES: usize = 16;
+
+/// Returns whether a statement offers something other than what it asks for, or nothing.
+pub(crate) fn is_one_way(statement: &SignedStatement) -> bool {
+    statement.services.as_ref().is_some_and(Vec::is_empty)
+        || (statement.kind == StatementKind::Request
+            && statement.requested().is_some_and(|asked| asked != statement.scope()))
+}
+
+/// Returns what a statement asks for while trust is not mutual.
+pub(crate) fn asked(statement: &SignedStatement) -> Scope {
+    let apart = statement.requested().filter(|_| is_one_way(statement));
+    apart.unwrap_or_else(|| statement.services.clone().map_or(Scope::All, scope_of))
+}
 
 /// Describes the peer's request, if it awaits a decision.
 pub(crate) fn pending(
@@ -23,7 +36,7 @@ pub(crate) fn pending(
     let theirs = theirs?;
     let mut request = RequestView {
         id: String::new(),
-        scope: theirs.services.clone().map_or(Scope::All, scope_of),
+        scope: asked(theirs),
         limits: GrantLimits::new(),
         expires: theirs.expires,
         require: ours.and_then(requirement),
@@ -37,10 +50,11 @@ pub(crate) fn pending(
         }
         // Renewing a grant must not lift its limits, which a grant of all services cannot have.
         (TrustState::Pending, Some(ours))
-            if theirs.services.is_none() && !ours.limits().is_empty() =>
+            if request.scope == Scope::All && !ours.limits().is_empty() =>
         {
             request.scope = ours.approved_scope();
         }
+        (TrustState::Pending, _) if is_one_way(theirs) => {}
         (TrustState::Pending, _) => request.limits.clone_from(theirs.limits()),
         _ => return None,
     }

@@ -258,7 +258,9 @@ fn peer_of(command: &Command) -> &PeerRef {
         | Command::Connect { peer, .. }
         | Command::Send { peer, .. }
         | Command::Alias { peer: Some(peer), .. } => peer,
-        Command::BeyondPolicy(handshake) | Command::Limited(_, handshake) => peer_of(handshake),
+        Command::BeyondPolicy(handshake)
+        | Command::Limited(_, handshake)
+        | Command::Offering(_, handshake) => peer_of(handshake),
         _ => unreachable!("only commands with a peer are routed here"),
     }
 }

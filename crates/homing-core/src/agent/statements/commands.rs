@@ -33,10 +33,15 @@ impl Context<'_, Statements> {
         let expires = end_of(now, lifetime)?;
         let scope = checked_scope(services)?;
         let is_mutual = state == TrustState::Mutual;
+        let offer = offered_scope(options)?;
         if is_mutual && (!beyond_policy || ours.is_some_and(is_exception)) {
             let old = ours.map(|s| s.limits().clone()).unwrap_or_default();
             if options.limits_for(&Scope::All, ours, None) != old {
                 let problem = "trust is mutual, so only `approve` can change the peer's limits";
+                return Err(Failure::Invalid(problem.into()));
+            }
+            if offer.is_some() && offer != ours.map(|s| s.approved_scope()) {
+                let problem = "trust is mutual, so only `approve` can change what the peer may use";
                 return Err(Failure::Invalid(problem.into()));
             }
             let more = scope.filter(|more| !self.may_use(peer, more));
@@ -45,16 +50,32 @@ impl Context<'_, Statements> {
                 None => self.answer(peer, false),
             };
         }
-        let requested = scope.clone().filter(|more| is_mutual && !self.may_use(peer, more));
+        // An agent that has kept its offer apart from its request goes on doing so.
+        let offer = offer.or(ours.filter(|s| request::is_one_way(s)).map(|s| s.scope()));
+        let requested = if offer.is_some() && !is_mutual {
+            Some(scope.clone().or_else(|| pair?.last_wanted()).unwrap_or(Scope::All))
+        } else {
+            scope.clone().filter(|more| is_mutual && !self.may_use(peer, more))
+        };
         // Renewing, repeating or restoring our consent must not widen it.
-        let scope = scope.or(ours.map(|s| s.scope())).unwrap_or(Scope::All);
+        let scope = offer.or(scope).or(ours.map(|s| s.scope())).unwrap_or(Scope::All);
         let services = services_of(scope.clone());
         let deference = self.access(now, peer).new_deference(beyond_policy);
         let limits = options.limits_for(&scope, ours, None);
+        if let Some(service) = limits.keys().find(|service| !scope.covers(service)) {
+            return Err(Failure::Invalid(format!(
+                "{service} is not offered, so only the peer's owner can set limits on it"
+            )));
+        }
         let adds_limits = ours.is_some_and(|s| adds_limits(s, &limits));
+        // The peer could hand the wider offer back after a move.
+        let offers_less = options.offer.is_some()
+            && ours
+                .is_some_and(|s| s.consents(now) && union(scope.clone(), Some(s.scope())) != scope);
         let is_repeated = ours.is_some_and(|s| {
             s.kind == StatementKind::Request
                 && *s.limits() == limits
+                && s.requested() == requested
                 && (&s.services, &s.reason, s.deference()) == (&services, &reason, deference)
                 && s.expires.map(|end| end.since(s.issued)) == lifetime
         });
@@ -73,7 +94,7 @@ impl Context<'_, Statements> {
             ..Terms::no(StatementKind::Request)
         };
         let ends_exception = ours.is_some_and(|s| s.consents(now) && is_exception(s));
-        if adds_limits || (deference == Some(Deference::Narrow) && ends_exception) {
+        if adds_limits || offers_less || (deference == Some(Deference::Narrow) && ends_exception) {
             self.restrict(peer, terms).map_err(invalid)?;
         } else {
             self.issue(peer, terms).map_err(invalid)?;
@@ -107,7 +128,7 @@ impl Context<'_, Statements> {
         let state = pair.state(now);
         let request = request::pending(state, pair.ours.as_ref(), pair.theirs.as_ref());
         options.answers.check(reference, state, request.as_ref())?;
-        let scope = checked_scope(services)?;
+        let scope = offered_scope(options)?.or(checked_scope(services)?);
         let new_condition = require.clone().is_some_and(|new| new.map(Ok) != pair.required);
         let deference = self.access(now, peer).new_deference(beyond_policy);
         let (default_scope, default_end) = match (state, &pair.ours, &pair.theirs, &request) {
@@ -286,6 +307,13 @@ fn end_of(now: Now, lifetime: Option<Duration>) -> Result<Option<Wall>, Failure>
             Err(Failure::Invalid("the lifetime must be greater than zero".into()))
         }
         _ => Ok(lifetime.map(|d| now.wall.after(d))),
+    }
+}
+
+fn offered_scope(options: &GrantOptions) -> Result<Option<Scope>, Failure> {
+    match &options.offer {
+        Some(list) if list.is_empty() => Ok(Some(Scope::Only([].into()))),
+        offer => checked_scope(offer.clone()),
     }
 }
 

@@ -275,7 +275,11 @@ impl Context<'_, Statements> {
             reason: ours.reason.clone().filter(|_| !mutual),
             name: ours.name.clone(),
             above: Seq(0),
-            requested: pair.requested_by_us(now),
+            requested: if mutual {
+                pair.requested_by_us(now)
+            } else {
+                pair.ours.as_ref()?.requested()
+            },
             require: None,
             deference: pair.ours.as_ref()?.deference(),
             limits: pair.ours.as_ref()?.limits().clone(),

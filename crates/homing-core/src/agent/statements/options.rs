@@ -1,18 +1,19 @@
 //! The choices that wrap a handshake or an approval.
 
-use homing_base::Scope;
 use homing_base::permit::GrantLimits;
 use homing_base::statement::SignedStatement;
+use homing_base::{Scope, Service};
 
 use crate::io::{Command, Failure, PeerRef, TrustState};
 use crate::view::RequestView;
 
-/// What [`Command::BeyondPolicy`], [`Command::Limited`] and [`Command::Answering`] add to a consent.
+/// What the commands around a handshake or an approval add to a consent.
 #[derive(Default)]
 pub(crate) struct GrantOptions {
     pub beyond_policy: bool,
     pub limits: Option<GrantLimits>,
     pub answers: Answers,
+    pub offer: Option<Vec<Service>>,
 }
 
 /// The requests that an approval may answer.
@@ -57,6 +58,10 @@ impl GrantOptions {
             Command::Limited(limits, inner) => {
                 let (command, options) = Self::split(inner);
                 (command, Self { limits: Some(limits.clone()), ..options })
+            }
+            Command::Offering(offer, inner) => {
+                let (command, options) = Self::split(inner);
+                (command, Self { offer: Some(offer.clone()), ..options })
             }
             Command::Answering(id, inner) => {
                 let (command, options) = Self::split(inner);

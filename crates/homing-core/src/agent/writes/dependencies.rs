@@ -282,6 +282,7 @@ fn needs_store(command: &Command, agent: &Agent) -> bool {
         | Command::ConfirmStatements(_)
         | Command::BeyondPolicy(_)
         | Command::Limited(..)
+        | Command::Offering(..)
         | Command::Answering(..)
         | Command::Alias { .. }
         | Command::Send { .. }
