@@ -6,12 +6,13 @@
 //!   4 sequence | 5 issued ms | 6 expires ms? | 7 services [tstr]? (absent: all) | 8 reason? | 9 name?
 //!   10 requested [tstr]? (empty: all) | 18 later [deference]?
 //!   19 (requirement / [deference, requirement?])?
-//!   20 services with limits? (bytes) | 21 unconfirmed {1 issued, 2 expires?}? }
+//!   20 services with limits? (bytes) | 21 unconfirmed {1 issued, 2 expires?}? | 23 length ms? }
 //! ```
 //! For each ordered pair, the statement with the highest [`Rank`] applies. A request implies the
 //! requester's consent, so granting it makes trust mutual. See `spec/03-trust.md`.
 
 mod deference;
+mod length;
 mod limits;
 mod succession;
 

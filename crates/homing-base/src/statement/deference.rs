@@ -61,13 +61,15 @@ impl SignedStatement {
     pub fn narrowed(&self, key: &IdentityKey) -> Result<Self, StatementError> {
         // A larger step could pass the peer's statement, and so answer its request or ask again.
         let sequence = Seq(self.sequence.0.saturating_add(1));
-        Statement { sequence, ..self.content.clone() }.sign_limiting(
-            key,
-            self.requested().as_ref(),
-            self.requirement()?,
-            Some(Deference::Narrow),
-            self.limits.clone(),
-        )
+        Statement { sequence, ..self.content.clone() }
+            .sign_limiting(
+                key,
+                self.requested().as_ref(),
+                self.requirement()?,
+                Some(Deference::Narrow),
+                self.limits.clone(),
+            )
+            .map(|copy| copy.continuing(self, key))
     }
 }
 

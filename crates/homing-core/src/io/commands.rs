@@ -585,8 +585,10 @@ pub struct RequestView {
     pub scope: Scope,
     /// The limits on its calls to them.
     pub limits: GrantLimits,
-    /// When the grant would end.
+    /// When the grant would end at the latest.
     pub expires: Option<Wall>,
+    /// How long the grant that it renews was given for, and so how long it would last at most.
+    pub length: Option<Duration>,
     /// The evidence that the peer would have to present.
     pub require: Option<String>,
     /// The evidence that the peer requires of this agent.

@@ -9,6 +9,7 @@
 //! This module does no I/O. The caller persists each statement before adding it here.
 
 pub(crate) mod access;
+pub(crate) mod renewal;
 pub(crate) mod request;
 pub(crate) mod state;
 #[cfg(test)]
@@ -206,7 +207,7 @@ impl Trust {
         } = terms;
         let require =
             require.map_or_else(|| pair.and_then(|p| p.required.clone()).transpose(), Ok)?;
-        Statement {
+        let signed = Statement {
             kind,
             from: key.public(),
             to: peer,
@@ -217,7 +218,8 @@ impl Trust {
             reason,
             name,
         }
-        .sign_limiting(key, requested.as_ref(), require, deference, limits)
+        .sign_limiting(key, requested.as_ref(), require, deference, limits)?;
+        Ok(renewal::keep_length(signed, pair.and_then(|p| p.ours.as_ref()), key))
     }
 
     /// Records our statement once it has been persisted.

@@ -8,6 +8,8 @@ use homing_base::{Scope, StatementKind};
 use sha2::{Digest, Sha256};
 
 use super::access::{open_request, scope_of};
+use super::renewal;
+use super::state::{is_consent, is_reset};
 use crate::io::{RequestView, TrustState};
 
 /// The requester chooses both the terms that are shown and those that replace them, so an ID has to
@@ -39,6 +41,7 @@ pub(crate) fn pending(
         scope: asked(theirs),
         limits: GrantLimits::new(),
         expires: theirs.expires,
+        length: None,
         require: ours.and_then(requirement),
         required_by_peer: requirement(theirs),
     };
@@ -48,15 +51,17 @@ pub(crate) fn pending(
             request.scope = open_request(theirs, ours)?;
             request.expires = ours.expires;
         }
-        // Renewing a grant must not lift its limits, which a grant of all services cannot have.
-        (TrustState::Pending, Some(ours))
-            if request.scope == Scope::All && !ours.limits().is_empty() =>
-        {
-            request.scope = ours.approved_scope();
-        }
         (TrustState::Pending, _) if is_one_way(theirs) => {}
         (TrustState::Pending, _) => request.limits.clone_from(theirs.limits()),
         _ => return None,
+    }
+    if let Some(old) = ours.filter(|old| state == TrustState::Pending && !is_reset(old)) {
+        request.length = old.length();
+        // After a refusal, a request that names its services is a new one.
+        if is_consent(old) || request.scope == Scope::All {
+            request.scope = renewal::scope(old.approved_scope(), &request.scope);
+            request.limits.retain(|service, _| request.scope.covers(service));
+        }
     }
     // Our earlier limits stay, unless the peer asks for less.
     for (service, earlier) in ours.into_iter().flat_map(SignedStatement::limits) {

@@ -82,13 +82,14 @@ fn expired_trust_is_reported_and_renewed_with_the_same_scope() {
     let (_relay, url) = relay();
     let (a, b) = (agent("planner", &url), agent("worker", &url));
     establish_trust(&a, &b, "worker");
-    b.json(&["approve", "planner", "--allow", "ping", "--expires", "1s"]);
+    b.json(&["approve", "planner", "--allow", "ping", "--expires", "5s"]);
     a.until_error(PING, "trust_expired");
     let waited = b.until_error(&["wait", "online", "planner", "--timeout", "50ms"], "timeout");
     assert_eq!(waited["why"], "trust with planner has expired");
     b.follow_hint(&waited);
     a.until_ok(PING);
     assert_eq!(allowed(&b, "planner"), json!(["ping"]));
+    a.until_error(PING, "trust_expired");
 }
 
 #[test]

@@ -14,7 +14,7 @@ use crate::agent::naming;
 use crate::io::{Answer, Failure, Output, PeerRef, TrustState};
 use crate::trust::access::{scope_of, services_of, union};
 use crate::trust::state::{is_consent, is_exception, is_reset};
-use crate::trust::{Terms, request};
+use crate::trust::{Pair, Terms, renewal, request};
 
 impl Context<'_, Statements> {
     pub(super) fn handshake(
@@ -30,9 +30,10 @@ impl Context<'_, Statements> {
         let (now, trust) = (self.now, &self.statements.trust);
         let (state, pair) = (trust.state(now, peer), trust.pair(peer));
         let ours = pair.and_then(|p| p.ours.as_ref());
+        let is_mutual = state == TrustState::Mutual;
+        let lifetime = lifetime.or(ours.filter(|_| !is_mutual).and_then(SignedStatement::length));
         let expires = end_of(now, lifetime)?;
         let scope = checked_scope(services)?;
-        let is_mutual = state == TrustState::Mutual;
         let offer = offered_scope(options)?;
         if is_mutual && (!beyond_policy || ours.is_some_and(is_exception)) {
             let old = ours.map(|s| s.limits().clone()).unwrap_or_default();
@@ -52,13 +53,12 @@ impl Context<'_, Statements> {
         }
         // An agent that has kept its offer apart from its request goes on doing so.
         let offer = offer.or(ours.filter(|s| request::is_one_way(s)).map(|s| s.scope()));
-        let requested = if offer.is_some() && !is_mutual {
-            Some(scope.clone().or_else(|| pair?.last_wanted()).unwrap_or(Scope::All))
+        let (scope, requested) = if is_mutual {
+            let more = scope.clone().filter(|more| !self.may_use(peer, more));
+            (offer.or(scope).or(ours.map(|s| s.scope())).unwrap_or(Scope::All), more)
         } else {
-            scope.clone().filter(|more| is_mutual && !self.may_use(peer, more))
+            offer_and_request(now, pair.unwrap_or(&Pair::default()), scope, offer)
         };
-        // Renewing, repeating or restoring our consent must not widen it.
-        let scope = offer.or(scope).or(ours.map(|s| s.scope())).unwrap_or(Scope::All);
         let services = services_of(scope.clone());
         let deference = self.access(now, peer).new_deference(beyond_policy);
         let limits = options.limits_for(&scope, ours, None);
@@ -77,7 +77,7 @@ impl Context<'_, Statements> {
                 && *s.limits() == limits
                 && s.requested() == requested
                 && (&s.services, &s.reason, s.deference()) == (&services, &reason, deference)
-                && s.expires.map(|end| end.since(s.issued)) == lifetime
+                && s.length() == lifetime
         });
         if state == TrustState::Requested && is_repeated {
             return self.answer(peer, false);
@@ -132,9 +132,11 @@ impl Context<'_, Statements> {
         let new_condition = require.clone().is_some_and(|new| new.map(Ok) != pair.required);
         let deference = self.access(now, peer).new_deference(beyond_policy);
         let (default_scope, default_end) = match (state, &pair.ours, &pair.theirs, &request) {
-            (TrustState::Pending, .., Some(request)) => (request.scope.clone(), request.expires),
+            (TrustState::Pending, .., Some(request)) => {
+                (request.scope.clone(), renewal::end(now, request.length, request.expires))
+            }
             (TrustState::Expired, Some(ours), Some(asked), _) if asked.consents(now) => {
-                (ours.approved_scope(), asked.expires)
+                (ours.approved_scope(), renewal::end(now, ours.length(), asked.expires))
             }
             (TrustState::Mutual, Some(ours), ..) => {
                 let more = request.as_ref().map(|request| request.scope.clone());
@@ -213,7 +215,9 @@ impl Context<'_, Statements> {
         let asking = trust.pair(peer).filter(|pair| pair.requested_by_peer(now).is_some());
         match (asking.and_then(|pair| pair.same_grant(now)), trust.state(now, peer)) {
             (Some(terms), _) => self.give(peer, terms),
-            (None, TrustState::Pending) => self.give(peer, Terms::no(StatementKind::Reject)),
+            (None, TrustState::Pending) => {
+                self.give(peer, self.refusal(peer, StatementKind::Reject))
+            }
             (None, TrustState::RejectedByUs) => self.answer(peer, false),
             _ => Err(Failure::NoRequest { what: reference.to_string() }),
         }
@@ -225,11 +229,7 @@ impl Context<'_, Statements> {
         // In a fleet, any peer may turn out to be a member, even if it is not known as one now.
         let changed = ours.map_or(self.fleets.has_joined(), |s| is_consent(s));
         if changed {
-            // The services and their limits are kept as the default for a later handshake.
-            let limits = ours.map(|s| s.limits().clone()).unwrap_or_default();
-            let services = ours.and_then(|s| s.services.clone());
-            self.restrict(peer, Terms { services, limits, ..Terms::no(StatementKind::Revoke) })
-                .map_err(invalid)?;
+            self.restrict(peer, self.refusal(peer, StatementKind::Revoke)).map_err(invalid)?;
         }
         self.answer(peer, changed)
     }
@@ -248,6 +248,10 @@ impl Context<'_, Statements> {
             self.issue(peer, terms).map_err(invalid)?;
         }
         self.answer(peer, true)
+    }
+
+    fn refusal(&self, peer: NodeId, kind: StatementKind) -> Terms {
+        self.statements.trust.pair(peer).map_or(Terms::no(kind), |pair| pair.refusal(kind))
     }
 
     /// Finds the peer that a statement is to be signed for.
@@ -276,6 +280,36 @@ impl Context<'_, Statements> {
         };
         Ok(Answer::Trust { peer, state, changed })
     }
+}
+
+/// Returns what a handshake offers, and what it asks for if that is something else, while trust is
+/// not mutual. `named` are the services that the user asks for.
+fn offer_and_request(
+    now: Now,
+    pair: &Pair,
+    named: Option<Scope>,
+    offer: Option<Scope>,
+) -> (Scope, Option<Scope>) {
+    let (ours, theirs) = (pair.ours.as_ref(), pair.theirs.as_ref());
+    let is_grant = |s: &&SignedStatement| is_consent(s) && !is_reset(s);
+    let is_apart = offer.is_some();
+    // Asking again must not offer more than before.
+    let offer = offer.unwrap_or_else(|| match (ours.filter(is_grant).zip(theirs), &named) {
+        (Some((old, _)), Some(named)) => renewal::scope(old.approved_scope(), named),
+        (None, Some(named)) => named.clone(),
+        (_, None) => ours.map_or(Scope::All, |old| old.scope()),
+    });
+    let standing = theirs.filter(is_grant).filter(|theirs| theirs.consents(now));
+    let asked = match (named, standing) {
+        (Some(named), _) => Some(named),
+        (None, Some(_)) => None,
+        (None, None) => {
+            let had_all = theirs.filter(is_grant).is_some_and(|it| it.services.is_none());
+            pair.last_wanted().or((is_apart || had_all).then_some(Scope::All))
+        }
+    };
+    let asked = asked.filter(|asked| *asked != offer);
+    (offer, asked)
 }
 
 /// Returns whether a grant with this scope and end would give more than `old` does.

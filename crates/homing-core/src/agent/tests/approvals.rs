@@ -96,3 +96,46 @@ fn a_request_for_more_is_not_shown_with_the_limits_of_the_other_direction() {
     answer(&mut world, None).unwrap();
     assert_ne!(world.view(2, 1).unwrap().trust.ours.unwrap().scope(), Scope::All);
 }
+
+#[test]
+fn every_way_to_renew_repeats_the_services_limits_and_length() {
+    let reject = || Command::Reject { peer: PeerRef::NodeId(id(1)) };
+    let ways = [
+        vec![(1, handshake(2)), (2, approve(1))],
+        vec![(1, request("mcp ssh web", Some(3_600))), (2, approve(1))],
+        vec![(2, approve(1))],
+        vec![(2, handshake(1))],
+        vec![(1, handshake(2)), (2, reject()), (1, handshake(2)), (2, approve(1))],
+        vec![(2, revoke(1)), (1, request("all", None)), (2, approve(1))],
+    ];
+    let offers =
+        [handshake(2), request("mcp", None), Command::Offering(Vec::new(), Box::new(handshake(2)))];
+    for (way, first) in ways.iter().flat_map(|way| offers.iter().map(move |first| (way, first))) {
+        let mut world = World::pair();
+        let terms = |world: &mut World| {
+            let trust = world.view(2, 1).unwrap().trust;
+            let (ours, theirs) = (trust.ours.unwrap(), trust.theirs.unwrap());
+            ((trust.state, ours.scope(), ours.limits().clone(), ours.length()), theirs.scope())
+        };
+        let grant = |services: &str, lifetime| {
+            let services = Some(services.split(' ').map(|name| name.parse().unwrap()).collect());
+            let approval = Command::Approve { peer: PeerRef::NodeId(id(1)), services, lifetime };
+            Command::Limited(limits("search", "", "", ""), Box::new(approval))
+        };
+        ask(&mut world, first.clone());
+        world.command(2, grant("mcp", Some(secs(20)))).unwrap();
+        world.run_for(secs(10));
+        // This gives the grant a new date, but not a new period.
+        world.command(2, grant("mcp web", None)).unwrap();
+        let (granted, offered) = terms(&mut world);
+        assert_eq!(granted.3, Some(secs(20)));
+        world.run_for(secs(11));
+        for (agent, command) in way {
+            world.command(*agent, command.clone()).unwrap();
+            world.run_for(secs(3));
+        }
+        let (renewed, offered_again) = terms(&mut world);
+        assert_eq!(renewed, granted, "{first:?}, {way:?}");
+        assert!(offered == Scope::All || offered_again == offered, "{first:?}, {way:?}");
+    }
+}
