@@ -189,9 +189,9 @@ impl fmt::Display for Reason {
             Self::NotUsable => {
                 f.write_str("the caller's invitation does not let it use this service")
             }
-            Self::NotOffered => {
-                f.write_str("the target's invitation does not let it offer this service")
-            }
+            Self::NotOffered => f.write_str(
+                "the target's invitation or its owner does not let it offer this service",
+            ),
             Self::NoPolicy => f.write_str("this agent has not received the fleet's policy yet"),
         }
     }

@@ -450,6 +450,12 @@ impl Agent {
         self.state.fleets.machine.views(now)
     }
 
+    /// Returns the members of a fleet that may use a service of this agent, once that is known.
+    #[must_use]
+    pub fn audience(&self, fleet: FleetId, service: &Service) -> Option<crate::fleets::Audience> {
+        self.state.fleets.machine.audience(fleet, service)
+    }
+
     /// Applies the policy of each known fleet that two other agents share, even while they are away.
     #[must_use]
     pub fn fleet_verdicts(

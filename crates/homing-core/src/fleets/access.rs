@@ -199,8 +199,13 @@ impl Fleets {
         service: &Service,
     ) -> impl Iterator<Item = (&'a Name, Verdict)> {
         pairs.map(move |(directory, from, to)| {
-            let ports = if to.node_id() == self.me { self.ports_behind(service) } else { &[] };
-            (directory.ledger.name(), directory.decide(now.wall, from, to, service, ports))
+            let (ledger, is_own) = (&directory.ledger, to.node_id() == self.me);
+            if is_own && self.withholds(ledger.id(), service) {
+                let closed = Party { offers: Some(&[]), ..to.party() };
+                return (ledger.name(), ledger.decide_exposed(from.party(), closed, service, &[]));
+            }
+            let ports = if is_own { self.ports_behind(service) } else { &[] };
+            (ledger.name(), directory.decide(now.wall, from, to, service, ports))
         })
     }
 

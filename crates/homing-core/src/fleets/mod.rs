@@ -35,6 +35,7 @@ pub mod limits;
 mod listings;
 mod lookups;
 mod members;
+mod offers;
 mod own;
 mod own_name;
 mod peering;
@@ -56,7 +57,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use homing_base::fleet::{FleetId, Ledger, Membership, NoticeId, confirmer_keys};
 use homing_base::{
-    Generation, IdentityKey, Mono, Name, NodeId, Now, PublicKey, Record, RelayRef, Wall,
+    Generation, IdentityKey, Mono, Name, NodeId, Now, PublicKey, Record, RelayRef, Service, Wall,
 };
 
 use crate::deadlines::Deadlines;
@@ -68,6 +69,7 @@ pub use basis::{assigned_name, is_provisional, replacement};
 use directory::Directory;
 use limits::ROUND;
 pub use members::{Affected, Interest};
+pub use offers::Audience;
 pub use queries::Need;
 pub use relays::{RelayCandidates, stored_relay_candidates};
 pub use rows::stored_memberships;
@@ -88,6 +90,8 @@ pub struct Fleets {
     configured_name: Option<Name>,
     software: String,
     exposed_ports: crate::io::ExposedPorts,
+    /// The services that the owner has chosen to offer to a fleet; `None` for all.
+    offers: BTreeMap<FleetId, Option<Vec<Service>>>,
     fleets: BTreeMap<FleetId, Box<Fleet>>,
     /// Fleets whose memberships must not be recovered from peers.
     left: BTreeSet<FleetId>,
@@ -273,6 +277,7 @@ impl Fleets {
             me: key.node_id(),
             confirmers: if public { confirmer_keys(&key) } else { Vec::new() },
             default_name: None,
+            offers: BTreeMap::new(),
             configured_name: None,
             key,
             public,

@@ -73,12 +73,14 @@ impl Fleets {
             (terms.name, terms.default_name) = (held.name.clone(), held.default_name);
         }
         terms.ephemeral = terms.ephemeral.filter(|forced| *forced).or(ephemeral.then_some(true));
+        terms.offers = self.offers_under(id, invitation, held);
         let standing = held.filter(|held| !is_provisional(held));
         // A replaced member must not take its name back just by restarting.
         let same_claim = standing.filter(|it| it.name == terms.name && it.has_tags(&terms.tags));
         terms.since = same_claim.map_or(terms.since, |held| held.since);
         let unchanged = same_claim.is_some_and(|held| {
             held.notice() == notice
+                && held.offers == terms.offers
                 && held.ephemeral == terms.ephemeral
                 && held.default_name == terms.default_name
                 && (held.is_confirmed() || held.can_unseal(&self.key))
@@ -191,6 +193,9 @@ impl Fleets {
         let proof = self.sign_departure(id);
         self.forget(id);
         self.token_relays.remove(&id);
+        if self.offers.remove(&id).is_some() {
+            self.write(id, Row::Offer, None);
+        }
         self.left.insert(id);
         self.write(id, Row::Left, Some(&[1]));
         self.send_departure(id, proof.as_ref());
@@ -210,6 +215,9 @@ impl Fleets {
         }
         let is_own_key = membership.generation() == self.key.generation();
         let is_earlier_key = membership.generation() < self.key.generation();
+        if self.fleets.get(&id).is_some_and(|fleet| fleet.may_have_lost_store) {
+            self.recover_offer(now, membership);
+        }
         let fleet = self.fleets.get(&id);
         let knows_its_past = fleet.is_some_and(|fleet| !fleet.may_have_lost_store);
         let is_needed_by = |held: &Membership| {
@@ -330,7 +338,7 @@ impl Fleets {
         self.broadcast_hello();
     }
 
-    fn reissue(&mut self, now: Now, own: &Membership, notice: &Notice) {
+    pub(super) fn reissue(&mut self, now: Now, own: &Membership, notice: &Notice) {
         let terms = self.terms_under(now, notice, own);
         match own.reissue(start_after(now.wall, own), &self.key, notice, terms) {
             Ok(renewed) => self.adopt(now, renewed),
@@ -345,6 +353,7 @@ impl Fleets {
         let fits = |name: &Name| invitation.names.as_ref().is_none_or(|names| names.matches(name));
         terms.name = assigned_name(invitation).or(previous.name.clone().filter(fits));
         terms.default_name = previous.default_name.filter(|_| assigned_name(invitation).is_none());
+        terms.offers = self.offers_under(notice.fleet(), invitation, Some(previous));
         if previous.invitation().ephemeral != Some(true) {
             terms.ephemeral = terms.ephemeral.max(previous.ephemeral);
         }

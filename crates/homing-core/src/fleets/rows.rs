@@ -27,6 +27,7 @@ pub(super) enum Row {
     Transfer,
     Census,
     List,
+    Offer,
 }
 
 /// The membership, seniority, `left` flag and presence of a [`Member`].
@@ -48,6 +49,7 @@ impl Row {
             Row::Transfer => (b't', Vec::new()),
             Row::Census => (b'c', Vec::new()),
             Row::List => (b'l', Vec::new()),
+            Row::Offer => (b'f', Vec::new()),
             Row::Left => (b'x', Vec::new()),
         };
         [&fleet.0.0[..], &[letter], &subject].concat()
@@ -69,6 +71,7 @@ impl Row {
             (b't', _) => Row::Transfer,
             (b'c', _) => Row::Census,
             (b'l', _) => Row::List,
+            (b'f', _) => Row::Offer,
             (b'x', _) => Row::Left,
             _ => return None,
         };
@@ -169,6 +172,10 @@ impl Fleets {
             match (row, self.fleets.get_mut(&id)) {
                 (Row::Left, _) => {
                     self.left.insert(id);
+                }
+                (Row::Offer, _) => {
+                    // A choice that cannot be read offers nothing.
+                    self.offers.insert(id, minicbor::decode(value).unwrap_or(Some(Vec::new())));
                 }
                 (Row::Recovered, _) => {
                     self.recovered.insert(id);

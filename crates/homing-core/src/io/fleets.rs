@@ -21,6 +21,8 @@ pub enum FleetCommand {
         /// The name to take if this agent has none, and the fleet knows none for it.
         default_name: Option<Name>,
     },
+    /// Limits the services that this agent offers to a fleet. It may precede the join.
+    Offer(FleetId, homing_base::Scope),
     /// Gives up the membership and forgets the fleet.
     Leave(FleetId),
     /// Takes back a membership that an earlier key of this agent has signed.

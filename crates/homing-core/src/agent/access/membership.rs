@@ -2,7 +2,7 @@
 
 use homing_base::fleet::{FleetError, Verdict};
 use homing_base::statement::{Deference, SignedStatement};
-use homing_base::{Name, NodeId, Service};
+use homing_base::{Name, NodeId, Scope, Service};
 
 use super::{Access, built_in};
 use crate::io::{Failure, FleetCause};
@@ -61,6 +61,22 @@ impl Access<'_> {
     #[must_use]
     pub fn defers(&self, statement: &SignedStatement) -> bool {
         statement.is_within_policy() || self.has_joined_under(statement)
+    }
+
+    /// Returns whether our consent to `scope` lets the peer use a service once it consents too. That
+    /// is the consent in force, or else the one that an approval would sign.
+    #[must_use]
+    pub fn would_open(&self, scope: &Scope, service: &Service) -> bool {
+        let defers = match self.ours().filter(|ours| ours.consents(self.now)) {
+            Some(ours) => self.defers(ours),
+            None => self.new_deference(false) == Some(Deference::Narrow),
+        };
+        let returned = self.on_return();
+        let is_allowed =
+            || returned.verdicts(self.peer, self.me, service).iter().any(|(_, it)| it.allowed);
+        // A wildcard never covers the console.
+        let is_granted = *scope != Scope::All || !service.is_console();
+        scope.covers(service) && if defers { is_allowed() } else { is_granted }
     }
 
     /// Returns whether a statement waits for both sides to be members, and they are or have been.

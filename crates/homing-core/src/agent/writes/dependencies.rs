@@ -290,6 +290,7 @@ fn needs_store(command: &Command, agent: &Agent) -> bool {
         | Command::Cosign(_)
         | Command::Fleet(
             FleetCommand::Join { .. }
+            | FleetCommand::Offer(..)
             | FleetCommand::Leave(_)
             | FleetCommand::Reclaim(_)
             | FleetCommand::Publish(_)

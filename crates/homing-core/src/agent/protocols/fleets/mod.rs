@@ -307,6 +307,9 @@ impl Context<'_, FleetState> {
                 *startup_ends = now.mono.after(STARTUP);
                 active.and_then(|()| machine.join(now, &token, name, ephemeral))
             }
+            FleetCommand::Offer(fleet, offer) => {
+                active.map(|()| machine.set_offer(now, fleet, offer))
+            }
             FleetCommand::Leave(fleet) => active.map(|()| machine.leave(fleet)),
             FleetCommand::Reclaim(fleet) => active.and_then(|()| machine.reclaim(now, fleet)),
             FleetCommand::Publish(notices) => active.and_then(|()| self.publish(notices)),
