@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 #[allow(deprecated)]
 pub use crate::compat::fleets::{
     ApplyUpdate, FleetDelegate, FleetDetails, FleetMember, FleetMembers, InvitationStatus,
-    InviteRequest, Invited, RevokeInvitation,
+    InviteRequest, Invited, JoinFleet, RevokeInvitation,
 };
 #[allow(deprecated)]
 pub use crate::compat::policy::{
@@ -30,6 +30,7 @@ pub struct FleetList {
     /// The schema tag, `homing.fleets/v1`.
     pub schema: Schema<FleetList>,
     /// The fleets that this agent has joined or can sign for.
+    #[cfg_attr(test, schemars(with = "Vec<crate::documents::JoinedFleet>"))]
     pub fleets: Vec<Fleet>,
 }
 
@@ -121,25 +122,6 @@ pub struct CreateFleet {
     /// The initial policy, as TOML; by default all members can reach each other.
     #[serde(default)]
     pub policy: Option<String>,
-}
-
-/// The request body of `POST /v1/fleets/join`.
-#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(deny_unknown_fields)]
-pub struct JoinFleet {
-    /// The invitation token, which is a secret.
-    /// The ID of the invitation that the daemon joined with at its start only awaits that join.
-    pub token: String,
-    /// Whether this agent should disappear from lists soon after it stops.
-    #[serde(default)]
-    pub ephemeral: bool,
-}
-
-impl std::fmt::Debug for JoinFleet {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("JoinFleet").field("ephemeral", &self.ephemeral).finish_non_exhaustive()
-    }
 }
 
 /// The request body of `POST /v1/fleets/leave`.

@@ -221,6 +221,9 @@ pub fn grant_effect(effect: GrantEffect) -> &'static str {
 #[must_use]
 pub fn scope(services: Option<&[Service]>) -> String {
     let Some(services) = services else { return "all".to_owned() };
+    if services.is_empty() {
+        return "nothing".to_owned();
+    }
     // A grant from an earlier version may name a service that is literally called `all`.
     let names = services.iter().map(Service::as_str);
     names.map(|name| if name == "all" { "\"all\"" } else { name }).collect::<Vec<_>>().join(", ")

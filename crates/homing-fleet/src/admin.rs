@@ -2,7 +2,7 @@
 
 use homing_api::documents::{FleetMember, FleetMembers};
 use homing_api::fleet_admin::CREATOR_LIFETIME;
-use homing_api::fleets::{CreateFleet, Fleet, FleetList, JoinFleet};
+use homing_api::fleets::{CreateFleet, Fleet, FleetList};
 use homing_api::peers::AliasKind;
 use homing_api::{ApiError, Code, HOMING, Schema};
 use homing_base::fleet::{ADMIN_TAG, Body, FleetId, Invitation, Ledger, Token};
@@ -161,7 +161,7 @@ impl<'a> Admin<'a> {
         self.end_doubts(&ledger).await;
         match (token, self.daemon) {
             (Some(token), Some(daemon)) => {
-                let fleet = daemon.join(&JoinFleet { token, ephemeral: false }).await?;
+                let fleet = daemon.join_with(token).await?;
                 return Ok(Fleet { can_sign: true, ..fleet });
             }
             (Some(token), None) => keyring::write(&self.keyring.file(name, FIRST_TOKEN), &token)?,

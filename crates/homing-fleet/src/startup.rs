@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::{Path, PathBuf};
 
+use homing_api::documents::parse_offer;
 use homing_api::{ApiError, Code};
 use homing_base::fleet::{FleetId, Notice, Token};
-use homing_base::{IdentityKey, Now, PublicKey, RelayRef};
+use homing_base::{IdentityKey, Now, PublicKey, RelayRef, Scope, Service};
 use homing_control::agent::{AgentHandle, Reply};
 use homing_control::problem;
 use homing_core::fleets::{Fleets, is_provisional};
@@ -34,6 +35,7 @@ pub const JOIN_VARIABLE: &str = "HOMING_JOIN";
 /// The variable that holds the path of a token file; [`JOIN_VARIABLE`] takes precedence.
 pub const JOIN_FILE_VARIABLE: &str = "HOMING_JOIN_FILE";
 pub(crate) const STAGED_FILE: &str = "join-token";
+const OFFER_FILE: &str = "join-offer";
 const TOKEN_FILE_BYTES_MAX: u64 = 256 * 1_024;
 /// What the error of a join is about.
 const SUBJECT: &str = "the invitation";
@@ -146,6 +148,25 @@ pub fn stage(home: &Home, token: &Token) -> Result<(), ApiError> {
     write_for_daemon(home, STAGED_FILE, &Zeroizing::new(token.to_string()))
 }
 
+/// Saves what the join at the next start is to offer, so that nothing else is open for a moment.
+///
+/// # Errors
+/// Fails if the home cannot be written.
+pub fn stage_offer(home: &Home, services: &[Service]) -> Result<(), ApiError> {
+    let names: Vec<_> = services.iter().map(Service::as_str).collect();
+    write_for_daemon(home, OFFER_FILE, &names.join("\n"))
+}
+
+fn staged_offer(home: &Home) -> Result<Option<Scope>, ApiError> {
+    let path = home.dir().join(OFFER_FILE);
+    if !path.exists() {
+        return Ok(None);
+    }
+    let services: Vec<Service> =
+        read_secret(&path)?.lines().flat_map(str::parse::<Service>).collect();
+    parse_offer(&services).map(Some)
+}
+
 pub(crate) fn write_for_daemon(home: &Home, file: &str, text: &str) -> Result<(), ApiError> {
     home.ensure().map_err(|e| ApiError::from(&e))?;
     let path = home.dir().join(file);
@@ -157,9 +178,11 @@ pub(crate) fn write_for_daemon(home: &Home, file: &str, text: &str) -> Result<()
     Ok(())
 }
 
-/// Deletes a token that [`stage`] left, if it is still there.
+/// Deletes what [`stage`] and [`stage_offer`] left, if it is still there.
 pub fn unstage(home: &Home) {
-    let _ = std::fs::remove_file(home.dir().join(STAGED_FILE));
+    for file in [STAGED_FILE, OFFER_FILE] {
+        let _ = std::fs::remove_file(home.dir().join(file));
+    }
 }
 
 /// Returns whether the agent has left the token's fleet, in which case a token from the environment
@@ -215,6 +238,8 @@ pub struct Startup {
     /// The join code, until [`Startup::apply`] has made a token of it.
     pub application: Option<Box<Application>>,
     pub(crate) ephemeral: bool,
+    /// The limit on what the agent offers to the fleet, which has to precede the join.
+    pub offer: Option<Command>,
     /// Whether the agent was in the token's fleet before this start.
     is_member: bool,
     /// Whether the agent has joined with a later token.
@@ -255,8 +280,11 @@ impl Startup {
         } else {
             Ok(None)
         };
+        let offer = staged_offer(home);
         unstage(home);
-        let (token, application) = match credential? {
+        let credential = credential?;
+        let offer = credential.as_ref().map(|it| it.ledger().id()).zip(offer?);
+        let (token, application) = match credential {
             Some(Credential::Token(token)) => (Some(*token), None),
             Some(Credential::Code(application)) => (None, Some(application)),
             None => (None, None),
@@ -264,6 +292,7 @@ impl Startup {
         Ok(Self {
             token_relays: apply_routes(home, token.as_ref(), config),
             ephemeral: config.ephemeral,
+            offer: offer.map(|(fleet, offer)| Command::Fleet(FleetCommand::Offer(fleet, offer))),
             is_member: false,
             is_superseded: token.as_ref().is_some_and(|token| is_superseded(home, token)),
             has_identity: home.identity().exists(),

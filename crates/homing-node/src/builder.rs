@@ -437,6 +437,7 @@ impl Resources {
         start_services(&node);
         offer_services(&node, &mut driver);
         let serving = api.map(|socket| api::serve(node.clone(), socket));
+        drop(fleets.offer.take().map(|command| driver.submit(command)));
         // The join precedes every input from the network, so the first record carries the membership.
         let join = fleets.join_command(&driver.agent.fleets(clock.now()));
         let reply = join.map(|command| driver.submit(command));

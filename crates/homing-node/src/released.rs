@@ -123,6 +123,8 @@ pub mod fleet {
     /// Reads invitation tokens, and joins and publishes while a node starts.
     pub mod startup {
         pub use homing_fleet::compat::environment_token;
+        #[doc(hidden)]
+        pub use homing_fleet::startup::stage_offer;
         pub use homing_fleet::startup::{
             Credential, JOIN_FILE_VARIABLE, JOIN_VARIABLE, environment_credential,
             environment_file, has_left, has_left_fleet, is_outdated, is_settled, is_spent,

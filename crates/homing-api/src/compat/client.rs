@@ -7,7 +7,7 @@ use super::exposures::{ExposeRequest, Exposed, FullExposeRequest, FullServices, 
 use super::find::{FindRequest, Found, FullFindRequest, FullFound};
 use super::fleets::{
     ApplyUpdate, FleetDetails, FleetMembers, FullApplyUpdate, FullFleetDetails, FullFleetMembers,
-    FullInviteRequest, FullInvited, InviteRequest, Invited, RevokeInvitation,
+    FullInviteRequest, FullInvited, InviteRequest, Invited, JoinFleet, RevokeInvitation,
 };
 use super::messages::{ExactInboxList, InboxList, SendRequest, WithExactJson};
 use super::peers::{
@@ -26,10 +26,20 @@ use super::{document, view};
 use crate::client::{Client, EventStream};
 use crate::content::FetchProgress;
 use crate::error::ApiError;
-use crate::fleets::FleetChange;
+use crate::fleets::{CreateFleet, Fleet, FleetChange};
 use crate::messages::Sent;
 
 impl Client {
+    /// Creates a fleet with this agent as its first member.
+    pub async fn create_fleet(&self, request: &CreateFleet) -> Result<Fleet, ApiError> {
+        Ok(self.create_and_join(request).await?.fleet)
+    }
+
+    /// Joins a fleet with an invitation token.
+    pub async fn join_fleet(&self, request: &JoinFleet) -> Result<Fleet, ApiError> {
+        Ok(self.enter_fleet(&document(request)?).await?.fleet)
+    }
+
     /// Lists this agent's peers.
     pub async fn status(&self, peer: Option<&str>) -> Result<Status, ApiError> {
         view(&self.peer_status(peer).await?)

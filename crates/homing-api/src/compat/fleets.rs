@@ -12,6 +12,24 @@ use crate::peers::Path;
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
 
+/// The request body of `POST /v1/fleets/join`.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct JoinFleet {
+    /// The invitation token, which is a secret.
+    /// The ID of the invitation that the daemon joined with at its start only awaits that join.
+    pub token: String,
+    /// Whether this agent should disappear from lists soon after it stops.
+    #[serde(default)]
+    pub ephemeral: bool,
+}
+
+impl std::fmt::Debug for JoinFleet {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("JoinFleet").field("ephemeral", &self.ephemeral).finish_non_exhaustive()
+    }
+}
+
 /// The request body of `POST /v1/fleets/invite`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]

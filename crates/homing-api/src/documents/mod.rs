@@ -9,6 +9,7 @@ mod exposures;
 mod find;
 mod fleets;
 mod messages;
+mod openings;
 mod peers;
 mod policy;
 mod servers;
@@ -25,6 +26,7 @@ pub use self::fleets::{
     InviteRequest, Invited, RevokeInvitation,
 };
 pub use self::messages::{InboxList, InboxMessage, SendRequest};
+pub use self::openings::{FleetOffer, JoinFleet, JoinedFleet, OfferRequest, Opening, parse_offer};
 pub use self::peers::{AgentDetails, Netcheck, PeerDiagnosis, PeerStatus, Resolution, Status};
 pub use self::policy::{FleetPolicy, PolicyRule, PolicyVerdict, TestPolicy};
 pub use self::servers::{

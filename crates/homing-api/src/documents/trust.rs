@@ -1,8 +1,11 @@
 //! Requests for trust, and its state with each peer.
 
+use std::time::Duration;
+
 use homing_base::{Service, Wall};
 use serde::{Deserialize, Serialize};
 
+use super::Opening;
 use crate::keys::KeyCertificate;
 use crate::peers::PeerSummary;
 use crate::schema::{Schema, described};
@@ -21,11 +24,16 @@ pub struct HandshakeRequest {
     /// The reason for the request, shown to the peer's owner.
     #[serde(default)]
     pub reason: Option<String>,
-    /// The services covered; `null` means all.
+    /// The services to ask for; `null` means those of the last grant, or all.
     #[serde(default)]
     #[cfg_attr(test, schemars(with = "Option<Vec<String>>"))]
     pub services: Option<Vec<Service>>,
-    /// The lifetime of the grant; `null` means until revoked.
+    /// The services of this agent that the peer may use, `all` or `none`. An empty list offers
+    /// none; `null` means no more than before, and at first the same as `services`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "Option<Vec<String>>"))]
+    pub offer: Option<Vec<Service>>,
+    /// The lifetime of the grant; `null` means as long as the last one, or until revoked.
     #[serde(default)]
     pub lifetime_s: Option<u64>,
     /// Whether a fellow member may use the services even if the fleet's policy denies them, and
@@ -53,11 +61,11 @@ impl HandshakeRequest {
 pub struct ApproveRequest {
     /// The name, address or node ID of the peer.
     pub peer: String,
-    /// The services to allow; `null` means those requested.
+    /// The services to allow, `all` or `none`; `null` means those in the request's `terms`.
     #[serde(default)]
     #[cfg_attr(test, schemars(with = "Option<Vec<String>>"))]
     pub services: Option<Vec<Service>>,
-    /// The lifetime of the grant; `null` means as requested.
+    /// The lifetime of the grant; `null` means as requested, and no longer than the last one.
     #[serde(default)]
     pub lifetime_s: Option<u64>,
     /// The evidence that the peer must present. `null` keeps the requirement; `none` removes it.
@@ -99,6 +107,9 @@ pub struct TrustChange {
     pub changed: bool,
     /// Whether the peer has received the statement. If not, it is sent when both are online.
     pub delivered: bool,
+    /// What the peer can reach here while it consents too; absent after a refusal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub opens: Option<Vec<Opening>>,
     /// What fleets, limits and keys add to that.
     #[serde(flatten)]
     pub standing: Standing,
@@ -132,6 +143,9 @@ pub struct PendingRequest {
     pub asked: Stamp,
     /// Whether there was an earlier request or trust relationship.
     pub seen_before: bool,
+    /// What an approval without options would let the peer reach here.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub opens: Option<Vec<Opening>>,
     /// What fleets, limits and keys add to that.
     #[serde(flatten)]
     pub standing: Standing,
@@ -261,15 +275,25 @@ impl PendingRequest {
         self.standing.terms.as_ref().map_or(&self.standing.limits_by_peer, |terms| &terms.limits)
     }
 
+    /// Returns when the grant would end if the request were approved now.
+    #[must_use]
+    pub fn end(&self) -> Option<Stamp> {
+        let length = self.standing.terms.as_ref().and_then(|terms| terms.lifetime_s);
+        let renewed = length.map(|length| Stamp(Stamp::now().0.after(Duration::from_secs(length))));
+        renewed.into_iter().chain(self.expires).min()
+    }
+
     /// Describes the terms beyond the requested services, their limits and the expiry.
     #[must_use]
     pub fn further_terms(&self) -> Vec<String> {
         let Some(terms) = &self.standing.terms else { return Vec::new() };
         let mut lines = Vec::new();
-        if self.services.is_none() != terms.services.is_none() {
+        if self.services != terms.services {
             let services = crate::words::scope(terms.services.as_deref());
             lines.push(format!("an approval allows: {services}"));
         }
+        let exposing = self.opens.iter().flatten().filter(|opening| !opening.services.is_empty());
+        lines.extend(exposing.map(|opening| format!("an approval {opening}")));
         if let Some(evidence) = &terms.require {
             lines.push(format!("it must present evidence: {evidence}"));
         }

@@ -337,11 +337,14 @@ operations! {
     FLEETS = GET "/v1/fleets" -> FleetList
         fn fleets() { node.fleets().await }
     /// Create a fleet with this agent as its first member
-    FLEET_CREATE = POST "/v1/fleets" CreateFleet -> Fleet
-        fn create_fleet(request) { node.fleet_admin().create(&request, true).await }
+    FLEET_CREATE = POST "/v1/fleets" CreateFleet -> JoinedFleet
+        fn create_fleet as create_and_join(request) { node.create_and_join(&request).await }
     /// Join a fleet with an invitation token
-    FLEET_JOIN = POST "/v1/fleets/join" JoinFleet -> Fleet
-        fn join_fleet(request) { node.join_fleet(&request).await }
+    FLEET_JOIN = POST "/v1/fleets/join" JoinFleet -> JoinedFleet
+        fn join_fleet as enter_fleet(request) { node.enter_fleet(&request).await }
+    /// Show or limit what this agent offers to a fleet
+    FLEET_OFFER = POST "/v1/fleets/offer" OfferRequest -> FleetOffer
+        fn fleet_offer as offer_to_fleet(request) { node.offer_to_fleet(&request).await }
     /// Leave a fleet
     FLEET_LEAVE = POST "/v1/fleets/leave" LeaveFleet -> Done
         fn leave_fleet(request) { node.leave_fleet(&request).await }

@@ -18,6 +18,9 @@ pub struct RequestTerms {
     /// The limits on its calls to them; absent without any.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub limits: Vec<ServiceLimits>,
+    /// How long it would last at most, like the grant that it renews; absent if that had no end.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lifetime_s: Option<u64>,
     /// The evidence that the peer would have to present; absent without any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub require: Option<String>,

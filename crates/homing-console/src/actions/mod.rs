@@ -4,7 +4,7 @@ mod absent;
 mod assignment;
 mod fleet;
 
-use homing_api::documents::{Pending, PendingRequest, TrustList};
+use homing_api::documents::{Opening, Pending, PendingRequest, TrustChange, TrustList};
 use homing_api::trust::TrustFacts;
 use homing_api::{ApiError, Code, operations as op};
 use homing_base::Service;
@@ -33,13 +33,17 @@ pub(crate) async fn perform(backend: &Backend, path: &str, form: &Fields) -> Not
         "/fleet/away" => absent::remove(backend, form).await,
         "/fleet/revoke" => fleet::revoke(backend, form).await,
         "/fleet/remove" | "/remove" => fleet::remove(backend, form).await,
-        _ => change(backend, path, form).await.map(|message| vec![Ok(done(&message))]),
+        _ => change(backend, path, form).await.map(|notice| vec![Ok(notice)]),
     };
     results.unwrap_or_else(|error| vec![Err(error)])
 }
 
-fn done(message: &str) -> Markup {
-    callout(Tone::Good, message, html! {})
+/// Confirms an action, and says what the changes of trust among its `answers` have opened.
+fn opened(message: &str, answers: &[Vec<u8>]) -> Markup {
+    let changes =
+        answers.iter().filter_map(|json| serde_json::from_slice::<TrustChange>(json).ok());
+    let lines = changes.flat_map(|it| Opening::lines(it.opens.as_deref(), &it.peer.label()));
+    callout(Tone::Good, message, html! { @for line in lines { p { "This " (line) "." } } })
 }
 
 /// Identifies a request together with its terms, so that a peer cannot widen them unseen.
@@ -67,7 +71,7 @@ async fn decide(backend: &Backend, form: &Fields, approve: bool) -> Result<Notic
     };
     selected.sort_unstable();
     selected.dedup();
-    let (mut results, mut names) = (Notice::new(), Vec::new());
+    let (mut results, mut names, mut answers) = (Notice::new(), Vec::new(), Vec::new());
     for id in selected {
         // Fetched each time, because a request can change while earlier ones are being decided.
         let pending = backend.fetch::<Pending>(op::PENDING).await?.requests;
@@ -83,11 +87,15 @@ async fn decide(backend: &Backend, form: &Fields, approve: bool) -> Result<Notic
             body["terms"] = shown.id.as_str().into();
         }
         match backend.post(path, body).await {
-            Ok(_) => names.push(request.peer.label()),
+            Ok(answer) => {
+                names.push(request.peer.label());
+                answers.push(answer);
+            }
             Err(error) => results.push(Err(error)),
         }
     }
-    results.extend((!names.is_empty()).then(|| Ok(done(&format!("{verb} {}", names.join(", "))))));
+    let message = format!("{verb} {}", names.join(", "));
+    results.extend((!names.is_empty()).then(|| Ok(opened(&message, &answers))));
     Ok(results)
 }
 
@@ -108,7 +116,7 @@ async fn check_access(backend: &Backend, form: &Fields) -> Result<(), ApiError> 
     Err(ApiError::new(Code::StaleSequence, message).hint("review it, then try again"))
 }
 
-async fn change(backend: &Backend, path: &str, form: &Fields) -> Result<String, ApiError> {
+async fn change(backend: &Backend, path: &str, form: &Fields) -> Result<Markup, ApiError> {
     let (peer, name) = (form.text("peer"), form.text("name"));
     let (operation, body, message) = match path {
         "/grant" if form.optional("services").or(form.optional("expiry")).is_none() => {
@@ -131,7 +139,7 @@ async fn change(backend: &Backend, path: &str, form: &Fields) -> Result<String, 
         _ => return Err(ApiError::new(Code::NotFound, "this action does not exist")),
     };
     check_access(backend, form).await?;
-    backend.post(operation, body).await.map(|_| message)
+    backend.post(operation, body).await.map(|answer| opened(&message, &[answer]))
 }
 
 fn terms(form: &Fields) -> Result<Value, ApiError> {

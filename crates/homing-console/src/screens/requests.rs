@@ -27,8 +27,8 @@ pub(super) fn render(visit: &Visit) -> Markup {
     let controls = html! {
         div.toolbar {
             label.check.scripted { input type="checkbox" data-select-all; "Select all" }
-            (forms::field("Allowed services", "services", "", "as requested, or: mcp, 8080"))
-            (forms::field("Expires after", "expiry", "", "as requested, or: 30d"))
+            (forms::field("Allowed services", "services", "", "as shown, or: mcp, 8080, none"))
+            (forms::field("Expires after", "expiry", "", "as shown, or: 30d"))
             button { "Approve selected" }
             button formaction="/reject" { "Reject selected" }
         }
@@ -93,7 +93,7 @@ fn item(request: &PendingRequest, is_admin: bool) -> Markup {
             p.muted {
                 "Asked " (time(request.asked)) " for " (peers::scope(request.services.as_deref()))
                 (peers::limits(request.requested_limits()))
-                @if let Some(end) = request.expires { " expiring " (time(end)) } @else { " until revoked" }
+                @if let Some(end) = request.end() { " expiring " (time(end)) } @else { " until revoked" }
             }
             @for term in request.further_terms() { p.muted { (untrusted(&capitalize(&term))) } }
             @if let Some(reason) = &request.reason { blockquote { (untrusted(reason)) } }

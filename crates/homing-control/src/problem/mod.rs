@@ -242,9 +242,10 @@ fn not_trusted(what: &str, state: TrustState) -> ApiError {
         TrustState::Pending => {
             (format!("{what} is waiting for your approval"), format!("{HOMING} approve {what}"))
         }
-        TrustState::Expired => {
-            (format!("trust with {what} has expired"), format!("renew it: {handshake}"))
-        }
+        TrustState::Expired => (
+            format!("trust with {what} has expired"),
+            format!("renew it on the same terms: {handshake}"),
+        ),
         TrustState::RejectedByPeer | TrustState::RevokedByPeer => {
             (format!("{what} has rejected or revoked trust"), format!("ask again: {handshake}"))
         }

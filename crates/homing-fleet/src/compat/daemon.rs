@@ -31,6 +31,11 @@ pub trait Daemon: Sync {
     async fn apply(&self, request: &ApplyUpdate) -> Result<FleetChange, ApiError>;
     /// Joins a fleet.
     async fn join(&self, request: &JoinFleet) -> Result<Fleet, ApiError>;
+    /// Joins a fleet for good.
+    #[doc(hidden)]
+    async fn join_with(&self, token: String) -> Result<Fleet, ApiError> {
+        self.join(&JoinFleet { token, ephemeral: false }).await
+    }
     /// Lists its local names for peers.
     async fn names(&self) -> Result<Vec<AliasEntry>, ApiError> {
         Ok(Vec::new())

@@ -38,6 +38,16 @@ impl Node {
         view(&self.peer_status(peer).await?)
     }
 
+    /// Joins a fleet, and waits briefly for its latest policy and revocations. Given the
+    /// ID of the invitation that the node joined with at its start, it only waits.
+    ///
+    /// # Errors
+    /// `usage`, `invitation_invalid`, `not_a_member`, `name_taken`, or `timeout` if the agent that
+    /// counts the invitation's uses does not answer.
+    pub async fn join_fleet(&self, request: &JoinFleet) -> Result<Fleet, ApiError> {
+        Ok(self.enter_fleet(&document(request)?).await?.fleet)
+    }
+
     /// Resolves an agent's current, verified record.
     ///
     /// # Errors

@@ -5,11 +5,11 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use homing_api::agent::Done;
-use homing_api::documents::{ApplyUpdate, FleetMember, FleetMembers};
+use homing_api::documents::{ApplyUpdate, FleetMember, FleetMembers, JoinFleet, JoinedFleet};
 use homing_api::fleet_admin::{CheckUpdate, FleetLosses};
 use homing_api::fleet_services::FleetServices;
 use homing_api::fleet_upkeep::FleetMemberships;
-use homing_api::fleets::{Fleet, FleetChange, FleetLedgers, FleetList, JoinFleet, LeaveFleet};
+use homing_api::fleets::{CreateFleet, Fleet, FleetChange, FleetLedgers, FleetList, LeaveFleet};
 use homing_api::peers::Path;
 use homing_api::{ApiError, Schema};
 use homing_base::fleet::{FleetError, FleetId, Invitation, Ledger, short_key};
@@ -61,18 +61,29 @@ impl Node {
         Ok(FleetList { schema: Schema::new(), fleets })
     }
 
+    pub(crate) async fn create_and_join(
+        &self,
+        request: &CreateFleet,
+    ) -> Result<JoinedFleet, ApiError> {
+        self.with_openings(self.fleet_admin().create(request, true).await?).await
+    }
+
+    /// Joins a fleet, and says what that opens.
+    pub(crate) async fn enter_fleet(&self, request: &JoinFleet) -> Result<JoinedFleet, ApiError> {
+        self.with_openings(self.join_and_wait(request).await?).await
+    }
+
     /// Joins a fleet, and waits briefly for its latest policy and revocations. Given the
     /// ID of the invitation that the node joined with at its start, it only waits.
-    ///
-    /// # Errors
-    /// `usage`, `invitation_invalid`, `not_a_member`, `name_taken`, or `timeout` if the agent that
-    /// counts the invitation's uses does not answer.
-    pub async fn join_fleet(&self, request: &JoinFleet) -> Result<Fleet, ApiError> {
+    async fn join_and_wait(&self, request: &JoinFleet) -> Result<Fleet, ApiError> {
         let mut first = self.shared.first_join.get().into_iter().flatten();
         let first = first.find(|join| join.invitation.to_string() == request.token).cloned();
         let is_start = first.is_some();
         let Join { fleet: id, route, invitation } = match first {
-            Some(join) => join,
+            Some(join) => {
+                self.limit_offer(join.fleet, request.offer.as_deref()).await?;
+                join
+            }
             None => match self.join_by_token(request).await? {
                 ControlFlow::Continue(join) => join,
                 ControlFlow::Break(kept) => return Ok(kept),
@@ -135,7 +146,9 @@ impl Node {
         request: &JoinFleet,
     ) -> Result<ControlFlow<Fleet, Join>, ApiError> {
         let ephemeral = request.ephemeral || self.shared.config.ephemeral;
-        let token = match Credential::parse(&request.token)? {
+        let credential = Credential::parse(&request.token)?;
+        self.limit_offer(credential.ledger().id(), request.offer.as_deref()).await?;
+        let token = match credential {
             Credential::Token(token) => *token,
             Credential::Code(application) => {
                 let id = application.code.ledger().id().to_string();

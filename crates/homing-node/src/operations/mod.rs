@@ -28,6 +28,7 @@ mod lookup;
 mod messages;
 mod metrics;
 mod network;
+mod openings;
 mod peers;
 pub(crate) mod publishing;
 mod references;

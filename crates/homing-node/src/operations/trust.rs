@@ -5,7 +5,7 @@ use std::time::Duration;
 use homing_api::attestation::parse_requirement;
 use homing_api::documents::{
     ApproveRequest, HandshakeRequest, Pending, PendingRequest, Standing, TrustChange, TrustEntry,
-    TrustList, TrustShow,
+    TrustList, TrustShow, parse_offer,
 };
 use homing_api::trust::{RequestTerms, ServiceLimits, StatementFacts};
 use homing_api::{ApiError, Code, HOMING, Schema, Stamp, words};
@@ -19,6 +19,7 @@ use homing_core::view::{PeerView, RequestView};
 use homing_core::writes::Subject;
 use homing_core::{Agent, Answer, Command};
 
+use super::openings::OwnServices;
 use super::standing::standing;
 use super::{state_of, trust_facts};
 use crate::node::Node;
@@ -37,11 +38,17 @@ impl Node {
         request: HandshakeRequest,
     ) -> Result<TrustChange, ApiError> {
         let HandshakeRequest { peer, reason, services, lifetime_s, .. } = request;
+        if has_none(services.as_deref()) {
+            return Err(ApiError::new(Code::Usage, "a handshake cannot ask for `none`").hint(
+                format!("to open nothing of this agent: {HOMING} handshake PEER --offer none"),
+            ));
+        }
         let contact = self.first_contact(&peer).await?;
         let peer = contact.map_or(peer, |id| id.to_string());
-        let lifetime = lifetime_s.map(Duration::from_secs).or(self.shared.config.trust.lifetime);
+        let lifetime = lifetime_s.map(Duration::from_secs).or(self.default_lifetime(&peer).await);
         let services = with_limited(services, request.limits.as_deref());
         let command = Command::Handshake { peer: peer_ref(&peer)?, reason, services, lifetime };
+        let command = offering(request.offer, command)?;
         let command = limited_to(request.limits.as_deref(), command);
         let command = beyond_policy_if(request.beyond_policy, command);
         let is_public = self.query(Agent::pointer_key).await?.is_some();
@@ -59,6 +66,9 @@ impl Node {
                 change.delivered = self.delivered(peer).await?;
             }
             change.peer = self.summary(peer).await?;
+            for opening in change.opens.iter_mut().flatten() {
+                opening.to = vec![change.peer.label()];
+            }
         }
         Ok(change)
     }
@@ -70,6 +80,7 @@ impl Node {
     ) -> Result<TrustChange, ApiError> {
         let ApproveRequest { peer, services, lifetime_s, .. } = request;
         let services = with_limited(services, request.limits.as_deref());
+        let none = services.clone().filter(|list| has_none(Some(list.as_slice())));
         self.check_requester(&peer).await?;
         let trust = self.view(&peer).await.ok().map(|view| view.trust);
         let state = trust.as_ref().map(|trust| trust.state);
@@ -79,7 +90,7 @@ impl Node {
         // The configured lifetime must not give a request longer than it was shown with.
         let end = trust.and_then(|trust| trust.request()?.expires);
         let left = end.map_or(Duration::MAX, |end| end.since(self.now().wall));
-        let configured = self.shared.config.trust.lifetime.map(|lifetime| lifetime.min(left));
+        let configured = self.default_lifetime(&peer).await.map(|lifetime| lifetime.min(left));
         let lifetime = lifetime_s.map(Duration::from_secs).or(configured);
         let mut command = match request.require {
             None => Command::Approve { peer: peer_ref(&peer)?, services, lifetime },
@@ -91,11 +102,19 @@ impl Node {
                 Command::ApproveIf { peer: peer_ref(&peer)?, services, lifetime, requirement }
             }
         };
+        command = offering(none, command)?;
         if is_change || request.terms.is_some() {
             command = Command::Answering(request.terms, Box::new(command));
         }
         let command = limited_to(request.limits.as_deref(), command);
         self.trust_command(&peer, beyond_policy_if(request.beyond_policy, command)).await
+    }
+
+    /// Returns the configured lifetime, which must not make a renewal longer than the old grant.
+    async fn default_lifetime(&self, peer: &str) -> Option<Duration> {
+        let configured = self.shared.config.trust.lifetime?;
+        let old = self.view(peer).await.ok().and_then(|view| view.trust.ours?.length());
+        Some(old.map_or(configured, |old| old.min(configured)))
     }
 
     pub(crate) async fn reject_trust(&self, peer: &str) -> Result<TrustChange, ApiError> {
@@ -117,7 +136,14 @@ impl Node {
 
     async fn trust_command(&self, what: &str, command: Command) -> Result<TrustChange, ApiError> {
         expect_answer!(Answer::Trust { peer, state, changed } = self.command(what, command).await?);
+        let (now, own) = (self.now(), self.own_services());
+        let opens = self.query(move |agent| {
+            let view = agent.peer(now, peer);
+            let ours = view.trust.ours.as_ref().filter(|ours| ours.consents(now))?;
+            Some(own.open_to_peer(agent, now, &view, &ours.approved_scope()))
+        });
         Ok(TrustChange {
+            opens: opens.await?,
             schema: Schema::new(),
             peer: self.summary(peer).await?,
             state: state_of(state),
@@ -135,7 +161,7 @@ impl Node {
     /// Describes the peers for which `describe` has something to say.
     async fn describe_peers<T: Send + 'static>(
         &self,
-        describe: fn(&Agent, Now, &PeerView) -> Option<T>,
+        describe: impl Fn(&Agent, Now, &PeerView) -> Option<T> + Send + 'static,
     ) -> Result<Vec<T>, ApiError> {
         let now = self.now();
         self.query(move |agent| {
@@ -162,7 +188,9 @@ impl Node {
     /// Lists the requests that await a decision.
     pub(crate) async fn trust_requests(&self) -> Result<Pending, ApiError> {
         self.look_up_claimed_names().await?;
-        let mut requests = self.describe_peers(pending_of).await?;
+        let own = self.own_services();
+        let mut requests =
+            self.describe_peers(move |agent, now, view| pending_of(agent, now, view, &own)).await?;
         requests.sort_by_key(|request| request.asked);
         Ok(Pending { schema: Schema::new(), requests })
     }
@@ -231,6 +259,7 @@ fn terms_of(request: RequestView) -> RequestTerms {
         terms.services = Some(services.into_iter().collect());
     }
     terms.limits = ServiceLimits::list(&request.limits);
+    terms.lifetime_s = request.length.map(|length| length.as_secs());
     terms.require = request.require;
     terms.required_by_peer = request.required_by_peer;
     terms
@@ -246,6 +275,17 @@ fn with_limited(
     Some(services.into_iter().flatten().chain(limited).collect())
 }
 
+fn has_none(services: Option<&[Service]>) -> bool {
+    services.into_iter().flatten().any(|service| service.as_str() == "none")
+}
+
+fn offering(offer: Option<Vec<Service>>, command: Command) -> Result<Command, ApiError> {
+    let Some(mut offer) = offer else { return Ok(command) };
+    let scope = parse_offer(&offer)?;
+    offer.retain(|service| scope.covers(service));
+    Ok(Command::Offering(offer, Box::new(command)))
+}
+
 fn limited_to(limits: Option<&[ServiceLimits]>, command: Command) -> Command {
     match limits {
         Some(limits) => Command::Limited(ServiceLimits::by_service(limits), Box::new(command)),
@@ -257,13 +297,20 @@ fn beyond_policy_if(is_chosen: bool, command: Command) -> Command {
     if is_chosen { Command::BeyondPolicy(Box::new(command)) } else { command }
 }
 
-fn pending_of(agent: &Agent, now: Now, view: &PeerView) -> Option<PendingRequest> {
+fn pending_of(
+    agent: &Agent,
+    now: Now,
+    view: &PeerView,
+    own: &OwnServices,
+) -> Option<PendingRequest> {
     let services = view.trust.pending_services()?;
     let asked = view.trust.theirs.as_ref()?;
+    let request = view.trust.request()?;
     Some(PendingRequest {
         peer: summary_of(view),
         services,
-        expires: view.trust.request()?.expires.map(Stamp),
+        expires: request.expires.map(Stamp),
+        opens: Some(own.open_to_peer(agent, now, view, &request.scope)),
         reason: asked.reason.clone(),
         asked: Stamp(asked.issued),
         seen_before: view.trust.ours.is_some() || view.alias.is_some(),

@@ -11,6 +11,7 @@ mod invite;
 mod issuers;
 mod join;
 pub(super) mod members;
+pub(super) mod offer;
 mod overview;
 pub(super) mod own_name;
 mod periods;
@@ -28,6 +29,7 @@ use homing_node::text_file;
 pub(crate) use args::FleetArgs;
 use args::FleetCommand;
 
+use super::join_flags::JoinFlags;
 use super::key::elsewhere::Elsewhere;
 use super::{Outcome, config, launch};
 use crate::session::{Session, api_error};
@@ -91,7 +93,10 @@ async fn dispatch(context: &Context<'_>, command: FleetCommand) -> Outcome {
             periods::extend(context, invitation, &period).await
         }
         FleetCommand::Close { invitation } => periods::close(context, invitation).await,
-        FleetCommand::Join { token, ephemeral } => join::run(context, token, ephemeral).await,
+        FleetCommand::Join { token, ephemeral, offer } => {
+            join::run(context, JoinFlags::new(token, ephemeral, offer)).await
+        }
+        FleetCommand::Offer { services } => offer::run(context, services).await,
         FleetCommand::Leave(_) => join::leave(context).await,
         FleetCommand::List => overview::list(context).await,
         FleetCommand::Show(_) => overview::show(context).await,

@@ -1,4 +1,4 @@
-//! The `--join` and `--ephemeral` flags of the commands that start an agent.
+//! The `--join`, `--offer` and `--ephemeral` flags of the commands that start an agent.
 //!
 //! The token is never saved with the other flags or passed on a command line. A starting daemon
 //! takes it from a private file, and a running one through the local API. If it came from a file,
@@ -8,13 +8,16 @@ use std::path::PathBuf;
 use std::sync::OnceLock;
 
 use clap::Args;
-use homing_api::fleets::{Fleet, JoinFleet, Membership};
+use homing_api::documents::{JoinFleet, JoinedFleet, parse_offer};
+use homing_api::fleets::{Fleet, Membership};
 use homing_api::{ApiError, Code, HOMING};
+use homing_base::Service;
 use homing_base::fleet::{Notice, Token};
 use homing_node::fleet::oidc::Application;
 use homing_node::fleet::startup::{self, Credential};
 use homing_node::fleet::{token_files, update};
 
+use super::fleet::offer;
 use crate::output;
 use crate::session::Session;
 
@@ -31,6 +34,9 @@ pub(crate) struct JoinFlags {
     /// Drop this agent from the fleet's member lists soon after it stops
     #[arg(long)]
     pub(super) ephemeral: bool,
+    /// With --join: let members use only these services of this agent, or `none` [default: as before, or all that the policy allows]
+    #[arg(long, value_name = "SERVICE", value_delimiter = ',')]
+    offer: Option<Vec<Service>>,
     /// Whether the user asks for this very token, rather than repeating a boot line.
     #[arg(skip)]
     is_deliberate: bool,
@@ -40,20 +46,21 @@ pub(crate) struct JoinFlags {
 }
 
 impl JoinFlags {
-    pub(super) fn new(source: String, ephemeral: bool) -> Self {
-        Self { join: Some(source), ephemeral, is_deliberate: true, token: OnceLock::new() }
+    pub(super) fn new(source: String, ephemeral: bool, offer: Option<Vec<Service>>) -> Self {
+        Self { join: Some(source), ephemeral, offer, is_deliberate: true, token: OnceLock::new() }
     }
 
     /// Stands for flags whose token another process has already handed to the next daemon.
     pub(super) fn staged(ephemeral: bool) -> Self {
-        Self { join: None, ephemeral, is_deliberate: false, token: OnceLock::from(None) }
+        Self { ephemeral, token: OnceLock::from(None), ..Self::default() }
     }
 
-    /// Takes the token of `other`, if its flag names one.
+    /// Takes the token and the offer of `other`, if its flags name them.
     pub(super) fn adopt(&mut self, other: &Self) {
         if other.join.is_some() {
             self.join.clone_from(&other.join);
         }
+        self.offer = other.offer.clone().or(self.offer.take());
     }
 
     /// Reads the token or join code from the flag or else the environment.
@@ -77,15 +84,49 @@ impl JoinFlags {
 
     /// Reads the token for a start. A member starts even if its token file is gone or damaged.
     pub(super) fn load(&self, session: &Session) -> Result<(), ApiError> {
+        self.check_offer()?;
         match self.token() {
             Err(error)
                 if self.file().is_some_and(|f| token_files::has_served(&session.home, &f)) =>
             {
                 output::inform(&format!("warning: {error}; the agent keeps its membership"));
+                if self.offer.is_some() {
+                    output::inform(&format!(
+                        "warning: --offer was not applied; see: {HOMING} fleet offer"
+                    ));
+                }
                 let _ = self.token.set(None);
                 Ok(())
             }
             token => token.map(drop),
+        }
+    }
+
+    fn check_offer(&self) -> Result<(), ApiError> {
+        let Some(offer) = &self.offer else { return Ok(()) };
+        if self.join.is_none() && matches!(self.credential(), Ok(None)) {
+            return Err(ApiError::new(Code::Usage, "--offer needs --join")
+                .hint(format!("for a fleet that this agent is in: {HOMING} fleet offer SERVICE")));
+        }
+        parse_offer(offer).map(drop)
+    }
+
+    /// Has the daemon join with a token or code, or await its join with an invitation's ID.
+    async fn send(&self, session: &Session, token: String) -> Result<Fleet, ApiError> {
+        let request = JoinFleet { token, ephemeral: self.ephemeral, offer: self.offer.clone() };
+        Ok(session.client()?.enter_fleet(&request).await?.fleet)
+    }
+
+    /// Waits for the join that the daemon made with `token` at its start. Returns `None` if it made
+    /// none, or if it is too old to take an invitation's ID for a token.
+    async fn first_join(
+        &self,
+        session: &Session,
+        token: &Token,
+    ) -> Result<Option<Fleet>, ApiError> {
+        match self.send(session, token.invitation().key.to_string()).await {
+            Err(error) if error.code == Code::Usage => Ok(None),
+            fleet => fleet.map(Some),
         }
     }
 
@@ -117,6 +158,13 @@ impl JoinFlags {
             self.watch(session, token)?;
         }
         let given = self.credential()?.filter(|_| self.join.is_some());
+        if given.is_some() {
+            // A start that failed may have left its offer.
+            startup::unstage(&session.home);
+        }
+        if let Some(offer) = &self.offer {
+            startup::stage_offer(&session.home, offer)?;
+        }
         given.map_or(Ok(()), |credential| credential.stage(&session.home))
     }
 
@@ -126,7 +174,7 @@ impl JoinFlags {
         &self,
         session: &Session,
         is_new: bool,
-    ) -> Result<Option<Fleet>, ApiError> {
+    ) -> Result<Option<JoinedFleet>, ApiError> {
         let fleet = self.wait(session, is_new).await.inspect_err(|_| {
             if is_new && session.home.holder().is_some() {
                 session
@@ -134,11 +182,10 @@ impl JoinFlags {
                     .advise(&format!("note: the daemon is running; to stop it: {HOMING} down"));
             }
         })?;
-        if let Some(fleet) = &fleet {
-            super::fleet::own_name::note_suffix(session, fleet).await?;
-            super::trust::report_at_join(session, &fleet.name).await?;
-        }
-        Ok(fleet)
+        let Some(fleet) = fleet else { return Ok(None) };
+        super::fleet::own_name::note_suffix(session, &fleet).await?;
+        super::trust::report_at_join(session, &fleet.name).await?;
+        Ok(Some(offer::with_openings(session, fleet).await))
     }
 
     async fn wait(&self, session: &Session, is_new: bool) -> Result<Option<Fleet>, ApiError> {
@@ -157,25 +204,25 @@ impl JoinFlags {
         if session.home.dir().exists() {
             self.watch(session, token)?;
         }
-        let first = if is_new { first_join(session, token).await? } else { None };
+        let first = if is_new { self.first_join(session, token).await? } else { None };
         let fleet = match first {
             Some(fleet) => fleet,
             None if self.join.is_none() && startup::has_left(&session.home, token) => {
                 return Ok(None);
             }
-            None if self.join.is_none() && is_obsolete(session, token).await? => {
+            None if self.join.is_none()
+                && self.offer.is_none()
+                && is_obsolete(session, token).await? =>
+            {
                 output::inform(IGNORED);
                 return Ok(None);
             }
-            None => {
-                let request = JoinFleet { token: token.to_string(), ephemeral: self.ephemeral };
-                match session.client()?.join_fleet(&request).await {
-                    Err(error) if error.code == Code::InvitationInvalid && !self.is_deliberate => {
-                        return standing(session, token, error).await.map(Some);
-                    }
-                    joined => joined?,
+            None => match self.send(session, token.to_string()).await {
+                Err(error) if error.code == Code::InvitationInvalid && !self.is_deliberate => {
+                    return standing(session, token, error).await.map(Some);
                 }
-            }
+                joined => joined?,
+            },
         };
         let own = fleet.membership.as_ref().and_then(|own| own.invitation.as_ref());
         if own.is_some_and(|own| *own != token.invitation().key.to_string()) {
@@ -205,8 +252,7 @@ impl JoinFlags {
             return Ok(None);
         }
         let token = application.to_secret_text().to_string();
-        let request = JoinFleet { token, ephemeral: self.ephemeral };
-        let error = match client.join_fleet(&request).await {
+        let error = match self.send(session, token).await {
             Ok(fleet) => {
                 if session.home.dir().exists() {
                     application.remember(&session.home)?;
@@ -223,16 +269,6 @@ impl JoinFlags {
         };
         output::inform(&format!("warning: {error}; the agent keeps its membership"));
         Ok(Some(fleet))
-    }
-}
-
-/// Waits for the join that the daemon made with `token` at its start. Returns `None` if it made
-/// none, or if it is too old to take an invitation's ID for a token.
-async fn first_join(session: &Session, token: &Token) -> Result<Option<Fleet>, ApiError> {
-    let request = JoinFleet { token: token.invitation().key.to_string(), ephemeral: false };
-    match session.client()?.join_fleet(&request).await {
-        Err(error) if error.code == Code::Usage => Ok(None),
-        fleet => fleet.map(Some),
     }
 }
 
@@ -277,8 +313,12 @@ fn is_unanswered(fleet: &Fleet) -> bool {
     !fleet.connected && !fleet.can_sign
 }
 
-/// Formats the line that confirms a join.
-pub(super) fn summary(session: &Session, fleet: &Fleet) -> String {
+/// Formats the lines that confirm a join and say what it opens.
+pub(super) fn summary(session: &Session, joined: &JoinedFleet) -> String {
+    confirmation(session, &joined.fleet) + &offer::after_join(joined)
+}
+
+fn confirmation(session: &Session, fleet: &Fleet) -> String {
     if fleet.state == "joining" {
         return format!("not yet a member of fleet {}\n", fleet.name);
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use clap::Args;
 use homing_api::agent::{ConfigView, Info, Severity};
-use homing_api::fleets::Fleet;
+use homing_api::documents::JoinedFleet;
 use homing_api::hint::{shell_path, shell_quote};
 use homing_api::peers::PathKind;
 use homing_api::shown::{HIDDEN, Reader};
@@ -127,7 +127,7 @@ struct Started<'a> {
     #[serde(flatten)]
     state: &'a DaemonState,
     #[serde(skip_serializing_if = "Option::is_none")]
-    fleet: Option<&'a Fleet>,
+    fleet: Option<&'a JoinedFleet>,
     #[serde(skip_serializing_if = "Option::is_none")]
     code: Option<String>,
 }
@@ -309,7 +309,7 @@ pub(super) async fn report_start(session: &Session, args: &StartArgs) -> Outcome
 }
 
 /// Prints the state of the running daemon, the fleet that it has joined and any warnings.
-async fn report(session: &Session, fleet: Option<Fleet>, changed: bool) -> Outcome {
+async fn report(session: &Session, fleet: Option<JoinedFleet>, changed: bool) -> Outcome {
     let info = wait_until_online(session).await?;
     info::expect_key_in_force(&info)?;
     let head = match changed {

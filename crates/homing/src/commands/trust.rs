@@ -11,7 +11,8 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use homing_api::attestation::AttestationStatus;
 use homing_api::documents::{
-    ApproveRequest, HandshakeRequest, Standing, TrustChange, TrustEntry, TrustList, TrustShow,
+    ApproveRequest, HandshakeRequest, Opening, Standing, TrustChange, TrustEntry, TrustList,
+    TrustShow,
 };
 use homing_api::peers::PeerSummary;
 use homing_api::trust::{GrantEffect, StatementFacts, TrustState};
@@ -44,11 +45,14 @@ pub(crate) struct HandshakeArgs {
     /// A reason to show to the peer's owner
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
-    /// Services or ports to request, or `all`; may be repeated. The first handshake also offers
-    /// them to the peer [default: the previous scope, or all]
+    /// Services or ports to request, or `all`; may be repeated [default: as before, or all]
     #[arg(long, value_name = "SERVICE", value_delimiter = ',')]
     allow: Vec<Service>,
-    /// Let the trust expire after this long: 12h, 30d [default: until revoked]
+    /// Services of this agent that the peer may use, `all` or `none` [default: as before, or those
+    /// requested]
+    #[arg(long, value_name = "SERVICE", value_delimiter = ',')]
+    offer: Option<Vec<Service>>,
+    /// Let the trust expire after this long: 12h, 30d [default: as before, or until revoked]
     #[arg(long, value_name = "DURATION", value_parser = whole_seconds)]
     expires: Option<Duration>,
     /// Let a fleet member use the services even if the policy denies them, and after its removal
@@ -73,10 +77,11 @@ pub(crate) struct ApproveArgs {
     /// that it last showed for the peer, if any]
     #[arg(long, value_name = "ID")]
     terms: Option<String>,
-    /// Allow exactly these services or ports, or `all`; may be repeated [default: as requested]
+    /// Allow exactly these services or ports, `all` or `none`; may be repeated [default: as
+    /// requested, and in a renewal no more than before]
     #[arg(long, value_name = "SERVICE", value_delimiter = ',')]
     allow: Vec<Service>,
-    /// Let the trust expire after this long [default: as requested]
+    /// Let the trust expire after this long [default: as requested, and no longer than before]
     #[arg(long, value_name = "DURATION", value_parser = whole_seconds)]
     expires: Option<Duration>,
     /// Let a fleet member use the services even if the policy denies them, and after its removal
@@ -149,6 +154,7 @@ pub(crate) async fn handshake(session: &Session, args: &HandshakeArgs) -> Outcom
         peer: args.peer.clone(),
         reason: args.reason.clone(),
         services,
+        offer: args.offer.clone(),
         lifetime_s: args.expires.map(|d| d.as_secs()),
         beyond_policy: args.beyond_policy,
         limits,
@@ -167,17 +173,25 @@ pub(crate) async fn handshake(session: &Session, args: &HandshakeArgs) -> Outcom
     let mut needs_more = change.state == TrustState::Mutual
         && !grants(&shown, &allow, change.changed && !is_new_grant);
     fleet::explain(session, &change, if is_new_grant { "handshake" } else { "approve" });
-    if allow.is_empty() && ours_before.is_some_and(|s| matches!(&*s.kind, "revoke" | "reject")) {
+    if allow.is_empty()
+        && args.offer.is_none()
+        && ours_before.is_some_and(|s| matches!(&*s.kind, "revoke" | "reject"))
+    {
         let services = shown.entry.ours.as_ref().and_then(|ours| ours.services.as_deref());
         session.out.advise(&format!(
             "warning: you had rejected or revoked trust in {name}; this offers it again (allowed: \
-             {}). To limit it: {HOMING} {} {name} --allow SERVICE",
+             {}). To limit it: {HOMING} {} {name} {} SERVICE",
             words::scope(services),
-            if change.state == TrustState::Mutual { "approve" } else { "handshake" }
+            if change.state == TrustState::Mutual { "approve" } else { "handshake" },
+            if change.state == TrustState::Mutual { "--allow" } else { "--offer" }
         ));
     }
     if args.wait && (needs_more || change.state != TrustState::Mutual) {
-        advise_approval(session, &name).await;
+        // The user has to know this while there is still time to withdraw it.
+        for line in Opening::lines(change.opens.as_deref(), &name) {
+            output::inform(&format!("its approval {line}"));
+        }
+        advise_approval(session, &name, args).await;
         output::inform(&format!("waiting for {name} to approve the request"));
         wait_for_approval(session, &id, if needs_more { &allow } else { &[] }).await?;
         (change.state, needs_more) = (TrustState::Mutual, false);
@@ -189,8 +203,11 @@ pub(crate) async fn handshake(session: &Session, args: &HandshakeArgs) -> Outcom
         (_, true) => format!("asked {name}; its owner has to approve"),
         (_, false) => format!("asked {name}; the request is queued until the two are connected"),
     });
+    if is_new_grant && args.offer.is_none() && ours_before.is_none() {
+        advise_closing(session, &change);
+    }
     if needs_more || change.state == TrustState::Requested {
-        advise_approval(session, &name).await;
+        advise_approval(session, &name, args).await;
     }
     let was_mutual = !is_new_grant && before.is_some_and(|e| e.trust.state == TrustState::Mutual);
     if was_mutual && let Some(expires) = args.expires {
@@ -207,13 +224,29 @@ pub(crate) async fn handshake(session: &Session, args: &HandshakeArgs) -> Outcom
     Ok(OK)
 }
 
+/// Tells how to take back the services that a handshake has offered along with its request.
+fn advise_closing(session: &Session, change: &TrustChange) {
+    if change.opens.iter().flatten().any(|opening| !opening.services.is_empty()) {
+        let id = change.peer.node_id.fmt_short();
+        session.out.advise(&if change.state == TrustState::Mutual {
+            format!("to open nothing: {HOMING} approve {id} --allow none")
+        } else {
+            "to open nothing, repeat this command with --offer none".to_owned()
+        });
+    }
+}
+
 /// Prints the command for the other side. It has our node ID, because anyone can claim our name.
-async fn advise_approval(session: &Session, peer: &str) {
+async fn advise_approval(session: &Session, peer: &str, args: &HandshakeArgs) {
     if let Ok(client) = session.client()
         && let Ok(info) = client.info().await
     {
         let id = info.node_id.fmt_short();
         session.out.advise(&format!("on {peer}, its owner runs: homing approve {id}"));
+        if args.offer.is_some() {
+            // That version takes the offer for the request.
+            session.out.advise("with Homing 0.3 or older, they have to add --allow SERVICE");
+        }
     }
 }
 
@@ -364,6 +397,9 @@ pub(crate) async fn approve(session: &Session, args: &ApproveArgs) -> Outcome {
             }
             format!("{name} ({id}) is trusted (allowed: {allowed}){later}")
         });
+        if let Some(end) = entry.trust.expires {
+            session.out.advise(&format!("the trust ends {}", homing_api::words::relative(end)));
+        }
         fleet::explain(session, &change, "approve");
         if change.changed && !change.standing.limits.is_empty() {
             session.out.advise(
@@ -397,7 +433,9 @@ pub(crate) async fn revoke(session: &Session, args: &RevokeArgs) -> Outcome {
 fn print_change(session: &Session, change: &TrustChange, text: impl Fn(&TrustChange) -> String) {
     let names = || vec![change.peer.node_id.to_string()];
     let mark = session.out.mark(change.changed);
-    session.out.result(change, names, || format!("{mark} {}\n", text(change)));
+    let mut lines = vec![format!("{mark} {}", text(change))];
+    lines.extend(Opening::lines(change.opens.as_deref(), &change.peer.label()));
+    session.out.result(change, names, || lines.join("\n") + "\n");
 }
 
 async fn list(session: &Session) -> Outcome {

@@ -62,6 +62,16 @@ pub(super) enum FleetCommand {
         /// Drop this agent from member lists soon after it stops
         #[arg(long)]
         ephemeral: bool,
+        /// Let members use only these services of this agent, or `none` [default: as before, or all that the policy allows]
+        #[arg(long, value_name = "SERVICE", value_delimiter = ',')]
+        offer: Option<Vec<Service>>,
+    },
+    /// Show or limit what members can reach on this agent
+    #[command(after_help = help_text!("fleet-offer"))]
+    Offer {
+        /// The only services that the policy may open, `all` or `none`
+        #[arg(value_name = "SERVICE", value_delimiter = ',')]
+        services: Vec<Service>,
     },
     /// Leave a fleet
     #[command(after_help = help_text!("fleet-leave"))]
@@ -439,6 +449,7 @@ impl FleetCommand {
             Self::Create(args) => args.trust_relay,
             Self::Relay(RelayCommand::Add { no_check, .. }) => !no_check,
             Self::Join { .. }
+            | Self::Offer { .. }
             | Self::Leave(_)
             | Self::Members { .. }
             | Self::Relay(RelayCommand::Trust { .. } | RelayCommand::Complete) => true,

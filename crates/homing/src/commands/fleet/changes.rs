@@ -43,8 +43,10 @@ pub(super) async fn create(context: &Context<'_>, args: CreateArgs) -> Outcome {
     let role = if args.trust_relay { ", which looks after the fleet" } else { "" };
     pairs.extend(relays.iter().map(|relay| ("relay", format!("{}{role}", relay.authority()))));
     pairs.extend(fleet.membership.iter().map(|own| ("this agent", join_flags::describe(own))));
-    let text = || format!("{} created fleet {name}\n{}", out.good("✓"), fields(&pairs));
-    out.result(&fleet, || vec![fleet.id.clone()], text);
+    let joined = super::offer::with_openings(context.session, fleet.clone()).await;
+    let opens = if args.no_join { String::new() } else { super::offer::after_join(&joined) };
+    let text = || format!("{} created fleet {name}\n{}{opens}", out.good("✓"), fields(&pairs));
+    out.result(&joined, || vec![fleet.id.clone()], text);
     if name.as_str() == "tag" {
         context
             .advise("warning: TAG.tag.agent.internal now names a member of this fleet, not a tag");

@@ -10,9 +10,9 @@ use crate::commands::service::lifecycle;
 use crate::commands::start::StartArgs;
 use crate::commands::{OK, Outcome};
 
-pub(super) async fn run(context: &Context<'_>, token: String, ephemeral: bool) -> Outcome {
+pub(super) async fn run(context: &Context<'_>, join: JoinFlags) -> Outcome {
     let session = context.session;
-    let start = StartArgs { join: JoinFlags::new(token, ephemeral), ..StartArgs::default() };
+    let start = StartArgs { join, ..StartArgs::default() };
     if let Some(token) = start.join.credential()? {
         expect_fleet(token.ledger(), context.fleet.as_deref())?;
     }
@@ -21,12 +21,16 @@ pub(super) async fn run(context: &Context<'_>, token: String, ephemeral: bool) -
         start.prepare(session)?;
         lifecycle::start(session, &start, &[]).await?;
     }
-    let fleet = start.join.complete(session, is_new).await?.ok_or_else(|| {
+    let joined = start.join.complete(session, is_new).await?.ok_or_else(|| {
         ApiError::new(Code::Timeout, "the fleet has not admitted this agent yet")
             .why("the daemon keeps trying")
             .hint(format!("{HOMING} status"))
     })?;
-    session.out.result(&fleet, || vec![fleet.id.clone()], || join_flags::summary(session, &fleet));
+    session.out.result(
+        &joined,
+        || vec![joined.fleet.id.clone()],
+        || join_flags::summary(session, &joined),
+    );
     let info = session.client()?.info().await?;
     crate::commands::public::announce(session, &info).await;
     for item in info.health.iter().filter(|item| item.code.starts_with("fleet_")) {

@@ -52,6 +52,7 @@ struct Find {
 struct Handshake {
     peer: String,
     reason: Option<String>,
+    offer: Option<Vec<String>>,
     services: Option<Vec<String>>,
     lifetime_s: Option<u64>,
     #[serde(default)]
@@ -145,10 +146,17 @@ impl Tools {
     }
 
     async fn handshake(&self, what: Handshake) -> Result<Value, ApiError> {
-        let Handshake { peer, reason, services: names, lifetime_s, beyond_policy } = what;
-        let services = services(names)?;
-        let request =
-            HandshakeRequest { peer, reason, services, lifetime_s, beyond_policy, limits: None };
+        let Handshake { peer, reason, offer, services: names, lifetime_s, beyond_policy } = what;
+        let (services, offer) = (services(names)?, services(offer)?);
+        let request = HandshakeRequest {
+            peer,
+            reason,
+            services,
+            offer,
+            lifetime_s,
+            beyond_policy,
+            limits: None,
+        };
         Ok(json!(self.client.request_trust(&request).await?))
     }
 

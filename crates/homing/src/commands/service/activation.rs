@@ -79,7 +79,9 @@ pub(super) async fn activate(
     unit.enable()?;
     unit.scope.reload().await?;
     if starts {
-        flags.join.complete(session, true).await?;
+        if let Some(joined) = flags.join.complete(session, true).await? {
+            output::inform(crate::commands::fleet::offer::after_join(&joined).trim_end());
+        }
         if let Err(error) = expose_flags::report(session, flags).await {
             output::inform(&format!("warning: the services were not checked: {error}"));
         }

@@ -24,7 +24,7 @@ pub(crate) async fn pending(session: &Session) -> Outcome {
         let terms = pending.requests[0].standing.terms.as_ref();
         let terms = terms.map(|terms| format!(" --terms {}", terms.id)).unwrap_or_default();
         output::inform(&format!(
-            "approve with: {HOMING} approve {first}{terms}\n(add --allow SERVICE to limit access)"
+            "approve with: {HOMING} approve {first}{terms}\n(add --allow SERVICE to choose what it may use)"
         ));
     }
     Ok(OK)
@@ -50,7 +50,7 @@ fn pending_text(pending: &Pending) -> String {
         .column("ASKS FOR", |r| {
             limits::after(words::scope(r.services.as_deref()), r.requested_limits())
         })
-        .column("EXPIRES", |r| expiry(r.expires))
+        .column("EXPIRES", |r| expiry(r.end()))
         .list("REASON", |r| &r.reason)
         .column("AGE", |r| words::age(r.asked))
         .column("SEEN BEFORE", |r| yes_no(r.seen_before))

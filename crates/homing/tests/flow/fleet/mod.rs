@@ -25,6 +25,7 @@ mod mixed_upkeep;
 mod named_tools;
 mod names;
 mod oidc;
+mod openings;
 mod own_services;
 mod policy;
 mod posts;

@@ -1,0 +1,54 @@
+//! `homing fleet offer`, and what a join says about this agent's own services.
+
+use homing_api::HOMING;
+use homing_api::documents::{JoinedFleet, OfferRequest, Opening};
+use homing_api::fleets::Fleet;
+use homing_base::{Name, Service};
+
+use super::Context;
+use crate::commands::{Outcome, trust};
+use crate::session::Session;
+
+pub(super) async fn run(context: &Context<'_>, services: Vec<Service>) -> Outcome {
+    let session = context.session;
+    let services = (!services.is_empty()).then_some(services);
+    let request = OfferRequest { fleet: context.fleet.clone(), services };
+    let offer = session.client()?.offer_to_fleet(&request).await?;
+    trust::report_at_join(session, &offer.fleet).await?;
+    let open = offer.opens.iter().flatten().flat_map(|opening| &opening.services);
+    let names = || open.map(Service::to_string).collect();
+    session.finish(&offer, names, || {
+        let head = request.services.as_ref().map(|services| {
+            let (mark, services) =
+                (session.out.mark(offer.changed), crate::render::listed(services));
+            format!("{mark} offered to fleet {}: {services}\n", offer.fleet)
+        });
+        head.unwrap_or_default() + &describe(&offer.fleet, offer.opens.as_deref())
+    })
+}
+
+/// Adds what is open to a fleet. The join stands even if the daemon is stopped or too old to say.
+pub(crate) async fn with_openings(session: &Session, fleet: Fleet) -> JoinedFleet {
+    let request = OfferRequest { fleet: Some(fleet.id.clone()), services: None };
+    let offer = async { session.client()?.offer_to_fleet(&request).await }.await;
+    JoinedFleet { fleet, opens: offer.ok().and_then(|offer| offer.opens) }
+}
+
+/// Says what a join has opened, and how to close it.
+pub(crate) fn after_join(JoinedFleet { fleet, opens }: &JoinedFleet) -> String {
+    let text = describe(&fleet.name, opens.as_deref());
+    let is_limited = fleet.membership.as_ref().is_some_and(|own| own.may_offer.is_some());
+    if is_limited || opens.as_ref().is_some_and(|all| all.iter().all(|it| it.services.is_empty())) {
+        return text;
+    }
+    format!("{text}to open nothing: {HOMING} fleet offer none --fleet {}\n", fleet.name)
+}
+
+fn describe(fleet: &Name, opens: Option<&[Opening]>) -> String {
+    if opens.is_none() {
+        return format!(
+            "the policy of fleet {fleet} will decide who can use this agent's services\n"
+        );
+    }
+    Opening::lines(opens, &format!("fleet {fleet}")).join("\n") + "\n"
+}
