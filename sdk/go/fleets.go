@@ -40,6 +40,11 @@ func (c *Client) JoinFleet(ctx context.Context, request JoinFleet) (Fleet, error
 	return post[Fleet](ctx, c, "/v1/fleets/join", request)
 }
 
+// FleetOffer says what members can reach here, after limiting it to Services unless that is nil.
+func (c *Client) FleetOffer(ctx context.Context, request OfferRequest) (FleetOffer, error) {
+	return post[FleetOffer](ctx, c, "/v1/fleets/offer", request)
+}
+
 // LeaveFleet ends this agent's membership.
 func (c *Client) LeaveFleet(ctx context.Context, fleet string) (Done, error) {
 	return post[Done](ctx, c, "/v1/fleets/leave", LeaveFleet{Fleet: fleet})

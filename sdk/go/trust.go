@@ -8,6 +8,9 @@ import (
 
 // Handshake requests mutual trust with a peer. [Client.WaitFor] waits for the approval.
 // Limits restrict the peer's calls, as in [Client.Approve].
+//
+// The peer may use the same services here, unless Offer names others or "none". The result's Opens
+// lists them. A renewal repeats the old terms.
 func (c *Client) Handshake(ctx context.Context, request HandshakeRequest) (TrustChange, error) {
 	if err := c.checkLimits(ctx, request.Limits); err != nil {
 		return TrustChange{}, err

@@ -18,10 +18,22 @@ class FleetOperations(Operations):
         """Creates a fleet and joins it. Without a TOML policy, all members reach each other."""
         return await self._call(models.Fleet, post("/v1/fleets", name=name, policy=policy))
 
-    async def join_fleet(self, token: str, *, ephemeral: bool = False) -> models.Fleet:
-        """Joins a fleet. An ephemeral member disappears from lists soon after it stops."""
-        request = post("/v1/fleets/join", token=token, ephemeral=ephemeral)
+    async def join_fleet(
+        self, token: str, *, ephemeral: bool = False, offer: Iterable[str | int] | None = None
+    ) -> models.Fleet:
+        """Joins a fleet. An ephemeral member disappears from lists soon after it stops.
+
+        With `offer`, members may use only those services. The result's `opens` says what is open.
+        """
+        request = post("/v1/fleets/join", token=token, ephemeral=ephemeral, offer=strings(offer))
         return await self._call(models.Fleet, request)
+
+    async def fleet_offer(
+        self, services: Iterable[str | int] | None = None, *, fleet: str | None = None
+    ) -> models.FleetOffer:
+        """Says what members can reach here, after limiting it to `services` if they are given."""
+        request = post("/v1/fleets/offer", services=strings(services), fleet=fleet)
+        return await self._call(models.FleetOffer, request)
 
     async def leave_fleet(self, fleet: str | None = None) -> models.Done:
         """Leaves a fleet."""

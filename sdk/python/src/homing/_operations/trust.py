@@ -28,8 +28,12 @@ class TrustOperations(Operations):
         lifetime: float | None = None,
         beyond_policy: bool = False,
         limits: GrantLimits | None = None,
+        offer: Iterable[str | int] | None = None,
     ) -> models.TrustChange:
         """Requests mutual trust, by default for all services and until it is revoked.
+
+        The peer may use the same services here, unless `offer` names others or is empty. The
+        result's `opens` lists them. A renewal repeats the old terms.
 
         A fellow member gets no more than the fleet's policy allows, unless `beyond_policy` is set.
         `limits` restrict the peer's calls, as in `approve`.
@@ -38,6 +42,7 @@ class TrustOperations(Operations):
             "/v1/handshake",
             peer=identify(peer),
             reason=reason,
+            offer=strings(offer),
             **await self._scope(services, limits),
             lifetime_s=seconds(lifetime),
             beyond_policy=beyond_policy or None,
@@ -59,7 +64,7 @@ class TrustOperations(Operations):
         limits: GrantLimits | None = None,
         terms: str | None = None,
     ) -> models.TrustChange:
-        """Approves a request, or changes what a trusted peer may use.
+        """Approves a request, or changes what a trusted peer may use, which can be `"none"`.
 
         Pass a request from `pending` as `peer`, or its `terms.id` as `terms`, to approve only what
         it showed. That raises `StaleSequence` if the peer has changed the request since.

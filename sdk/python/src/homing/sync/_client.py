@@ -203,6 +203,7 @@ class Client(_client.Identity):
     fleets = blocking(Async.fleets)
     create_fleet = blocking(Async.create_fleet)
     join_fleet = blocking(Async.join_fleet)
+    fleet_offer = blocking(Async.fleet_offer)
     leave_fleet = blocking(Async.leave_fleet)
     fleet_members = blocking(Async.fleet_members)
     fleet_details = blocking(Async.fleet_details)
