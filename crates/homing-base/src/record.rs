@@ -6,7 +6,8 @@
 //!   7 relays [{1 url, 2 pin?, 3 quic port?}] | 8 direct [bstr 6|18] | 9 services [tstr]
 //!   10 card {1 url, 2 sha256}? | 11 tags [tstr] | 12 attestation bstr32? | 13 withdrawn?
 //!   14 trust floor ms? | 15 fleet memberships [bstr]? | 16 number of lasting services?
-//!   17 MCP services bits? | 18 A2A services bits? | 19 pointer key bstr32? }
+//!   17 MCP services bits? | 18 A2A services bits? | 19 pointer key bstr32?
+//!   20 marks of restrictions bstr? }
 //! ```
 //! A signed record is at most 1,000 bytes and authorises one instance until `expires`. The highest
 //! [`Rank`] wins. Two different records with the same rank are an equivocation, and the one
@@ -18,6 +19,7 @@ use std::cmp::Ordering;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -181,17 +183,19 @@ impl AgentRecord {
         lasting: usize,
         protocols: &ServiceProtocols,
     ) -> Result<Record, RecordError> {
-        self.sign_with_pointer(key, lasting, protocols, None)
+        self.sign_with_all(key, lasting, protocols, None, &[])
     }
 
-    /// Works like [`AgentRecord::sign_with_protocols`], and names the key of the agent's pointer.
+    /// Works like [`AgentRecord::sign_with_protocols`], and adds the key of the agent's pointer and
+    /// the marks of its restrictions.
     #[doc(hidden)]
-    pub fn sign_with_pointer(
+    pub fn sign_with_all(
         self,
         key: &IdentityKey,
         lasting: usize,
         protocols: &ServiceProtocols,
         pointer: Option<PointerKey>,
+        marks: &[u8],
     ) -> Result<Record, RecordError> {
         let speaking = |protocol| {
             let services = with_bits(&self.services);
@@ -204,6 +208,7 @@ impl AgentRecord {
             mcp: speaking(ServiceProtocol::Mcp),
             a2a: speaking(ServiceProtocol::A2a),
             pointer,
+            marks: (!marks.is_empty()).then(|| marks.to_vec().into()),
         };
         let mut payload = cbor::encode(&self);
         append_fields(&mut payload, &fields);
@@ -263,7 +268,7 @@ impl AgentRecord {
     }
 }
 
-/// Fields 16 to 19, kept separate because callers build [`AgentRecord`] as a struct literal.
+/// Fields 16 to 20, kept separate because callers build [`AgentRecord`] as a struct literal.
 #[derive(Default, Encode, Decode)]
 #[cbor(map)]
 pub(crate) struct ServiceFields {
@@ -275,6 +280,8 @@ pub(crate) struct ServiceFields {
     a2a: Option<u64>,
     #[n(19)]
     pointer: Option<PointerKey>,
+    #[n(20)]
+    marks: Option<ByteVec>,
 }
 
 /// Adds the entries of the map `fields`, whose keys are higher, to an encoded record.
@@ -435,6 +442,13 @@ impl Record {
     #[must_use]
     pub fn pointer_key(&self) -> Option<PointerKey> {
         self.service_fields().pointer
+    }
+
+    /// Returns the digests of the restrictions that only the agent's home has.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn restriction_marks(&self) -> Vec<u8> {
+        self.service_fields().marks.map(Vec::from).unwrap_or_default()
     }
 
     pub(crate) fn service_fields(&self) -> ServiceFields {

@@ -41,6 +41,7 @@ pub(crate) mod records;
 pub mod references;
 pub mod replicas;
 pub(crate) mod resolve;
+pub mod restrictions;
 pub(crate) mod rng;
 pub mod session;
 pub(crate) mod trust;

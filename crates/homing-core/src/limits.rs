@@ -175,6 +175,8 @@ pub const RECORDS_CACHED_MAX: usize = 1_024;
 pub const RECORDS_PRIVATE_MAX: usize = 4_096;
 /// Total records held by a public node; the oldest is evicted first.
 pub const RECORDS_PUBLIC_MAX: usize = 65_536;
+/// How long an expired record is kept if its agent's next host needs it to stay closed.
+pub const RESTRICTED_RECORD_MEMORY: Duration = Duration::from_secs(400 * 86_400);
 /// Expired records are dropped this often.
 pub const RECORDS_SWEEP: Duration = Duration::from_secs(3_600);
 /// Keys that one link may watch, and that we ask one neighbour to watch.

@@ -243,7 +243,7 @@ fn mesh_only(gateway: &Gateway, headers: &HeaderMap) -> bool {
         let credentials = BASE64.decode(credentials.trim().as_bytes()).ok()?;
         Some(credentials.split(|byte| *byte == b':').next()? == MESH_ONLY_USER.as_bytes())
     });
-    gateway.settings.mesh_only || user == Some(true)
+    gateway.is_mesh_only() || user == Some(true)
 }
 
 fn url(authority: &str, path: Option<PathAndQuery>) -> Result<Uri, ApiError> {

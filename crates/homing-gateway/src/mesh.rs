@@ -198,6 +198,11 @@ pub trait Mesh: Send + Sync + 'static {
         false
     }
 
+    /// Returns whether other hosts are refused, whatever the settings say.
+    fn is_sandboxed(&self) -> bool {
+        false
+    }
+
     /// Returns the agent that `peer` means now, if it has a link and is not draining.
     async fn holder(&self, _peer: &Peer) -> Option<Holder> {
         None

@@ -84,6 +84,10 @@ impl Gateway {
             tools: None,
         }
     }
+
+    pub(crate) fn is_mesh_only(&self) -> bool {
+        self.settings.mesh_only || self.mesh.is_sandboxed()
+    }
 }
 
 /// Listens with room for a burst of connections. With the usual queue of 128, the kernel drops

@@ -51,7 +51,7 @@ pub(crate) async fn serve(gateway: &Gateway, mut stream: TcpStream) {
         io::Result::Ok((negotiate(&mut stream).await?, request(gateway, &mut stream).await?))
     };
     let Ok(Ok((user, asked))) = timeout(HANDSHAKE_TIMEOUT, handshake).await else { return };
-    let mesh_only = gateway.settings.mesh_only || user == MESH_ONLY_USER.as_bytes();
+    let mesh_only = gateway.is_mesh_only() || user == MESH_ONLY_USER.as_bytes();
     let opened = match asked {
         Ok(destination) => {
             let opened = tunnel::open(gateway, &destination, mesh_only).await;

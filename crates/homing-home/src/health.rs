@@ -229,7 +229,10 @@ items! {
         "repair the file; no restart is needed";
     "services_missing" Warning after 0, None,
         "this agent no longer offers everything that it did on its previous host",
-        "--expose and --card restore them at every start";
+        "repeat their earlier options; --expose and --card restore them at every start";
+    "restrictions_lost" Error after 0, None,
+        "this home lacks restrictions that the agent had before a move or a restore",
+        "set each again; those in a fleet's policy or in the start command move with the agent";
     "gateway_off" Warning after 0, None,
         "the local gateway is not running",
         "choose a free port: " HOMING " config set gateway.listen 127.0.0.1:0, then: " HOMING " restart";

@@ -5,7 +5,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use futures_util::future::BoxFuture;
@@ -17,6 +17,7 @@ use homing_control::events::Events;
 use homing_core::Agent;
 use homing_core::audit::history::Link;
 use homing_core::io::{GossipSettings, ReferenceSettings};
+use homing_core::restrictions::StartRestrictions;
 use homing_discovery::pointers::Pointers;
 use homing_discovery::registry::BoundRegistry;
 use homing_discovery::{dns, gossip_restore};
@@ -57,6 +58,7 @@ use crate::declared::{Declared, DeclaredCard};
 use crate::driver::{Driver, GOSSIPED_MAX};
 use crate::node::{Node, Shared};
 use crate::requirements::StoredRequirements;
+use crate::restrictions::given_settings;
 use crate::services::{offer_services, start_services};
 use crate::{VERSION, console, preflight};
 
@@ -308,11 +310,14 @@ impl Resources {
         let (transport, wire) = self.bind().await?;
         self.remember_port(&transport).await;
         let api = socket.as_deref().map(ApiSocket::bind).transpose()?;
-        self.declared.save_requirements(&self.home)?;
+        let restrictions = StartRestrictions {
+            declared: self.declared.save_requirements(&self.home)?,
+            settings: given_settings(&self.listed_settings),
+        };
         let has_relay = !self.relays().is_empty() || !self.fleets.token_relays.is_empty();
         self.health.set("no_relay", !has_relay, String::new);
         let has_moved = !self.is_key_new && self.contents.stored.own_record.is_none();
-        let (core, services) = (self.agent(&transport), self.services());
+        let (mut core, services) = (self.agent(&transport), self.services());
         let history = &self.config.audit;
         let is_alone = !has_relay && self.config.peers.is_empty() && history.keepers.is_empty();
         let link = self.is_key_new.then_some(Link::First).or(is_alone.then_some(Link::Unanswered));
@@ -330,6 +335,7 @@ impl Resources {
         if let Some(relay) = &self.relay {
             relay.admit_fleets(&config.relay.fleets, &agent);
         }
+        dialer.is_sandboxed.store(core.is_sandboxed(), Ordering::Relaxed);
         let tunnels = Tunnels::new(&config.gateway, &dialer);
         // An embedded node must not open a port unasked.
         let gateway = match &socket {
@@ -350,6 +356,7 @@ impl Resources {
         });
         let streams = dialer.streams.clone();
         let attester = Attester::start(&dialer, &config.attest, &home);
+        core.set_restrictions(attester.file.requirements(), &restrictions);
         let required = Box::new(StoredRequirements(attester.clone()));
         let exposures =
             Exposures::load(&home, services, agent.clone(), streams, health.clone(), required)

@@ -5,7 +5,7 @@
 use std::path::Path;
 
 use homing_api::cards::CARD_BYTES_MAX;
-use homing_base::{IdentityKey, with_causes};
+use homing_base::{IdentityKey, Service, with_causes};
 use homing_discovery::registry;
 use homing_home::config::declaration::{CARD, EXPOSE, reason};
 use homing_home::config::{ConfigError, Layers, OfferSettings};
@@ -60,15 +60,18 @@ impl Declared {
         Ok(Self { services, card, layers: layers.clone() })
     }
 
-    /// Saves the services' requirements. A start that cannot bind its sockets must not weaken one.
-    pub(crate) fn save_requirements(&self, home: &Home) -> Result<(), ConfigError> {
+    /// Saves the declared requirements, and lists their services. A start that cannot bind its
+    /// sockets must not weaken one.
+    pub(crate) fn save_requirements(&self, home: &Home) -> Result<Vec<Service>, ConfigError> {
         let refuse = |error| self.layers.refuse(EXPOSE, reason(error));
         let mut required = Vec::new();
         for request in self.services.requests() {
             let stated = request.requirement().map_err(refuse)?;
             required.extend(stated.map(|it| (it.service, it.require)));
         }
-        attestation_file::declare(home.dir(), required).map_err(refuse)
+        let services = required.iter().map(|(service, _)| service.clone()).collect();
+        attestation_file::declare(home.dir(), required).map_err(refuse)?;
+        Ok(services)
     }
 }
 

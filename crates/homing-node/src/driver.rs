@@ -111,8 +111,7 @@ const BACKLOG_AGE_MAX: Duration = Duration::from_millis(250);
 const RELAY_RECORD_CHECK: Duration = Duration::from_secs(2);
 
 impl Driver {
-    pub(crate) fn new(mut agent: Agent, store: Store, audit: Arc<AuditLog>, node: &Shared) -> Self {
-        agent.set_service_requirements(node.attester.file.requirements());
+    pub(crate) fn new(agent: Agent, store: Store, audit: Arc<AuditLog>, node: &Shared) -> Self {
         let mut driver = Self {
             agent,
             clock: node.clock,

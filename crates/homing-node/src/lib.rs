@@ -38,6 +38,7 @@ mod planner;
 pub mod preflight;
 mod released;
 mod requirements;
+mod restrictions;
 mod services;
 mod start_error;
 

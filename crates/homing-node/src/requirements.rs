@@ -28,6 +28,10 @@ impl Requirements for StoredRequirements {
             RequirementChange::Release => _ = state.held.remove(&service),
         }))
     }
+
+    fn confirm(&self, service: Service) -> BoxFuture<'_, Result<bool, ApiError>> {
+        Box::pin(self.0.file.confirm(service))
+    }
 }
 
 impl fmt::Debug for StoredRequirements {

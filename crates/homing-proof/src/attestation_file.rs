@@ -11,7 +11,7 @@ use homing_base::attestation::Requirement;
 use homing_base::{Service, with_causes};
 use homing_control::agent::{AgentHandle, blocking};
 use homing_core::Command;
-use homing_core::io::{AttestationCommand, ServiceRequirements};
+use homing_core::io::{Answer, AttestationCommand, ServiceRequirements};
 use homing_home::health::Health;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -89,6 +89,16 @@ impl StateFile {
     pub fn requirements(&self) -> ServiceRequirements {
         let state = self.state().map_err(|_| "the verifier's attestation.json is damaged")?;
         Ok(state.in_force())
+    }
+
+    /// Makes a service's saved requirement the owner's latest decision, which a later host must
+    /// match. Returns whether that replaces a requirement that was lost.
+    pub async fn confirm(&self, service: Service) -> Result<bool, ApiError> {
+        let _writing = self.writing.lock().await;
+        let required = self.state()?.services.remove(&service);
+        let command = Command::Attestation(AttestationCommand::Decide(service, required));
+        let answer = self.agent.command("the requirements", command).await?;
+        Ok(matches!(answer, Answer::Done { changed: true }))
     }
 
     /// Saves and applies a change, and returns whether it made a difference.

@@ -90,6 +90,10 @@ impl Mesh for NodeMesh {
         self.dialer.fleet_names.read().contains(name)
     }
 
+    fn is_sandboxed(&self) -> bool {
+        self.dialer.is_sandboxed.load(Ordering::Relaxed)
+    }
+
     async fn until_draining(&self, target: &Target) -> NodeId {
         self.dialer.until_draining(&target.peer.to_string(), &target.service).await
     }

@@ -1,6 +1,7 @@
 //! Opens streams to peers and explains why a peer cannot be reached.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use homing_api::calls::{CallKind, Direction};
@@ -76,6 +77,8 @@ pub struct Dialer {
     pub agent: AgentHandle,
     /// The names of this agent's fleets, for parsing host names without a query.
     pub fleet_names: Arc<RwLock<Vec<Name>>>,
+    /// Whether the gateway may lead only to agents, as the core has last decided.
+    pub is_sandboxed: Arc<AtomicBool>,
     /// Wakes the task that confirms members whenever those names have been read again.
     pub fleets_refreshed: Arc<Notify>,
     /// Changes whenever the state of a fleet may have changed, so that nothing has to poll for it.
@@ -105,6 +108,7 @@ impl Dialer {
         Self {
             agent,
             fleet_names,
+            is_sandboxed: Arc::default(),
             fleets_refreshed,
             fleet_activity,
             replicas_changed: watch::Sender::default(),

@@ -138,6 +138,12 @@ pub(crate) enum Change {
     RecordFound { record: Box<Record>, from: Option<LinkId> },
     /// A peer returned an outdated record of this identity, which changes nothing.
     EarlierRecordFound(Box<Record>),
+    /// A record of this identity has arrived that was signed with another home, or a later copy.
+    OtherHomeFound(Box<Record>),
+    /// Another run has raised the trust floor to this time.
+    FloorInherited(Wall),
+    /// The next record needs these marks of restrictions.
+    MarksChanged(Vec<u8>),
     /// A peer's newest record names a new instance. `RecordAccepted` follows.
     PeerMoved(Box<Record>),
     /// A peer's record was newer than the known one, and has replaced it.
@@ -249,6 +255,7 @@ impl Change {
             Self::RecordFound { record, .. } => record.node_id() == me,
             Self::MembershipsSeen(_)
             | Self::EarlierRecordFound(_)
+            | Self::OtherHomeFound(_)
             | Self::EpochReturned(_)
             | Self::Dial(Goal::Dht(_), _) => false,
             _ => true,

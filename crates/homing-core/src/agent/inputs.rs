@@ -5,6 +5,7 @@ use homing_base::NodeId;
 use super::authorization::Authorization;
 use super::change::Change;
 use super::connections::Connections;
+use super::context::Outcome;
 use super::dialer::Dialer;
 use super::directory::Directory;
 use super::instance::Instance;
@@ -193,24 +194,7 @@ impl Agent {
             Command::RenewRecord => self.part::<Instance>().renew_record(),
             Command::SetDraining(on) => self.part::<AvailabilityState>().set_draining(on),
             Command::SetDown(services) => self.part::<AvailabilityState>().set_down(services),
-            Command::Attestation(command) => {
-                match command {
-                    AttestationCommand::Publish(digest) => {
-                        self.part::<Instance>().set_evidence(digest)
-                    }
-                    AttestationCommand::Report(report) => {
-                        self.part::<Requests>().own().changed.insert(report.challenge.peer);
-                        self.part::<Authorization>().on_report(*report)
-                    }
-                    AttestationCommand::Log(verdict) => {
-                        self.part::<Authorization>().audit_evidence(verdict)
-                    }
-                    AttestationCommand::Require(services) => {
-                        self.part::<Authorization>().require(services)
-                    }
-                }
-                done
-            }
+            Command::Attestation(command) => self.on_attestation(command),
             Command::DhtMode(mode) => self.part::<DhtState>().set_mode(mode),
             Command::Offer { record } => self.part::<GossipState>().offer(*record),
             Command::OfferBatch(records) => self.part::<GossipState>().offer_batch(records),
@@ -233,5 +217,24 @@ impl Agent {
             }
         };
         self.part::<Requests>().finish(request, outcome);
+    }
+
+    fn on_attestation(&mut self, command: AttestationCommand) -> Outcome {
+        match command {
+            AttestationCommand::Decide(service, required) => {
+                return self.part::<Authorization>().decide(&service, required.as_ref());
+            }
+
+            AttestationCommand::Publish(digest) => self.part::<Instance>().set_evidence(digest),
+            AttestationCommand::Report(report) => {
+                self.part::<Requests>().own().changed.insert(report.challenge.peer);
+                self.part::<Authorization>().on_report(*report)
+            }
+            AttestationCommand::Log(verdict) => {
+                self.part::<Authorization>().audit_evidence(verdict)
+            }
+            AttestationCommand::Require(services) => self.part::<Authorization>().require(services),
+        }
+        Ok(Answer::Done { changed: true })
     }
 }

@@ -43,6 +43,7 @@ use homing_base::{IdentityKey, Mono, NodeId, Now};
 
 use crate::io::{DialId, Input, Output, ServiceRequirements, Settings, Stored};
 use crate::limits::{CHANGES_MAX, CLOCK_JUMP_MAX, LAG_MEMORY, LATE_MAX, STALL_MIN};
+use crate::restrictions::{Losses, StartRestrictions};
 use crate::rng::SeededRng;
 use authorization::Authorization;
 use change::Change;
@@ -98,9 +99,22 @@ impl Agent {
         self.wakeup
     }
 
-    /// Sets the stored requirements of the local services. Call it before the first input.
-    pub fn set_service_requirements(&mut self, services: ServiceRequirements) {
-        self.part::<Authorization>().own().services = services;
+    /// Sets the restrictions that are not in the store. Call it before the first input.
+    pub fn set_restrictions(&mut self, services: ServiceRequirements, start: &StartRestrictions) {
+        self.part::<Authorization>().start_with(services, start);
+        self.apply_changes();
+    }
+
+    /// Names the restrictions that an earlier run had and this home lacks.
+    #[must_use]
+    pub fn lost_restrictions(&self) -> Losses {
+        authorization::losses::view(&self.state)
+    }
+
+    /// Returns whether the gateway may lead only to agents.
+    #[must_use]
+    pub fn is_sandboxed(&self) -> bool {
+        self.state.is_sandboxed()
     }
 
     /// Reports whether the store is writable. While it is not, new messages stay with their senders.

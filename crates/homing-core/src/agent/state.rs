@@ -17,6 +17,7 @@ use super::requests::Requests;
 use super::statements::Statements;
 use crate::io::{Failure, Settings, Stored};
 use crate::limits::{LINKS_MAX, LINKS_PUBLIC_MAX};
+use crate::restrictions::MESH_ONLY;
 use crate::rng::SeededRng;
 
 /// What the parts are created from. Each takes its share of `stored`.
@@ -139,6 +140,11 @@ impl State {
         self.directory.known.record(node).into_iter().chain(gossiped).max_by(|a, b| a.precedence(b))
     }
 
+    /// Returns whether the gateway is a sandbox's way out, or was on the previous host.
+    pub(crate) fn is_sandboxed(&self) -> bool {
+        self.settings.is_sandboxed || self.authorization.restrictions.has_lost_setting(MESH_ONLY)
+    }
+
     /// Collects what decides a peer's access.
     pub(crate) fn access(&self, now: Now, peer: NodeId) -> Access<'_> {
         crate::work::count();
@@ -146,11 +152,12 @@ impl State {
             now,
             me: self.me,
             peer,
-            is_sandboxed: self.settings.is_sandboxed,
+            is_sandboxed: self.is_sandboxed(),
             endpoint: None,
             pair: self.statements.trust.pair(peer),
             fleets: &self.fleets.machine,
             services: &self.authorization.services,
+            restrictions: &self.authorization.restrictions,
             report: authorization::current_report(self, peer),
             presumes_return: false,
         }

@@ -23,6 +23,8 @@ pub enum AttestationCommand {
     Publish(Option<[u8; 32]>),
     /// Replaces the requirements of the local services.
     Require(ServiceRequirements),
+    /// Reports the lasting requirement that the owner has chosen, which replaces a lost one.
+    Decide(Service, Option<Requirement>),
 }
 
 /// Work for the shell.

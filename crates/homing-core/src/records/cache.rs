@@ -212,10 +212,15 @@ impl RecordCache {
     }
 
     /// Drops expired records of unrelated peers, except tombstones and those with a certificate.
-    /// Returns those to delete on disk.
+    /// One that shows restrictions is kept longer. Returns those to delete on disk.
     pub(crate) fn sweep(&mut self, now: Now, is_related: impl Fn(NodeId) -> bool) -> Vec<NodeId> {
+        let is_needed = |record: &Record| {
+            now.wall.since(record.expires) < crate::limits::RESTRICTED_RECORD_MEMORY
+                && (record.trust_floor.is_some() || !record.restriction_marks().is_empty())
+        };
         let is_over = |e: &Entry| {
             e.record.expires <= now.wall
+                && !(e.durable && is_needed(&e.record))
                 && !e.record.is_withdrawn()
                 && e.record.certificate().is_none()
         };

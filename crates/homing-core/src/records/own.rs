@@ -43,6 +43,8 @@ pub(crate) struct OwnRecord {
     previous: Seq,
     /// Grants issued before this time are void unless they are still stored.
     pub floor: Option<Wall>,
+    /// The marks of restrictions for the next record.
+    pub marks: Vec<u8>,
     /// The memberships for the next record.
     pub memberships: Vec<Membership>,
     /// The memberships at the time of the current record.
@@ -72,7 +74,7 @@ pub(crate) struct OwnRecord {
     superseded_at: Mono,
     /// After a resumption, sequences grow by this step and no longer follow the clock.
     resumed_step: Option<u64>,
-    /// Whether a higher sequence must be signed even if the content is unchanged.
+    /// Whether a higher sequence must be signed at once, even if the content is unchanged.
     outbid: bool,
 }
 
@@ -101,6 +103,7 @@ impl OwnRecord {
             record: None,
             short: None,
             wanted: None,
+            marks: Vec::new(),
             memberships: Vec::new(),
             attached: Vec::new(),
             is_short_lived: false,
@@ -229,7 +232,7 @@ impl OwnRecord {
 
     /// Returns the time when changed content may be published.
     pub(crate) fn not_before(&self) -> Option<Mono> {
-        self.published.map(|at| at.after(PUBLISH_INTERVAL))
+        self.published.map(|at| if self.outbid { at } else { at.after(PUBLISH_INTERVAL) })
     }
 
     /// Returns whether a new record is needed and allowed.
@@ -256,6 +259,12 @@ impl OwnRecord {
     /// Makes a new record due as if the content had changed.
     pub(crate) fn mark_changed(&mut self) {
         self.wanted = None;
+    }
+
+    /// Has new marks published at once, because the host may be gone in a second.
+    pub(crate) fn set_marks(&mut self, marks: &[u8]) {
+        self.marks = marks.to_vec();
+        self.outbid = true;
     }
 
     /// Applies the rate limit, which only affects content changes.
@@ -312,8 +321,9 @@ impl OwnRecord {
         record.expires = now.wall.after(settings.record_lifetime.min(most));
         let lasting = self.services.len().saturating_sub(self.held);
         let pointer = self.has_pointer.then(|| PointerKey::of(key));
-        let sign =
-            |record: AgentRecord| record.sign_with_pointer(key, lasting, &self.protocols, pointer);
+        let sign = |record: AgentRecord| {
+            record.sign_with_all(key, lasting, &self.protocols, pointer, &self.marks)
+        };
         loop {
             match sign(record.clone()) {
                 Err(RecordError::Encoding(CborError::TooLong { .. })) if shrink(&mut record) => {}
@@ -321,7 +331,7 @@ impl OwnRecord {
                 Ok(signed) => {
                     let short = self.short_content(record).map(sign).transpose()?;
                     let record = Membership::attach(signed, key, &self.memberships);
-                    return Ok(PendingRecord { record, short, content });
+                    return Ok(PendingRecord { record, short, content, marks: self.marks.clone() });
                 }
             }
         }
@@ -356,7 +366,8 @@ impl OwnRecord {
         self.published_protocols.clone_from(&self.protocols);
         self.is_short_lived = self.is_ephemeral();
         self.published = Some(now.mono);
-        self.outbid = false;
+        // A revocation signs its record before the marks have changed.
+        self.outbid = signed.marks != self.marks;
     }
 }
 
@@ -366,6 +377,7 @@ pub(crate) struct PendingRecord {
     pub record: Record,
     short: Option<Record>,
     content: AgentRecord,
+    marks: Vec<u8>,
 }
 
 /// Returns the trust floor that `key` takes over from another run's record. An earlier key must not

@@ -3,6 +3,7 @@
 //! The driver calls these for every input, so each costs a comparison unless its time has come.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use homing_base::{Mono, Now, Rank};
@@ -17,6 +18,7 @@ use homing_proxy::missing::Missing;
 
 use super::disk::Disk;
 use crate::node::Shared;
+use crate::restrictions::report_losses;
 
 /// The least time between reviews, each of which may go through all pinned names.
 const REVIEW_PAUSE: Duration = Duration::from_millis(250);
@@ -30,6 +32,7 @@ pub(super) struct Watches {
     references: ReferenceWatch,
     rejections: RejectionWatch,
     missing: Arc<Missing>,
+    is_sandboxed: Arc<AtomicBool>,
     /// The rank of the last returned record that was considered for `missing`.
     returned: Option<Rank>,
     next_review: Mono,
@@ -45,6 +48,7 @@ impl Watches {
             references: ReferenceWatch::default(),
             rejections: RejectionWatch::default(),
             missing: node.exposures.missing.clone(),
+            is_sandboxed: node.dialer.is_sandboxed.clone(),
             returned: None,
             next_review: Mono::default(),
         }
@@ -73,6 +77,7 @@ impl Watches {
 
     /// Samples the DHT and the references, whose own timers keep this running.
     pub(super) fn sample(&mut self, now: Now, agent: &Agent) {
+        self.is_sandboxed.store(agent.is_sandboxed(), Ordering::Relaxed);
         if let Some(view) = self.dht.check(agent, now) {
             self.health.on_dht(&view);
             self.dht.report_changes(&view, &self.events);
@@ -86,6 +91,7 @@ impl Watches {
             self.next_review = now.mono.after(REVIEW_PAUSE);
             self.health.review(agent, now);
         }
+        report_losses(agent, &self.health, now);
         self.rejections.check(agent, &self.health, now);
     }
 

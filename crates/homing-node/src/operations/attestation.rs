@@ -59,8 +59,10 @@ impl Node {
     pub async fn require_evidence(&self, request: ServiceRequirement) -> Result<Done, ApiError> {
         request.check()?;
         let ServiceRequirement { service, require } = request;
-        let changed = self.shared.attester.file.update(|state| state.require(service, require));
-        Ok(Done { schema: Schema::new(), changed: changed.await? })
+        let file = &self.shared.attester.file;
+        let is_new = file.update(|state| state.require(service.clone(), require)).await?;
+        let was_lost = file.confirm(service).await?;
+        Ok(Done { schema: Schema::new(), changed: is_new || was_lost })
     }
 
     /// Fetches a trusted peer's evidence and judges it. A rejection is a verdict, not an error.

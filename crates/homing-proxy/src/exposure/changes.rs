@@ -73,6 +73,7 @@ impl Exposures {
         }
         if let Some(wanted) = wanted {
             changed |= self.require(&new.name, wanted.require).await?;
+            changed |= self.requirements.confirm(wanted.service).await?;
         }
         Ok(self.exposed(&key, changed))
     }
@@ -86,7 +87,13 @@ impl Exposures {
         let previous = wanted.as_ref().map(|it| self.requirements.of(&it.service)).transpose()?;
         let old = self.take(&entry.name).await;
         let error = match self.start_saved(&entry, wanted).await {
-            Ok(running) => return Ok(self.insert(entry, None, running).await),
+            Ok(running) => {
+                if previous.is_some() {
+                    // This fails only if the agent has stopped.
+                    let _ = self.requirements.confirm(entry.name.clone()).await;
+                }
+                return Ok(self.insert(entry, None, running).await);
+            }
             Err(error) => error,
         };
         let guarded = match previous {
@@ -165,6 +172,7 @@ impl Exposures {
             self.withdraw(key, Duration::ZERO).await;
         }
         self.require(name, None).await?;
+        self.requirements.confirm(name.clone()).await?;
         Ok(Done { schema: Schema::new(), changed: true })
     }
 

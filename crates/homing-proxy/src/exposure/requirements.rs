@@ -27,4 +27,8 @@ pub trait Requirements: std::fmt::Debug + Send + Sync {
         service: Service,
         change: RequirementChange,
     ) -> BoxFuture<'_, Result<bool, ApiError>>;
+
+    /// Makes the saved requirement replace one that a move has lost, and returns whether it did.
+    /// It is a step of its own, so that a change that is taken back opens nothing.
+    fn confirm(&self, service: Service) -> BoxFuture<'_, Result<bool, ApiError>>;
 }

@@ -23,6 +23,10 @@ impl Requirements for Untouched {
     fn change(&self, name: Service, _: RequirementChange) -> BoxFuture<'_, Result<bool, ApiError>> {
         panic!("the requirement of {name} was changed")
     }
+
+    fn confirm(&self, name: Service) -> BoxFuture<'_, Result<bool, ApiError>> {
+        panic!("the requirement of {name} was confirmed")
+    }
 }
 
 #[tokio::test]

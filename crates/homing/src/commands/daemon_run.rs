@@ -142,10 +142,11 @@ fn notify_parent(message: &impl serde::Serialize) {
 
 /// Lists the state that a new home directory lacks if only the key was copied into it.
 fn left_behind(session: &Session) -> Option<String> {
-    const STATE: [(&str, &str); 8] = [
+    const STATE: [(&str, &str); 9] = [
         ("up.toml", "saved flags: name, relays, peers"),
         ("config.toml", "settings"),
         ("services.json", "exposed services"),
+        ("attestation.json", "what services require; those stay closed"),
         ("card.json", "agent card"),
         ("homing.db", "aliases, messages"),
         ("inbox/", "received files"),
@@ -153,7 +154,7 @@ fn left_behind(session: &Session) -> Option<String> {
         ("audit/", "audit log"),
     ];
     let missing = STATE.iter().filter(|(file, _)| !session.home.dir().join(file).exists());
-    let list: String = missing.map(|(file, what)| format!("  {file:<14} {what}\n")).collect();
+    let list: String = missing.map(|(file, what)| format!("  {file:<16} {what}\n")).collect();
     (!session.home.database().exists() && !session.home.audit().exists()).then(|| format!(
         "note: this key is starting in a new home directory. If the agent ran elsewhere before, it \
          keeps its address and trust, but these were left behind:\n{list}To move them too, stop \

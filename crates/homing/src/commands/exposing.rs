@@ -54,7 +54,9 @@ impl ExposingArgs {
         session: &Session,
         request: &ExposeRequest,
     ) -> Result<(Exposed, Hold), ApiError> {
-        expose(session.client()?, request, self.foreground).await
+        let exposed = expose(session.client()?, request, self.foreground).await?;
+        warn_of_lost_restrictions(session).await;
+        Ok(exposed)
     }
 
     /// Exposes an MCP or A2A server, and lists it with its protocol if the daemon takes that.
@@ -100,6 +102,15 @@ impl ExposingArgs {
             session.out.advise(&note);
         }
         Ok((exposed, hold))
+    }
+}
+
+/// Says that a service which is exposed again after a move may still be closed.
+async fn warn_of_lost_restrictions(session: &Session) {
+    let Ok(client) = session.client() else { return };
+    let health = client.info().await.map(|info| info.health).unwrap_or_default();
+    if let Some(item) = health.iter().find(|item| item.code == "restrictions_lost") {
+        session.out.advise(&format!("warning: {}: {}", item.title, item.text));
     }
 }
 

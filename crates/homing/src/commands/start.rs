@@ -351,7 +351,8 @@ async fn report(session: &Session, fleet: Option<JoinedFleet>, changed: bool) ->
             || ["no_relay", "key_group_readable"].contains(&item.code.as_str());
         let is_due = changed
             || fleet.is_some()
-            || ["services_missing", "key_not_in_use"].contains(&item.code.as_str());
+            || ["services_missing", "restrictions_lost", "key_not_in_use"]
+                .contains(&item.code.as_str());
         if is_due && notable && !session.out.format.is_json() {
             output::inform(&format!("warning: {}: {}", item.title, item.text));
         }

@@ -11,6 +11,9 @@ use homing_base::{InstanceId, Name, Now, Service, fleet};
 use super::{Access, is_exempt};
 use crate::io::{EvidenceStatus, Report};
 
+const LOST: &str =
+    "the host has lost a restriction in a move or a restore, and its owner must set it again";
+
 /// The evidence that a call needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Evidence {
@@ -48,6 +51,9 @@ impl Access<'_> {
         service: &Service,
         rules: &[(&Name, fleet::Verdict)],
     ) -> Evidence {
+        if self.services.is_ok() && self.restrictions.closes(self.peer, service) {
+            return Evidence { status: EvidenceStatus::Rejected(LOST.into()), ..Evidence::none() };
+        }
         if is_exempt(service) {
             return Evidence::none();
         }

@@ -32,6 +32,7 @@ use crate::io::{
     EvidenceStatus, Failure, FleetCause, FleetFailure, Report, ServiceRequirements, TrustState,
 };
 use crate::message::Refusal;
+use crate::restrictions::Restrictions;
 use crate::trust::Pair;
 use crate::trust::state::is_consent;
 pub use evidence::Evidence;
@@ -49,6 +50,7 @@ pub struct Access<'a> {
     pub(super) pair: Option<&'a Pair>,
     pub(super) fleets: &'a Fleets,
     pub(super) services: &'a ServiceRequirements,
+    pub(super) restrictions: &'a Restrictions,
     /// The latest report on the peer's current instance.
     pub(super) report: Option<&'a Report>,
     /// Whether a member that is away is judged as if it were back.

@@ -121,6 +121,7 @@ fn statements_policy_and_evidence_combine_as_the_table_says() {
             pair: trust.pair(peer.node_id()),
             fleets: &fleets(*kind == "member"),
             services: &services,
+            restrictions: &crate::restrictions::Restrictions::new(me.node_id(), &[], NOW.wall),
             report: report.as_ref(),
             presumes_return: false,
         };

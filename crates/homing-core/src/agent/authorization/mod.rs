@@ -9,12 +9,13 @@
 //! starts without access. `challenges` schedules them, and `verdicts` sums them up for each peer.
 
 mod challenges;
+pub(super) mod losses;
 pub(super) mod verdicts;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use homing_base::{InstanceId, Mono, NodeId, Service};
+use homing_base::{InstanceId, Mono, NodeId, Rank, Service};
 
 use super::access::{Evidence, built_in};
 use super::change::Change;
@@ -28,6 +29,7 @@ use crate::io::{
     ServiceRequirements,
 };
 use crate::message::{EchoReply, Message, Refusal};
+use crate::restrictions::Restrictions;
 pub(super) use challenges::{challenge_for, current_report};
 
 /// The minimum interval between challenges to one instance, however often it calls.
@@ -42,6 +44,9 @@ const CALLED_MAX: usize = 256;
 /// The requirements of the local services, and the peers' evidence.
 pub(crate) struct Authorization {
     pub services: ServiceRequirements,
+    pub restrictions: Restrictions,
+    /// The rank of the latest record of another home whose restrictions have been compared.
+    compared: Rank,
     /// The trusted peers that have a requirement or a report.
     peers: BTreeMap<NodeId, Attester>,
     /// The calls that wait until their peer's key or name has been checked.
@@ -93,8 +98,12 @@ impl Call {
 }
 
 impl Authorization {
-    pub(super) fn new(_: &mut Setup<'_>) -> Self {
+    pub(super) fn new(Setup { me, stored, .. }: &mut Setup<'_>) -> Self {
+        let marks = stored.own_record.as_ref().map(|it| (it.restriction_marks(), it.issued));
+        let (marks, as_of) = marks.unwrap_or_default();
         Self {
+            restrictions: Restrictions::new(*me, &marks, as_of),
+            compared: Rank::default(),
             services: Ok(BTreeMap::new()),
             peers: BTreeMap::new(),
             unchecked: BTreeMap::new(),
@@ -133,6 +142,7 @@ impl Authorization {
 impl Part for Context<'_, Authorization> {
     fn on_change(&mut self, change: &Change) {
         self.own().touched.note(change);
+        self.review_restrictions(change);
         match change {
             Change::AccessChanged(None) => self.track_all_granted(),
             Change::AccessChanged(Some(peer))
@@ -192,7 +202,12 @@ impl<P> Context<'_, P> {
             }
         }
         let Some(reason) = evidence.status.objection() else { return Gate::Open };
-        let are_requirements_lost = self.authorization.services.is_err() && service.is_some();
+        if service.is_some() && losses::awaits_statement(self, peer) {
+            return Gate::Wait;
+        }
+        let Authorization { services, restrictions, .. } = &self.authorization;
+        let are_requirements_lost =
+            service.is_some_and(|it| services.is_err() || restrictions.closes(peer, it));
         let may_improve = evidence.status == EvidenceStatus::Unchecked || may_improve(self, peer);
         if are_requirements_lost || !may_improve {
             return Gate::Closed(reason.to_owned());
@@ -236,7 +251,10 @@ impl Context<'_, Authorization> {
         match self.gate(peer, Some(&service), &evidence) {
             Gate::Open => self.finish(request, Ok(Answer::Authorized { peer })),
             Gate::Wait => self.hold(peer, Call::Stream { request, endpoint, service }),
-            Gate::Closed(reason) => self.finish(request, Err(Failure::Unattested { peer, reason })),
+            Gate::Closed(reason) => {
+                let failure = losses::refusal(self, peer, &service, reason);
+                self.finish(request, Err(failure));
+            }
         }
     }
 
@@ -347,9 +365,10 @@ impl Context<'_, Authorization> {
 
     /// Refuses a stream. Pings and messages are retried by their sender.
     fn abandon(&mut self, peer: NodeId, call: &Call) {
-        if let Call::Stream { request, .. } = call {
+        if let Call::Stream { request, service, .. } = call {
             let reason = "the evidence did not arrive in time".to_owned();
-            self.finish(*request, Err(Failure::Unattested { peer, reason }));
+            let failure = losses::refusal(self, peer, service, reason);
+            self.finish(*request, Err(failure));
         }
     }
 }

@@ -119,6 +119,14 @@ impl Context<'_, Connections> {
                 _ => continue,
             };
             let peer = record.node_id();
+            // A home whose first run reached nobody outranks the record that it still needs. Any
+            // other peer could replay an old one, to close what the owner has opened since.
+            if peer == self.me
+                && record.issued < self.settings.references.stored_since
+                && sender.is_some_and(|sender| self.dialer.is_seed(sender))
+            {
+                self.emit(Change::OtherHomeFound(Box::new(record.clone())));
+            }
             let outranks =
                 |own: &Record| own.rank() > record.rank() && own.trust_floor >= record.trust_floor;
             if peer == self.me && self.instance.own.record().is_some_and(outranks) {

@@ -98,6 +98,7 @@ impl Part for Context<'_, Instance> {
                     self.adopt(PendingRecord::clone(record));
                 }
             }
+            Change::MarksChanged(marks) => self.own().own.set_marks(marks),
             Change::OwnMembershipsChanged(all) => self.own().own.memberships.clone_from(all),
             Change::OwnInstanceGreeted { record, .. } => self.on_instance_alive(record.instance),
             Change::StandbyReached => self.on_others_alive(),
@@ -234,6 +235,7 @@ impl Context<'_, Instance> {
             self.own().earlier_rank = seen.rank();
             self.own().predecessor = Some(seen.clone());
             self.own().own.replaced = Some(seen.instance);
+            self.emit(Change::OtherHomeFound(Box::new(seen.clone())));
         }
     }
 
@@ -241,7 +243,7 @@ impl Context<'_, Instance> {
     fn on_own_seen(&mut self, seen: &Record) {
         let (now, settings, seq) = (self.now, self.settings.clone(), seen.sequence.0);
         let (floor, own) = (inherited_floor(&self.key, seen), &mut self.own().own);
-        own.raise_floor(floor);
+        let raised = floor.filter(|_| own.raise_floor(floor));
         let before = own.superseded().map(|newer| newer.instance);
         match own.on_seen(now, seen, &settings) {
             OwnRecordOutcome::Known | OwnRecordOutcome::Old => {}
@@ -259,6 +261,9 @@ impl Context<'_, Instance> {
                     self.emit(Change::Superseded);
                 }
             }
+        }
+        if let Some(floor) = raised.filter(|_| self.is_active()) {
+            self.emit(Change::FloorInherited(floor));
         }
     }
 }

@@ -23,6 +23,7 @@ use crate::limits::{
 };
 use crate::links::redial::Goal;
 use crate::message::ByeReason;
+use crate::restrictions::adds_to;
 
 /// The state of the probes that a superseded instance sends.
 #[derive(Debug)]
@@ -66,7 +67,11 @@ impl Context<'_, Instance> {
     }
 
     pub(super) fn standby_deadline(&self) -> Option<Mono> {
-        let watching = !self.instance.stopped && self.instance.own.may_resume();
+        let own = &self.instance.own;
+        // This run would serve without a restriction that its successor has added.
+        let is_behind =
+            own.superseded().is_some_and(|it| adds_to(&own.marks, &it.restriction_marks()));
+        let watching = !self.instance.stopped && own.may_resume() && !is_behind;
         self.instance.standby.as_ref().filter(|_| watching).map(|standby| standby.round_ends)
     }
 

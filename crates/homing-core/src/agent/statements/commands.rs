@@ -238,11 +238,12 @@ impl Context<'_, Statements> {
     pub(crate) fn reset(&mut self, reference: &PeerRef) -> Outcome {
         let peer = self.subject(reference)?;
         let pair = self.statements.trust.pair(peer);
-        let Some(ours) = pair.and_then(|p| p.ours.as_ref()).filter(|s| !is_reset(s)) else {
+        let ours = pair.and_then(|p| p.ours.as_ref()).filter(|s| !is_reset(s));
+        if ours.is_none() && !self.authorization.restrictions.has_lost_peer(peer) {
             return self.answer(peer, false);
-        };
+        }
         let terms = Terms { deference: Some(Deference::Reset), ..Terms::no(StatementKind::Grant) };
-        if is_consent(ours) {
+        if ours.is_some_and(|s| is_consent(s)) {
             self.restrict(peer, terms).map_err(invalid)?;
         } else {
             self.issue(peer, terms).map_err(invalid)?;

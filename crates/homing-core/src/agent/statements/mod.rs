@@ -76,6 +76,7 @@ impl Part for Context<'_, Statements> {
                 self.flag_namesakes(self.statements.pending.clone());
             }
             Change::Started => self.take_over_stored(),
+            Change::FloorInherited(floor) => self.void_stored(*floor),
             Change::CommandResolved { request, peer, command } => {
                 let (command, options) = GrantOptions::split(command);
                 if let Command::Handshake { reason, services, lifetime, .. } = command {

@@ -1,4 +1,4 @@
-//! Recovers trust from peers when a run starts with its key but no store.
+//! Recovers trust from peers when a run starts with its key but no store, or with an old one.
 //!
 //! The agent first asks its neighbours for its own latest record, whose trust floor shows which
 //! grants were revoked. Until it arrives or `RECOVERY_LOOKUP_TIMEOUT` passes, peers' copies of this
@@ -7,13 +7,14 @@
 
 use std::collections::BTreeMap;
 
-use homing_base::{Mono, NodeId, Now};
+use homing_base::{Mono, NodeId, Now, Statement, StatementKind, Wall};
 
 use super::Statements;
 use crate::agent::context::Context;
 use crate::limits::{LINKS_MAX, RECOVERY_TIMEOUT};
 use crate::message::TrustSync;
 use crate::trust::SyncOutcome;
+use crate::trust::state::is_reset;
 
 /// The state of a recovery in progress.
 #[derive(Debug)]
@@ -47,6 +48,20 @@ impl Statements {
 }
 
 impl Context<'_, Statements> {
+    /// Revokes the stored consents from before another run's revocation, which may have been of any
+    /// of them. Each keeps its sequence, so a peer whose grant was renewed then can return that.
+    pub(super) fn void_stored(&mut self, floor: Wall) {
+        let ours = self.statements.trust.iter().filter_map(|(_, pair)| pair.ours.as_ref());
+        let stale = ours.filter(|it| it.consents(self.now) && !is_reset(it) && it.issued < floor);
+        let revoked = stale.filter_map(|old| {
+            let (kind, content) = (StatementKind::Revoke, Statement::clone(old));
+            Statement { kind, issued: floor, expires: None, reason: None, name: None, ..content }
+                .sign_limiting(&self.key, None, None, None, old.limits().clone())
+                .ok()
+        });
+        self.keep(revoked.collect(), None);
+    }
+
     /// Applies the held statements once the lookup of our record has ended.
     pub(super) fn finish_recovery(&mut self) {
         let held = self.own().recovery.as_mut().and_then(|recovery| recovery.held_back.take());

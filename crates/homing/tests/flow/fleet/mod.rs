@@ -33,6 +33,7 @@ mod relays;
 mod removals;
 mod renaming;
 mod restores;
+mod restrictions;
 mod routes;
 mod runs;
 mod scale;

@@ -32,7 +32,7 @@ fn expose_mirror(home: &Home) {
 }
 
 #[track_caller]
-fn until_answer(home: &Home, target: &str, wanted: &str) {
+pub(super) fn until_answer(home: &Home, target: &str, wanted: &str) {
     let gateway = text(&home.json(&["info"])["gateway"]["listen"]);
     until(wanted, || {
         let mut stream = TcpStream::connect(&gateway).unwrap();
