@@ -27,6 +27,8 @@ use matching::View;
 pub use backend::Backend;
 pub use example::ExampleRequest;
 pub use limits::{CallLimits, GrantLimits, describe_limits};
+#[doc(hidden)]
+pub use path::listed_path;
 pub use path::plain_path;
 #[doc(hidden)]
 pub use prediction::Prediction;
@@ -73,7 +75,7 @@ pub struct Filter {
     /// HTTP methods.
     #[n(1)]
     pub methods: Vec<String>,
-    /// Prefixes of HTTP paths, which match whole segments.
+    /// Prefixes of HTTP paths, which match whole segments, or exact paths after a `=`.
     #[n(2)]
     pub paths: Vec<String>,
 }

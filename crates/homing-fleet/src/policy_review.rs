@@ -13,11 +13,13 @@ use crate::policy_tests::Subject;
 
 /// Ends the software string of this daemon, and says which policies, notices and keys it reads. The
 /// version number cannot tell, because builds on both sides of each change share one.
-pub const SOFTWARE_MARK: &str = "+fleets2+limits+assign+keys+holders";
+pub const SOFTWARE_MARK: &str = "+fleets2+limits+assign+keys+holders+exact";
 /// The part of the mark that stands for the full form.
 const FULL_FORM_MARK: &str = "+fleets2";
 /// The part of the mark that stands for tools, methods, paths and rates.
 const LIMITS_MARK: &str = "+limits";
+/// The part of the mark that stands for exact paths.
+const EXACT_MARK: &str = "+exact";
 /// The members, services or tools that one remark names.
 const NAMED_MAX: usize = 6;
 
@@ -163,6 +165,11 @@ impl PolicyReview {
     /// Says what rules with limits take away besides, and which members cannot apply them.
     fn check_limits(&mut self, policy: &Policy, members: &[FleetMember]) {
         let limited: Vec<_> = policy.rules.iter().filter(|rule| rule.has_limits()).collect();
+        let (mark, beside) = if policy.needs_strict_form() {
+            (EXACT_MARK, " in a policy with an exact path")
+        } else {
+            (LIMITS_MARK, "")
+        };
         let is_readable = policy.has_form_without_limits();
         let is_target = |member: &Subject| {
             !is_readable || limited.iter().any(|rule| policy.selects(&rule.to, member.party()))
@@ -170,7 +177,7 @@ impl PolicyReview {
         let mut labels = Vec::new();
         for member in members {
             let subject = Subject::of_member(member);
-            let is_current = member.software.as_deref().is_some_and(|s| s.contains(LIMITS_MARK));
+            let is_current = member.software.as_deref().is_some_and(|s| s.contains(mark));
             if !is_current && is_target(&subject) {
                 labels.push(subject.label);
                 if !self.outdated_members.contains(&member.node_id) {
@@ -181,7 +188,7 @@ impl PolicyReview {
         let effect =
             if is_readable { "refuse the callers of such rules" } else { "deny everything" };
         let problem = format!(
-            "members with an older version cannot apply tools, methods, paths and rates, and \
+            "members with an older version cannot apply tools, methods, paths and rates{beside}, and \
              {effect} until they are upgraded"
         );
         if !labels.is_empty() {

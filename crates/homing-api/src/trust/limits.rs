@@ -15,7 +15,7 @@ pub struct RequestLimits {
     /// The HTTP methods. Absent for any request.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub methods: Vec<String>,
-    /// The prefixes of HTTP paths. Absent for any request.
+    /// The prefixes of HTTP paths, or exact paths after a `=`. Absent for any request.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub paths: Vec<String>,
     /// The most calls in a second, minute or hour, such as `10/s`.

@@ -114,7 +114,7 @@ pub struct Rule {
     #[serde(default, deserialize_with = "limits::deserialize")]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub methods: Option<Vec<String>>,
-    /// The prefixes of the HTTP paths that it applies to.
+    /// The prefixes of the HTTP paths that it applies to, or exact paths after a `=`.
     #[n(9)]
     #[serde(default, deserialize_with = "limits::deserialize")]
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -1,6 +1,6 @@
 //! Where a rule for tools applies over HTTP. It must not open a server's other paths.
 
-use super::{Ask, Clause, Permit, plain_path};
+use super::{Ask, Clause, Permit, listed_path, plain_path};
 
 /// Where MCP servers listen, without a final slash. The root is also an exposed URL's own path.
 pub(super) const ENDPOINTS: [&str; 3] = ["", "/mcp", "/sse"];
@@ -13,7 +13,11 @@ impl Permit {
         let path = path.trim_end_matches('/');
         let names_it = |clause: &Clause| {
             !clause.filter.tools.is_empty()
-                && clause.filter.paths.iter().any(|listed| listed.trim_end_matches('/') == path)
+                && clause
+                    .filter
+                    .paths
+                    .iter()
+                    .any(|it| listed_path(it).0.trim_end_matches('/') == path)
         };
         ENDPOINTS.contains(&path) || self.clauses().iter().any(names_it)
     }

@@ -6,7 +6,7 @@ use std::fmt;
 use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::{CallRate, Clause, Filter, Permit, is_tool, plain_path};
+use super::{CallRate, Clause, Filter, Permit, is_tool, listed_path, plain_path};
 use crate::Service;
 
 /// The most tools, methods or paths in one filter.
@@ -82,14 +82,23 @@ impl Filter {
     pub fn fault(&self) -> Option<String> {
         let is_pattern = |tool: &str| !tool.strip_suffix('*').unwrap_or(tool).contains(['*', ',']);
         let is_method = |name: &str| name.bytes().all(|b| b.is_ascii_alphabetic() || b == b'-');
-        let is_prefix = |path: &str| {
+        let is_path = |entry: &str| {
+            let (path, _) = listed_path(entry);
             !path.contains(['*', '?', '#']) && plain_path(path).is_some_and(|plain| plain == path)
         };
         let tool = "write its name, or its start and a *, as in read_*";
-        let path = "write a plain prefix without wildcards, escapes or a query, such as /api/";
+        let path = "write a plain prefix without wildcards, escapes or a query, such as /api/, or \
+                    =/api for only that path";
         list_fault("tool", &self.tools, is_pattern, tool)
             .or_else(|| list_fault("method", &self.methods, is_method, "write one such as GET"))
-            .or_else(|| list_fault("path", &self.paths, is_prefix, path))
+            .or_else(|| list_fault("path", &self.paths, is_path, path))
+    }
+
+    /// Returns whether one of its paths is exact.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_exact_path(&self) -> bool {
+        self.paths.iter().any(|entry| listed_path(entry).1)
     }
 
     /// Returns whether it selects every request that `other` does.
@@ -99,8 +108,8 @@ impl Filter {
             own.is_empty() || (!others.is_empty() && others.iter().all(is_covered))
         };
         let is_under = |prefix: &str, path: &str| {
-            let rest = path.strip_prefix(prefix.trim_end_matches('/'));
-            rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+            let rest = listed_path(path).0.strip_prefix(prefix.trim_end_matches('/'));
+            prefix == path || rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
         };
         covers(&self.tools, &other.tools, is_tool)
             && covers(&self.methods, &other.methods, str::eq_ignore_ascii_case)

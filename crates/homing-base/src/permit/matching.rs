@@ -2,7 +2,7 @@
 
 use super::endpoints::ENDPOINTS;
 use super::path::Readings;
-use super::{Ask, Clause, Filter, McpAsk, is_tool, plain_path};
+use super::{Ask, Clause, Filter, McpAsk, is_tool, listed_path, plain_path};
 
 /// A request under one of its names.
 pub(super) struct View<'a> {
@@ -72,7 +72,7 @@ impl<'a> View<'a> {
         let is_request = match &self.http {
             Some((method, path)) => {
                 admits(methods, |listed| listed.eq_ignore_ascii_case(method))
-                    && admits(paths, |prefix| path.are_under(&format!("{}{prefix}", self.mount)))
+                    && admits(paths, |entry| path.are_in(&self.mount, entry))
             }
             None => methods.is_empty() && paths.is_empty(),
         };
@@ -94,13 +94,13 @@ impl<'a> View<'a> {
             listed.eq_ignore_ascii_case(method)
                 || (listed.eq_ignore_ascii_case("GET") && method.eq_ignore_ascii_case("HEAD"))
         };
-        let is_path = |prefix: &str| match &self.http {
-            _ if self.is_stdio => Readings::of("/mcp").may_be_under(prefix),
+        let is_path = |entry: &str| match &self.http {
+            _ if self.is_stdio => Readings::of("/mcp").may_be_in("", entry),
             Some((_, path)) => {
                 // The root of a service may stand for any of the usual endpoints.
-                let is_endpoint = ENDPOINTS.contains(&prefix.trim_end_matches('/'));
+                let is_endpoint = ENDPOINTS.contains(&listed_path(entry).0.trim_end_matches('/'));
                 (!tools.is_empty() && is_endpoint && path.may_be_root())
-                    || path.may_be_under(&format!("{}{prefix}", self.mount))
+                    || path.may_be_in(&self.mount, entry)
             }
             None => true,
         };

@@ -25,6 +25,13 @@ pub fn plain_path(path: &str) -> Option<String> {
     is_plain.then_some(plain)
 }
 
+/// Returns the path in an entry of a filter, and whether it is exact (`=/a`) rather than a prefix.
+#[doc(hidden)]
+#[must_use]
+pub fn listed_path(entry: &str) -> (&str, bool) {
+    entry.strip_prefix('=').map_or((entry, false), |path| (path, true))
+}
+
 /// Decodes percent escapes. Fails on a broken escape, an escaped slash and invalid UTF-8.
 fn decode(path: &str) -> Option<String> {
     let (mut bytes, mut plain) = (path.bytes(), Vec::with_capacity(path.len()));
@@ -44,6 +51,8 @@ fn decode(path: &str) -> Option<String> {
 pub(super) struct Readings {
     /// The leading segments on which all agree, decoded.
     agreed: String,
+    /// Whether those are all of its segments.
+    is_agreed: bool,
     /// The path as the most lenient server decodes it; `None` if it could lead anywhere.
     lenient: Option<String>,
 }
@@ -63,18 +72,40 @@ impl Readings {
                 agreed.push_str(&segment);
             }
         }
-        Self { agreed, lenient }
+        let is_agreed = agreed.matches('/').count() == path.matches('/').count();
+        Self { agreed, is_agreed, lenient }
+    }
+
+    /// Returns whether every reading matches an entry of a filter, which is relative to `mount`.
+    pub(super) fn are_in(&self, mount: &str, entry: &str) -> bool {
+        let (path, is_exact) = listed_path(entry);
+        let path = format!("{mount}{path}");
+        if is_exact { self.is_agreed && self.agreed == path } else { self.are_under(&path) }
+    }
+
+    /// Returns whether some reading does.
+    pub(super) fn may_be_in(&self, mount: &str, entry: &str) -> bool {
+        let (path, is_exact) = listed_path(entry);
+        let path = format!("{mount}{path}");
+        self.may_be_under(&path) && !(is_exact && self.are_deeper_than(&path))
+    }
+
+    fn are_deeper_than(&self, path: &str) -> bool {
+        let depth = |path: &str| path.split('/').filter(|it| !it.is_empty()).count();
+        // A full-width character may end the path for some server, and two slashes start a host.
+        let certain = self.agreed.split(|c: char| narrow(c) != c).next().unwrap_or_default();
+        !certain.starts_with("//") && depth(certain) > depth(path)
     }
 
     /// Returns whether every reading begins with the segments of `prefix`.
-    pub(super) fn are_under(&self, prefix: &str) -> bool {
+    fn are_under(&self, prefix: &str) -> bool {
         let rest = self.agreed.strip_prefix(prefix.trim_end_matches('/'));
         rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     }
 
     /// Returns whether some reading does, for a server that also ignores case, and dots and spaces
     /// at the end of a segment.
-    pub(super) fn may_be_under(&self, prefix: &str) -> bool {
+    fn may_be_under(&self, prefix: &str) -> bool {
         let Some(path) = &self.lenient else { return true };
         let prefix: String = prefix.chars().map(narrow).collect();
         let mut wanted = prefix.split('/').filter(|segment| !segment.is_empty()).peekable();
@@ -267,6 +298,23 @@ mod tests {
     }
 
     #[test]
+    fn an_exact_path_leaves_out_what_is_below_it() {
+        let allowing = Permit::new(vec![clause(true, &[], "=/v1/a")], "default");
+        let denying = vec![clause(false, &[], "=/v1/a"), Clause::new(true, "rest")];
+        let denying = Permit::new(denying, "default");
+        for (paths, expected) in [
+            ("/v1/a /v1/%61", [true, false]),
+            ("/v1/a/b /v1/ab /v1", [false, true]),
+            ("/v1/a/ /v1/A /v1/a;b /v1/a/;b /v1/a%2Fb /v1/a/b/.. //host/v1/a", [false, false]),
+        ] {
+            for path in paths.split(' ') {
+                let verdicts = [&allowing, &denying].map(|it| allows(it, "POST", path));
+                assert_eq!(verdicts, expected, "{path}");
+            }
+        }
+    }
+
+    #[test]
     fn another_spelling_counts_against_the_same_rate() {
         let limited = Clause { rate: "1/s".parse().ok(), ..clause(true, &[], "/slow") };
         let permit = Permit::new(vec![limited, Clause::new(true, "rest")], "default");
@@ -284,6 +332,9 @@ mod tests {
             prop_assert!(!is_in_a || !allows(&Permit::new(denying, "default"), "GET", &path));
             let allowing = vec![clause(true, &[], "/a")];
             prop_assert!(is_in_a || !allows(&Permit::new(allowing, "default"), "GET", &path));
+            let is_a = lenient_segments(&path) == ["a"];
+            let exact = vec![clause(!is_a, &[], "=/a"), Clause::new(is_a, "rest")];
+            prop_assert!(!allows(&Permit::new(exact, "default"), "GET", &path));
         }
     }
 }

@@ -13,7 +13,9 @@ pub(super) fn forbidding<'a, B>(request: &Request<B>, permit: &'a Permit) -> Opt
     if !headers.contains_key(DESTINATION) {
         return None;
     }
-    if let Some(clause) = permit.clauses().iter().find(|it| !it.filter.tools.is_empty()) {
+    // An exact path says nothing of the files below it, which a copy would include.
+    let is_in_the_way = |it: &&Clause| !it.filter.tools.is_empty() || it.filter.has_exact_path();
+    if let Some(clause) = permit.clauses().iter().find(is_in_the_way) {
         return Some(clause);
     }
     let first = permit.clauses().iter().find(|it| !it.filter.paths.is_empty())?;

@@ -16,7 +16,7 @@ class Limits(TypedDict, total=False):
     methods: str | Iterable[str]
     """The HTTP methods."""
     paths: str | Iterable[str]
-    """The prefixes of HTTP paths."""
+    """The prefixes of HTTP paths, or exact paths after a `=`."""
     rate: str
     """The most calls in a second, minute or hour, such as `10/s`."""
 

@@ -92,6 +92,13 @@ impl Policy {
         self.rules.iter().any(Rule::has_limits)
     }
 
+    /// Returns whether it has a condition that only readers of the strict form know.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn needs_strict_form(&self) -> bool {
+        self.rules.iter().any(|rule| rule.limits().filter.has_exact_path())
+    }
+
     /// Returns whether a rule or test has keys that members without limits would skip.
     pub(super) fn names_requests(&self) -> bool {
         self.has_limits() || self.tests.iter().any(PolicyTest::names_request)

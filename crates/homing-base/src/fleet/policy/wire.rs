@@ -1,11 +1,15 @@
 //! The signed form of a policy.
 //!
 //! ```text
-//! map { 1 default | 2 basic rules | 3 full form? (bytes) | 4 lineage? | 5 with limits? (bytes) }
+//! map { 1 default | 2 basic rules | 3 full form? (bytes) | 4 lineage? | 5 with limits? (bytes)
+//!     | 6 strict form? (bytes) }
 //! ```
 //! A member that cannot parse a notice keeps its previous policy, which may allow more. So every
 //! version can read keys 1 and 2, and they either mean the same as the full form or deny everything.
-//! Versions that skip key 5 would skip a rule's limits too, so limits appear nowhere else.
+//! Versions that skip key 5 would skip a rule's limits too, so limits appear in no earlier key.
+//!
+//! Key 6 replaces key 5 for any later condition. Its readers deny by a rule that they do not fully
+//! understand, so no further form will be needed.
 
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
@@ -36,15 +40,18 @@ struct Signed {
     /// The full form of a policy that names requests. The other keys then allow less than it does.
     #[n(5)]
     limited: Option<ByteVec>,
+    /// The same with each rule as bytes, so that a reader can tell whether it has skipped anything.
+    #[n(6)]
+    strict: Option<ByteVec>,
 }
 
 #[derive(Encode, Decode)]
 #[cbor(map)]
-struct Full {
+struct Full<R> {
     #[n(1)]
     default: Action,
     #[n(2)]
-    rules: Vec<Rule>,
+    rules: Vec<R>,
     #[n(3)]
     groups: Vec<(Name, Selector)>,
     #[n(4)]
@@ -77,7 +84,6 @@ impl Policy {
         let limited = self.names_requests().then(|| self.full_form());
         let used = limited.as_ref().map_or(0, Vec::len);
         let plain = if limited.is_some() {
-            let closed = || Self { rules: vec![deny_all()], ..Self::new(Action::Deny) };
             self.fitting_without_limits(used).unwrap_or_else(closed)
         } else {
             self.clone()
@@ -89,11 +95,14 @@ impl Policy {
             Some(None) => (Action::Deny, vec![deny_all()]),
         };
         let (full, limited) = (full.map(ByteVec::from), limited.map(ByteVec::from));
-        Signed { default, rules, full, lineage: self.lineage.clone(), limited }
+        let (limited, strict) =
+            if self.needs_strict_form() { (None, limited) } else { (limited, None) };
+        Signed { default, rules, full, lineage: self.lineage.clone(), limited, strict }
     }
 
     pub(super) fn fits_a_notice(&self) -> bool {
-        cbor::decode::<Full>(&self.full_form(), POLICY_BYTES_MAX).is_ok()
+        self.full_form().len() <= POLICY_BYTES_MAX
+            && cbor::decode::<Full<Rule>>(&self.form_with(Rule::clone), POLICY_BYTES_MAX).is_ok()
     }
 
     fn is_basic(&self) -> bool {
@@ -104,16 +113,25 @@ impl Policy {
     }
 
     fn full_form(&self) -> Vec<u8> {
+        if self.needs_strict_form() {
+            return self.form_with(|rule| ByteVec::from(cbor::encode(rule)));
+        }
+        self.form_with(Rule::clone)
+    }
+
+    fn form_with<R: Encode<()>>(&self, write: fn(&Rule) -> R) -> Vec<u8> {
         cbor::encode(&Full {
             default: self.default,
-            rules: self.rules.clone(),
+            rules: self.rules.iter().map(write).collect::<Vec<R>>(),
             groups: self.groups.clone().into_iter().collect(),
             tests: self.tests.clone(),
         })
     }
 
-    fn from_full_form(bytes: &[u8]) -> Option<Self> {
-        let Full { default, rules, groups, tests } = cbor::decode(bytes, POLICY_BYTES_MAX).ok()?;
+    fn from_form<R: for<'b> Decode<'b, ()>>(bytes: &[u8], read: fn(&R) -> Rule) -> Option<Self> {
+        let Full { default, rules, groups, tests } =
+            cbor::decode::<Full<R>>(bytes, POLICY_BYTES_MAX).ok()?;
+        let rules = rules.iter().map(read).collect();
         let groups = groups.into_iter().collect();
         Some(Self { groups, rules, tests, ..Self::new(default) })
             .filter(|policy| policy.check_limits().is_ok())
@@ -163,6 +181,19 @@ fn basic_selector(item: &Selector) -> Option<Selector> {
     }
 }
 
+/// Reads a rule of the strict form. One with an unknown condition denies all that it could concern.
+fn strict_rule(bytes: &[u8]) -> Rule {
+    let Ok(rule) = cbor::decode::<Rule>(bytes, POLICY_BYTES_MAX) else { return deny_all() };
+    if cbor::encode(&rule) == bytes && rule.limits().filter.fault().is_none() {
+        return rule;
+    }
+    Rule { from: rule.from, to: rule.to, services: rule.services, ..deny_all() }
+}
+
+fn closed() -> Policy {
+    Policy { rules: vec![deny_all()], ..Policy::new(Action::Deny) }
+}
+
 fn deny_all() -> Rule {
     Rule {
         action: Some(Action::Deny),
@@ -183,14 +214,53 @@ impl<C> Encode<C> for Policy {
 
 impl<'b, C> Decode<'b, C> for Policy {
     fn decode(decoder: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
-        let Signed { default, rules, full, lineage, limited } = Signed::decode(decoder, context)?;
+        let Signed { default, rules, full, lineage, limited, strict } =
+            Signed::decode(decoder, context)?;
         if rules.len() > RULES_MAX || !rules.iter().all(has_basic_shape) {
             return Err(decode::Error::message("the basic rules exceed their limits"));
         }
         let basic = Self { rules, ..Self::new(default) };
         let has_bare_ranges = full.is_none() && !basic.is_basic();
         let mut forms = limited.into_iter().chain(full);
-        let policy = forms.find_map(|bytes| Self::from_full_form(&bytes)).unwrap_or(basic);
+        let policy = match strict {
+            Some(bytes) => {
+                Self::from_form::<ByteVec>(&bytes, |it| strict_rule(it)).unwrap_or_else(closed)
+            }
+            None => forms
+                .find_map(|bytes| Self::from_form::<Rule>(&bytes, Rule::clone))
+                .unwrap_or(basic),
+        };
         Ok(Self { lineage, has_bare_ranges, ..policy })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn rule(path: &str) -> Rule {
+        let rule = Rule::new(Selector::Any, Selector::Any, vec!["web".parse().unwrap()]);
+        Rule { paths: Some(vec![path.to_owned()]), ..rule }
+    }
+
+    #[test]
+    fn an_exact_path_is_hidden_from_members_that_would_take_it_for_a_prefix() {
+        let policy = Policy { rules: vec![rule("=/a")], ..Policy::new(Action::Allow) };
+        let read =
+            |it: &Signed| cbor::decode::<Policy>(&cbor::encode(it), POLICY_BYTES_MAX).unwrap();
+        assert_eq!(read(&policy.signed()), policy);
+        assert_eq!(read(&Signed { strict: None, ..policy.signed() }), policy.without_limits());
+        assert_eq!(read(&Signed { strict: Some(vec![0].into()), ..policy.signed() }), closed());
+    }
+
+    #[test]
+    fn an_unknown_condition_denies() {
+        let mut with_new_key = cbor::encode(&rule("/a"));
+        with_new_key[0] += 1;
+        with_new_key.extend([23, 0]);
+        for bytes in [with_new_key, cbor::encode(&rule("~/a"))] {
+            assert_eq!(strict_rule(&bytes), Rule { services: rule("/a").services, ..deny_all() });
+        }
+        assert_eq!(strict_rule(&[0]), deny_all());
     }
 }

@@ -1,7 +1,7 @@
 //! Compares a grant between two members with their policy, so that users can be told where the two
 //! differ.
 
-use homing_base::permit::{CallLimits, ExampleRequest};
+use homing_base::permit::{CallLimits, ExampleRequest, listed_path};
 use homing_base::statement::SignedStatement;
 use homing_base::{Name, Scope, Service, fleet};
 
@@ -112,11 +112,11 @@ fn covers(
 fn examples(limits: &CallLimits) -> Vec<ExampleRequest> {
     let filter = &limits.filter;
     let method = filter.methods.first().map(String::as_str);
-    let path = filter.paths.first().map(String::as_str);
+    let path = filter.paths.first().map(|it| listed_path(it).0);
     let mut requests = Vec::new();
     if filter.tools.is_empty() {
         requests.extend(filter.methods.iter().map(|it| (None, Some(it.as_str()), path)));
-        requests.extend(filter.paths.iter().map(|it| (None, method, Some(it.as_str()))));
+        requests.extend(filter.paths.iter().map(|it| (None, method, Some(listed_path(it).0))));
     }
     let tools = filter.tools.iter().filter(|tool| !tool.ends_with('*'));
     requests.extend(tools.map(|tool| (Some(tool.as_str()), method, path)));

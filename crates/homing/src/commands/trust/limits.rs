@@ -20,7 +20,7 @@ pub(super) struct LimitArgs {
     /// Allow only this HTTP method; may be repeated
     #[arg(long, value_name = "METHOD", value_delimiter = ',')]
     method: Vec<String>,
-    /// Allow only HTTP paths under this prefix; may be repeated
+    /// Allow only HTTP paths under this prefix, or exactly '=/PATH'; may be repeated
     #[arg(long, value_name = "PREFIX")]
     path: Vec<String>,
     /// Allow at most this many calls: 10/s, 100/m, 1000/h
