@@ -342,7 +342,8 @@ impl Resources {
             Some(socket) => {
                 let entry = Assistants::new(homing_api::Client::new(socket));
                 let gateway = tunnels.gateway().with_tools(entry);
-                GatewayRole::start(&config.gateway, &dialer, gateway).await
+                let started = GatewayRole::start(&config.gateway, &dialer, gateway).await;
+                started.map_err(|source| StartError::of_gateway(&config.gateway, source))?
             }
             None => None,
         };

@@ -228,8 +228,9 @@ pub(crate) fn open_interface(
 
 /// Finds the ports that a daemon would start without.
 fn optional_ports(layers: &Layers, config: &Settings, mut ports: Ports<'_>) -> Vec<ConfigError> {
+    let gateway = &config.gateway;
     let wanted = [
-        ("gateway.listen", config.gateway.listen.filter(|_| config.gateway.enabled), false),
+        ("gateway.listen", gateway.listen.filter(|_| gateway.enabled && !gateway.mesh_only), false),
         ("dns.listen", config.dns.listen, true),
         ("console.listen", config.console_listen, false),
         ("metrics.listen", config.metrics_listen, false),
@@ -273,6 +274,10 @@ impl<'a> Ports<'a> {
         if config.registry.enabled {
             let addr = config.registry.listen;
             self.tcp(addr).map_err(|source| RegistryStartError::of_bind(addr, source))?;
+        }
+        let gateway = &config.gateway;
+        if let Some(addr) = gateway.listen.filter(|_| gateway.enabled && gateway.mesh_only) {
+            self.tcp(addr).map_err(|source| StartError::of_gateway(gateway, source))?;
         }
         if let Some(addr) = config.listen {
             self.udp(addr).map_err(|source| TransportError::of_bind(addr, source))?;

@@ -1,12 +1,13 @@
 //! The reasons a node fails to start, and their user-facing errors.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::{Certificate, NodeId, Wall};
 use homing_control::problem::keys;
 use homing_discovery::registry::RegistryStartError;
-use homing_home::config::ConfigError;
+use homing_home::config::{ConfigError, GatewayConfig};
 use homing_home::home::HomeError;
 use homing_home::identity_file::IdentityFileError;
 use homing_home::problem::write_problem;
@@ -74,6 +75,21 @@ pub enum StartError {
         #[source]
         source: std::io::Error,
     },
+    /// The gateway of a sandbox cannot be bound.
+    #[error("the gateway cannot listen on {addr}")]
+    Gateway {
+        /// Its address.
+        addr: SocketAddr,
+        /// The underlying error.
+        #[source]
+        source: std::io::Error,
+    },
+}
+
+impl StartError {
+    pub(crate) fn of_gateway(wanted: &GatewayConfig, source: std::io::Error) -> Self {
+        Self::Gateway { addr: wanted.listen.unwrap_or(GatewayConfig::LISTEN), source }
+    }
 }
 
 impl From<&StartError> for homing_api::ApiError {
@@ -110,9 +126,23 @@ impl From<&StartError> for homing_api::ApiError {
                     .hint("run the daemon outside the sandbox, or choose another --home DIR")
             }
             StartError::Socket { source, .. } => write_problem(error, source),
+            StartError::Gateway { source, .. } => no_gateway(error, source),
             StartError::Tun { name, source } => no_interface(error, name, source),
         }
     }
+}
+
+fn no_gateway(error: &StartError, source: &std::io::Error) -> ApiError {
+    let problem = if source.kind() == std::io::ErrorKind::AddrInUse {
+        ApiError::new(Code::PortInUse, error.to_string()).why(
+            "gateway.mesh_only is set, and a sandbox would reach the program that has this port",
+        )
+    } else {
+        ApiError::new(Code::ConfigInvalid, error.to_string()).why(source.to_string())
+    };
+    problem.hint(format!(
+        "give the sandbox a port of its own: {HOMING} config set gateway.listen 127.0.0.1:PORT"
+    ))
 }
 
 /// Explains which prerequisite for a network interface is missing.

@@ -1,6 +1,7 @@
 //! Runs `homing-gateway` inside the daemon and connects it to the mesh.
 //!
-//! An unavailable port raises the `gateway_off` health item, and the daemon keeps running.
+//! An unavailable port raises the `gateway_off` health item, and the daemon keeps running. A
+//! sandbox's daemon does not start, because the sandbox would reach whoever has the port.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -29,9 +30,6 @@ use tokio::net::TcpListener;
 
 use crate::hosts::Hosts;
 
-/// The default listen address.
-const LISTEN: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 7_420);
-
 /// The gateway that this daemon serves.
 #[derive(Clone, Copy, Debug)]
 pub struct GatewayRole {
@@ -40,29 +38,39 @@ pub struct GatewayRole {
 }
 
 impl GatewayRole {
-    /// Serves until the node stops. Returns `None` if it is disabled or the port is unavailable.
+    /// Serves until the node stops. Returns `None` if it is disabled or the port is unavailable,
+    /// which is an error with `mesh_only`.
     #[boxed]
-    pub async fn start(wanted: &GatewayConfig, dialer: &Dialer, gateway: Gateway) -> Option<Self> {
+    pub async fn start(
+        wanted: &GatewayConfig,
+        dialer: &Dialer,
+        gateway: Gateway,
+    ) -> io::Result<Option<Self>> {
         if !wanted.enabled {
-            return None;
+            return Ok(None);
         }
         let bound = match wanted.listen {
             Some(addr) => bind(addr).await,
-            None => match bind(LISTEN).await {
+            None => match bind(GatewayConfig::LISTEN).await {
                 Err(_) => bind((Ipv4Addr::LOCALHOST, 0).into()).await,
                 bound => bound,
             },
         };
-        let addr = wanted.listen.unwrap_or(LISTEN);
-        let off = |e| dialer.health.raise("gateway_off", format!("cannot listen on {addr}: {e}"));
-        let (listen, listener) = bound.map_err(off).ok()?;
+        let (listen, listener) = match bound {
+            Err(error) if !wanted.mesh_only => {
+                let addr = wanted.listen.unwrap_or(GatewayConfig::LISTEN);
+                dialer.health.raise("gateway_off", format!("cannot listen on {addr}: {error}"));
+                return Ok(None);
+            }
+            bound => bound?,
+        };
         let until_end = dialer.agent.ended();
         task::spawn(async move {
             if let Err(error) = homing_gateway::serve(listener, gateway, until_end).await {
                 tracing::warn!(%error, "the gateway stopped");
             }
         });
-        Some(Self { listen, mesh_only: wanted.mesh_only })
+        Ok(Some(Self { listen, mesh_only: wanted.mesh_only }))
     }
 
     /// Describes the gateway for `homing info`.

@@ -1,6 +1,6 @@
 //! The `[gateway]` settings, explained in `docs/reference/gateway.md`.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use super::error::ConfigError;
 use super::layers::Layers;
@@ -16,12 +16,21 @@ pub struct GatewayConfig {
     pub mesh_only: bool,
 }
 
+impl GatewayConfig {
+    /// The default address.
+    #[doc(hidden)]
+    pub const LISTEN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 7_420);
+}
+
 impl Layers {
     pub(super) fn gateway(&self) -> Result<GatewayConfig, ConfigError> {
+        let mesh_only = self.bool("gateway.mesh_only");
+        // A sandbox's settings name the port, so its gateway cannot take another.
+        let fixed = mesh_only.then_some(GatewayConfig::LISTEN);
         Ok(GatewayConfig {
             enabled: self.bool("gateway.enabled"),
-            listen: self.maybe("gateway.listen", on_loopback)?,
-            mesh_only: self.bool("gateway.mesh_only"),
+            listen: self.maybe("gateway.listen", on_loopback)?.or(fixed),
+            mesh_only,
         })
     }
 }

@@ -100,6 +100,7 @@ fn rules_apply_to_own_calls_and_a_sandbox_needs_one() {
     let token = invite(admin, &["--tag", "worker"]);
     let mut sandbox = Home::new();
     sandbox.json(&["config", "set", "gateway.mesh_only", "true"]);
+    sandbox.json(&["config", "set", "gateway.listen", "127.0.0.1:0"]);
     sandbox.start(&[&["--hostname", "box", "--join", &token], &LOOPBACK[..]].concat());
     for home in [admin, &sandbox] {
         expose_echo(home, &["allowed", "denied", "other"]);
