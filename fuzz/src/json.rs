@@ -4,6 +4,7 @@ use homing_mcp::message::{self, Part};
 use homing_mcp::observe::roots::RootsFilter;
 use homing_mcp::observe::{Framing, Observer, Seen, TEXT_BYTES_MAX};
 use homing_mcp::rules::sieve::RESULT_HELD_BYTES_MAX;
+use homing_mcp::tasks::{Asked, Caller, Format, Kind, Output, Owner, Screen};
 use homing_node::fuzzing;
 use homing_node::mcp::scan::{OUTLINE_BYTES_MAX, Outline, replace_lone_surrogates};
 use homing_node::mcp::wire::Frame;
@@ -18,6 +19,7 @@ pub const TARGETS: &[Target] = &[
     ("mcp_roots", mcp_roots),
     ("mcp_sieve", mcp_sieve),
     ("mcp_strict", mcp_strict),
+    ("mcp_tasks", mcp_tasks),
 ];
 
 const FRAMINGS: [Framing; 3] = [Framing::Json, Framing::Lines, Framing::Events];
@@ -119,6 +121,51 @@ pub fn mcp_observe(data: &[u8]) {
             assert_eq!(seen.traceparent.as_deref(), text("/params/_meta/traceparent"));
             assert_eq!(seen.error_code, message["error"]["code"].as_i64());
             assert_eq!(seen.is_error, message["result"]["isError"] == true);
+        }
+    }
+}
+
+/// A caller to whom only the ID `theirs` is closed.
+struct Guest;
+
+impl Caller for Guest {
+    fn owner(&self, _: Kind, id: &str) -> Owner {
+        if id == "theirs" { Owner::Another } else { Owner::Caller }
+    }
+
+    fn substitute(&self, _: Kind, _: &str) -> String {
+        "none".to_owned()
+    }
+
+    fn claim(&self, _: Kind, _: &str, _: Option<&Asked>) {}
+
+    fn seal(&self, cursor: &str) -> String {
+        cursor.to_owned()
+    }
+
+    fn unseal(&self, _: &str) -> Option<String> {
+        None
+    }
+}
+
+/// Checks that a screened body is valid and has nothing left to replace, and that no URL or
+/// response causes a panic.
+pub fn mcp_tasks(data: &[u8]) {
+    let json = |body: &[u8]| Screen::new(&Guest, &mut Asked::default()).json(body);
+    if let Ok(Some(screened)) = json(data) {
+        assert_eq!(json(&screened), Ok(None));
+    }
+    let path = "/lf.a2a.v1.A2AService/SendMessage";
+    let grpc = |body: &[u8]| Screen::new(&Guest, &mut Asked::default()).grpc(path, body);
+    if let Ok(Some(screened)) = grpc(data) {
+        assert_eq!(grpc(&screened), Ok(None));
+    }
+    let text = String::from_utf8_lossy(data);
+    Screen::new(&Guest, &mut Asked::default()).url(&text, Some(&text));
+    for format in [Format::Json, Format::Events, Format::Grpc, Format::GrpcTask] {
+        for lists in [false, true] {
+            let mut output = Output::new(format, Asked { lists, ..Asked::default() });
+            output.push(data.to_vec().into(), &Guest).and_then(|_| output.finish(&Guest)).ok();
         }
     }
 }

@@ -13,5 +13,6 @@ pub mod observe;
 pub mod renumber;
 pub mod rules;
 pub mod scan;
+pub mod tasks;
 pub mod wire;
 pub mod work;

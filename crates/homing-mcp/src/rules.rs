@@ -8,7 +8,7 @@
 //! Not here: what a caller's rules are. Its host answers that, through a [`View`].
 
 pub mod listeners;
-mod members;
+pub(crate) mod members;
 pub mod offers;
 pub mod sieve;
 pub mod sign_in;

@@ -48,6 +48,7 @@ pub(super) enum Member {
     Answers,
     Content,
     Offer,
+    Tasks,
     FollowsTools,
     Subscription,
     Traceparent,
@@ -93,7 +94,8 @@ impl Place {
             (Self::Filter, "toolsListChanged") => Member::FollowsTools,
             (Self::Result, "content" | "contents" | "structuredContent")
             | (Self::TaskResult, "content" | "structuredContent") => Member::Content,
-            (Self::Result, "tools" | "tasks" | "capabilities") => Member::Offer,
+            (Self::Result, "tools" | "capabilities") => Member::Offer,
+            (Self::Result, "tasks") => Member::Tasks,
             (Self::Meta, "io.modelcontextprotocol/subscriptionId") => Member::Subscription,
             (Self::Meta, "traceparent") => Member::Traceparent,
             (Self::Meta, "io.modelcontextprotocol/protocolVersion") => Member::Version,
@@ -190,7 +192,7 @@ impl Draft {
                 seen.refusal.get_or_insert_default().rule = text(value).unwrap_or_default();
             }
             Member::RequestState | Member::Answers | Member::Content | Member::Offer => {}
-            Member::Object(_) | Member::Other => {}
+            Member::Tasks | Member::Object(_) | Member::Other => {}
         }
     }
 

@@ -129,7 +129,8 @@ impl Scanner {
         seen.has_result |= place == Some(Place::TaskResult);
         seen.has_answers |= member == Some(Member::Answers);
         seen.has_content |= member == Some(Member::Content);
-        seen.has_offer |= member == Some(Member::Offer);
+        seen.has_offer |= matches!(member, Some(Member::Offer | Member::Tasks));
+        seen.has_tasks |= member == Some(Member::Tasks) && !is_object;
         if place.is_some() || client.is_some() {
             self.open(place.unwrap_or(Place::Other), client);
         } else {

@@ -49,6 +49,8 @@ pub struct Seen {
     pub has_content: bool,
     /// Whether a result lists tools, tasks or capabilities.
     pub has_offer: bool,
+    /// Whether it lists tasks.
+    pub has_tasks: bool,
     /// The code of a JSON-RPC error.
     pub error_code: Option<i64>,
     /// Whether a tool's result has `isError`.

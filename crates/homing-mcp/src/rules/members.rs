@@ -8,10 +8,10 @@ use serde_json::value::RawValue;
 
 /// The members of a value in their order, with repetitions, and with the keys as they are written.
 #[derive(Debug, Default)]
-pub(super) struct Members<'a> {
+pub(crate) struct Members<'a> {
     /// Whether it is an object. An array or `null` has no members, and other values fail to parse.
     pub(super) is_object: bool,
-    all: Vec<(&'a str, &'a RawValue)>,
+    pub(crate) all: Vec<(&'a str, &'a RawValue)>,
 }
 
 /// A message. Its `params` are split too, and are `null` among its own members.

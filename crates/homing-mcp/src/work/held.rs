@@ -127,7 +127,10 @@ impl<C: Copy + Ord> Held<C> {
                 entry.on_state(now, state, seen);
             }
         } else if let Some(task) = &request.task {
-            if let Some(entry) = self.task_mut(caller, task) {
+            // Another caller is told "not found" of a task that is still running.
+            if let Some(entry) = self.task_mut(caller, task)
+                && (seen.error_code.is_none() || entry.origin.channel.caller == caller)
+            {
                 entry.advance(now, stage_after(request, seen).unwrap_or(entry.stage));
             }
         } else if seen.needs_input {
