@@ -19,6 +19,7 @@
 //! protocols.json  which of them speak MCP or A2A
 //! sources.json    which of them come from a flag or a setting
 //! staged.json     what `--expose` asks the next start to change in them
+//! tasks.jsonl     which caller owns each of their MCP and A2A tasks
 //! homing.db       the agent's record, trust, names and peers
 //! audit/          the audit log
 //! audit-earlier/  the audit logs from before a theft of the key
@@ -176,6 +177,12 @@ impl Home {
     #[doc(hidden)]
     pub fn missing(&self) -> PathBuf {
         self.dir.join("missing.json")
+    }
+
+    /// Returns the list of which caller owns each MCP and A2A task.
+    #[doc(hidden)]
+    pub fn task_owners(&self) -> PathBuf {
+        self.dir.join("tasks.jsonl")
     }
 
     /// Returns the path of the agent's database.

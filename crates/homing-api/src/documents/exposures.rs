@@ -39,6 +39,9 @@ pub struct ServiceOptions {
     /// Whether any member of a tag can answer for this MCP server, so that callers list them as one.
     #[serde(skip_serializing_if = "Not::not")]
     pub interchangeable: bool,
+    /// Whether callers can list and use each other's MCP and A2A tasks and contexts.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub shared_tasks: bool,
     /// The absolute path of a file with `Name: value` lines, which are added to each request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub header_file: Option<PathBuf>,
@@ -75,6 +78,7 @@ impl ServiceOptions {
             self.allow_roots.then_some("receives its callers' MCP roots"),
             self.sticky.then_some("sticky: each caller stays with one replica"),
             self.interchangeable.then_some("interchangeable with its replicas"),
+            self.shared_tasks.then_some("callers see each other's tasks"),
         ];
         let variables = self.variable_sources().map(|sources| format!("variables: {sources}"));
         notes.into_iter().flatten().map(str::to_owned).chain(variables).collect()

@@ -45,6 +45,9 @@ pub struct ServiceArgs {
     /// Offer this MCP server and its replicas as one, because they work on the same data
     #[arg(long)]
     interchangeable: bool,
+    /// Let callers list and use each other's A2A and MCP tasks
+    #[arg(long)]
+    shared_tasks: bool,
     /// Let `homing find --protocol` find the service: mcp or a2a
     #[arg(long, value_name = "PROTOCOL")]
     protocol: Option<ServiceProtocol>,
@@ -75,6 +78,7 @@ impl ServiceArgs {
             allow_roots: self.allow_roots,
             sticky: self.sticky,
             interchangeable: self.interchangeable,
+            shared_tasks: self.shared_tasks,
             header_file: self.header_file.as_deref().map(|file| absolute(base, file)),
             env: self.env.iter().map(|it| variable(it)).collect::<Result<_, _>>()?,
             env_files: self

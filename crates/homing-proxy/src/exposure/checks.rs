@@ -31,6 +31,7 @@ pub(super) fn check_options(request: &ExposeRequest) -> Result<(), ApiError> {
     check_mcp_option(request, "--allow-roots", request.options.allow_roots)?;
     check_mcp_option(request, "--interchangeable", request.options.interchangeable)?;
     check_interchangeable(request)?;
+    check_shared_tasks(request)?;
     check_protocol(request)?;
     check_keep_host(request)?;
     Environment::new(&request.target, &request.options).check()?;
@@ -101,6 +102,20 @@ fn check_interchangeable(request: &ExposeRequest) -> Result<(), ApiError> {
     Err(ApiError::new(Code::Usage, format!("--interchangeable cannot be used with {other}"))
         .why("it lists MCP servers as one; any service can be called by its tag without it")
         .hint("omit --interchangeable"))
+}
+
+/// Refuses `shared_tasks` for a service at which it would change nothing.
+fn check_shared_tasks(request: &ExposeRequest) -> Result<(), ApiError> {
+    let (other, why) = match (&request.target, request.options.mode) {
+        _ if !request.options.shared_tasks => return Ok(()),
+        (Target::Command { .. }, _) => ("a command", "each caller has its own process"),
+        (Target::Directory { .. }, _) => ("a directory", "it has no tasks"),
+        (_, Mode::Tcp) => ("--tcp", "raw bytes are not read, so their tasks are always shared"),
+        _ => return Ok(()),
+    };
+    Err(ApiError::new(Code::Usage, format!("--shared-tasks cannot be used with {other}"))
+        .why(why)
+        .hint("omit --shared-tasks"))
 }
 
 /// Refuses an option for a service whose MCP messages are never read.

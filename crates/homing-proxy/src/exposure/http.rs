@@ -33,6 +33,7 @@ use super::problem::problem;
 use super::process::Caller;
 use super::record::{OptionalBody, Record, RecordedBody};
 use super::replay::ReplayStream;
+use super::tasks::{self, ScreenedBody};
 use super::tools::{RequestBody, ResponseBody};
 use super::{continuing, farewell, headers, origin, roots, run, sessions, shared, tools};
 
@@ -42,7 +43,9 @@ const SKIPPED_BYTES_MAX: u64 = 8 << 10;
 const GRPC_HEALTH_WATCH: &str = "/grpc.health.v1.Health/Watch";
 
 /// The body of a response from a web server, a directory, the bridge or this node.
-pub(super) type Body = Either<super::announced::UpstreamBody, FileBody>;
+type ContentBody = Either<super::announced::UpstreamBody, FileBody>;
+/// That body as its caller may see it.
+pub(super) type Body = ScreenedBody<ContentBody>;
 
 /// Serves one connection until it closes, trust ends or the service is removed.
 pub(super) async fn serve(io: ReplayStream, first: DetectedProtocol, context: Arc<StreamContext>) {
@@ -272,8 +275,30 @@ async fn answer(
         (Ok(_), _) => {}
     }
     let form = guard::form_check(&request, &record.permit);
-    let forward = |request| forward(request, context, form);
+    let forward = |request| forward_screened(request, context, form);
     tools::answer(request, &scope, &mut record.call, forward).await
+}
+
+/// Forwards a request so that it neither reaches nor shows the tasks of other callers.
+async fn forward_screened(
+    mut request: Request<RequestBody>,
+    context: &Arc<StreamContext>,
+    form: Option<Box<FormCheck>>,
+) -> Response<Body> {
+    let state = &context.host.tools;
+    let mut reader = None;
+    if let Some(caller) = state.tasks_of(context.peer) {
+        match tasks::screen(&mut request, caller, &state.budget).await {
+            Ok(screened) => reader = screened,
+            Err(refusal) => return own(*refusal),
+        }
+    }
+    let response = forward(request, context, form).await;
+    let Some(reader) = reader else { return response.map(ScreenedBody::unread) };
+    reader.read(response).unwrap_or_else(|_| {
+        let why = "the server compressed its list of tasks although it was asked not to";
+        own(problem(StatusCode::BAD_GATEWAY, "target_broken", why))
+    })
 }
 
 /// Passes a request to what is behind the service. `form` checks a form that may override
@@ -282,17 +307,17 @@ async fn forward(
     request: Request<RequestBody>,
     context: &Arc<StreamContext>,
     form: Option<Box<FormCheck>>,
-) -> Response<Body> {
+) -> Response<ContentBody> {
     let request = match roots::of_request(request, &context.host.entry) {
         Ok(request) => request,
-        Err(why) => return own(problem(StatusCode::UNSUPPORTED_MEDIA_TYPE, "usage", why)),
+        Err(why) => return as_content(problem(StatusCode::UNSUPPORTED_MEDIA_TYPE, "usage", why)),
     };
     match &context.host.content {
         Content::Proxy(proxy) => {
             let server = &context.host.entry.target;
             if sessions::is_of_another(context.peer, server, request.headers()) {
                 let why = "the session is unknown or has ended; send initialize";
-                return own(problem(StatusCode::NOT_FOUND, Code::NotFound.as_str(), why));
+                return as_content(problem(StatusCode::NOT_FOUND, Code::NotFound.as_str(), why));
             }
             let answer = proxy.answer(request, context, form).await;
             sessions::note(context.peer, server, answer.headers());
@@ -304,7 +329,7 @@ async fn forward(
         Content::Directory(_)
             if !context.host.entry.options.keep_host && origin::has_foreign_host(&request) =>
         {
-            own(problem(StatusCode::BAD_REQUEST, "usage", origin::FOREIGN_REFUSAL))
+            as_content(problem(StatusCode::BAD_REQUEST, "usage", origin::FOREIGN_REFUSAL))
         }
         Content::Directory(root) => {
             let (head, _) = request.into_parts();
@@ -323,5 +348,9 @@ async fn forward(
 
 /// Converts a response that this node has made.
 fn own(response: Response<Full<Bytes>>) -> Response<Body> {
+    as_content(response).map(ScreenedBody::unread)
+}
+
+fn as_content(response: Response<Full<Bytes>>) -> Response<ContentBody> {
     response.map(|body| Either::Right(Either::Left(body)))
 }

@@ -62,6 +62,7 @@ mod shared;
 mod sources;
 mod staged;
 mod startup;
+mod tasks;
 #[cfg(test)]
 mod tests;
 pub mod tools;
@@ -94,6 +95,7 @@ use self::environment::Environment;
 use self::file::Entry;
 use self::health::probes::{Probe, Probes};
 use self::process::Slots;
+use self::tasks::TaskOwners;
 use crate::missing::Missing;
 use serve::RunningService;
 
@@ -132,6 +134,7 @@ pub struct Exposures {
     /// Wakes the check of the services' files.
     table_changed: tokio::sync::Notify,
     slots: Slots,
+    task_owners: Arc<TaskOwners>,
     /// The reason the file is unusable. While it is set, changes are refused.
     damaged: Option<ApiError>,
     /// The ports that the core knows of; `None` if a report was interrupted.
@@ -194,6 +197,7 @@ impl Exposures {
             probes: Probes::default(),
             table_changed: tokio::sync::Notify::new(),
             slots: Slots::default(),
+            task_owners: TaskOwners::load(home.task_owners()),
             damaged,
             reported_ports: Mutex::new(Some(ExposedPorts::new())),
             next_hold,

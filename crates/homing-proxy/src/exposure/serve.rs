@@ -8,7 +8,6 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use homing_api::exposures::{Mode, Target};
 use homing_api::{ApiError, Code};
-use homing_control::agent::AgentHandle;
 use homing_streams::streams::{Group, Listener, Stream, Streams};
 use homing_system::{linger, task};
 use homing_transport::reset::ResetCause;
@@ -28,10 +27,12 @@ use super::health::monitor::Monitor;
 use super::limits::{HEADER_TIMEOUT, IDLE_MAX, SILENCE, STREAMS_MAX};
 use super::places::Places;
 use super::probe::Upstream;
-use super::process::{CommandLine, Slots};
+use super::process::CommandLine;
 use super::proxy::Proxy;
 use super::replay::ReplayStream;
-use super::{command, http, secret};
+use super::tasks::ServiceTasks;
+use super::tools::ServiceState;
+use super::{Exposures, command, http, secret};
 
 const DOWN: &str = "the exposed program is not responding";
 const IDLE: &str = "the stream was idle for a day";
@@ -53,12 +54,11 @@ impl RunningService {
     /// # Errors
     /// `already_exists` if the name is in use, or `usage` for an invalid target.
     pub(super) fn start(
-        agent: &AgentHandle,
-        streams: &Arc<Streams>,
-        slots: &Slots,
+        exposures: &Exposures,
         entry: &Entry,
         group: Option<Group>,
     ) -> Result<Self, ApiError> {
+        let Exposures { agent, streams, slots, task_owners, .. } = exposures;
         let header_file = entry.options.header_file.as_deref();
         if header_file.is_some() {
             // `services.json` may have been edited.
@@ -103,12 +103,14 @@ impl RunningService {
         }
         let open = Arc::new(Mutex::default());
         let (stop, stopped) = watch::channel(Phase::Serving);
+        let is_private = upstream.is_some() && !entry.options.shared_tasks;
+        let tasks = is_private.then(|| ServiceTasks::new(task_owners, entry));
         let host = Host {
             agent: agent.clone(),
             streams: streams.clone(),
             entry: entry.clone(),
             content,
-            tools: Arc::default(),
+            tools: Arc::new(ServiceState::new(tasks)),
             open: open.clone(),
             phase: stopped.clone(),
         };

@@ -168,9 +168,9 @@ impl Exposures {
             // A declared directory may hold the header file of a saved service, or the reverse.
             let unserved =
                 entries.iter().try_for_each(|it| check_unserved(&[(&entry.target, &it.options)]));
-            exposure.running = unserved.and(check_declared(entry)).and_then(|()| {
-                RunningService::start(&self.agent, &self.streams, &self.slots, entry, None)
-            });
+            exposure.running = unserved
+                .and(check_declared(entry))
+                .and_then(|()| RunningService::start(self, entry, None));
             match &exposure.running {
                 Ok(running) => {
                     if let Some(upstream) = &running.upstream {

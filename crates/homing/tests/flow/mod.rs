@@ -67,6 +67,7 @@ mod start;
 mod stream_failures;
 mod support_bundle;
 mod tampering;
+mod tasks;
 mod terminal;
 mod tool_rules;
 mod tool_use;

@@ -10,10 +10,13 @@ use crate::flow::tool_rules::{approve, begin, call, refusal, request, send, url}
 use crate::support::Home;
 
 /// Exposes as `lab`, by its port, a server that has neither a GET stream nor subscriptions.
-fn expose_server(home: &Home) {
+/// Returns its URL.
+pub(super) fn expose_server(home: &Home) -> String {
     let server = TcpListener::bind("127.0.0.1:0").unwrap();
-    home.json(&["expose", &format!("http://{}", server.local_addr().unwrap()), "--name", "lab"]);
+    let url = format!("http://{}", server.local_addr().unwrap());
+    home.json(&["expose", &url, "--name", "lab"]);
     std::thread::spawn(move || server.incoming().take(100).flatten().for_each(serve));
+    url
 }
 
 fn serve(stream: TcpStream) {
@@ -62,11 +65,11 @@ fn result(asked: &Value) -> Option<Value> {
     })
 }
 
-fn root(home: &Home) -> String {
+pub(super) fn root(home: &Home) -> String {
     url(home, "lab").trim_end_matches('/').to_owned()
 }
 
-fn ask(root: &str, method: &str, params: Value) -> Value {
+pub(super) fn ask(root: &str, method: &str, params: Value) -> Value {
     let body = request(1, method, params).to_string();
     serde_json::from_str(&send(&format!("{root}/mcp"), "POST", "", &body).1).unwrap()
 }

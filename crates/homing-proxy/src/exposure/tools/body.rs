@@ -87,18 +87,18 @@ impl Body for RequestBody {
     fn is_end_stream(&self) -> bool {
         match &self.source {
             Source::Streamed(body) => self.ahead.is_none() && body.is_end_stream(),
-            Source::Held { bytes, .. } => bytes.is_empty(),
+            Source::Held { bytes, .. } => self.ahead.is_none() && bytes.is_empty(),
         }
     }
 
     fn size_hint(&self) -> SizeHint {
+        let ahead = self.ahead.as_ref().map_or(0, |(bytes, _)| bytes.len() as u64);
         match &self.source {
             Source::Streamed(body) => {
-                let ahead = self.ahead.as_ref().map_or(0, |(bytes, _)| bytes.len() as u64);
                 let exact = body.size_hint().exact().map(|rest| ahead + rest);
                 exact.map_or_else(SizeHint::default, SizeHint::with_exact)
             }
-            Source::Held { bytes, .. } => SizeHint::with_exact(bytes.len() as u64),
+            Source::Held { bytes, .. } => SizeHint::with_exact(ahead + bytes.len() as u64),
         }
     }
 }

@@ -16,17 +16,19 @@ use parking_lot::Mutex;
 
 use super::endpoints::Trial;
 use super::view::PermitView;
+use crate::exposure::tasks::CallerTasks;
 
 /// What the client's and the server's direction share.
 pub(super) struct Dialogue {
     pub(super) pending: Arc<Pending>,
     pub(super) listeners: Mutex<Listeners>,
     pub(super) trial: Option<Box<Trial>>,
+    pub(super) tasks: Option<CallerTasks>,
 }
 
 impl Dialogue {
-    pub(super) fn new(trial: Option<Box<Trial>>) -> Arc<Self> {
-        Arc::new(Self { pending: Arc::default(), listeners: Mutex::default(), trial })
+    pub(super) fn new(trial: Option<Box<Trial>>, tasks: Option<CallerTasks>) -> Arc<Self> {
+        Arc::new(Self { pending: Arc::default(), listeners: Mutex::default(), trial, tasks })
     }
 
     /// Returns whether anything waits for the server's messages.
@@ -106,7 +108,8 @@ impl Outbound {
             .get_or_insert_with(|| source.permit_after(announced.clone()).boxed())
             .poll_unpin(cx)
         {
-            let view = PermitView { source, permit: &permit, path: path.as_deref() };
+            let tasks = dialogue.tasks.as_ref();
+            let view = PermitView { source, tasks, permit: &permit, path: path.as_deref() };
             // A caller that has lost the whole service is about to lose this stream too.
             if permit.for_stream().allows && view.differs_from(announced) {
                 dialogue.listeners.lock().on_change();
@@ -120,7 +123,12 @@ impl Outbound {
 
     fn sift<T>(&mut self, step: impl FnOnce(&mut Sieve, &mut Audience<'_>) -> T) -> T {
         let permit = self.source.permit();
-        let view = PermitView { source: &self.source, permit: &permit, path: self.path.as_deref() };
+        let view = PermitView {
+            source: &self.source,
+            tasks: self.dialogue.tasks.as_ref(),
+            permit: &permit,
+            path: self.path.as_deref(),
+        };
         let view = permit.names_tools().then_some::<&dyn View>(&view);
         let found = &mut |seen| self.dialogue.on_output(&seen);
         let listeners = &mut *self.dialogue.listeners.lock();

@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 use super::dialogue::Outbound;
 use super::limits::KEEP_ALIVE_PERIOD;
 
-pub(super) type BoxError = Box<dyn std::error::Error + Send + Sync>;
+pub(crate) type BoxError = Box<dyn std::error::Error + Send + Sync>;
 pub(super) type OwnBody = UnsyncBoxBody<Bytes, BoxError>;
 
 /// A body that is shown to a watcher as it passes.

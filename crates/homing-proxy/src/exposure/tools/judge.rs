@@ -63,7 +63,7 @@ pub(super) fn judge<'a>(
 ) -> Ruling<'a> {
     let mut ruling = Ruling::default();
     for message in messages {
-        let admitted = admit(&message, &mut way, &mut inbound.origin);
+        let admitted = admit(&message, &mut way, inbound);
         ruling.is_changed |= !matches!(admitted, Ok(Handling::Pass));
         match admitted {
             Ok(Handling::Pass) => {
@@ -88,11 +88,13 @@ pub(super) fn judge<'a>(
 fn admit(
     message: &strict::Message<'_>,
     way: &mut Way<'_>,
-    origin: &mut Origin,
+    inbound: &mut Inbound,
 ) -> Result<Handling, Denial> {
+    let Inbound { origin, dialogue } = inbound;
+    let tasks = dialogue.tasks.as_ref();
     let source = &*origin.source;
     let permit = source.permit();
-    let view = PermitView { source, permit: &permit, path: way.http.map(|(_, path)| path) };
+    let view = PermitView { source, tasks, permit: &permit, path: way.http.map(|(_, path)| path) };
     let empty = |key| Handling::Answer(offers::empty_list(message, key));
     let tool_of_task;
     let (mcp, handling) = match &message.need {
@@ -105,7 +107,7 @@ fn admit(
             (tool_of_task.as_deref().map_or(McpAsk::Other, McpAsk::Tool), Handling::Pass)
         }
         // Only a server that has returned an MCP task is sure to list tasks as the sieve expects.
-        Need::Tasks if source.has_task() => (McpAsk::Session, Handling::Pass),
+        Need::Tasks if view.has_task() => (McpAsk::Session, Handling::Pass),
         Need::Tasks => (McpAsk::Session, empty("tasks")),
         Need::List(key) => (McpAsk::Session, empty(key)),
         Need::Subscription => {

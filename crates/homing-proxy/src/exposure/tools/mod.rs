@@ -39,11 +39,13 @@ use hyper::{Method, Request, Response};
 use parking_lot::Mutex;
 
 use self::dialogue::{Dialogue, Inbound};
-use self::filtered::BoxError;
 use self::response::Head;
 
 pub(super) use self::body::{RequestBody, Watcher};
-pub(super) use self::response::{KnownMessages, ResponseBody};
+pub(super) use self::filtered::BoxError;
+pub(super) use self::limits::BODY_TIMEOUT;
+pub(super) use self::request::hold;
+pub(super) use self::response::{KnownMessages, ResponseBody, mark_filtered};
 pub(super) use self::scope::{Scope, ServiceState};
 pub(super) use self::stdio::{attach, looks_like_mcp};
 
@@ -68,7 +70,7 @@ where
     let is_plain = !is_json && rest.is_none() && !head.listens;
     if scope.is_admitted && is_plain && !batches::may_hold(&request, scope) {
         let trial = scope.trial(&request);
-        let dialogue = || Dialogue::new(trial);
+        let dialogue = || Dialogue::new(trial, scope.state.tasks_of(scope.peer));
         // Boxed, or a request with messages would hold room for this future and for its own.
         return response::pass(Box::pin(forward(request)).await, &head, dialogue, scope);
     }
@@ -96,7 +98,7 @@ where
     let feed = if is_post { scope.state.feeds.find(scope.peer, &head.uri) } else { None };
     let dialogue = match &feed {
         Some(feed) => feed.dialogue.clone(),
-        None => Dialogue::new(scope.trial(&request)),
+        None => Dialogue::new(scope.trial(&request), scope.state.tasks_of(scope.peer)),
     };
     let pending = dialogue.pending.clone();
     let traceparent = headers.get("traceparent").and_then(|value| value.to_str().ok());

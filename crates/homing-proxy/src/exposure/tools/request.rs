@@ -212,7 +212,7 @@ pub(super) async fn read(
     timeout(BODY_TIMEOUT, reading).await.unwrap_or(Err(Doubt::Incomplete))
 }
 
-pub(super) fn hold(request: &mut Request<RequestBody>, body: Bytes, memory: OwnedSemaphorePermit) {
+pub(crate) fn hold(request: &mut Request<RequestBody>, body: Bytes, memory: OwnedSemaphorePermit) {
     let headers = request.headers_mut();
     if headers.remove(TRANSFER_ENCODING).is_some() || !body.is_empty() {
         headers.insert(CONTENT_LENGTH, body.len().into());

@@ -270,7 +270,7 @@ fn event_stream(body: OwnBody) -> Response<OwnBody> {
 }
 
 /// Removes what describes the server's own bytes, and keeps caches from storing this caller's.
-fn mark_filtered(headers: &mut HeaderMap) {
+pub(crate) fn mark_filtered(headers: &mut HeaderMap) {
     headers.remove(CONTENT_LENGTH);
     let validators = ["etag", "last-modified", "content-digest", "repr-digest"];
     for name in validators.into_iter().chain(["expires", "cdn-cache-control", "surrogate-control"])

@@ -14,6 +14,7 @@ use tokio::sync::Semaphore;
 use super::endpoints::{Endpoints, Trial};
 use super::feeds::Feeds;
 use super::limits::BODY_BUDGET_BYTES;
+use crate::exposure::tasks::{CallerTasks, ServiceTasks};
 
 /// The circumstances of one request.
 pub(crate) struct Scope<'a> {
@@ -82,7 +83,19 @@ pub(crate) struct ServiceState {
     pub(super) endpoints: Arc<Endpoints>,
     pub(super) sign_in: Mutex<SignIn>,
     /// The memory for bodies that are held.
-    pub(super) budget: Arc<Semaphore>,
+    pub(crate) budget: Arc<Semaphore>,
+    /// `None` unless the service keeps its callers' tasks apart.
+    tasks: Option<Arc<ServiceTasks>>,
+}
+
+impl ServiceState {
+    pub(crate) fn new(tasks: Option<Arc<ServiceTasks>>) -> Self {
+        Self { tasks, ..Self::default() }
+    }
+
+    pub(crate) fn tasks_of(&self, peer: NodeId) -> Option<CallerTasks> {
+        self.tasks.clone().map(|service| CallerTasks { service, peer })
+    }
 }
 
 impl Default for ServiceState {
@@ -92,6 +105,7 @@ impl Default for ServiceState {
             endpoints: Arc::default(),
             sign_in: Mutex::default(),
             budget: Arc::new(Semaphore::new(BODY_BUDGET_BYTES)),
+            tasks: None,
         }
     }
 }

@@ -39,7 +39,7 @@ pub(crate) fn attach<R, W>(
     on_unfit: Option<OnUnfit<'_>>,
 ) -> (Output<R>, Input<'_, W>) {
     let (answers, inserted) = mpsc::channel(ANSWERS_QUEUED_MAX);
-    let dialogue = Dialogue::new(None);
+    let dialogue = Dialogue::new(None, None);
     let origin = Origin::new(source.clone(), None, dialogue.pending.clone(), None);
     let lines = Lines {
         inbound: Inbound { origin, dialogue: dialogue.clone() },

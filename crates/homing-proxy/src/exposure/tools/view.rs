@@ -5,9 +5,13 @@ use homing_mcp::rules::View;
 use homing_mcp::work::TaskOwner;
 use homing_streams::calls::CallSource;
 
+use crate::exposure::tasks::CallerTasks;
+
 /// A caller's view of one endpoint.
 pub(super) struct PermitView<'a> {
     pub(super) source: &'a CallSource,
+    /// The tasks that a web server has given the caller, also before a restart.
+    pub(super) tasks: Option<&'a CallerTasks>,
     pub(super) permit: &'a Permit,
     /// `None` on stdio.
     pub(super) path: Option<&'a str>,
@@ -18,8 +22,13 @@ impl PermitView<'_> {
     pub(super) fn tool_of(&self, task: &str) -> Option<String> {
         match self.source.task_owner(task) {
             TaskOwner::Caller { tool } => tool,
-            TaskOwner::Another | TaskOwner::Unknown => None,
+            TaskOwner::Another | TaskOwner::Unknown => self.tasks?.tool_of(task),
         }
+    }
+
+    /// Returns whether one of the caller's tool calls has returned a task.
+    pub(super) fn has_task(&self) -> bool {
+        self.source.has_task() || self.tasks.is_some_and(CallerTasks::has_task)
     }
 
     /// Returns whether another permit shows other tools, whichever ones the server has.

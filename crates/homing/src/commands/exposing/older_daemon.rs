@@ -18,6 +18,9 @@ pub(super) async fn expose(
     if request.options.has_variables() {
         return Err(too_old("for --env and --env-file"));
     }
+    if request.options.shared_tasks {
+        return Err(too_old("for --shared-tasks"));
+    }
     let plain =
         ExposeRequest { require: None, replace: false, from_flag: false, ..request.clone() };
     let sending = async {

@@ -1,0 +1,125 @@
+//! Passes the response to a screened request through its reader.
+
+use std::mem::take;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use homing_mcp::observe::{Framing, is_encoded};
+use homing_mcp::tasks::{Asked, Format, Output, Unreadable};
+use hyper::Response;
+use hyper::body::{Body, Bytes, Frame, SizeHint};
+use hyper::header::CONTENT_LENGTH;
+
+use super::caller::CallerTasks;
+use crate::exposure::tools::{BoxError, mark_filtered};
+
+/// What a request has settled about the reading of its response.
+pub(crate) struct Reader {
+    caller: CallerTasks,
+    asked: Asked,
+    grpc: Option<Format>,
+    /// Whether the request may have been a call. Otherwise only an event stream can show tasks.
+    is_call: bool,
+}
+
+impl Reader {
+    pub(super) fn new(
+        caller: CallerTasks,
+        asked: Asked,
+        grpc: Option<Format>,
+        is_call: bool,
+    ) -> Self {
+        Self { caller, asked, grpc, is_call }
+    }
+
+    /// Wraps the body of a response. Fails for a list that the server has compressed unasked.
+    pub(crate) fn read<B: Body>(
+        self,
+        mut response: Response<B>,
+    ) -> Result<Response<ScreenedBody<B>>, Unreadable> {
+        let format = self.grpc.or(match Framing::declared(response.headers()) {
+            Some(Framing::Events) => Some(Format::Events),
+            _ if self.asked.lists || self.asked.starts => Some(Format::Json),
+            declared => declared.filter(|_| self.is_call).map(|_| Format::Json),
+        });
+        let has_answer = response.status().is_success() && !response.body().is_end_stream();
+        let is_compressed = is_encoded(response.headers());
+        if has_answer && self.asked.lists {
+            if is_compressed {
+                return Err(Unreadable);
+            }
+            mark_filtered(response.headers_mut());
+        }
+        let Some(format) = format.filter(|_| has_answer && !is_compressed) else {
+            return Ok(response.map(ScreenedBody::unread));
+        };
+        let output = Output::new(format, self.asked);
+        if output.may_change() {
+            response.headers_mut().remove(CONTENT_LENGTH);
+        }
+        let reading = Box::new(Reading { caller: self.caller, output, end: None });
+        Ok(response.map(|body| ScreenedBody { body, reading: Some(reading) }))
+    }
+}
+
+/// A body without the tasks of other callers.
+pub(crate) struct ScreenedBody<B> {
+    body: B,
+    reading: Option<Box<Reading>>,
+}
+
+struct Reading {
+    caller: CallerTasks,
+    output: Output,
+    /// What ended the body, once it has: its trailers, or nothing.
+    end: Option<Option<Frame<Bytes>>>,
+}
+
+impl<B> ScreenedBody<B> {
+    pub(crate) fn unread(body: B) -> Self {
+        Self { body, reading: None }
+    }
+
+    fn may_change(&self) -> bool {
+        self.reading.as_ref().is_some_and(|reading| reading.output.may_change())
+    }
+}
+
+impl<B: Body<Data = Bytes, Error = BoxError> + Unpin> Body for ScreenedBody<B> {
+    type Data = Bytes;
+    type Error = BoxError;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
+        let Self { body, reading } = self.get_mut();
+        let Some(Reading { caller, output, end }) = reading.as_deref_mut() else {
+            return Pin::new(body).poll_frame(cx);
+        };
+        loop {
+            if let Some(trailers) = end {
+                return Poll::Ready(take(trailers).map(Ok));
+            }
+            let frame = ready!(Pin::new(&mut *body).poll_frame(cx)).transpose()?;
+            let passed = match frame.map(Frame::into_data) {
+                Some(Ok(data)) => output.push(data, &*caller)?,
+                last => {
+                    *end = Some(last.and_then(Result::err));
+                    output.finish(&*caller)?.into()
+                }
+            };
+            if !passed.is_empty() {
+                return Poll::Ready(Some(Ok(Frame::data(passed))));
+            }
+        }
+    }
+
+    fn is_end_stream(&self) -> bool {
+        !self.may_change() && self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        if self.may_change() { SizeHint::default() } else { self.body.size_hint() }
+    }
+}

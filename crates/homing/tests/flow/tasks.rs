@@ -1,0 +1,81 @@
+//! Tests that a caller sees only its own A2A and MCP tasks.
+
+use std::process::Command;
+
+use homing_testing::until;
+use serde_json::{Value, json};
+
+use crate::flow::forward::{forward, restart};
+use crate::flow::mcp::pair;
+use crate::flow::python::{Program, python, script, skip};
+use crate::flow::tool_rules::{approve, send};
+use crate::flow::tool_use::{ask, expose_server, root};
+use crate::support::{Home, agent, establish_trust, finished};
+
+fn start_task(caller: &Home) {
+    ask(&root(caller), "tools/call", json!({ "name": "report" }));
+}
+
+/// Returns whether a caller's poll reaches the task `own`, and how many tasks it can then list.
+fn sight(caller: &Home) -> (bool, usize) {
+    let root = root(caller);
+    let answer = |method, params: Value| {
+        until("the host answers", || ask(&root, method, params.clone()).get("result").cloned())
+    };
+    let is_reached = answer("tasks/get", json!({ "taskId": "own" }))["taskId"] == "own";
+    (is_reached, answer("tasks/list", json!({}))["tasks"].as_array().unwrap().len())
+}
+
+#[test]
+fn a_task_stays_its_callers_through_a_restart_until_the_owner_shares_it() {
+    let (_relay, caller, mut host, url) = pair();
+    let guest = agent("guest", &url);
+    establish_trust(&guest, &host, "agent-b");
+    let server = expose_server(&host);
+    approve(&host, &caller, &["lab"], &["--tool", "report"]);
+    start_task(&caller);
+    assert_eq!([sight(&guest), sight(&caller)], [(false, 0), (true, 1)]);
+    let (head, body) = send(&format!("{}/mcp", root(&guest)), "POST", "", r#"{"id":NaN}"#);
+    assert!(head.contains(" 400 ") && body.contains("--shared-tasks"), "{head}{body}");
+
+    until("the owner is saved", || host.path("tasks.jsonl").exists());
+    host.json(&["down", "--grace", "0"]);
+    restart(&mut host, "agent-b", &url);
+    assert_eq!([sight(&guest), sight(&caller)], [(false, 0), (true, 1)]);
+
+    host.json(&["expose", &server, "--name", "lab", "--shared-tasks", "--replace"]);
+    assert_eq!(sight(&guest), (true, 2));
+    assert_eq!(host.failure(&["expose", "1", "--tcp", "--shared-tasks"])["code"], "usage");
+}
+
+#[test]
+fn a_host_that_has_lost_the_owners_lists_nothing_and_learns_them_again() {
+    let (_relay, caller, mut host, url) = pair();
+    let guest = agent("guest", &url);
+    establish_trust(&guest, &host, "agent-b");
+    expose_server(&host);
+    start_task(&caller);
+    until("the owner is saved", || host.path("tasks.jsonl").exists());
+    std::fs::write(host.path("tasks.jsonl"), "{\"id\":").unwrap();
+    restart(&mut host, "agent-b", &url);
+    let list = || ask(&root(&guest), "tasks/list", json!({})).get("result").cloned();
+    assert_eq!(until("the host answers", list)["tasks"], json!([]));
+    assert_eq!([sight(&caller), sight(&guest)], [(true, 1), (false, 0)]);
+}
+
+#[test]
+fn callers_of_the_official_sdk_are_kept_apart_in_every_binding_and_version() {
+    let Some(python) = python() else { return skip("A2A tasks by caller") };
+    let (_relay, caller, host, url) = pair();
+    let guest = agent("guest", &url);
+    establish_trust(&guest, &host, "agent-b");
+    let server = Program::with_port("a2a_callers.py", &host.path("port"), &[], None);
+    host.json(&["expose", &server.port.to_string(), "--name", "web"]);
+    host.json(&["expose", &std::fs::read_to_string(host.path("port")).unwrap(), "--name", "rpc"]);
+    let forwards = [&caller, &guest]
+        .map(|home| ["agent-b:web", "agent-b:rpc"].map(|service| forward(home, &["0", service])));
+    let mut check = Command::new(python);
+    check.arg(script("a2a_callers.py")).args(forwards.iter().flatten().map(|(_, address)| address));
+    let done = finished(check.output().unwrap());
+    assert_eq!(done.code, 0, "{done:?}");
+}
