@@ -94,19 +94,21 @@ def serve(
     publish: bool = False,
     shared: bool = False,
     shutdown_timeout: float = SHUTDOWN_SECONDS,
+    shared_tasks: bool = False,
 ) -> Opening[Server]:
     """Serves an agent at `agent://NAME/SERVICE`, or refuses a card that promises anything else.
 
     The card may list JSON-RPC and HTTP+JSON interfaces of versions 1.0 and 0.3. If it has none, it
     gets one at this agent's permanent address. With `publish`, it also becomes the card that `find`
-    searches. An executor's tasks are kept in memory, and each caller sees only its own. See
-    `Client.serve` for `shared` and `shutdown_timeout`.
+    searches. An executor's tasks are kept in memory, and each caller sees only its own unless
+    `shared_tasks` is set. See `Client.serve` for `shared` and `shutdown_timeout`.
     """
     card = _completed(card, route(f"agent://[{expect_async(me).address}]/{service}"))
     _check(card, agent)
     own_handler = None
     if isinstance(agent, AgentExecutor):
-        agent = own_handler = DefaultRequestHandler(agent, InMemoryTaskStore(), card)
+        store = InMemoryTaskStore(lambda _: "") if shared_tasks else InMemoryTaskStore()
+        agent = own_handler = DefaultRequestHandler(agent, store, card)
 
     @contextlib.asynccontextmanager
     async def lifespan(_: Starlette) -> AsyncIterator[None]:
@@ -119,7 +121,13 @@ def serve(
     async def start() -> Server:
         async with contextlib.AsyncExitStack() as on_error:
             server = await on_error.enter_async_context(
-                me.serve_asgi(service, app, shared=shared, shutdown_timeout=shutdown_timeout)
+                me.serve_asgi(
+                    service,
+                    app,
+                    shared=shared,
+                    shutdown_timeout=shutdown_timeout,
+                    shared_tasks=shared_tasks,
+                )
             )
             if publish:
                 await me.publish_card(MessageToJson(card))

@@ -110,12 +110,13 @@ class ServiceOperations(Operations):
         sticky: bool = False,
         protocol: Literal["mcp", "a2a"] | None = None,
         interchangeable: bool = False,
+        shared_tasks: bool = False,
     ) -> Opening[Server]:
         """Serves an ASGI application, with the authenticated caller in `scope["peer"]`.
 
         `Host` is rewritten to `localhost` unless `keep_host` is set, which an application needs to
         build links to itself. See `serve` for `shared` and `shutdown_timeout`, and `expose` for
-        `allow_roots`, `sticky`, `protocol` and `interchangeable`. This needs the `asgi` extra.
+        the other options. This needs the `asgi` extra.
         """
         from .. import _asgi
 
@@ -126,6 +127,7 @@ class ServiceOperations(Operations):
             "http", keep_host, unlisted, allow_roots=allow_roots, sticky=sticky, protocol=protocol
         )
         options |= {"interchangeable": True} if interchangeable else {}
+        options |= {"shared_tasks": True} if shared_tasks else {}
 
         @contextlib.asynccontextmanager
         async def running() -> AsyncIterator[asyncio.Task[None]]:
@@ -181,6 +183,7 @@ class ServiceOperations(Operations):
         env_files: Sequence[str | os.PathLike[str]] = (),
         replace: bool = False,
         interchangeable: bool = False,
+        shared_tasks: bool = False,
     ) -> models.Exposed:
         """Exposes a local port, URL or `models.Target` until `unexpose`, like `homing expose`.
 
@@ -192,11 +195,13 @@ class ServiceOperations(Operations):
         `require` names the evidence that callers must present, such as `tpm`.
         With `replace`, it takes the place of a different service of that name.
         With `interchangeable`, callers list an MCP server and its replicas as one.
+        With `shared_tasks`, they can list and use each other's A2A and MCP tasks.
         """
         options = _options(
             mode, keep_host, unlisted, allow_roots=allow_roots, sticky=sticky, protocol=protocol
         )
         options |= {"interchangeable": True} if interchangeable else {}
+        options |= {"shared_tasks": True} if shared_tasks else {}
         options |= _header_file(header_file) | _requirement(require) | _variables(env, env_files)
         options |= {"replace": True} if replace else {}
         request = _exposure("/v1/services", name, target, **options)
@@ -220,6 +225,7 @@ class ServiceOperations(Operations):
         env: Mapping[str, str] | None = None,
         env_files: Sequence[str | os.PathLike[str]] = (),
         interchangeable: bool = False,
+        shared_tasks: bool = False,
     ) -> Opening[Server]:
         """Works like `expose`, but only until the server is closed or this program exits.
 
@@ -230,6 +236,7 @@ class ServiceOperations(Operations):
             mode, keep_host, unlisted, allow_roots=allow_roots, sticky=sticky, protocol=protocol
         )
         options |= {"interchangeable": True} if interchangeable else {}
+        options |= {"shared_tasks": True} if shared_tasks else {}
         options |= _header_file(header_file) | _requirement(require) | _variables(env, env_files)
         return serving(self._servers.start(offer, self._exposing(offer, target, options)))
 
