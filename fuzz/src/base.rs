@@ -180,6 +180,7 @@ pub fn pointer_parse(data: &[u8]) {
 /// Fuzzes the ticket parser.
 pub fn ticket_parse(data: &[u8]) {
     one_text_form::<Ticket>(data);
+    one_text_form::<homing_base::ticket::ShareTicket>(data);
 }
 
 /// Checks that accepted identity files survive a round trip.

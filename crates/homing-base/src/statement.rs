@@ -6,17 +6,19 @@
 //!   4 sequence | 5 issued ms | 6 expires ms? | 7 services [tstr]? (absent: all) | 8 reason? | 9 name?
 //!   10 requested [tstr]? (empty: all) | 18 later [deference]?
 //!   19 (requirement / [deference, requirement?])?
-//!   20 services with limits? (bytes) | 21 unconfirmed {1 issued, 2 expires?}? | 23 length ms? }
+//!   20 services with limits? (bytes) | 21 unconfirmed {1 issued, 2 expires?}? | 23 length ms?
+//!   24 ends of single services? }
 //! ```
 //! For each ordered pair, the statement with the highest [`Rank`] applies. A request implies the
 //! requester's consent, so granting it makes trust mutual. See `spec/03-trust.md`.
 
 mod deference;
+mod ends;
 mod length;
 mod limits;
 mod succession;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use minicbor::{Decode, Encode};
@@ -75,6 +77,10 @@ impl Scope {
     /// Returns whether `service` is in the scope or open to all trusted peers.
     #[must_use]
     pub fn admits(&self, service: &Service) -> bool {
+        // An agent that offers nothing does not describe itself either.
+        if matches!(self, Scope::Only(all) if all.is_empty()) && service.as_str() == Service::CARD {
+            return false;
+        }
         service.is_for_all_trusted() || self.covers(service)
     }
 }
@@ -259,6 +265,7 @@ impl Statement {
             bytes,
             deference,
             limits,
+            ends: ends::read(payload),
             generation: key.generation(),
             epoch: key.epoch(),
         })
@@ -352,10 +359,19 @@ impl UnverifiedStatement {
             return Err(StatementError::FromTheFuture { issued, now: now.wall });
         }
         let deference = deference::read(payload);
+        let ends = ends::read(payload);
         let mut content = self.content;
         let limits = limits::restore(&mut content, payload).unwrap_or_default();
         let epoch = Generation::epoch_of(certificate.as_ref());
-        Ok(SignedStatement { content, bytes: self.bytes, deference, limits, generation, epoch })
+        Ok(SignedStatement {
+            content,
+            bytes: self.bytes,
+            deference,
+            limits,
+            ends,
+            generation,
+            epoch,
+        })
     }
 }
 
@@ -366,6 +382,7 @@ pub struct SignedStatement {
     bytes: Vec<u8>,
     deference: Option<Deference>,
     limits: GrantLimits,
+    ends: BTreeMap<Service, Wall>,
     generation: Generation,
     epoch: Generation,
 }

@@ -62,6 +62,57 @@ impl FromStr for Ticket {
     }
 }
 
+/// The secret with which one agent can claim a lent service.
+#[doc(hidden)]
+#[derive(Clone, Copy, PartialEq, Eq, Encode, Decode)]
+#[cbor(transparent)]
+pub struct ShareSecret(#[cbor(n(0), with = "minicbor::bytes")] pub [u8; 20]);
+
+impl fmt::Debug for ShareSecret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("ShareSecret(..)")
+    }
+}
+
+/// A lender's ticket with a secret. Its own prefix keeps any version from taking it for a plain
+/// ticket, whose handshake would offer the borrower's services.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ShareTicket {
+    /// The secret to present.
+    pub secret: ShareSecret,
+    /// Where to present it.
+    pub ticket: Ticket,
+}
+
+#[doc(hidden)]
+impl ShareTicket {
+    /// The text with which it begins.
+    pub const PREFIX: &str = "homingshare1";
+    /// The length of the secret in base32.
+    const SECRET_CHARS: usize = 32;
+}
+
+impl fmt::Display for ShareTicket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let secret = BASE32_NOPAD.encode(&self.secret.0).to_ascii_lowercase();
+        write!(f, "{}{secret}{}", Self::PREFIX, &self.ticket.to_string()[PREFIX.len()..])
+    }
+}
+
+impl FromStr for ShareTicket {
+    type Err = TicketError;
+
+    fn from_str(text: &str) -> Result<Self, TicketError> {
+        let text = text.strip_prefix(Self::PREFIX).ok_or(TicketError::Prefix)?;
+        let (secret, body) =
+            text.split_at_checked(Self::SECRET_CHARS).ok_or(TicketError::Base32)?;
+        let bytes = BASE32_NOPAD.decode(secret.to_ascii_uppercase().as_bytes()).ok();
+        let secret = bytes.and_then(|bytes| bytes.try_into().ok()).ok_or(TicketError::Base32)?;
+        Ok(Self { secret: ShareSecret(secret), ticket: format!("{PREFIX}{body}").parse()? })
+    }
+}
+
 /// An error parsing a [`Ticket`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]

@@ -17,6 +17,7 @@ mod messages;
 mod ports;
 mod references;
 mod replicas;
+mod trust;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -41,7 +42,6 @@ pub use audit::{CosignError, LogEvent, LogRequest, StoredCheckpoint, WitnessWrit
 pub use cluster::{Bounds, Changes, Leaf, Unbounded};
 pub use commands::{
     Answer, Command, Failure, Layer, OwnDenial, PeerRef, RequestView, Resolution, StorageFault,
-    TrustState,
 };
 pub use dht::{Contact, DhtStats, Intervals, InvalidValue, Kind, Mode, Reach, Slot, Step};
 pub use discovery::{
@@ -66,6 +66,7 @@ pub use references::{
     ReferenceWrite, StoredReferences, Version,
 };
 pub use replicas::{Availability, Replica, ReplicaHealth};
+pub use trust::{ShareCommand, ShareOffer, ShareRef, TrustState};
 
 /// An event that the shell passes to the agent.
 #[derive(Clone, Debug)]
@@ -262,6 +263,8 @@ pub enum Write {
     },
     /// The newest trust statement of an ordered pair; replaces the older one.
     Statement(SignedStatement),
+    /// Replaces the offers to lend a service.
+    ShareOffers(Vec<ShareOffer>),
     /// A local name for a peer.
     Alias {
         /// The local name.
@@ -322,6 +325,8 @@ pub struct Stored {
     pub records: Vec<Record>,
     /// Newest statements of every ordered pair.
     pub statements: Vec<SignedStatement>,
+    /// The offers to lend a service, oldest first.
+    pub share_offers: Vec<ShareOffer>,
     /// Local names for peers.
     pub aliases: Vec<(Name, NodeId)>,
     /// Names pinned on first use.

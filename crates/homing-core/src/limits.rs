@@ -208,6 +208,8 @@ pub const CLOCK_SKEWS_MAX: usize = 64;
 
 /// Pending trust requests; further ones are refused.
 pub const PENDING_MAX: usize = 256;
+/// Offers to lend a service. Used and ended ones make room; beyond that, new ones are refused.
+pub const SHARE_OFFERS_MAX: usize = 256;
 /// The largest plausible sequence (the year 287,396 in milliseconds).
 pub const SEQUENCE_MAX: u64 = 1 << 53;
 /// How long an agent without a store looks for its own latest record before it restores its grants

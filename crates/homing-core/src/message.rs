@@ -7,7 +7,8 @@
 //!   Trust {mine, yours}        ◄──────────►            both sides, on every new link and change
 //!   Candidates {endpoint, …}   ◄──────────►            only between peers that trust each other
 //!   Records · Ask/Answer · Watch · Ping/Pong/Pace · Echo/EchoReply · Dht · Gossip · Mail
-//!   Reference · Audit · Port · Fleet · Availability · Keeper · Keys · Introduction · Bye
+//!   Reference · Audit · Port · Fleet · Availability · Keeper · Keys · Introduction
+//!   Claim/ClaimGranted/ClaimRefused · Bye
 //! ```
 //! Enum encoding: `[index, [fields…]]`; structs are integer-keyed maps. Unknown keys are skipped,
 //! and a message with an unknown index is ignored. See `spec/04-mesh.md`.
@@ -16,7 +17,8 @@ use std::net::SocketAddr;
 
 use homing_base::cbor::{self, CborError};
 use homing_base::limits::MESSAGE_BYTES_MAX;
-use homing_base::{InstanceId, Name, NodeId, Record, RelayRef};
+use homing_base::ticket::ShareSecret;
+use homing_base::{InstanceId, Name, NodeId, Record, RelayRef, Service};
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 
@@ -68,6 +70,15 @@ macro_rules! define_message {
             /// Asks for this many milliseconds of silence before a probe, because many peers probe.
             #[n(24)]
             Pace(#[n(0)] u32),
+            /// Presents the secret of an offer to lend a service. The answer repeats the number.
+            #[n(25)]
+            Claim(#[n(0)] u64, #[n(1)] ShareSecret),
+            /// Says that the sender's grant includes this service.
+            #[n(26)]
+            ClaimGranted(#[n(0)] u64, #[n(1)] Service),
+            /// Says why a claim has changed nothing.
+            #[n(27)]
+            ClaimRefused(#[n(0)] u64, #[n(1)] ClaimRefusal),
             $(
                 $(#[$doc])*
                 #[n($number)]
@@ -93,6 +104,8 @@ macro_rules! define_message {
                     Message::EchoReply(_) => "echo_reply",
                     Message::Bye(_) => "bye",
                     Message::Pace(_) => "pace",
+                    Message::Claim(..) => "claim",
+                    Message::ClaimGranted(..) | Message::ClaimRefused(..) => "claim_reply",
                     $(Message::$variant(_) => $kind,)*
                 }
             }
@@ -314,6 +327,27 @@ pub enum Refusal {
     /// No such service or port is exposed.
     #[n(5)]
     NoSuchService,
+}
+
+/// The reason a lender refuses a claim.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(index_only)]
+pub enum ClaimRefusal {
+    /// It has no such offer.
+    #[n(1)]
+    Unknown,
+    /// Another agent has claimed the offer.
+    #[n(2)]
+    Used,
+    /// The offer or its grant has expired, or was ended.
+    #[n(3)]
+    Ended,
+    /// A fleet's policy decides between the two.
+    #[n(4)]
+    Member,
+    /// One statement cannot hold both the offer and the grant that is in force.
+    #[n(5)]
+    Conflict,
 }
 
 /// The reason a link is closed.

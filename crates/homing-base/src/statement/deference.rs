@@ -68,8 +68,9 @@ impl SignedStatement {
                 self.requirement()?,
                 Some(Deference::Narrow),
                 self.limits.clone(),
-            )
-            .map(|copy| copy.continuing(self, key))
+            )?
+            .continuing(self, key)
+            .with_ends(key, &self.ends)
     }
 }
 

@@ -68,7 +68,10 @@ impl SignedStatement {
         if !self.is_consent() || unconfirmed.expires.is_none_or(|end| end > now) {
             append_field(&mut payload, &Field { unconfirmed });
         }
-        content.seal(key, &payload, self.limits.clone())
+        content
+            .seal(key, &payload, self.limits.clone())?
+            .continuing(self, key)
+            .with_ends(key, &self.ends)
     }
 
     /// Puts an unconfirmed statement back into force, with all its terms.
@@ -84,7 +87,10 @@ impl SignedStatement {
             ..self.content.clone()
         };
         let payload = self.payload_with(&content)?;
-        content.seal(key, &payload, self.limits.clone())
+        content
+            .seal(key, &payload, self.limits.clone())?
+            .continuing(self, key)
+            .with_ends(key, &self.ends)
     }
 
     fn is_consent(&self) -> bool {

@@ -202,6 +202,9 @@ pub(crate) enum Change {
     // Commands.
     /// A command's peer is known, so the part that owns the command runs it.
     CommandResolved { request: RequestId, peer: NodeId, command: Box<Command> },
+    /// A lender has granted a claim, so this agent consents in turn. It `starts_over` if its own
+    /// statement was not in force before that grant.
+    ClaimGranted { request: RequestId, peer: NodeId, service: Service, starts_over: bool },
     /// A command has its result.
     Finished { request: RequestId, outcome: Box<Outcome> },
     /// Ask this agent's fleets about a command's peer. `Locate` follows.

@@ -25,6 +25,7 @@ use super::statements::{GrantOptions, Statements};
 use super::{Agent, protocols};
 use crate::io::{
     Answer, AttestationCommand, Command, DialError, Failure, Input, LinkId, PortEvent, RequestId,
+    ShareCommand,
 };
 use crate::message::{ByeReason, Message};
 
@@ -95,6 +96,15 @@ impl Agent {
                     self.part::<Statements>().on_trust(id, peer, &sync);
                 }
             }
+            (Message::Claim(number, secret), Some(peer)) => {
+                self.part::<Statements>().on_claim(id, peer, number, &secret);
+            }
+            (Message::ClaimGranted(number, service), Some(peer)) => {
+                self.part::<Requests>().on_claim_reply(peer, RequestId(number), Ok(service));
+            }
+            (Message::ClaimRefused(number, refusal), Some(peer)) => {
+                self.part::<Requests>().on_claim_reply(peer, RequestId(number), Err(refusal));
+            }
             (Message::Candidates(candidates), Some(peer)) => {
                 self.part::<Connections>().on_candidates(id, peer, candidates);
             }
@@ -151,6 +161,9 @@ impl Agent {
             | Command::Alias { peer: Some(_), .. } => {
                 return self.part::<Requests>().begin(request, command);
             }
+            Command::Share(ShareCommand::Borrow { peer, secret, timeout }) => {
+                return self.part::<Requests>().claim(request, peer, secret, timeout);
+            }
             Command::DhtLookup { key, timeout } => {
                 return self.part::<Requests>().look_up_in_dht(request, key, timeout);
             }
@@ -177,6 +190,13 @@ impl Agent {
             Command::ApproveIf { peer, services, lifetime, requirement } => self
                 .part::<Statements>()
                 .approve(&peer, services, lifetime, Some(requirement), &options),
+            Command::Share(ShareCommand::Offer(offer)) => {
+                self.part::<Statements>().offer_share(*offer)
+            }
+            Command::Share(ShareCommand::Extend(share, end)) => {
+                self.part::<Statements>().extend_share(&share, end)
+            }
+            Command::Share(ShareCommand::End(share)) => self.part::<Statements>().end_share(&share),
             Command::Reject { peer } => self.part::<Statements>().reject(&peer),
             Command::Revoke { peer } => self.part::<Statements>().revoke(&peer),
             Command::ResetTrust { peer } => self.part::<Statements>().reset(&peer),

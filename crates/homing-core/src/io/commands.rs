@@ -15,11 +15,11 @@ use super::dht::Mode;
 use super::{
     DhtKey, DhtLookup, DialTarget, Draft, FleetCommand, FleetFailure, Holding, LinkId,
     MessageCommand, PeerHint, ReferenceCommand, ReferenceKey, ReferenceResolution, ReferenceView,
-    Replica, Roster,
+    Replica, Roster, ShareCommand, TrustState,
 };
 use crate::audit::history::wire::KeeperMessage;
 use crate::audit::message::{Cosigned, Submission};
-use crate::message::Refusal;
+use crate::message::{ClaimRefusal, Refusal};
 
 /// A reference to a peer as a user writes it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -108,6 +108,8 @@ pub enum Command {
     /// Runs an approval that answers only the request with this [ID](crate::view::RequestView::id).
     /// Without an ID it answers none, and only changes a grant that is in force.
     Answering(Option<String>, Box<Command>),
+    /// Lends or borrows a service.
+    Share(ShareCommand),
     /// Looks up a peer's current record.
     Resolve {
         /// The target peer.
@@ -273,6 +275,8 @@ pub enum Answer {
         /// Whether this command changed anything.
         changed: bool,
     },
+    /// The service that the peer has lent, or why it has not.
+    Borrowed(Result<Service, ClaimRefusal>),
     /// The record and how it was found.
     Resolved(Box<Resolution>),
     /// The other identity that has answered at a pointer, if any.
@@ -361,47 +365,6 @@ pub enum Layer {
     Neighbours,
     /// The DHT, for agents that take part in it.
     Dht,
-}
-
-/// The state of trust between this agent and a peer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum TrustState {
-    /// Neither side has issued a statement.
-    None,
-    /// Our request has not been answered yet.
-    Requested,
-    /// The peer's request awaits the user's decision.
-    Pending,
-    /// Both sides consent.
-    Mutual,
-    /// Both sides consented, but one statement has expired.
-    Expired,
-    /// We rejected the peer's request.
-    RejectedByUs,
-    /// The peer rejected our request.
-    RejectedByPeer,
-    /// We revoked trust.
-    RevokedByUs,
-    /// The peer revoked trust.
-    RevokedByPeer,
-}
-
-impl TrustState {
-    /// Returns the name of the state as used in logs and the audit log.
-    #[must_use]
-    pub fn label(self) -> &'static str {
-        match self {
-            TrustState::None => "none",
-            TrustState::Requested => "requested",
-            TrustState::Pending => "pending",
-            TrustState::Mutual => "mutual",
-            TrustState::Expired => "expired",
-            TrustState::RejectedByUs => "rejected_by_us",
-            TrustState::RejectedByPeer => "rejected_by_peer",
-            TrustState::RevokedByUs => "revoked_by_us",
-            TrustState::RevokedByPeer => "revoked_by_peer",
-        }
-    }
 }
 
 /// Why a command failed.

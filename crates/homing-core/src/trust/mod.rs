@@ -9,6 +9,7 @@
 //! This module does no I/O. The caller persists each statement before adding it here.
 
 pub(crate) mod access;
+pub(crate) mod loans;
 pub(crate) mod renewal;
 pub(crate) mod request;
 pub(crate) mod state;
@@ -50,7 +51,8 @@ impl Pair {
     }
 
     fn expiries(&self) -> impl Iterator<Item = Wall> {
-        self.ours.iter().chain(&self.theirs).filter(|s| is_consent(s)).filter_map(|s| s.expires)
+        let consents = self.ours.iter().chain(&self.theirs).filter(|s| is_consent(s));
+        consents.flat_map(|s| s.ends().values().copied().chain(s.expires))
     }
 
     /// Returns whether our statement is still relevant but dated in the future.

@@ -11,7 +11,7 @@ use homing_core::io::Stored;
 use rusqlite::{Connection, Row};
 
 use super::sql::{WHENEVER, id_of, number_of, rows};
-use super::{fleets, messages, references, schema, witness};
+use super::{fleets, messages, references, schema, shares, witness};
 
 /// Rows loaded before the agent starts: the whole table of a node that is not public.
 pub const STARTUP_ROWS_MAX: usize = homing_core::gossip::limits::ENTRIES_PRIVATE_MAX;
@@ -53,6 +53,7 @@ pub(super) fn contents(
         Some((record_of(row)?, row.get::<_, bool>(1).ok()?))
     })?;
     stored.gossip = gossip.into_iter().filter(|(record, _)| record.expires > now.wall).collect();
+    stored.share_offers = shares::load(connection, &mut damaged)?;
     stored.messages = messages::load(connection, &mut damaged)?;
     stored.references = references::load(connection, &mut damaged)?;
     (stored.heads, stored.forks) = witness::load(connection, &mut damaged)?;

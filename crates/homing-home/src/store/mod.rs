@@ -17,6 +17,7 @@ mod peek;
 mod port;
 mod references;
 mod schema;
+mod shares;
 mod sql;
 #[cfg(test)]
 mod tests;

@@ -9,7 +9,7 @@ use homing_core::dht::{Contact, Reach};
 use rusqlite::{Connection, Transaction, TransactionBehavior, params};
 
 use super::sql::{run, signed};
-use super::{fleets, messages, references, witness};
+use super::{fleets, messages, references, shares, witness};
 
 /// Commits `batch` atomically.
 pub(super) fn batch(
@@ -37,6 +37,7 @@ fn one(t: &Transaction<'_>, write: &Write) -> rusqlite::Result<()> {
             "INSERT OR REPLACE INTO statements VALUES (?1, ?2, ?3)",
             params![s.from.node_id().0, s.to.0, s.bytes()],
         ),
+        Write::ShareOffers(offers) => shares::write(t, offers),
         Write::Alias { name, peer: Some(peer) } => {
             run(t, "INSERT OR REPLACE INTO aliases VALUES (?1, ?2)", params![name.as_str(), peer.0])
         }

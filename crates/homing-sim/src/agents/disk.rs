@@ -23,6 +23,7 @@ pub struct Disk {
     pub records: BTreeMap<NodeId, Record>,
     /// Newest statements by (from, to).
     pub statements: BTreeMap<(NodeId, NodeId), SignedStatement>,
+    share_offers: Vec<homing_core::io::ShareOffer>,
     aliases: BTreeMap<Name, NodeId>,
     pins: BTreeMap<Name, NodeId>,
     last_addresses: BTreeMap<NodeId, Vec<SocketAddr>>,
@@ -73,6 +74,7 @@ impl Disk {
             Write::Evidence { .. } => {}
             Write::Alias { name, peer: Some(peer) } => _ = self.aliases.insert(name, peer),
             Write::Alias { name, peer: None } => _ = self.aliases.remove(&name),
+            Write::ShareOffers(offers) => self.share_offers = offers,
             Write::Pin { name, peer } => _ = self.pins.insert(name, peer),
             Write::LastAddresses { peer, direct } => _ = self.last_addresses.insert(peer, direct),
             Write::LastSeen { peer, at } => _ = self.last_seen.insert(peer, at),
@@ -133,6 +135,7 @@ impl Disk {
             own_record: self.own.clone(),
             records: self.records.values().cloned().collect(),
             statements: self.statements.values().cloned().collect(),
+            share_offers: self.share_offers.clone(),
             aliases: self.aliases.iter().map(|(n, p)| (n.clone(), *p)).collect(),
             pins: self.pins.iter().map(|(n, p)| (n.clone(), *p)).collect(),
             last_addresses: self.last_addresses.iter().map(|(p, d)| (*p, d.clone())).collect(),

@@ -85,6 +85,12 @@ impl Access<'_> {
             && self.fleets.has_shared_policy(self.now, self.peer, statement.issued)
     }
 
+    /// Returns whether a new consent could only narrow a policy, and so could lend nothing.
+    #[must_use]
+    pub fn is_under_policy(&self) -> bool {
+        self.new_deference(false) == Some(Deference::Narrow)
+    }
+
     /// Returns how a new consent defers to the policy, unless the user chooses to go beyond it.
     ///
     /// A membership can be unknown here, or have lapsed while the peer was away. So a consent also

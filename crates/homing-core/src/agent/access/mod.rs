@@ -194,7 +194,7 @@ impl Access<'_> {
     /// Returns the scope of the owner's statement if that alone decides on a service: it is a full
     /// grant, or it leaves the service out.
     fn deciding_scope(&self, owner: Option<&SignedStatement>, service: &Service) -> Option<Scope> {
-        let scope = owner.filter(|s| s.consents(self.now))?.scope();
+        let scope = owner.filter(|s| s.consents(self.now))?.scope_at(self.now.wall);
         (self.is_full(owner) || !scope.admits(service)).then_some(scope)
     }
 

@@ -7,6 +7,7 @@
 //! `start` takes a command as far as its peer's node ID, and `reach` waits for the peer itself.
 //! `pending` is the table in which a change finds the commands that it concerns.
 
+mod claim;
 mod pending;
 mod reach;
 mod start;
@@ -26,6 +27,7 @@ use crate::dht::DhtCommand;
 use crate::io::{Command, DhtKey, Failure, Output, RequestId};
 use crate::limits::{BUSY_MEMORY, COMMANDS_MAX};
 use crate::message::LookupKey;
+use claim::Claim;
 use pending::{Need, Pending, PendingCommand, Stage};
 use reach::Echoes;
 
@@ -181,6 +183,7 @@ impl Context<'_, Requests> {
             }
             Stage::Record { peer } if is_over => self.reply_with_record(request, peer, None),
             Stage::DhtLookup if is_over => self.time_out(request, "the DHT to answer"),
+            Stage::Claim(claim) => self.advance_claim(request, claim, ends),
             Stage::Echo { peer, echoes, began } => {
                 self.advance_echo(request, peer, echoes, began, ends);
             }

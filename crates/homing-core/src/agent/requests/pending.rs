@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use homing_base::{Mono, NodeId, Service};
 
-use super::Echoes;
+use super::{Claim, Echoes};
 use crate::io::{Command, RequestId};
 use crate::message::LookupKey;
 
@@ -31,6 +31,8 @@ pub(super) enum Stage {
     Echo { peer: NodeId, echoes: Echoes, began: Mono },
     /// A link beside which streams can be opened.
     Path { peer: NodeId, service: Service, began: Mono },
+    /// A lender's answer to a claim.
+    Claim(Claim),
     /// The end of a lookup in the DHT.
     DhtLookup,
 }
@@ -49,7 +51,9 @@ impl Stage {
             Self::Find { .. } | Self::DhtLookup => None,
             Self::Statement { peer, .. } => Some((*peer, Need::Statement)),
             Self::Record { peer } => Some((*peer, Need::Record)),
-            Self::Echo { peer, .. } | Self::Path { peer, .. } => Some((*peer, Need::Link)),
+            Self::Echo { peer, .. } | Self::Path { peer, .. } | Self::Claim(Claim { peer, .. }) => {
+                Some((*peer, Need::Link))
+            }
         }
     }
 

@@ -182,7 +182,7 @@ impl Context<'_, Requests> {
     }
 
     /// Keeps waiting for a link, or fails if no route or time is left.
-    fn advance_unconnected(
+    pub(super) fn advance_unconnected(
         &mut self,
         request: RequestId,
         peer: NodeId,

@@ -332,7 +332,7 @@ fn adds_limits(old: &SignedStatement, limits: &GrantLimits) -> bool {
             .any(|(service, new)| !old.limits().get(service).is_some_and(|l| l.is_within(new)))
 }
 
-fn invalid(error: StatementError) -> Failure {
+pub(super) fn invalid(error: StatementError) -> Failure {
     Failure::Invalid(error.to_string())
 }
 

@@ -9,6 +9,7 @@ mod namesakes;
 mod options;
 mod recovery;
 mod review;
+mod shares;
 mod succession;
 
 use std::collections::BTreeSet;
@@ -23,7 +24,7 @@ use super::context::{Context, Part};
 use super::instance::sign_record;
 use super::state::Setup;
 use super::touched::Touched;
-use crate::io::{Command, Event, LinkId, Output, TrustState, Write};
+use crate::io::{Command, Event, LinkId, Output, ShareOffer, TrustState, Write};
 use crate::limits::EXPIRY_RECHECK;
 use crate::message::{LookupKey, TrustSync};
 use crate::trust::access::services_of;
@@ -35,6 +36,8 @@ use recovery::Recovery;
 /// The statements exchanged with all peers.
 pub(crate) struct Statements {
     pub trust: Trust,
+    /// The offers to lend a service, oldest first.
+    pub offers: Vec<ShareOffer>,
     /// Set when this run started without a store and has peers to recover from.
     recovery: Option<Recovery>,
     /// The requesters that have been reported for using a member's name.
@@ -56,6 +59,7 @@ impl Statements {
             || settings.token_relays.values().any(|token| !token.relays.is_empty());
         Self {
             trust: Trust::new(*now, *me, std::mem::take(&mut stored.statements)),
+            offers: std::mem::take(&mut stored.share_offers),
             recovery: (lost_store && joins).then(|| Recovery::new(*now)),
             flagged: BTreeSet::new(),
             pending: BTreeSet::new(),
@@ -89,6 +93,10 @@ impl Part for Context<'_, Statements> {
                     );
                     self.finish(*request, outcome);
                 }
+            }
+            Change::ClaimGranted { request, peer, service, starts_over } => {
+                let outcome = self.borrow_service(*peer, service, *starts_over);
+                self.finish(*request, outcome);
             }
             Change::PeerMoved(record) => {
                 // The new run may have lost its store, so our statement is sent again.
@@ -213,18 +221,26 @@ impl Context<'_, Statements> {
         self.emit(Change::TrustChanged { peer, from, to });
     }
 
+    /// Signs a statement in which the lent services keep their own ends.
     fn sign(&self, peer: NodeId, terms: Terms) -> Result<SignedStatement, StatementError> {
-        self.statements.trust.sign(self.now, &self.key, peer, terms)
+        let trust = &self.statements.trust;
+        let statement = trust.sign(self.now, &self.key, peer, terms)?;
+        match trust.pair(peer).and_then(|pair| pair.ours.as_ref()) {
+            Some(old) => statement.with_ends(&self.key, old.ends()),
+            None => Ok(statement),
+        }
     }
 
     /// Persists statements of ours in one batch with `more`, and applies them.
-    fn keep(&mut self, statements: Vec<SignedStatement>, more: Option<Write>) {
+    fn keep(&mut self, statements: Vec<SignedStatement>, more: impl IntoIterator<Item = Write>) {
         self.persist(statements.iter().cloned().map(Write::Statement).chain(more).collect());
         for statement in statements {
             self.output(Output::PermitsChanged { peer: Some(statement.to) });
             let (peer, trust) = (statement.to, &self.statements.trust);
             let old = trust.pair(peer).and_then(|pair| pair.ours.as_ref());
-            let has_new_limits = old.is_some_and(|old| old.limits() != statement.limits());
+            let has_new_limits = old.is_some_and(|old| {
+                old.limits() != statement.limits() || old.ends() != statement.ends()
+            });
             let before = trust.state(self.now, peer);
             self.own().trust.keep_ours(statement);
             // A new state has an entry of its own.
@@ -244,22 +260,29 @@ impl Context<'_, Statements> {
     }
 
     /// Revokes or narrows a grant and raises the trust floor, so the old grant cannot be restored.
-    /// The statement, the reissued other grants and the new record are persisted in one batch.
     fn restrict(&mut self, peer: NodeId, terms: Terms) -> Result<(), StatementError> {
+        let statement = self.sign(peer, terms)?;
+        self.keep_restriction(statement, Vec::new());
+        Ok(())
+    }
+
+    /// Persists a restriction in one batch with the reissued other grants, the new record and `more`.
+    fn keep_restriction(&mut self, statement: SignedStatement, mut more: Vec<Write>) {
+        let peer = statement.to;
         let (now, trust) = (self.now, &self.statements.trust);
         let ours = trust.pair(peer).and_then(|pair| pair.ours.as_ref());
         // The floor must exceed the revoked grant's date, even if a wrong clock put it in the
         // future.
         let floor = now.wall.max(ours.map_or(Wall(0), |s| Wall(s.issued.0.saturating_add(1))));
-        let mut statements = vec![self.sign(peer, terms)?];
+        let mut statements = vec![statement];
         let others = trust.iter().filter(|(other, pair)| {
             *other != peer && matches!(pair.state(now), TrustState::Mutual | TrustState::Requested)
         });
         statements.extend(others.filter_map(|(other, _)| self.reissue(other)));
         let record = sign_record(self, Some(floor)).map(Box::new);
-        self.keep(statements, record.as_ref().map(|r| Write::OwnRecord(r.record.clone())));
+        more.extend(record.as_ref().map(|r| Write::OwnRecord(r.record.clone())));
+        self.keep(statements, more);
         self.emit(Change::FloorRaised { floor, record });
-        Ok(())
     }
 
     /// Signs a statement again with a new date; a request becomes a grant once trust is mutual.

@@ -41,6 +41,11 @@ impl Recovery {
 }
 
 impl Statements {
+    /// Returns whether the statements that peers return still wait for the trust floor.
+    pub(crate) fn is_holding_back(&self) -> bool {
+        self.recovery.as_ref().is_some_and(|recovery| recovery.held_back.is_some())
+    }
+
     /// Returns until when lost statements are expected back; `None` if this run lost none.
     pub(crate) fn recovering_until(&self) -> Option<Mono> {
         self.recovery.as_ref().map(|recovery| recovery.until)

@@ -23,6 +23,7 @@ impl Context<'_, Statements> {
         let peers = self.take_due_peers();
         self.narrow_after_joins(&peers);
         self.reissue_future_statements(&peers);
+        self.drop_ended_loans(&peers);
         for peer in &peers {
             self.announce(*peer);
             let is_pending = self.statements.trust.state(self.now, *peer) == TrustState::Pending;

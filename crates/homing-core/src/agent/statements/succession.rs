@@ -46,8 +46,7 @@ impl Context<'_, Statements> {
 
     /// A statement whose terms cannot be copied is revoked, so that it does not stay in force.
     fn suspend(&self, old: &SignedStatement) -> Option<SignedStatement> {
-        let suspended =
-            old.suspended(self.now.wall, &self.key).map(|it| it.continuing(old, &self.key));
+        let suspended = old.suspended(self.now.wall, &self.key);
         suspended.or_else(|_| self.sign(old.to, Terms::no(StatementKind::Revoke))).ok()
     }
 
@@ -55,11 +54,8 @@ impl Context<'_, Statements> {
     pub(crate) fn confirm(&mut self, peers: &[NodeId]) -> Outcome {
         self.check_active()?;
         let chosen = self.statements.unconfirmed().filter(|old| peers.contains(&old.to));
-        let confirmed: Result<Vec<_>, _> = chosen
-            .map(|old| {
-                old.confirmed(self.now.wall, &self.key).map(|it| it.continuing(old, &self.key))
-            })
-            .collect();
+        let confirmed: Result<Vec<_>, _> =
+            chosen.map(|old| old.confirmed(self.now.wall, &self.key)).collect();
         let confirmed = confirmed.map_err(|error| Failure::Invalid(error.to_string()))?;
         let changed = !confirmed.is_empty();
         self.keep(confirmed, None);

@@ -14,4 +14,5 @@ mod links;
 mod lookups;
 mod overload;
 mod ports;
+mod shares;
 mod world;

@@ -493,6 +493,7 @@ fn apply(disk: &mut Stored, write: Write) {
             disk.aliases.retain(|(n, _)| *n != name);
             disk.aliases.extend(peer.map(|peer| (name, peer)));
         }
+        Write::ShareOffers(offers) => disk.share_offers = offers,
         Write::Pin { name, peer } => disk.pins.push((name, peer)),
         Write::LastAddresses { peer, direct } => {
             disk.last_addresses.retain(|(p, _)| *p != peer);

@@ -32,7 +32,7 @@ pub enum Subject {
     Everything,
     /// This agent's record.
     OwnRecord,
-    /// Any trust statement.
+    /// Any trust statement, or offer of one.
     Statements,
     /// The statement with these bytes.
     Statement(Vec<u8>),
@@ -99,6 +99,7 @@ impl Unsaved {
                 self.mark(Subject::Statements, position);
                 subject
             }
+            Write::ShareOffers(_) => Subject::Statements,
             Write::Message(write) => {
                 self.mark(Subject::Messages, position);
                 match write {
@@ -184,6 +185,7 @@ impl Unsaved {
             Message::Trust(sync) => {
                 self.promise(sync.mine.iter().chain(&sync.yours).cloned().map(Subject::Statement))
             }
+            Message::ClaimGranted(..) => self.promise([Subject::Statements]),
             Message::Mail(bytes) => match mail::decode(bytes) {
                 Ok(Mail::Deliver(all)) => self.promise(all.iter().map(|p| Subject::Message(p.id))),
                 Ok(Mail::Receipts(all)) => self.promise(all.iter().map(|r| Subject::Message(r.id))),
@@ -279,6 +281,7 @@ fn needs_store(command: &Command, agent: &Agent) -> bool {
         | Command::Reject { .. }
         | Command::Revoke { .. }
         | Command::ResetTrust { .. }
+        | Command::Share(_)
         | Command::ConfirmStatements(_)
         | Command::BeyondPolicy(_)
         | Command::Limited(..)

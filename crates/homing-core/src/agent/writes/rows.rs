@@ -11,6 +11,7 @@ pub(super) fn row(write: &Write) -> Option<String> {
         Write::OwnRecord(record) | Write::Record(record) => format!("record {}", record.node_id()),
         Write::ForgetRecord(peer) => format!("peer {peer}"),
         Write::Statement(s) => format!("statement {} {}", s.from.node_id(), s.to),
+        Write::ShareOffers(_) => "share offers".to_owned(),
         Write::Alias { name, .. } => format!("alias {name}"),
         Write::Pin { name, .. } => format!("pin {name}"),
         Write::LastAddresses { peer, .. } => format!("addresses {peer}"),

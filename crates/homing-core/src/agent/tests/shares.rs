@@ -1,0 +1,110 @@
+//! A share opens one service to one agent until its own end, whatever else the two have agreed.
+
+use std::collections::BTreeMap;
+
+use homing_base::permit::CallLimits;
+use homing_base::ticket::ShareSecret;
+use rand_chacha::ChaCha8Rng;
+use rand_core::{Rng, SeedableRng};
+
+use super::world::*;
+use crate::io::*;
+use crate::message::ClaimRefusal;
+
+const SERVICES: [&str; 3] = ["docs", "llm", "mcp"];
+
+fn offer(world: &mut World, owner: u8, service: &str, seconds: u64) -> ShareSecret {
+    let secret = ShareSecret([world.agent(owner).share_offers().len() as u8; 20]);
+    let now = world.clock(owner).wall;
+    let offer = ShareOffer {
+        id: ShareOffer::id_of(&secret),
+        service: service.parse().unwrap(),
+        limits: CallLimits::default(),
+        requirement: None,
+        issued: now,
+        expires: Some(now.after(secs(seconds))),
+        borrower: None,
+    };
+    world.command(owner, Command::Share(ShareCommand::Offer(Box::new(offer)))).unwrap();
+    secret
+}
+
+/// Has the other agent of the pair claim an offer, and returns the refusal.
+fn claim(world: &mut World, owner: u8, secret: ShareSecret) -> Option<ClaimRefusal> {
+    let claim = ShareCommand::Borrow { peer: id(owner), secret, timeout: secs(10) };
+    let answer = world.command(3 - owner, Command::Share(claim));
+    let Ok(Answer::Borrowed(answer)) = answer else { panic!("{answer:?}") };
+    world.run_for(secs(2));
+    answer.err()
+}
+
+fn open_at(world: &World, owner: u8) -> Vec<&'static str> {
+    let access = world.agent(owner).access(world.clock(owner), id(3 - owner));
+    SERVICES.into_iter().filter(|it| access.incoming(&it.parse().unwrap()).is_permitted()).collect()
+}
+
+#[test]
+fn a_refused_claim_leaves_nothing_behind() {
+    let mut world = World::pair();
+    let secret = offer(&mut world, 2, "llm", 5);
+    assert_eq!(claim(&mut world, 2, ShareSecret([9; 20])), Some(ClaimRefusal::Unknown));
+    world.run_for(secs(5));
+    assert_eq!(claim(&mut world, 2, secret), Some(ClaimRefusal::Ended));
+    assert_eq!(world.states(1, 2), (TrustState::None, TrustState::None));
+}
+
+#[test]
+fn a_share_does_not_put_an_open_request_of_either_side_into_force() {
+    for owner in [1, 2] {
+        let mut world = World::pair();
+        world.command(1, handshake(2)).unwrap();
+        world.run_for(secs(2));
+        let secret = offer(&mut world, owner, "llm", 60);
+        assert_eq!(claim(&mut world, owner, secret), None);
+        assert_eq!((open_at(&world, owner), open_at(&world, 3 - owner)), (vec!["llm"], vec![]));
+    }
+}
+
+#[test]
+fn a_trusted_peer_loses_nothing_and_an_older_line_does_not_undo_a_revocation() {
+    let mut world = World::friends();
+    let [first, second] = [5, 60].map(|seconds| offer(&mut world, 2, "llm", seconds));
+    assert_eq!(claim(&mut world, 2, first), None);
+    world.run_for(secs(10));
+    assert_eq!([open_at(&world, 1), open_at(&world, 2)], [SERVICES, SERVICES]);
+    world.command(2, revoke(1)).unwrap();
+    world.run_for(secs(2));
+    for secret in [first, second] {
+        assert_eq!(claim(&mut world, 2, secret), Some(ClaimRefusal::Ended));
+    }
+}
+
+#[test]
+fn each_share_keeps_its_own_end_in_any_order_of_commands() {
+    for seed in 0..12 {
+        let (mut world, mut rng) = (World::pair(), ChaCha8Rng::seed_from_u64(seed));
+        let mut ends = BTreeMap::new();
+        for step in 0..16 {
+            let [owner, service, action, tens] = [2, 3, 3, 8].map(|max| rng.next_u64() % max);
+            let (owner, service) = (1 + owner as u8, SERVICES[service as usize]);
+            let seconds = 15 + 10 * tens;
+            let end = world.clock(owner).wall.after(secs(seconds));
+            let share = ShareRef::Loan(id(3 - owner), service.parse().unwrap());
+            if ends.insert((owner, service), end).is_none() {
+                let secret = offer(&mut world, owner, service, seconds);
+                assert_eq!(claim(&mut world, owner, secret), None);
+            } else if action == 0 {
+                ends.remove(&(owner, service));
+                world.command(owner, Command::Share(ShareCommand::End(share))).unwrap();
+            } else {
+                world.command(owner, Command::Share(ShareCommand::Extend(share, end))).unwrap();
+            }
+            world.run_for(secs(10));
+            ends.retain(|(owner, _), end| *end > world.clock(*owner).wall);
+            for owner in [1, 2] {
+                let lent: Vec<_> = ends.keys().filter(|it| it.0 == owner).map(|it| it.1).collect();
+                assert_eq!(open_at(&world, owner), lent, "seed {seed}, step {step}");
+            }
+        }
+    }
+}
