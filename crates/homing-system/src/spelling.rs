@@ -10,6 +10,7 @@ use homing_base::Name;
 use homing_base::fleet::{TagRef, Token};
 use homing_base::limits::NAME_BYTES_MAX;
 use homing_base::pointer::CODE_PREFIX;
+use homing_base::ticket::ShareTicket;
 
 /// The text with which every ticket begins.
 pub const TICKET_PREFIX: &str = "homing1";
@@ -84,6 +85,21 @@ pub fn peer_list(text: &str) -> Vec<String> {
     peers
 }
 
+/// Parses the line that `share` prints, or its last word, even if a mail program has folded it.
+pub fn share_ticket(text: &str) -> Result<ShareTicket, ApiError> {
+    let text = peer_list(text).concat();
+    let Some(start) = text.find(ShareTicket::PREFIX) else {
+        return Err(ApiError::new(Code::Usage, "this is not the line of a share")
+            .why(format!("its last word must start with {}", ShareTicket::PREFIX))
+            .hint("ask the service's owner for the output of: homing share SERVICE"));
+    };
+    text[start..].parse::<ShareTicket>().map_err(|error| {
+        ApiError::new(Code::Usage, "the line is damaged")
+            .why(error.to_string())
+            .hint("copy all of it again")
+    })
+}
+
 fn trim(text: &str) -> &str {
     text.trim_matches(is_blank)
 }
@@ -110,6 +126,10 @@ pub fn invalid_peer(text: &str, why: String) -> ApiError {
     if plain.contains(Token::PREFIX) {
         return ApiError::new(Code::Usage, "this is a fleet's token, not a peer")
             .hint(format!("join the fleet with it: {HOMING} up --join TOKEN"));
+    }
+    if plain.contains(ShareTicket::PREFIX) {
+        return ApiError::new(Code::Usage, "this is the line of a share, not a peer")
+            .hint(format!("use it with: {HOMING} borrow LINE"));
     }
     for (prefix, kind) in [(TICKET_PREFIX, "ticket"), (CODE_PREFIX, "code")] {
         if plain.starts_with(prefix) && plain.len() > NAME_BYTES_MAX {

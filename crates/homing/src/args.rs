@@ -155,6 +155,8 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Content(content::ContentCommand),
     // TRUST
+    Share(crate::commands::share::ShareArgs),
+    Borrow(crate::commands::share::BorrowArgs),
     Handshake(trust::HandshakeArgs),
     /// List requests awaiting your approval
     #[command(after_help = help_text!("pending"))]
@@ -252,7 +254,7 @@ pub(crate) const GROUPS: &[(&str, &[&str])] = &[
             "service",
         ],
     ),
-    ("Trust", &["fleet", "handshake", "pending", "approve", "reject", "trust"]),
+    ("Trust", &["fleet", "share", "borrow", "handshake", "pending", "approve", "reject", "trust"]),
     ("Agents", &["mcp", "a2a"]),
     (
         "Connect",

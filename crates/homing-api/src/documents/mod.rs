@@ -13,6 +13,7 @@ mod openings;
 mod peers;
 mod policy;
 mod servers;
+mod shares;
 mod streams;
 mod trust;
 
@@ -32,6 +33,9 @@ pub use self::policy::{FleetPolicy, PolicyRule, PolicyVerdict, TestPolicy};
 pub use self::servers::{
     OutputLine, OutputQuery, OutputSource, RestartServiceRequest, ServiceOutput, ServiceTrial,
     TrialRequest,
+};
+pub use self::shares::{
+    BorrowRequest, EndShare, ExtendShare, NewShare, Share, ShareRequest, Shares,
 };
 pub use self::streams::{IncomingStream, StreamOutcome};
 pub use self::trust::{

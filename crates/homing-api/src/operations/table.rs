@@ -78,6 +78,23 @@ operations! {
     TRUST_RESET = POST "/v1/trust/reset" PeerRequest -> TrustChange
         fn trust_reset as reset_trust(peer: &str) { node.reset_trust(&request.peer).await }
 
+    // Shares
+    /// Create a line with which one agent can borrow a service
+    SHARE = POST "/v1/shares" ShareRequest -> NewShare
+        fn share as create_share(request) { node.create_share(request).await }
+    /// List the lent and borrowed services
+    SHARES = GET "/v1/shares" -> Shares
+        fn shares as list_shares() { node.list_shares().await }
+    /// Give a share a new end, and return it
+    SHARE_EXTEND = POST "/v1/shares/extend" ExtendShare -> Shares
+        fn share_extend as extend_share(request) { node.extend_share(request).await }
+    /// End shares and their streams, and return them
+    SHARE_END = POST "/v1/shares/end" EndShare -> Shares
+        fn share_end as end_share(request) { node.end_share(request).await }
+    /// Borrow a service, and return it with whatever its lender could already use here
+    BORROW = POST "/v1/borrow" BorrowRequest -> Shares
+        fn borrow as borrow_service(request) { node.borrow_service(request).await }
+
     // Keys
     /// Get this agent's key certificate, and what waits for a confirmation
     KEY = GET "/v1/key" -> KeyStatus

@@ -6,6 +6,7 @@ mod alert_metrics;
 #[cfg(feature = "attestation")]
 mod attestation;
 mod audit;
+mod borrow;
 mod call_map;
 mod calls;
 #[cfg(feature = "console")]
@@ -33,6 +34,7 @@ mod peers;
 pub(crate) mod publishing;
 mod references;
 mod services;
+mod shares;
 mod standing;
 mod tools;
 mod trust;

@@ -171,7 +171,7 @@ impl Node {
     }
 
     /// Returns whether the peer confirmed our latest statement, waiting briefly if it is connected.
-    async fn delivered(&self, peer: NodeId) -> Result<bool, ApiError> {
+    pub(super) async fn delivered(&self, peer: NodeId) -> Result<bool, ApiError> {
         let started = self.shared.clock.mono();
         loop {
             let now = self.now();

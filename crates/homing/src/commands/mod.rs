@@ -62,6 +62,7 @@ mod selection;
 pub(crate) mod send;
 pub(crate) mod service;
 pub(crate) mod services;
+pub(crate) mod share;
 mod sidecar;
 pub(crate) mod start;
 pub(crate) mod status;
@@ -121,6 +122,8 @@ async fn dispatch(session: &Session, command: Command) -> Outcome {
         Command::Content(command) => content::run(session, command).await,
         Command::Dht(command) => dht::run(session, command).await,
         Command::Gossip(command) => gossip::run(session, command).await,
+        Command::Share(args) => share::run(session, args).await,
+        Command::Borrow(args) => share::borrow(session, &args).await,
         Command::Handshake(args) => trust::handshake(session, &args).await,
         Command::Pending => trust::pending(session).await,
         Command::Approve(args) => trust::approve(session, &args).await,

@@ -3,15 +3,17 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
+use homing_api::documents::Share;
 use homing_api::fleet_services::{FleetService, FleetServices};
-use homing_api::{ApiError, Code, HOMING};
+use homing_api::{ApiError, Code, HOMING, Schema};
 use homing_base::Service;
+use serde::Serialize;
 
-use super::{OK, Outcome};
+use super::Outcome;
 use crate::render::{Table, listed};
-use crate::session::Session;
+use crate::session::{Session, outdated_daemon};
 
-/// List the fleet's services with their replicas and health
+/// List the fleet's services with their replicas and health, and the borrowed ones
 #[derive(Debug, Args)]
 #[command(after_help = help_text!("services"))]
 pub(crate) struct ServicesArgs {
@@ -22,29 +24,66 @@ pub(crate) struct ServicesArgs {
     fleet: Option<String>,
 }
 
+#[derive(Serialize)]
+struct Listing<'a> {
+    #[serde(flatten)]
+    fleets: &'a FleetServices,
+    #[serde(skip_serializing_if = "<[Share]>::is_empty")]
+    borrowed: &'a [Share],
+}
+
 pub(crate) async fn run(session: &Session, args: &ServicesArgs) -> Outcome {
-    let mut list = session.client()?.fleet_services(args.fleet.as_deref()).await?;
+    let borrowed = borrowed(session, args).await?;
+    let mut list = match session.client()?.fleet_services(args.fleet.as_deref()).await {
+        // A borrower needs no fleet.
+        Err(error) if error.code == Code::NotFound && !borrowed.is_empty() => {
+            FleetServices { schema: Schema::new(), services: Vec::new(), complete: true }
+        }
+        list => list?,
+    };
     if list.services.is_empty() {
         super::info::warn_if_no_member(session).await;
     }
-    let is_empty =
-        !list.services.iter().any(|row| args.service.as_ref().is_none_or(|it| *it == row.service));
+    list.services.retain(|row| args.service.as_ref().is_none_or(|it| *it == row.service));
+    let is_empty = list.services.is_empty() && borrowed.is_empty();
     super::fleet::members::check_complete(session, list.complete, is_empty).await?;
-    let Some(wanted) = &args.service else {
-        let mut names: Vec<_> = list.services.iter().map(|row| row.service.to_string()).collect();
-        names.dedup();
-        session.out.result(&list, || names, || overview(&list));
-        return Ok(OK);
+    let text = match &args.service {
+        Some(wanted) if is_empty => {
+            return Err(ApiError::new(Code::NoSuchService, format!("no member lists {wanted}"))
+                .hint(format!("{HOMING} services")));
+        }
+        _ if list.services.is_empty() && !is_empty => String::new(),
+        Some(_) => replicas(&list),
+        None => overview(&list),
     };
-    list.services.retain(|row| row.service == *wanted);
-    if list.services.is_empty() {
-        return Err(ApiError::new(Code::NoSuchService, format!("no member lists {wanted}"))
-            .hint(format!("{HOMING} services")));
+    let all = Listing { fleets: &list, borrowed: &borrowed };
+    let names = || if args.service.is_some() { all.hosts() } else { all.services() };
+    session.finish(&all, names, || super::share::with_borrowed(text, &borrowed))
+}
+
+async fn borrowed(session: &Session, args: &ServicesArgs) -> Result<Vec<Share>, ApiError> {
+    let mut all = match session.client()?.list_shares().await {
+        Err(error) if outdated_daemon(&error).is_some() => Vec::new(),
+        shares => shares?.borrowed,
+    };
+    all.retain(|it| args.fleet.is_none() && args.service.as_ref().is_none_or(|s| *s == it.service));
+    Ok(all)
+}
+
+impl Listing<'_> {
+    fn services(&self) -> Vec<String> {
+        let own = self.fleets.services.iter().map(|row| &row.service);
+        let all = own.chain(self.borrowed.iter().map(|share| &share.service));
+        let mut names: Vec<_> = all.map(ToString::to_string).collect();
+        names.dedup();
+        names
     }
-    let members = list.services.iter().flat_map(|row| &row.replicas);
-    let names = || members.map(|replica| replica.node_id.to_string()).collect();
-    session.out.result(&list, names, || replicas(&list));
-    Ok(OK)
+
+    fn hosts(&self) -> Vec<String> {
+        let members = self.fleets.services.iter().flat_map(|row| &row.replicas);
+        let lenders = self.borrowed.iter().filter_map(|share| Some(share.peer.as_ref()?.node_id));
+        members.map(|replica| replica.node_id).chain(lenders).map(|id| id.to_string()).collect()
+    }
 }
 
 fn overview(list: &FleetServices) -> String {

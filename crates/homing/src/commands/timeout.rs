@@ -24,7 +24,10 @@ const SCOPES: [(Scope, &[&str]); 5] = [
     (Scope::Refused, &["daemon run", "relay serve", "registry serve", "run"]),
     (Scope::Attempt, &["ping", "connect", "forward", "mcp connect"]),
     (Scope::Own, &["demo", "lab", "listen"]),
-    (Scope::Command(GRACE_START), &["up", "daemon start", "restart", "service", "fleet join"]),
+    (
+        Scope::Command(GRACE_START),
+        &["up", "borrow", "daemon start", "restart", "service", "fleet join"],
+    ),
     (
         Scope::Command(GRACE),
         &[

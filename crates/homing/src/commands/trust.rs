@@ -1,7 +1,7 @@
 //! `handshake`, `pending`, `approve`, `reject`, `trust list|show|revoke|reset`.
 
 mod fleet;
-mod limits;
+pub(super) mod limits;
 mod peer_file;
 mod pending;
 mod shown;
@@ -401,6 +401,7 @@ pub(crate) async fn approve(session: &Session, args: &ApproveArgs) -> Outcome {
             session.out.advise(&format!("the trust ends {}", homing_api::words::relative(end)));
         }
         fleet::explain(session, &change, "approve");
+        super::share::note_own_ends(session, std::slice::from_ref(&entry)).await;
         if change.changed && !change.standing.limits.is_empty() {
             session.out.advise(
                 "note: a peer whose version of Homing has no limits cannot use a limited service",
@@ -446,6 +447,7 @@ async fn list(session: &Session) -> Outcome {
     let empty = if note.is_some() { "no handshakes\n" } else { "no trusted peers yet\n" };
     let attestation = view::fetch(session).await;
     session.out.result(&list, names, || list_text(&list, &attestation, empty));
+    super::share::note_own_ends(session, &list.entries).await;
     if let Some(note) = note {
         session.out.advise(&note);
     }
@@ -486,6 +488,7 @@ async fn show(session: &Session, peer: &str) -> Outcome {
     let shown = session.client()?.show_trust(peer).await?;
     let names = || vec![shown.entry.peer.node_id.to_string()];
     let attestation = view::fetch(session).await;
+    super::share::note_own_ends(session, std::slice::from_ref(&shown.entry)).await;
     let verdict = attestation.verdict_on(shown.entry.peer.node_id);
     let all = WithAttestation { output: &shown, attestation: verdict };
     session.finish(&all, names, || {

@@ -14,6 +14,15 @@ pub(super) struct LimitArgs {
     /// Allow this service within the limits below; may be repeated [default: those of --allow]
     #[arg(long, value_name = "SERVICE", value_delimiter = ',')]
     service: Vec<Service>,
+    #[command(flatten)]
+    calls: CallLimitArgs,
+    /// Remove the limits of an earlier grant, which otherwise stay
+    #[arg(long, conflicts_with_all = ["tool", "method", "path", "rate"])]
+    no_limits: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct CallLimitArgs {
     /// Allow only this MCP tool, or those that start like read_*; may be repeated
     #[arg(long, value_name = "TOOL", value_delimiter = ',')]
     tool: Vec<String>,
@@ -26,9 +35,13 @@ pub(super) struct LimitArgs {
     /// Allow at most this many calls: 10/s, 100/m, 1000/h
     #[arg(long, value_name = "RATE")]
     rate: Option<CallRate>,
-    /// Remove the limits of an earlier grant, which otherwise stay
-    #[arg(long, conflicts_with_all = ["tool", "method", "path", "rate"])]
-    no_limits: bool,
+}
+
+impl CallLimitArgs {
+    pub(crate) fn limits(&self) -> CallLimits {
+        let methods = self.method.iter().map(|it| it.to_ascii_uppercase()).collect();
+        CallLimits::new(Filter::new(self.tool.clone(), methods, self.path.clone()), self.rate)
+    }
 }
 
 impl LimitArgs {
@@ -40,9 +53,7 @@ impl LimitArgs {
     /// Combines the options with `--allow`. A limited service is listed only with its limits, so
     /// that a daemon which ignores them does not grant it.
     pub(super) fn granted(&self, allow: &[Service]) -> Result<Granted, ApiError> {
-        let methods = self.method.iter().map(|method| method.to_ascii_uppercase()).collect();
-        let filter = Filter::new(self.tool.clone(), methods, self.path.clone());
-        let (limits, mut plain) = (CallLimits::new(filter, self.rate), self.with_services(allow));
+        let (limits, mut plain) = (self.calls.limits(), self.with_services(allow));
         if limits.is_empty() {
             return Ok(((!plain.is_empty()).then_some(plain), self.no_limits.then(Vec::new)));
         }

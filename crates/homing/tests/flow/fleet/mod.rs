@@ -39,6 +39,7 @@ mod runs;
 mod scale;
 mod search;
 mod sessions;
+mod shares;
 mod slow_disks;
 mod tags;
 mod token_files;

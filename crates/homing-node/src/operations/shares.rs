@@ -1,0 +1,245 @@
+//! `share`, `share list|extend|end`.
+
+use std::time::Duration;
+
+use homing_api::attestation::parse_requirement;
+use homing_api::documents::{EndShare, ExtendShare, NewShare, Share, ShareRequest, Shares};
+use homing_api::peers::PeerSummary;
+use homing_api::trust::ServiceLimits;
+use homing_api::{ApiError, Code, HOMING, Schema, Stamp};
+use homing_base::statement::SignedStatement;
+use homing_base::ticket::{ShareSecret, ShareTicket};
+use homing_base::{Now, Scope, Service, Wall};
+use homing_control::events::summary_of;
+use homing_core::io::{PeerRef, ShareCommand, ShareOffer, ShareRef};
+use homing_core::view::PeerView;
+use homing_core::{Agent, Command};
+use homing_system::random::random_seed;
+use homing_system::spelling;
+
+use crate::node::Node;
+
+/// The length of a share's ID as it is shown, and of the shortest prefix of a node ID.
+const ID_CHARS: usize = 8;
+
+/// A lent service, as the core and as users know it.
+type Lent = (ShareRef, Share);
+
+impl Node {
+    pub(crate) async fn create_share(&self, request: ShareRequest) -> Result<NewShare, ApiError> {
+        let ShareRequest { service, lifetime_s, limits, require } = request;
+        self.check_exposed(&service)?;
+        let mut limits = ServiceLimits::by_service(&limits.unwrap_or_default());
+        if let Some(other) = limits.keys().find(|it| **it != service) {
+            return Err(ApiError::new(
+                Code::Usage,
+                format!("a share of {service} cannot limit {other}"),
+            ));
+        }
+        let requirement = require.as_deref().map(parse_requirement).transpose()?.flatten();
+        if requirement.is_some() && !cfg!(feature = "attestation") {
+            return Err(homing_home::config::features::missing("attestation"));
+        }
+        let lifetime = lifetime_s.map(Duration::from_secs).or(self.shared.config.trust.lifetime);
+        let ticket = self.ticket().await?.parse().expect("this agent's ticket is valid");
+        let seed = random_seed();
+        let secret = ShareSecret(std::array::from_fn(|index| seed[index]));
+        let offer = ShareOffer {
+            id: ShareOffer::id_of(&secret),
+            limits: limits.remove(&service).unwrap_or_default(),
+            service,
+            requirement,
+            issued: self.now().wall,
+            expires: lifetime.map(|lifetime| self.end_after(lifetime)).transpose()?,
+            borrower: None,
+        };
+        let share = of_offer(&offer);
+        self.command("the share", Command::Share(ShareCommand::Offer(Box::new(offer)))).await?;
+        let line = format!("homing borrow {}", ShareTicket { secret, ticket });
+        Ok(NewShare { schema: Schema::new(), line, share })
+    }
+
+    pub(crate) async fn list_shares(&self) -> Result<Shares, ApiError> {
+        let now = self.now();
+        self.query(move |agent| Shares {
+            borrowed: agent.peers(now).iter().flat_map(|it| borrowed(agent, now, it)).collect(),
+            ..only_lent(lent(agent, now))
+        })
+        .await
+    }
+
+    pub(crate) async fn extend_share(&self, request: ExtendShare) -> Result<Shares, ApiError> {
+        let (what, service) = (&request.share, request.service.as_ref());
+        let end = self.end_after(Duration::from_secs(request.lifetime_s))?;
+        let found = self.select_shares(what, service).await?;
+        // A service's name must not bring back every earlier borrower.
+        let [(share, _)] = &found[..] else { return Err(ambiguous(what, &found)) };
+        self.command(what, Command::Share(ShareCommand::Extend(share.clone(), end))).await?;
+        if let ShareRef::Loan(peer, _) = share {
+            self.delivered(*peer).await?;
+        }
+        self.select_shares(what, service).await.map(only_lent)
+    }
+
+    pub(crate) async fn end_share(&self, request: EndShare) -> Result<Shares, ApiError> {
+        let (what, service) = (&request.share, request.service.as_ref());
+        let mut found = self.select_shares(what, service).await?;
+        for (share, shown) in &mut found {
+            self.command(what, Command::Share(ShareCommand::End(share.clone()))).await?;
+            shown.state = "ended".into();
+            shown.expires = Some(Stamp(self.now().wall));
+        }
+        Ok(only_lent(found))
+    }
+
+    /// Finds the shares of one borrower, service or line.
+    async fn select_shares(
+        &self,
+        what: &str,
+        service: Option<&Service>,
+    ) -> Result<Vec<Lent>, ApiError> {
+        let (now, text) = (self.now(), spelling::peer(what));
+        let mut found = self.query(move |agent| lent(agent, now)).await?;
+        let is_own =
+            |share: &Share| share.service.as_str() == text || share.id.as_ref() == Some(&text);
+        // A borrower chooses its name, so that counts only if it means nothing else.
+        if found.iter().any(|(_, share)| is_own(share)) {
+            found.retain(|(_, share)| is_own(share));
+        } else {
+            found.retain(|(_, share)| share.peer.as_ref().is_some_and(|it| is_meant(it, &text)));
+            if found.windows(2).any(|pair| pair[0].1.peer != pair[1].1.peer) {
+                return Err(ambiguous(what, &found));
+            }
+        }
+        found.retain(|(_, share)| service.is_none_or(|it| *it == share.service));
+        if found.is_empty() {
+            return Err(ApiError::new(Code::NotFound, "this agent has no such share").hint(format!(
+                "see what is lent: {HOMING} share list; to lend it again: {HOMING} share SERVICE"
+            )));
+        }
+        Ok(found)
+    }
+
+    /// Keeps a mistyped name from opening whatever is exposed under it later.
+    fn check_exposed(&self, service: &Service) -> Result<(), ApiError> {
+        let exposures = &self.shared.exposures;
+        let is_exposed = exposures.services()?.services.iter().any(|it| it.name == *service);
+        if is_exposed || !service.takes_limits() || exposures.advertised().contains(service) {
+            return Ok(());
+        }
+        Err(ApiError::new(Code::NoSuchService, format!("this agent does not expose {service}"))
+            .hint(format!("see its services: {HOMING} expose list")))
+    }
+
+    fn end_after(&self, lifetime: Duration) -> Result<Wall, ApiError> {
+        if lifetime.is_zero() {
+            return Err(ApiError::new(Code::Usage, "the lifetime must be greater than zero"));
+        }
+        Ok(self.now().wall.after(lifetime))
+    }
+}
+
+fn only_lent(lent: Vec<Lent>) -> Shares {
+    let lent = lent.into_iter().map(|(_, share)| share).collect();
+    Shares { schema: Schema::new(), lent, borrowed: Vec::new() }
+}
+
+fn is_meant(peer: &PeerSummary, text: &str) -> bool {
+    peer.name.as_ref().is_some_and(|name| name.as_str() == text)
+        || peer.address.to_string() == text
+        || (text.len() >= ID_CHARS && peer.node_id.to_string().starts_with(text))
+}
+
+fn ambiguous(what: &str, found: &[Lent]) -> ApiError {
+    let describe = |(_, share): &Lent| {
+        let id = share.peer.as_ref().map(|peer| peer.node_id.fmt_short()).or(share.id.clone());
+        format!("{} {} ({})", id.unwrap_or_default(), share.service, share.state)
+    };
+    ApiError::new(Code::AmbiguousName, format!("{what} stands for several shares"))
+        .why(found.iter().map(describe).collect::<Vec<_>>().join(", "))
+        .hint("name one by its ID and service, as they are listed here")
+}
+
+fn lent(agent: &Agent, now: Now) -> Vec<Lent> {
+    let offers = agent.share_offers();
+    let open = offers.iter().filter(|offer| offer.is_open(now.wall));
+    let mut all: Vec<_> = open.map(|it| (ShareRef::Offer(it.id.clone()), of_offer(it))).collect();
+    for view in agent.peers(now) {
+        let peer = view.node_id;
+        let Some(grant) = agent.lent_to(now, peer) else { continue };
+        let wildcard = || "all".parse().into_iter().collect::<Vec<Service>>();
+        for service in super::offered(grant).unwrap_or_else(wildcard) {
+            let line = offers.iter().rfind(|it| it.borrower == Some(peer) && it.service == service);
+            let share =
+                Share { id: line.map(short_id), ..of_grant(agent, now, &view, grant, &service) };
+            all.push((ShareRef::Loan(peer, service), share));
+        }
+    }
+    all
+}
+
+fn borrowed(agent: &Agent, now: Now, view: &PeerView) -> Vec<Share> {
+    let Some((ours, grant)) = view.trust.ours.as_ref().zip(view.trust.theirs.as_ref()) else {
+        return Vec::new();
+    };
+    let listed = view.record.as_ref().map(|record| record.services.clone()).unwrap_or_default();
+    let services = super::offered(grant).unwrap_or_else(|| listed.clone());
+    // A handshake offers the names that it asks for, whether or not they exist.
+    let exists = |it: &Service| {
+        listed.contains(it) || !matches!(ours.scope(), Scope::Only(all) if all.contains(it))
+    };
+    let access = agent.access(now, view.node_id);
+    let is_open = |it: &Service| !view.trust.is_member && access.outgoing(it).is_permitted();
+    let usable = services.iter().filter(|it| exists(it) && is_open(it));
+    usable.map(|service| of_grant(agent, now, view, grant, service)).collect()
+}
+
+fn short_id(offer: &ShareOffer) -> String {
+    offer.id.chars().take(ID_CHARS).collect()
+}
+
+fn of_offer(offer: &ShareOffer) -> Share {
+    let limits = ServiceLimits::new(offer.service.clone(), offer.limits.clone());
+    Share {
+        id: Some(short_id(offer)),
+        service: offer.service.clone(),
+        peer: None,
+        state: "unused".into(),
+        expires: offer.expires.map(Stamp),
+        limits: if offer.limits.is_empty() { Vec::new() } else { vec![limits] },
+        require: offer.requirement.as_ref().map(ToString::to_string),
+    }
+}
+
+/// Describes one service in either side's grant.
+pub(super) fn of_grant(
+    agent: &Agent,
+    now: Now,
+    view: &PeerView,
+    grant: &SignedStatement,
+    service: &Service,
+) -> Share {
+    let both = view.trust.ours.iter().chain(&view.trust.theirs);
+    let end = both.filter_map(|it| it.expires).chain(grant.end_of(service)).min();
+    let state = match end {
+        Some(end) if end <= now.wall => "expired",
+        _ if view.trust.is_mutual => "active",
+        _ => "inactive",
+    };
+    let mut peer = summary_of(view);
+    // Anyone can claim a name, and a member of this agent's fleet may hold the same one.
+    peer.name.take_if(|name| {
+        agent.resolve_locally(now, &PeerRef::Name(name.clone())).ok() != Some(view.node_id)
+    });
+    let mut limits = ServiceLimits::list(grant.limits());
+    limits.retain(|it| it.service == *service);
+    Share {
+        id: None,
+        service: service.clone(),
+        peer: Some(peer),
+        state: state.into(),
+        expires: end.map(Stamp),
+        limits,
+        require: grant.requirement().ok().flatten().map(|it| it.to_string()),
+    }
+}

@@ -1,0 +1,238 @@
+//! `share`, `share list|extend|end` and `borrow`.
+
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use homing_api::documents::{
+    BorrowRequest, EndShare, ExtendShare, Share, ShareRequest, Shares, TrustEntry,
+};
+use homing_api::peers::PeerSummary;
+use homing_api::trust::ServiceLimits;
+use homing_api::{ApiError, HOMING};
+use homing_base::Service;
+use homing_base::permit::describe_limits;
+use homing_home::flags::RequireArgs;
+use homing_system::spelling;
+
+use super::start::StartArgs;
+use super::trust::limits::CallLimitArgs;
+use super::{OK, Outcome, expose_flags, launch};
+use crate::options::whole_seconds;
+use crate::output;
+use crate::render::{Table, listed, words};
+use crate::session::Session;
+
+/// Lend one service to an agent outside your fleet
+#[derive(Debug, Args)]
+#[command(
+    args_conflicts_with_subcommands = true,
+    subcommand_negates_reqs = true,
+    after_help = help_text!("share")
+)]
+pub(crate) struct ShareArgs {
+    #[command(subcommand)]
+    command: Option<ShareCommand>,
+    /// The service to lend
+    #[arg(required = true)]
+    service: Option<Service>,
+    /// End the share this long from now: 12h, 7d [default: until it is ended]
+    #[arg(long, value_name = "DURATION", value_parser = whole_seconds)]
+    expires: Option<Duration>,
+    #[command(flatten)]
+    limits: CallLimitArgs,
+    #[command(flatten)]
+    require: RequireArgs,
+}
+
+#[derive(Debug, Subcommand)]
+enum ShareCommand {
+    /// List what this agent lends and borrows
+    #[command(alias = "ls", after_help = help_text!("share-list"))]
+    List,
+    /// Give a share a new end, and keep its limits
+    #[command(after_help = help_text!("share-extend"))]
+    Extend {
+        #[command(flatten)]
+        which: Selection,
+        /// End the share this long from now: 12h, 7d
+        #[arg(long, value_name = "DURATION", value_parser = whole_seconds)]
+        expires: Duration,
+    },
+    /// End shares and close their open streams
+    #[command(alias = "rm", after_help = help_text!("share-end"))]
+    End(Selection),
+}
+
+#[derive(Debug, Args)]
+struct Selection {
+    /// A borrower, a service or an ID from `homing share list`
+    share: String,
+    /// Only this service of the borrower
+    service: Option<Service>,
+}
+
+/// Use a service that another owner shares, without opening any of your own
+#[derive(Debug, Args)]
+#[command(after_help = help_text!("borrow"))]
+pub(crate) struct BorrowArgs {
+    /// What `homing share` has printed for you
+    #[arg(required = true)]
+    line: Vec<String>,
+}
+
+pub(crate) async fn run(session: &Session, mut args: ShareArgs) -> Outcome {
+    match (args.command.take(), args.service.take()) {
+        (None, Some(service)) => lend(session, service, &args).await,
+        (None | Some(ShareCommand::List), _) => list(session).await,
+        (Some(ShareCommand::Extend { which: Selection { share, service }, expires }), _) => {
+            extend(session, &ExtendShare { share, service, lifetime_s: expires.as_secs() }).await
+        }
+        (Some(ShareCommand::End(Selection { share, service })), _) => {
+            let ended = session.client()?.end_share(&EndShare { share, service }).await?;
+            let all = listed(ended.lent.iter().map(title));
+            session.finish(
+                &ended,
+                || names(&ended.lent),
+                || format!("{} ended {all}\n", session.out.mark(true)),
+            )
+        }
+    }
+}
+
+async fn lend(session: &Session, service: Service, args: &ShareArgs) -> Outcome {
+    let request = ShareRequest {
+        limits: Some(vec![ServiceLimits::new(service.clone(), args.limits.limits())]),
+        service,
+        lifetime_s: args.expires.map(|it| it.as_secs()),
+        require: args.require.for_request()?,
+    };
+    let new = session.client()?.create_share(&request).await?;
+    session.out.advise(&format!(
+        "send this line privately; the first agent to run it can use {} ({}), and nothing else:",
+        new.share.service,
+        terms(&new.share)
+    ));
+    session.out.value(&new, &new.line);
+    Ok(OK)
+}
+
+async fn extend(session: &Session, request: &ExtendShare) -> Outcome {
+    let changed = session.client()?.extend_share(request).await?;
+    let all = listed(changed.lent.iter().map(|it| format!("{} ({})", title(it), terms(it))));
+    if changed.lent.iter().any(|it| matches!(it.state.as_str(), "expired" | "inactive")) {
+        output::inform(&format!(
+            "warning: the borrower's own consent has ended, so it needs a new line: {HOMING} share SERVICE"
+        ));
+        return session.finish(&changed, || names(&changed.lent), String::new);
+    }
+    session.finish(
+        &changed,
+        || names(&changed.lent),
+        || format!("{} extended {all}\n", session.out.mark(true)),
+    )
+}
+
+async fn list(session: &Session) -> Outcome {
+    let shares = session.client()?.list_shares().await?;
+    let none = format!("nothing is lent; to lend a service: {HOMING} share SERVICE --expires 7d\n");
+    let lent = table(&shares.lent, "LENT TO")
+        .column("STATE", |it| &it.state)
+        .list("ID", |it| &it.id)
+        .render_or(&none);
+    session.finish(&shares, || names(&shares.lent), || with_borrowed(lent, &shares.borrowed))
+}
+
+pub(crate) async fn borrow(session: &Session, args: &BorrowArgs) -> Outcome {
+    let line = spelling::share_ticket(&args.line.concat())?.to_string();
+    start_if_new(session).await?;
+    let timeout_ms = session.timeout.and_then(|it| u64::try_from(it.as_millis()).ok());
+    let shares = session.client()?.borrow_service(&BorrowRequest { line, timeout_ms }).await?;
+    session.out.result(&shares, || names(&shares.borrowed), || borrowed_text(session, &shares));
+    for share in shares.borrowed.iter().filter(|it| it.service.takes_limits()) {
+        session.out.advise(&format!("for its URL: {HOMING} url {} {}", peer(share), share.service));
+    }
+    Ok(OK)
+}
+
+/// Gives a first-time user an agent. One that was stopped stays so, since a start opens its services.
+async fn start_if_new(session: &Session) -> Result<(), ApiError> {
+    if launch::running(session).await?.is_none() && !session.identity_file().await?.exists() {
+        let args = StartArgs::default();
+        args.prepare(session)?;
+        expose_flags::start(session, &args).await?;
+        session.out.advise(&format!("started a new agent; to stop it: {HOMING} down"));
+    }
+    Ok(())
+}
+
+fn borrowed_text(session: &Session, shares: &Shares) -> String {
+    let describe = |it: &Share| format!("{} from {} ({})", it.service, peer(it), terms(it));
+    let opened = if shares.lent.is_empty() {
+        "nothing of this agent is open to it".to_owned()
+    } else {
+        format!("as before, it may use: {}", listed(names(&shares.lent)))
+    };
+    format!(
+        "{} borrowed {}\n{opened}\n",
+        session.out.mark(true),
+        listed(shares.borrowed.iter().map(describe))
+    )
+}
+
+/// Names the lent services that end before the trust that these entries show.
+pub(super) async fn note_own_ends(session: &Session, entries: &[TrustEntry]) {
+    let Ok(client) = session.client() else { return };
+    let Ok(shares) = client.list_shares().await else { return };
+    for share in shares.lent.iter().filter(|it| it.state == "active") {
+        let id = share.peer.as_ref().map(|peer| peer.node_id);
+        if entries.iter().any(|it| Some(it.peer.node_id) == id && it.trust.expires != share.expires)
+        {
+            session.out.advise(&format!(
+                "note: {} has an end of its own ({}); see: {HOMING} share list",
+                title(share),
+                terms(share)
+            ));
+        }
+    }
+}
+
+/// Adds a table of the borrowed services to a text, if there are any.
+pub(super) fn with_borrowed(text: String, borrowed: &[Share]) -> String {
+    if borrowed.is_empty() {
+        return text;
+    }
+    let gap = if text.is_empty() { "" } else { "\n" };
+    format!("{text}{gap}{}", table(borrowed, "BORROWED FROM").render())
+}
+
+fn table<'a>(shares: &'a [Share], heading: &'static str) -> Table<'a, Share> {
+    Table::of(shares)
+        .column("SERVICE", |it| &it.service)
+        .list(heading, |it| it.peer.as_ref().map(PeerSummary::label))
+        .list("NODE ID", |it| it.peer.as_ref().map(|peer| peer.node_id.fmt_short()))
+        .column("EXPIRES", |it| it.expires.map_or("never".to_owned(), words::left))
+        .notes(conditions)
+}
+
+fn names(shares: &[Share]) -> Vec<String> {
+    shares.iter().map(|share| share.service.to_string()).collect()
+}
+
+fn peer(share: &Share) -> String {
+    share.peer.as_ref().map_or_else(|| "an unused line".to_owned(), PeerSummary::label)
+}
+
+fn title(share: &Share) -> String {
+    format!("{} for {}", share.service, peer(share))
+}
+
+fn terms(share: &Share) -> String {
+    let end = share.expires.map_or("no end".to_owned(), words::left);
+    [vec![end], conditions(share)].concat().join("; ")
+}
+
+fn conditions(share: &Share) -> Vec<String> {
+    let limits = ServiceLimits::by_service(&share.limits);
+    let limits = (!limits.is_empty()).then(|| format!("limited: {}", describe_limits(&limits)));
+    limits.into_iter().chain(share.require.iter().map(|it| format!("requires {it}"))).collect()
+}

@@ -1,0 +1,167 @@
+//! Tests `share` and `borrow` between owners who have nothing in common.
+
+use homing_testing::until;
+use serde_json::json;
+
+use super::tools::{self, Assistant};
+use super::{
+    Fleet, LOOPBACK, echoes, expose_echo, invite, member, open, said, text, until_open,
+    wait_until_closed,
+};
+use crate::support::{Home, agent, relay};
+
+const SERVICES: [&str; 2] = ["llm", "notes"];
+
+/// A member that exposes [`SERVICES`], in a fleet with a relay of its own.
+struct Owner {
+    host: Home,
+    name: &'static str,
+    token: String,
+    fleet: Fleet,
+}
+
+impl Owner {
+    fn new(name: &'static str) -> Self {
+        let fleet = Fleet::new();
+        let token = invite(&fleet.admin, &[]);
+        let host = member(name, &token);
+        expose_echo(&host, &SERVICES);
+        Self { host, name, token, fleet }
+    }
+
+    fn move_with_only_the_key(&mut self) {
+        self.host.kill();
+        self.host = self.host.with_same_key();
+        self.host
+            .start(&[&["--hostname", self.name, "--join", &self.token], &LOOPBACK[..]].concat());
+        expose_echo(&self.host, &SERVICES);
+    }
+}
+
+fn share(owner: &Home, args: &[&str]) -> String {
+    text(&owner.json(&[&["share"], args].concat())["line"])
+}
+
+/// Tries every service of `host`, of which exactly `lent` must be open.
+#[track_caller]
+fn assert_open(caller: &Home, host: &Home, lent: &[&str]) {
+    let id = host.node_id();
+    for service in lent {
+        until_open(caller, &id, service);
+    }
+    for service in SERVICES.iter().chain(&["content", "console"]).filter(|it| !lent.contains(it)) {
+        assert!(open(caller, &id, service).is_err(), "{service} is open");
+    }
+    assert_ne!(caller.run(&["ping", &id, "-c", "1"]).code, 0);
+}
+
+#[track_caller]
+fn assert_lent(lender: &Owner, borrower: &Owner, lent: &[&str]) {
+    assert_open(&borrower.host, &lender.host, lent);
+    assert_open(&lender.host, &borrower.host, &[]);
+    assert_open(&borrower.fleet.admin, &lender.host, &[]);
+}
+
+#[test]
+fn only_the_lent_service_is_open_through_a_renewal_and_the_moves_of_both_hosts() {
+    let (mut lender, mut guest) = (Owner::new("worker"), Owner::new("guest"));
+    let line = share(&lender.host, &["llm", "--expires", "7d"]);
+    assert_lent(&lender, &guest, &[]);
+    assert_eq!(lender.fleet.admin.failure(&["borrow", &line])["code"], "policy_denied");
+    assert!(said(&guest.host, &["borrow", &line]).contains("borrowed llm from worker (7d left)"));
+    assert_lent(&lender, &guest, &["llm"]);
+    assert_eq!(guest.host.json(&["services"])["borrowed"][0]["service"], "llm");
+
+    lender.move_with_only_the_key();
+    assert_lent(&lender, &guest, &["llm"]);
+    assert_eq!(guest.fleet.admin.failure(&["borrow", &line])["code"], "invitation_invalid");
+
+    let stream = until_open(&guest.host, "worker", "llm");
+    lender.host.json(&["share", "extend", "guest", "--expires", "1s"]);
+    wait_until_closed(&stream);
+    assert_lent(&lender, &guest, &[]);
+    lender.host.json(&["share", "extend", "guest", "--expires", "7d"]);
+    assert_lent(&lender, &guest, &["llm"]);
+
+    guest.move_with_only_the_key();
+    assert_lent(&lender, &guest, &["llm"]);
+
+    let stream = until_open(&guest.host, "worker", "llm");
+    lender.host.json(&["share", "end", "llm"]);
+    wait_until_closed(&stream);
+    assert_lent(&lender, &guest, &[]);
+    lender.move_with_only_the_key();
+    assert_lent(&lender, &guest, &[]);
+}
+
+#[test]
+fn a_line_works_once_even_for_two_at_a_time() {
+    let (_relay, url) = relay();
+    let [owner, one, two] = ["owner", "one", "two"].map(|name| agent(name, &url));
+    assert_eq!(owner.failure(&["share", "llm"])["code"], "no_such_service");
+    expose_echo(&owner, &SERVICES);
+    let line = share(&owner, &["llm"]);
+    let runs = [&one, &two].map(|home| home.command(&["borrow", &line]).spawn().unwrap());
+    let [first, second] = runs.map(|mut run| run.wait().unwrap().success());
+    assert_ne!(first, second);
+    let (winner, loser) = if first { (&one, &two) } else { (&two, &one) };
+    winner.json(&["borrow", &line]);
+    assert_open(winner, &owner, &["llm"]);
+    assert_open(loser, &owner, &[]);
+    assert_eq!(owner.json(&["pending"])["requests"], json!([]));
+
+    let unused = share(&owner, &["llm"]);
+    owner.json(&["share", "end", "llm"]);
+    assert_eq!(winner.failure(&["borrow", &line])["code"], "invitation_invalid");
+    assert_eq!(loser.failure(&["borrow", &unused])["code"], "invitation_invalid");
+}
+
+#[test]
+fn a_line_outlasts_its_owners_crash_and_brings_only_the_named_tools() {
+    let ((_first, here), (_second, there)) = (relay(), relay());
+    let (mut owner, guest) = (agent("owner", &here), agent("guest", &there));
+    for name in ["mcp", "private"] {
+        tools::expose(&owner, name, &["sessions", "add", "wipe"]);
+    }
+    let line = share(&owner, &["mcp", "--tool", "add", "--expires", "1h"]);
+    owner.kill();
+    let error = guest.failure(&["borrow", &line, "--timeout", "1s"]);
+    assert!(text(&error["hint"]).contains("same line again"), "{error}");
+    owner.start(&[&["--hostname", "owner", "--relay", &here], &LOOPBACK[..]].concat());
+    guest.json(&["borrow", &line]);
+    owner.json(&["share", "extend", "mcp", "--expires", "7d"]);
+    tools::until_tools(&guest, &["owner add"]);
+    assert!(said(&guest, &["services"]).contains("mcp owner"));
+
+    let mut assistant = Assistant::start(&guest, "connect");
+    let mut is_listed = || assistant.ask("tools/list", &json!({})).to_string().contains("add\"");
+    until("the entry has the tool", &mut is_listed);
+    owner.json(&["share", "end", "guest"]);
+    until("the entry has lost the tool", || !is_listed());
+}
+
+#[test]
+fn the_end_of_one_share_leaves_the_others_and_their_streams() {
+    let (_relay, url) = relay();
+    let [ada, bob] = ["ada", "bob"].map(|name| agent(name, &url));
+    expose_echo(&ada, &SERVICES);
+    expose_echo(&bob, &SERVICES);
+    let [llm, notes, back] = [(&ada, &bob, "llm"), (&ada, &bob, "notes"), (&bob, &ada, "llm")].map(
+        |(owner, borrower, service)| {
+            borrower.json(&["borrow", &share(owner, &[service, "--expires", "7d"])]);
+            until_open(borrower, &owner.node_id(), service)
+        },
+    );
+    assert_eq!(
+        ada.failure(&["share", "extend", "bob", "--expires", "1s"])["code"],
+        "ambiguous_name"
+    );
+    ada.json(&["share", "extend", "bob", "notes", "--expires", "2s"]);
+    wait_until_closed(&notes);
+    assert!(echoes(&llm));
+    ada.json(&["share", "end", "bob"]);
+    wait_until_closed(&llm);
+    assert!(echoes(&back));
+    assert_open(&bob, &ada, &[]);
+    assert_open(&ada, &bob, &["llm"]);
+}
