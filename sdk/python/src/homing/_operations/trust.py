@@ -12,6 +12,7 @@ from .base import (
     Operations,
     Peer,
     identify,
+    milliseconds,
     poll,
     seconds,
     strings,
@@ -111,6 +112,46 @@ class TrustOperations(Operations):
     async def trust_show(self, peer: Peer) -> models.TrustShow:
         """Returns the trust state of one peer."""
         return await self._call(models.TrustShow, get("/v1/trust/{}", identify(peer)))
+
+    async def share(
+        self,
+        service: str | int,
+        *,
+        lifetime: float | None = None,
+        limits: GrantLimits | None = None,
+        require: str | None = None,
+    ) -> models.NewShare:
+        """Creates a line with which one agent can borrow a service, on terms as in `approve`."""
+        request = post(
+            "/v1/shares",
+            service=str(service),
+            lifetime_s=seconds(lifetime),
+            limits=None if limits is None else encode_limits(limits),
+            require=require,
+        )
+        return await self._call(models.NewShare, request)
+
+    async def shares(self) -> models.Shares:
+        """Lists the lent and borrowed services."""
+        return await self._call(models.Shares, get("/v1/shares"))
+
+    async def share_extend(
+        self, share: str, *, lifetime: float, service: str | None = None
+    ) -> models.Shares:
+        """Gives the one share with this borrower, service or ID a new end."""
+        request = post(
+            "/v1/shares/extend", share=share, service=service, lifetime_s=seconds(lifetime)
+        )
+        return await self._call(models.Shares, request)
+
+    async def share_end(self, share: str, *, service: str | None = None) -> models.Shares:
+        """Ends the shares with this borrower, service or ID, and resets their streams."""
+        return await self._call(models.Shares, post("/v1/shares/end", share=share, service=service))
+
+    async def borrow(self, line: str, *, timeout: float | None = None) -> models.Shares:
+        """Uses a line from `share`. It opens none of this agent's services."""
+        request = post("/v1/borrow", line=line, timeout_ms=milliseconds(timeout))
+        return await self._call(models.Shares, request)
 
     async def wait_trusted(self, peer: Peer, *, timeout: float | None = None) -> None:
         """Waits until trust is mutual. Raises `PeerNotTrusted` if the peer rejects the request."""

@@ -157,6 +157,11 @@ class Client(_client.Identity):
     trust_list = blocking(Async.trust_list)
     trust_reset = blocking(Async.trust_reset)
     trust_show = blocking(Async.trust_show)
+    share = blocking(Async.share)
+    shares = blocking(Async.shares)
+    share_extend = blocking(Async.share_extend)
+    share_end = blocking(Async.share_end)
+    borrow = blocking(Async.borrow)
     wait_trusted = blocking(Async.wait_trusted)
 
     key_status = blocking(Async.key_status)
