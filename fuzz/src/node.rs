@@ -77,6 +77,7 @@ pub fn config_file(data: &[u8]) {
 ///
 /// This covers backups too, and keys among other text.
 pub fn key_file(data: &[u8]) {
+    let _ = homing_node::fuzzing::Secrets::default().in_bytes(data);
     let path = std::env::temp_dir().join(format!("homing-fuzz-{}.key", std::process::id()));
     std::fs::write(&path, data).expect("writing to the temporary directory");
     if let Err(error) = identity_file::load_for_import(&path) {

@@ -15,6 +15,7 @@ pub mod identity_file;
 pub mod key_format;
 pub mod machine;
 pub mod origin;
+pub mod outgoing;
 pub mod pasted;
 pub mod problem;
 pub mod reminder;

@@ -7,6 +7,7 @@ use homing_relay::validity::not_after;
 use homing_streams::calls::continue_trace;
 use homing_streams::http1::{Head, Next, Parts, Reader};
 
+pub use homing_home::outgoing::Secrets;
 pub use homing_proxy::exposure::tools::fuzzing::{has_method_field, is_other_data, judge, sift};
 pub use homing_transport::lanes::fuzzing::read_lane;
 pub use homing_transport::{blank_stale_acks, read_detour_frame, read_relay_frame};
