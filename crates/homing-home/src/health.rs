@@ -331,7 +331,7 @@ items! {
         "restore identity.json from your backup before this daemon stops";
     "key_not_backed_up" Info after 0, None,
         "a key has no confirmed backup",
-        "copy it to a safe place: " HOMING " key backup keys.json; if you have a copy: " HOMING " key backup --done";
+        "copy it to a safe place: " HOMING " key backup ~/keys.json; if you have a copy: " HOMING " key backup --done";
 }
 
 /// After this time, both of two conflicting records have expired.

@@ -27,7 +27,7 @@ const GUESSES: [(&str, &str); 10] = [
     ("call", "homing mcp call PEER TOOL"),
     ("members", "homing fleet members"),
     ("remove", "homing fleet remove AGENT"),
-    ("backup", "homing key backup keys.json"),
+    ("backup", "homing key backup ~/keys.json"),
     ("restore", "homing key restore FILE"),
     ("http", "homing url PEER SERVICE"),
     ("version", "homing --version"),

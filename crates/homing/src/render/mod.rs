@@ -56,7 +56,7 @@ pub(crate) fn health_item(label: &str, item: &HealthItem) -> String {
         let keys = item.text.split_once("; copy ").map(|(keys, _)| keys);
         let keys = keys.filter(|keys| *keys != "the agent's key").unwrap_or("the key");
         return format!(
-            "note: back up {keys}: {HOMING} key backup keys.json (or --done to dismiss this)\n"
+            "note: back up {keys}: {HOMING} key backup ~/keys.json (or --done to dismiss this)\n"
         );
     }
     format!("{label}: {} ({})\n  {}\n", item.title, item.code, item.text)

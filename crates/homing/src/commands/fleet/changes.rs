@@ -52,7 +52,7 @@ pub(super) async fn create(context: &Context<'_>, args: CreateArgs) -> Outcome {
             .advise("warning: TAG.tag.agent.internal now names a member of this fleet, not a tag");
     }
     context.advise(&format!(
-        "Back up its key: {HOMING} key backup keys.json\nAdd agents: {HOMING} fleet invite {name} --tag worker"
+        "Back up its key: {HOMING} key backup ~/keys.json\nAdd agents: {HOMING} fleet invite {name} --tag worker"
     ));
     Ok(OK)
 }

@@ -89,7 +89,7 @@ async fn advise_after_adding(
     if !is_replacement {
         reminder::note_new_relay(&context.session.home, fleet.as_str());
         context.advise(&format!(
-            "Earlier backups lack this URL, so update yours: {HOMING} key backup keys.json"
+            "Earlier backups lack this URL, so update yours: {HOMING} key backup ~/keys.json"
         ));
     }
     Ok(())

@@ -141,7 +141,7 @@ pub(super) async fn rotate(context: &Context<'_>, yes: bool) -> Outcome {
     let asks = !yes && !plan.knows_members;
     carry_out(context, &plan, asks.then_some(&question), "replaced the fleet key").await?;
     context.advise(&format!(
-        "Earlier backups lack the new key. Make one now: {HOMING} key backup keys.json"
+        "Earlier backups lack the new key. Make one now: {HOMING} key backup ~/keys.json"
     ));
     Ok(OK)
 }
