@@ -6,34 +6,12 @@ use homing_base::ContentId;
 use serde::{Deserialize, Serialize};
 
 #[allow(deprecated)]
-pub use crate::compat::content::{FetchRequest, Fetched, FullFetchRequest, FullFetched};
+pub use crate::compat::content::{
+    AddContentRequest, AddedContent, FetchRequest, Fetched, FullFetchRequest, FullFetched,
+};
 use crate::peers::PeerSummary;
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
-
-/// The request body of `POST /v1/content`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(deny_unknown_fields)]
-pub struct AddContentRequest {
-    /// The absolute path of a file or folder.
-    pub path: String,
-}
-
-/// The result of storing a file.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct AddedContent {
-    /// The schema tag, `homing.content_added/v1`.
-    pub schema: Schema<AddedContent>,
-    /// The content identifier.
-    #[cfg_attr(test, schemars(with = "String"))]
-    pub cid: ContentId,
-    /// The size of the file.
-    pub size_bytes: u64,
-    /// Whether the content was new to this agent.
-    pub changed: bool,
-}
 
 /// A stored file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -122,6 +100,9 @@ pub struct PublishContent {
     /// Whether to sign the version, and to respond, only once the keepers have it on disk.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub wait: bool,
+    /// The names, paths or patterns to leave out of a folder, such as `.git` or `*.log`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub exclude: Vec<String>,
 }
 
 /// The `progress` event of a publication.
@@ -140,11 +121,16 @@ pub struct PublishProgress {
     /// Why a keeper has to be tried again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waiting_for: Option<String>,
+    /// The number of files, once they are stored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub files: Option<u64>,
+    /// Remarks for people on what may have been included by mistake, such as `.env`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 described! {
     PublishProgress => "homing.publish_progress/v1",
-    AddedContent => "homing.content_added/v1",
     ContentList => "homing.content/v1",
     FetchProgress => "homing.fetch_progress/v1",
 }

@@ -362,6 +362,7 @@ impl Resources {
         let exposures =
             Exposures::load(&home, services, agent.clone(), streams, health.clone(), required)
                 .with_lister(homing_tools::list_own);
+        exposures.secret_files.add_keys(&home, &config);
         let exposures = Arc::new(exposures.starting_with(&home, self.declared.services));
         if has_moved {
             exposures.missing.on_arrival(clock.now().wall);

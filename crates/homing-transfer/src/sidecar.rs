@@ -13,11 +13,11 @@ use std::path::{Path, PathBuf};
 use bao_tree::blake3;
 use homing_api::{ApiError, Code};
 use homing_core::Agent;
+use homing_home::outgoing::Secrets;
 use homing_streams::dialer::Dialer;
 use homing_system::task::blocking;
 use tempfile::TempDir;
 
-use crate::content::Shelves;
 use crate::content::folder::Source;
 
 /// The directory in the home that has the copies.
@@ -62,9 +62,10 @@ impl Spooled {
     ///
     /// # Errors
     /// `usage` if it cannot be read or changes meanwhile; `disk_full`; `permission_denied`.
-    pub fn copy(home: &Path, original: &str) -> Result<Self, ApiError> {
-        let shelves = Shelves::at(home.join("content"));
-        let source = Source::list(&shelves, original)?;
+    pub fn copy(home: &Path, original: &str, exclude: &[String]) -> Result<Self, ApiError> {
+        let source = Source::list(original, exclude)?;
+        // The daemon checks the copy, but cannot tell where that came from.
+        source.review(&Secrets::default().for_one_peer())?;
         let failed = |code, why: String| {
             ApiError::new(code, format!("{original} cannot be copied into the agent's home"))
                 .why(why)

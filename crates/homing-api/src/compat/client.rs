@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use super::content::{FetchRequest, Fetching, FullFetchRequest, FullFetched};
+use super::content::{
+    AddContentRequest, AddedContent, FetchRequest, Fetching, FullFetchRequest, FullFetched,
+};
 use super::exposures::{ExposeRequest, Exposed, FullExposeRequest, FullServices, Services};
 use super::find::{FindRequest, Found, FullFindRequest, FullFound};
 use super::fleets::{
@@ -38,6 +40,11 @@ impl Client {
     /// Joins a fleet with an invitation token.
     pub async fn join_fleet(&self, request: &JoinFleet) -> Result<Fleet, ApiError> {
         Ok(self.enter_fleet(&document(request)?).await?.fleet)
+    }
+
+    /// Keeps a copy of a file or folder and serves it to trusted peers.
+    pub async fn add_content(&self, path: String) -> Result<AddedContent, ApiError> {
+        view(&self.store_content(&document(&AddContentRequest { path })?).await?)
     }
 
     /// Lists this agent's peers.

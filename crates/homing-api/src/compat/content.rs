@@ -11,6 +11,27 @@ use crate::error::ApiError;
 use crate::peers::PeerSummary;
 use crate::schema::{Schema, described};
 
+/// The request body of `POST /v1/content`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AddContentRequest {
+    /// The absolute path of a file or folder.
+    pub path: String,
+}
+
+/// The result of storing a file.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AddedContent {
+    /// The schema tag, `homing.content_added/v1`.
+    pub schema: Schema<AddedContent>,
+    /// The content identifier.
+    pub cid: ContentId,
+    /// The size of the file.
+    pub size_bytes: u64,
+    /// Whether the content was new to this agent.
+    pub changed: bool,
+}
+
 /// The request body of `POST /v1/content/fetch`, which responds with progress events and a final
 /// result.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -120,6 +141,7 @@ impl Fetching {
 }
 
 described! {
+    AddedContent => "homing.content_added/v1",
     Fetched => "homing.fetched/v1",
     FullFetched => "homing.fetched/v1",
 }

@@ -1,4 +1,4 @@
-//! A fetch's request and result, and the identity of a path.
+//! The requests and results of storing and fetching, and the identity of a path.
 
 use std::ops::Not;
 
@@ -7,6 +7,39 @@ use serde::{Deserialize, Serialize};
 
 use crate::peers::PeerSummary;
 use crate::schema::{Schema, described};
+
+/// The request body of `POST /v1/content`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct AddContentRequest {
+    /// The absolute path of a file or folder.
+    pub path: String,
+    /// The names, paths or patterns to leave out of a folder, such as `.git` or `*.log`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub exclude: Vec<String>,
+}
+
+/// The result of storing a file.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct AddedContent {
+    /// The schema tag, `homing.content_added/v1`.
+    pub schema: Schema<AddedContent>,
+    /// The content identifier.
+    #[cfg_attr(test, schemars(with = "String"))]
+    pub cid: ContentId,
+    /// The size of the file.
+    pub size_bytes: u64,
+    /// Whether the content was new to this agent.
+    pub changed: bool,
+    /// The number of files, once they are stored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub files: Option<u64>,
+    /// Remarks for people on what may have been included by mistake, such as `.env`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+}
 
 /// The request body of `POST /v1/content/fetch`, which responds with progress events and a final
 /// result.
@@ -91,6 +124,7 @@ pub struct PathIdentity {
 }
 
 described! {
+    AddedContent => "homing.content_added/v1",
     Fetched => "homing.fetched/v1",
     PathIdentity => "homing.path_identity/v1",
 }

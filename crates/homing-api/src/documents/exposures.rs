@@ -54,6 +54,9 @@ pub struct ServiceOptions {
     /// A command's `PATH`, in place of the daemon's. It counts as a variable.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub search_path: Option<String>,
+    /// The names, paths or patterns that a directory hides, such as `drafts` or `*.log`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub exclude: Vec<String>,
     /// The entry from which `homing mcp import` made the service, as `FILE#NAME`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub imported_from: Option<String>,
@@ -81,7 +84,9 @@ impl ServiceOptions {
             self.shared_tasks.then_some("callers see each other's tasks"),
         ];
         let variables = self.variable_sources().map(|sources| format!("variables: {sources}"));
-        notes.into_iter().flatten().map(str::to_owned).chain(variables).collect()
+        let hidden =
+            (!self.exclude.is_empty()).then(|| format!("excludes {}", self.exclude.join(", ")));
+        notes.into_iter().flatten().map(str::to_owned).chain(variables).chain(hidden).collect()
     }
 
     /// Names the variables and the env files, if there are any.
@@ -244,6 +249,9 @@ pub struct Exposed {
     /// What differs from the service that was replaced, such as `the target` or `--sticky`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub replaced: Vec<String>,
+    /// Remarks for people on the secrets that a directory hides. It may hide more.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub withheld: Vec<String>,
     /// The service.
     pub service: ServiceView,
 }

@@ -17,7 +17,9 @@ mod shares;
 mod streams;
 mod trust;
 
-pub use self::content::{FetchRequest, Fetched, IdentifyPath, PathIdentity};
+pub use self::content::{
+    AddContentRequest, AddedContent, FetchRequest, Fetched, IdentifyPath, PathIdentity,
+};
 pub use self::exposures::{
     ExposeRequest, Exposed, ServiceOptions, ServicePreview, ServiceSource, ServiceView, Services,
 };

@@ -252,7 +252,7 @@ operations! {
         fn content() { node.content().await }
     /// Keep a copy of a file or folder and serve it to trusted peers
     CONTENT_ADD = POST "/v1/content" AddContentRequest -> AddedContent
-        fn add_content(path: String) { node.add_content(request).await }
+        fn add_content as store_content(request) { node.store_content(request).await }
     /// Remove stored content
     CONTENT_RM = POST "/v1/content/rm" RemoveContentRequest -> Done
         fn remove_content(cid: ContentId) { node.remove_content(request).await }

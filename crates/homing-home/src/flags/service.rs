@@ -36,6 +36,9 @@ pub struct ServiceArgs {
     /// Run the command in this directory [default: the current one]
     #[arg(long, value_name = "DIR")]
     cwd: Option<PathBuf>,
+    /// Hide this name, path or pattern in a directory, such as '*.log'; repeatable
+    #[arg(long, value_name = "PATTERN")]
+    exclude: Vec<String>,
     /// Let callers' MCP roots choose which folders of this host the server uses
     #[arg(long)]
     allow_roots: bool,
@@ -88,6 +91,7 @@ impl ServiceArgs {
                 .collect::<Result<_, _>>()?,
             search_path: self.search_path(),
             imported_from: None,
+            exclude: self.exclude.clone(),
         };
         let require = self.require.for_request()?;
         let plain = ExposeRequest::new(target, name);

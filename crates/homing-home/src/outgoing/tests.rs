@@ -68,7 +68,7 @@ fn a_name_is_excluded_at_any_depth_and_a_path_from_the_top() {
         ("**/a/b", "a/b", "b"),
         ("[id].js", "[id].js", "id.js"),
         ("*", "a", ""),
-        (&Excludes::literal("[*"), "[*", "[a"),
+        (Excludes::literal("[*").as_str(), "[*", "[a"),
     ] {
         let excludes = parse(pattern).unwrap();
         assert!(excludes.covers(excluded.as_ref()) && !excludes.covers(kept.as_ref()), "{pattern}");

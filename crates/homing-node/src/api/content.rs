@@ -44,13 +44,11 @@ pub(super) async fn publish_content(
 ) -> Result<Response, ErrorResponse> {
     let request: PublishContent = body(bytes)?;
     let meters = Arc::new(Meters::default());
-    let watched = Arc::downgrade(&meters);
+    let watched = meters.clone();
     let node = s.node.clone();
     let publishing =
         HomeFlag::current().scope(async move { node.publish_with(request, &meters).await });
-    Ok(report(s.node, publishing.boxed(), move |_| {
-        std::future::ready(watched.upgrade().and_then(|meters| meters.progress())).boxed()
-    }))
+    Ok(report(s.node, publishing.boxed(), move |_| std::future::ready(watched.progress()).boxed()))
 }
 
 /// Sends `progress` whenever it has changed, and then `done` or `error`.
@@ -77,6 +75,14 @@ fn report<Done: Serialize + Send + 'static, Progress: Serialize + PartialEq + Se
                     return Some((event, Some((work, every, reported, node, look))));
                 }
             };
+            // The last progress can have warnings, which quick work must not lose.
+            let looking = look(node.clone());
+            let progress = if ended.is_ok() { looking.await } else { None };
+            if progress.is_some() && progress != reported {
+                let (event, work) =
+                    (event("progress", &progress), std::future::ready(ended).boxed());
+                return Some((event, Some((work, every, progress, node, look))));
+            }
             let last = match ended {
                 Ok(done) => event("done", &done),
                 Err(error) => event("error", &error),

@@ -14,7 +14,8 @@ use super::sse::{event, respond_after};
 use super::state::{AppState, Body, Parameters};
 
 pub(super) async fn expose(State(s): AppState, bytes: Body) -> Answer<Exposed> {
-    let exposed = s.node.expose_service(body(bytes)?).await?;
+    let mut exposed = s.node.expose_service(body(bytes)?).await?;
+    exposed.withheld = s.node.shared.exposures.withheld(&exposed.service).await;
     if exposed.service.listed {
         let name = exposed.service.name.clone();
         own_record::wait_until(&s.node.shared.agent, move |record| record.services.contains(&name))
@@ -39,7 +40,8 @@ pub(super) async fn expose_held(
     query: Parameters<HoldOptions>,
     bytes: Body,
 ) -> Result<Response, ErrorResponse> {
-    let (exposed, held) = s.node.hold_service(body(bytes)?, parameters(query)?).await?;
+    let (mut exposed, held) = s.node.hold_service(body(bytes)?, parameters(query)?).await?;
+    exposed.withheld = s.node.shared.exposures.withheld(&exposed.service).await;
     let hold = async move {
         s.node.shared.agent.ended().await;
         drop(held);

@@ -6,7 +6,9 @@ use async_trait::async_trait;
 use homing_api::agent::Info;
 use homing_api::attestation::{AttestedResolution, ConditionalApproval};
 use homing_api::compat::{document, view};
-use homing_api::content::{FetchRequest, Fetched, FullFetchRequest, FullFetched};
+use homing_api::content::{
+    AddContentRequest, AddedContent, FetchRequest, Fetched, FullFetchRequest, FullFetched,
+};
 use homing_api::directory::AgentDetails;
 use homing_api::error::ApiError;
 use homing_api::exact_json::WithExactJson;
@@ -30,6 +32,14 @@ implement_daemon!(Node);
 
 #[cfg_attr(clippy, deprecated = "this is for embedders; use the method that it calls")]
 impl Node {
+    /// Stores a copy of a file or folder and serves it to trusted peers.
+    ///
+    /// # Errors
+    /// `usage` if it cannot be read; `limit_reached` or `disk_full` if it does not fit.
+    pub async fn add_content(&self, request: AddContentRequest) -> Result<AddedContent, ApiError> {
+        view(&self.store_content(document(&request)?).await?)
+    }
+
     /// Returns the peers of this agent, or one of them, or the members that have a tag.
     ///
     /// # Errors

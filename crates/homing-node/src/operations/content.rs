@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use homing_api::agent::Done;
-use homing_api::content::{
-    AddContentRequest, AddedContent, ContentList, FetchProgress, RemoveContentRequest,
+use homing_api::content::{ContentList, FetchProgress, RemoveContentRequest};
+use homing_api::documents::{
+    AddContentRequest, AddedContent, FetchRequest, Fetched, IdentifyPath, PathIdentity,
 };
-use homing_api::documents::{FetchRequest, Fetched, IdentifyPath, PathIdentity};
 use homing_api::references::{ReferenceResolution, ResolveReference};
 use homing_api::{ApiError, Code, HOMING, Schema};
 use homing_base::{Cid, ContentId, Mono, NodeId, Service};
 use homing_transfer::content::folder::Overwrite;
 use homing_transfer::content::keepers::cid_in;
-use homing_transfer::content::{FetchSpec, FetchSummary, Label};
+use homing_transfer::content::{FetchSpec, FetchSummary, Label, Selection};
 
 use crate::node::Node;
 
@@ -33,17 +33,24 @@ pub(crate) struct PlannedFetch {
 
 impl Node {
     /// Stores a copy of a file or folder and serves it to trusted peers.
-    ///
-    /// # Errors
-    /// `usage` if it cannot be read; `limit_reached` or `disk_full` if it does not fit.
-    pub async fn add_content(&self, request: AddContentRequest) -> Result<AddedContent, ApiError> {
-        let added = self.shared.content.keep_content(request.path).await?;
+    pub(crate) async fn store_content(
+        &self,
+        request: AddContentRequest,
+    ) -> Result<AddedContent, ApiError> {
+        let what = self.selection(request.path, request.exclude);
+        let (added, review) = self.shared.content.keep_content(what).await?;
         Ok(AddedContent {
             schema: Schema::new(),
             cid: added.cid,
             size_bytes: added.size,
             changed: added.is_new,
+            files: Some(review.files),
+            warnings: review.warnings,
         })
+    }
+
+    pub(super) fn selection(&self, path: String, exclude: Vec<String>) -> Selection {
+        Selection { path, exclude, secret_files: self.shared.exposures.secret_files.clone() }
     }
 
     /// Lists complete and partial content.

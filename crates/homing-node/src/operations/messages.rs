@@ -12,7 +12,7 @@ use homing_api::messages::{
 };
 use homing_api::{ApiError, Code, HOMING, Schema, Stamp};
 use homing_base::{MessageId, NodeId, Topic};
-use homing_control::agent::{expect_answer, peer_ref, tag_ref};
+use homing_control::agent::{blocking, expect_answer, peer_ref, tag_ref};
 use homing_core::access::Relation;
 use homing_core::io::{
     Draft, Incoming, MessageCommand, MessageKind, Obstacle, Outgoing, OutgoingState, PeerRef,
@@ -22,6 +22,7 @@ use homing_core::messages::limits::{LIFETIME, LIFETIME_MAX};
 use homing_core::messages::wire::file_offer;
 use homing_core::writes::Subject;
 use homing_core::{Agent, Answer, Command};
+use homing_home::outgoing::Secrets;
 use homing_transfer::message_state::{Follower, InboxFilter};
 use homing_transfer::tag_messages::first_recipient;
 
@@ -48,10 +49,17 @@ impl Node {
             peer_ref(&peer)?;
         }
         let (kind, body, source) = match (text, json, file) {
-            (Some(text), None, None) => (MessageKind::Text, text.into_bytes(), None),
-            (None, Some(json), None) => (MessageKind::Json, json.to_string().into_bytes(), None),
+            (Some(text), None, None) => {
+                (MessageKind::Text, self.checked_body(text, Secrets::for_one_peer).await?, None)
+            }
+            (None, Some(json), None) => (
+                MessageKind::Json,
+                self.checked_body(json.to_string(), Secrets::for_one_peer).await?,
+                None,
+            ),
             (None, None, Some(path)) => {
-                let (offer, source) = homing_transfer::files::offer(&path).await?;
+                let secret_files = self.shared.exposures.secret_files.clone();
+                let (offer, source) = homing_transfer::files::offer(&path, secret_files).await?;
                 (MessageKind::File, offer, Some(source))
             }
             _ => {
@@ -79,6 +87,20 @@ impl Node {
             self.shared.message_state.sent_to_tag.notify_one();
         }
         Ok(Sent { schema: Schema::new(), id, to: self.summary(peer).await? })
+    }
+
+    /// Returns the body of a message, unless it holds what is a secret to its `audience`.
+    async fn checked_body(
+        &self,
+        text: String,
+        audience: fn(Secrets) -> Secrets,
+    ) -> Result<Vec<u8>, ApiError> {
+        let files = self.shared.exposures.secret_files.clone();
+        blocking(move || match audience(files.read()).in_bytes(text.as_bytes()) {
+            Some(secret) => Err(secret.refusal("the message", "sent")),
+            None => Ok(text.into_bytes()),
+        })
+        .await?
     }
 
     /// Lists undelivered messages.
@@ -241,10 +263,11 @@ impl Node {
     /// Publishes an event to a topic's subscribers.
     ///
     /// # Errors
-    /// `usage` if the text is too long.
+    /// `usage` if the text is too long, or holds a secret.
     pub async fn publish(&self, request: PublishRequest) -> Result<Published, ApiError> {
         let PublishRequest { topic, text } = request;
-        let command = MessageCommand::Publish { topic, body: text.into_bytes() };
+        let body = self.checked_body(text, std::convert::identity).await?;
+        let command = MessageCommand::Publish { topic, body };
         let answer = self.command("the event", Command::Messages(command)).await?;
         expect_answer!(Answer::Published { peers } = answer);
         Ok(Published { schema: Schema::new(), peers: peers as u64 })

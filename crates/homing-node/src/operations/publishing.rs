@@ -3,7 +3,7 @@
 //! A publisher that waits signs only once the copies exist. So if it dies at any point, the name
 //! leads to a version that its keepers have. Earlier versions make room only after that.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use homing_api::content::{PublishContent, PublishProgress};
@@ -14,6 +14,8 @@ use homing_base::{NodeId, ReferenceName};
 use homing_core::dht::Mode;
 use homing_core::dht::mode::SETTING_NAME;
 use homing_core::io::ReferenceCommand;
+use homing_home::outgoing::Excludes;
+use homing_transfer::content::folder::Review;
 use homing_transfer::content::keepers::{Keepers, content_in};
 use homing_transfer::content::{Draft, Meter};
 
@@ -28,6 +30,7 @@ const NAMING_WAIT: Duration = Duration::from_secs(5);
 pub(crate) struct Meters {
     storing: Arc<Meter>,
     copying: Meter,
+    review: OnceLock<Review>,
 }
 
 impl Meters {
@@ -36,6 +39,9 @@ impl Meters {
         (progress.stored_bytes, progress.size_bytes) = self.storing.read();
         progress.copied_bytes = self.copying.read().0;
         progress.waiting_for = self.copying.note();
+        if let Some(review) = self.review.get() {
+            (progress.files, progress.warnings) = (Some(review.files), review.warnings.clone());
+        }
         (progress != PublishProgress::default()).then_some(progress)
     }
 }
@@ -186,9 +192,12 @@ impl Node {
         let content = &self.shared.content;
         let (text, draft) = match (&request.path, &request.value) {
             (Some(path), None) => {
-                let draft = content.draft_version(path.clone(), &meters.storing).await?;
+                let what = self.selection(path.clone(), request.exclude.clone());
+                let draft = content.draft_version(what, &meters.storing).await?;
+                meters.review.get_or_init(|| draft.review.clone());
                 (draft.added.cid.to_string(), Some(draft))
             }
+            (None, _) if !request.exclude.is_empty() => return Err(Excludes::misplaced()),
             (None, Some(value)) => (value.trim().to_owned(), None),
             _ => {
                 return Err(ApiError::new(

@@ -2,10 +2,11 @@
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use homing_base::NodeId;
+use homing_home::outgoing::{Secret, is_api_socket};
 use homing_http::dial;
 use homing_streams::local::Local;
 use homing_system::sockets;
@@ -52,7 +53,7 @@ impl TargetAddress {
         let connecting = async {
             match self {
                 TargetAddress::Tcp { host, port } => tcp(host, *port).await.map(Local::Tcp),
-                TargetAddress::Unix { path } => UnixStream::connect(&**path).await.map(Local::Unix),
+                TargetAddress::Unix { path } => unix(path).await.map(Local::Unix),
                 TargetAddress::Program(program) => program.connect().await,
             }
         };
@@ -92,6 +93,18 @@ impl ProgramAddress {
         program.send(connection).await.map_err(|_| io::ErrorKind::ConnectionRefused)?;
         Ok(accepted.await.map_err(|_| io::ErrorKind::ConnectionAborted)?)
     }
+}
+
+/// Asks the socket for its own path, because a link can have changed since it was exposed.
+async fn unix(path: &Path) -> io::Result<UnixStream> {
+    let stream = UnixStream::connect(path).await?;
+    if stream.peer_addr().is_ok_and(|it| it.as_pathname().is_some_and(is_api_socket)) {
+        return Err(io::Error::new(
+            io::ErrorKind::PermissionDenied,
+            format!("it {}", Secret::Socket),
+        ));
+    }
+    Ok(stream)
 }
 
 async fn tcp(host: &str, port: u16) -> io::Result<TcpStream> {

@@ -10,7 +10,7 @@ use homing_home::config::declaration::reason;
 use super::environment::Environment;
 use super::limits::SERVICES_MAX;
 use super::proxy::Proxy;
-use super::secret;
+use super::{secret, withheld};
 
 pub(super) fn check(request: &ExposeRequest) -> Result<(), ApiError> {
     check_options(request)?;
@@ -23,6 +23,7 @@ pub(super) fn check(request: &ExposeRequest) -> Result<(), ApiError> {
     }
     header_file.map_or(Ok(()), |path| secret::checks::check(request, path).map(drop))?;
     check_directory(&request.target)?;
+    withheld::check_target(&request.target, &request.options)?;
     Environment::new(&request.target, &request.options).check_program()
 }
 
@@ -48,7 +49,7 @@ pub fn check_services(all: &[ExposeRequest]) -> Result<(), String> {
         check(request).map_err(|error| format!("{name}: {}", reason(error)))?;
     }
     let all = all.iter().map(|it| (&it.target, &it.options));
-    secret::checks::check_unserved(&all.collect::<Vec<_>>()).map_err(reason)
+    withheld::check_unserved(&all.collect::<Vec<_>>()).map_err(reason)
 }
 
 /// Checks that the directory exists that a target serves or runs in.

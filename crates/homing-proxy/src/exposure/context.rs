@@ -1,7 +1,6 @@
 //! The state shared by the handlers of an exposed service and of one of its streams.
 
 use std::fmt;
-use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
 use homing_api::ApiError;
@@ -19,11 +18,12 @@ use super::file::Entry;
 use super::headers::Identity;
 use super::places::Place;
 use super::proxy::{Proxy, ShutdownSignal};
+use super::withheld::Folder;
 
 /// The backend of a service.
 pub(super) enum Content {
     Proxy(Box<Proxy>),
-    Directory(PathBuf),
+    Directory(Arc<Folder>),
     Command(Box<Bridge>),
 }
 

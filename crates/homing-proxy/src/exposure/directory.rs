@@ -1,8 +1,8 @@
 //! Serves a directory read-only, with `index.html`, listings, ranges and conditional requests.
 //!
-//! Paths must stay inside the directory after resolving symbolic links, and dotfiles are hidden. A
-//! request for several ranges gets the whole file, as RFC 9110 §14 allows. A caller's rules must
-//! allow both the path that it asked for and the one that links lead to.
+//! Paths must stay inside the directory after resolving symbolic links. Dotfiles, excluded paths and
+//! secrets are hidden. A request for several ranges gets the whole file, as RFC 9110 §14 allows. A
+//! caller's rules must allow both the path that it asked for and the one that links lead to.
 
 use std::fs::{self, File, Metadata, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom};
@@ -14,6 +14,7 @@ use std::time::SystemTime;
 
 use futures_util::stream::{self, Stream};
 use homing_base::permit::{Ask, Clause, Permit};
+use homing_home::outgoing::{Secrets, at_place};
 use http_body_util::{Either, Full, StreamBody};
 use hyper::body::{Bytes, Frame};
 use hyper::header::{
@@ -30,6 +31,7 @@ use super::guard::Refusal;
 use super::limits::{DISK_THREADS_MAX, FILE_CHUNK_BYTES_MAX};
 use super::listing;
 use super::problem::problem;
+use super::withheld::Folder;
 
 type Chunks = Pin<Box<dyn Stream<Item = io::Result<Frame<Bytes>>> + Send>>;
 /// An in-memory body or a streamed file.
@@ -52,12 +54,29 @@ enum PathMatch {
 /// The directory as one request may see it.
 pub(super) struct View<'a> {
     /// The directory, without symbolic links.
-    pub(super) root: &'a Path,
+    root: &'a Path,
+    folder: &'a Folder,
+    pub(super) secrets: Secrets,
     permit: &'a Permit,
     method: &'a str,
 }
 
 impl View<'_> {
+    /// Resolves a path in the directory, unless it is hidden, or leads outside or into a home.
+    pub(super) fn resolve(&self, relative: &Path) -> Option<PathBuf> {
+        let real = fs::canonicalize(self.root.join(relative)).ok()?;
+        let below = real.strip_prefix(self.root).ok()?;
+        let is_hidden = self.folder.hides(relative)
+            || self.folder.hides(below)
+            || below.ancestors().any(|part| at_place(&self.root.join(part)).is_some());
+        (!is_hidden).then_some(real)
+    }
+
+    /// Returns whether a resolved path is hidden by its name.
+    pub(super) fn hides(&self, real: &Path) -> bool {
+        real.strip_prefix(self.root).ok().is_none_or(|below| self.folder.hides(below))
+    }
+
     /// Returns the clause that forbids a resolved path below the root, if one does.
     pub(super) fn denial(&self, real: &Path) -> Option<&Clause> {
         if self.permit.is_open() {
@@ -70,9 +89,9 @@ impl View<'_> {
     }
 }
 
-/// Answers a request from the files below `root`.
+/// Answers a request from the files of a folder.
 pub(super) async fn answer(
-    root: &Path,
+    folder: Arc<Folder>,
     request: &Parts,
     permit: Arc<Permit>,
 ) -> Response<FileBody> {
@@ -83,9 +102,9 @@ pub(super) async fn answer(
         return refusal.map(Either::Left);
     }
     let Some(relative) = relative(request.uri.path()) else { return missing() };
-    let (root, slash) = (root.to_owned(), request.uri.path().ends_with('/'));
+    let slash = request.uri.path().ends_with('/');
     let method = request.method.clone();
-    let found = on_disk(move || find(&root, &relative, slash, &permit, method.as_str())).await;
+    let found = on_disk(move || find(&folder, &relative, slash, &permit, method.as_str())).await;
     match found.ok().and_then(Result::ok) {
         Some(PathMatch::File { file, facts, path }) => of_file(request, file, &facts, &path),
         Some(PathMatch::Listing(html)) => text(StatusCode::OK, html),
@@ -133,48 +152,43 @@ fn relative(path: &str) -> Option<PathBuf> {
 }
 
 fn find(
-    root: &Path,
+    folder: &Folder,
     relative: &Path,
     slash: bool,
     permit: &Permit,
     method: &str,
 ) -> io::Result<PathMatch> {
-    let root = fs::canonicalize(root)?;
-    let Some(path) = inside(&root, &root.join(relative)) else { return Ok(PathMatch::Nothing) };
-    let view = View { root: &root, permit, method };
+    let root = fs::canonicalize(&folder.path)?;
+    let view = View { root: &root, folder, secrets: folder.secret_files.read(), permit, method };
+    let Some(path) = view.resolve(relative) else { return Ok(PathMatch::Nothing) };
     let denied = |real: &Path| view.denial(real).map(Refusal::by).map(PathMatch::Denied);
     if let Some(denied) = denied(&path) {
         return Ok(denied);
     }
     if fs::metadata(&path)?.is_file() {
-        return if slash { Ok(PathMatch::Nothing) } else { open(path) };
+        return if slash { Ok(PathMatch::Nothing) } else { open(path, &view.secrets) };
     }
     if !slash {
         let last = relative.file_name().unwrap_or_default().to_string_lossy();
         return Ok(PathMatch::Below(format!("{}/", homing_api::client::percent_encode(&last))));
     }
-    match inside(&root, &path.join("index.html")) {
-        Some(index) if index.is_file() => denied(&index).map_or_else(|| open(index), Ok),
+    match view.resolve(&relative.join("index.html")) {
+        Some(index) if index.is_file() => {
+            denied(&index).map_or_else(|| open(index, &view.secrets), Ok)
+        }
         _ if path.is_dir() => Ok(PathMatch::Listing(listing::html(&view, &path, relative)?)),
         _ => Ok(PathMatch::Nothing),
     }
 }
 
-/// Resolves a path, unless it is hidden or leaves `root`.
-pub(super) fn inside(root: &Path, path: &Path) -> Option<PathBuf> {
-    let real = fs::canonicalize(path).ok()?;
-    let below = real.strip_prefix(root).ok()?;
-    let hidden = below.iter().any(|part| part.as_encoded_bytes().starts_with(b"."));
-    (!hidden).then_some(real)
-}
-
 /// Opens a resolved path. Fails if the file has since been replaced by a symbolic link.
-fn open(path: PathBuf) -> io::Result<PathMatch> {
+fn open(path: PathBuf, secrets: &Secrets) -> io::Result<PathMatch> {
     // Do not block if the file has been replaced by a FIFO.
     let flags = nix::libc::O_NOFOLLOW | nix::libc::O_NONBLOCK;
     let file = OpenOptions::new().read(true).custom_flags(flags).open(&path)?;
     let facts = file.metadata()?;
-    Ok(if facts.is_file() { PathMatch::File { file, facts, path } } else { PathMatch::Nothing })
+    let is_served = facts.is_file() && secrets.in_file(&path, &file)?.is_none();
+    Ok(if is_served { PathMatch::File { file, facts, path } } else { PathMatch::Nothing })
 }
 
 fn of_file(request: &Parts, file: File, facts: &Metadata, path: &Path) -> Response<FileBody> {

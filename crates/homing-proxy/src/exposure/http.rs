@@ -331,9 +331,9 @@ async fn forward(
         {
             as_content(problem(StatusCode::BAD_REQUEST, "usage", origin::FOREIGN_REFUSAL))
         }
-        Content::Directory(root) => {
+        Content::Directory(folder) => {
             let (head, _) = request.into_parts();
-            Box::pin(directory::answer(root, &head, context.calls.permit()))
+            Box::pin(directory::answer(folder.clone(), &head, context.calls.permit()))
                 .await
                 .map(Either::Right)
         }

@@ -71,6 +71,10 @@ pub(super) const HTTP2_PING: Duration = Duration::from_secs(20);
 pub(super) const HTTP2_PROBE_TTL: Duration = Duration::from_secs(60);
 /// The most entries shown in a directory listing.
 pub(super) const LISTING_ENTRIES_MAX: usize = 10_000;
+/// A listing, and `expose`, look for secrets in this many entries. A download is always checked.
+pub(super) const PREVIEWED_ENTRIES_MAX: usize = 1_000;
+/// The largest file that they read for that.
+pub(super) const PREVIEWED_BYTES_MAX: u64 = 64 * 1_024;
 /// Concurrent disk operations for all exposed directories. Further ones wait.
 pub(super) const DISK_THREADS_MAX: usize = 16;
 /// The read buffer size for files.

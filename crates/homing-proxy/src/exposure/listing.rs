@@ -5,8 +5,9 @@ use std::{fs, io};
 
 use homing_api::client::percent_encode;
 
-use super::directory::{View, inside};
-use super::limits::LISTING_ENTRIES_MAX;
+use super::directory::View;
+use super::limits::{LISTING_ENTRIES_MAX, PREVIEWED_ENTRIES_MAX};
+use super::withheld::glance;
 
 /// Renders the listing for `path`, whose location within the root is `relative`.
 pub(super) fn html(view: &View<'_>, path: &Path, relative: &Path) -> io::Result<String> {
@@ -16,15 +17,19 @@ pub(super) fn html(view: &View<'_>, path: &Path, relative: &Path) -> io::Result<
         let entry = entry?;
         let Ok(name) = entry.file_name().into_string() else { continue };
         let link = entry.file_type()?.is_symlink();
-        let real = if link { inside(view.root, &entry.path()) } else { Some(entry.path()) };
-        if name.starts_with('.') || real.is_none_or(|real| view.denial(&real).is_some()) {
+        let real = if link { view.resolve(&relative.join(&name)) } else { Some(entry.path()) };
+        let Some(real) = real.filter(|it| !view.hides(it) && view.denial(it).is_none()) else {
+            continue;
+        };
+        let Ok(facts) = real.metadata() else { continue };
+        if names.len() < PREVIEWED_ENTRIES_MAX && glance(&view.secrets, &real, &facts).is_some() {
             continue;
         }
         if names.len() == LISTING_ENTRIES_MAX {
             more = true;
             break;
         }
-        let slash = if entry.path().is_dir() { "/" } else { "" };
+        let slash = if facts.is_dir() { "/" } else { "" };
         names.push((name, slash));
     }
     names.sort();

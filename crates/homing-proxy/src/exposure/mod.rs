@@ -66,6 +66,7 @@ mod tasks;
 #[cfg(test)]
 mod tests;
 pub mod tools;
+mod withheld;
 
 use std::collections::{BTreeMap, BTreeSet, btree_map};
 use std::path::PathBuf;
@@ -86,6 +87,7 @@ use homing_core::Command;
 use homing_core::io::ExposedPorts;
 use homing_home::health::Health;
 use homing_home::home::Home;
+use homing_home::outgoing::SecretFiles;
 use homing_streams::streams::Streams;
 use homing_system::boxed;
 use parking_lot::Mutex;
@@ -130,6 +132,8 @@ pub struct Exposures {
     start_faults: Vec<String>,
     /// What the agent offered on its previous host and lacks here.
     pub missing: Arc<Missing>,
+    /// The files that must not leave this agent, among them those of its services.
+    pub secret_files: SecretFiles,
     probes: Probes,
     /// Wakes the check of the services' files.
     table_changed: tokio::sync::Notify,
@@ -194,6 +198,7 @@ impl Exposures {
             declared: BTreeMap::new(),
             hidden: BTreeMap::new(),
             start_faults: Vec::new(),
+            secret_files: SecretFiles::default(),
             probes: Probes::default(),
             table_changed: tokio::sync::Notify::new(),
             slots: Slots::default(),
@@ -337,6 +342,7 @@ impl Exposures {
 
     /// Updates the agent record. A failure is retried at the next change or start.
     async fn publish_services(&self) {
+        self.note_secret_files();
         self.report_ports(None).await;
         if let Err(error) = self.agent.command("the services", self.listing()).await {
             warn!(%error, "cannot list the services in the agent record");
@@ -367,7 +373,7 @@ impl Exposures {
         Streams::expect_unreserved(&name)?;
         for other in others.iter().filter(|other| other.name != name) {
             let other = (&other.target, &other.options);
-            secret::checks::check_unserved(&[(target, &request.options), other])?;
+            withheld::check_unserved(&[(target, &request.options), other])?;
         }
         Ok(Entry::new(name, request, Stamp(self.agent.now().wall)))
     }
@@ -391,7 +397,13 @@ impl Exposures {
         let table = self.table.lock();
         let service = table.get(key).map(|exposure| view(key, exposure, &advertised));
         let service = service.expect("nobody else changes the table now");
-        Exposed { schema: Schema::new(), changed, replaced: Vec::new(), service }
+        Exposed {
+            schema: Schema::new(),
+            changed,
+            replaced: Vec::new(),
+            withheld: Vec::new(),
+            service,
+        }
     }
 }
 

@@ -32,6 +32,7 @@ use super::proxy::Proxy;
 use super::replay::ReplayStream;
 use super::tasks::ServiceTasks;
 use super::tools::ServiceState;
+use super::withheld::{self, Folder};
 use super::{Exposures, command, http, secret};
 
 const DOWN: &str = "the exposed program is not responding";
@@ -58,7 +59,8 @@ impl RunningService {
         entry: &Entry,
         group: Option<Group>,
     ) -> Result<Self, ApiError> {
-        let Exposures { agent, streams, slots, task_owners, .. } = exposures;
+        let Exposures { agent, streams, slots, task_owners, secret_files, .. } = exposures;
+        withheld::check_target(&entry.target, &entry.options)?;
         let header_file = entry.options.header_file.as_deref();
         if header_file.is_some() {
             // `services.json` may have been edited.
@@ -83,7 +85,11 @@ impl RunningService {
                 };
                 Content::Command(Box::new(Bridge::new(line, agent.clone())))
             }
-            (Target::Directory { path }, _) => Content::Directory(path.clone()),
+            (Target::Directory { path }, _) => Content::Directory(Arc::new(Folder::new(
+                path,
+                &entry.options,
+                secret_files.clone(),
+            )?)),
             (target, None) => {
                 return Err(ApiError::new(Code::Internal, format!("{target} has no server")));
             }

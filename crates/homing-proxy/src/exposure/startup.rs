@@ -22,8 +22,8 @@ use super::checks::check_options;
 use super::file::{self, Entry};
 use super::limits::{CHANGES_SHOWN, SERVICES_MAX};
 use super::process::Slots;
-use super::secret::checks::check_unserved;
 use super::serve::RunningService;
+use super::withheld::check_unserved;
 use super::{Exposure, Exposures, StagedServices, sources};
 
 /// What a start adds to the saved services.
@@ -161,6 +161,7 @@ impl Exposures {
     /// Starts every service, and returns the commands that must precede the agent's first input.
     pub fn restore(self: &Arc<Self>, fleet_activity: watch::Receiver<()>) -> Vec<Command> {
         self.report_backends(None);
+        self.note_secret_files();
         let entries: Vec<_> = self.table.lock().values().map(|it| it.entry.clone()).collect();
         for exposure in self.table.lock().values_mut() {
             let entry = &exposure.entry;

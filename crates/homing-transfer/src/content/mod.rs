@@ -32,6 +32,6 @@ pub mod wire;
 pub use self::download::{FetchSpec, FetchSummary, Purpose};
 pub use self::meter::Meter;
 pub use self::role::{Content, Settings};
-pub use self::store::import::{Added, Draft};
+pub use self::store::import::{Added, Draft, Selection};
 pub use self::store::shelves::Shelves;
 pub use self::store::versions::Label;

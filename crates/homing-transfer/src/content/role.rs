@@ -16,11 +16,12 @@ use tracing::warn;
 use super::counts::Counts;
 use super::crowd::Crowds;
 use super::download::Download;
+use super::folder::Review;
 use super::folder::manifest::Manifest;
 use super::keepers::state::{Copies, Duties, Recovery, Refusals};
 use super::limits;
 use super::meter::Meter;
-use super::store::import::{Added, Draft};
+use super::store::import::{Added, Draft, Selection};
 use super::store::shelves::Shelf;
 use super::store::versions::Label;
 use super::store::{Condition, Store};
@@ -103,18 +104,22 @@ impl Content {
     }
 
     /// Stores a copy of a file or folder for good.
-    pub async fn keep_content(self: &Arc<Self>, path: String) -> Result<Added, ApiError> {
-        let draft = self.import(path, false, &Arc::default()).await?;
-        self.settle(draft).await
+    pub async fn keep_content(
+        self: &Arc<Self>,
+        what: Selection,
+    ) -> Result<(Added, Review), ApiError> {
+        let draft = self.import(what, false, &Arc::default()).await?;
+        let review = draft.review.clone();
+        Ok((self.settle(draft).await?, review))
     }
 
     /// Stores a copy that may become a version of a reference. It stops when the meter is dropped.
     pub async fn draft_version(
         self: &Arc<Self>,
-        path: String,
+        what: Selection,
         meter: &Arc<Meter>,
     ) -> Result<Draft, ApiError> {
-        self.import(path, true, meter).await
+        self.import(what, true, meter).await
     }
 
     /// Makes a draft a version of one of this agent's references, which is about to be signed.
@@ -130,13 +135,13 @@ impl Content {
 
     async fn import(
         self: &Arc<Self>,
-        path: String,
+        what: Selection,
         is_version: bool,
         meter: &Arc<Meter>,
     ) -> Result<Draft, ApiError> {
         let meter = Arc::downgrade(meter);
         let draft = self.with_store(move |store| {
-            store.add(&path, is_version, &meter).inspect_err(|_| drop(store.tidy()))
+            store.add(&what, is_version, &meter).inspect_err(|_| drop(store.tidy()))
         });
         let draft = draft.await?;
         self.note_damage(draft.added.cid, false);

@@ -26,6 +26,7 @@ use homing_base::cbor;
 use homing_core::io::{FileOffer, FileSource};
 use homing_core::messages::limits::FILE_NAME_BYTES_MAX;
 use homing_home::config::MessagesConfig;
+use homing_home::outgoing::{SecretFiles, Secrets};
 use homing_streams::dialer::Dialer;
 use homing_system::boxed;
 use nix::fcntl::OFlag;
@@ -75,20 +76,28 @@ pub struct Files {
 /// Hashes a file and returns its encoded offer and source. Dropping the future stops the read.
 ///
 /// # Errors
-/// `usage` if the path is not a readable regular file or changes while being read.
+/// `usage` if the path is not a readable regular file, holds a secret or changes while being read.
 #[boxed]
-pub async fn offer(path: &str) -> Result<(Vec<u8>, FileSource), ApiError> {
+pub async fn offer(
+    path: &str,
+    secret_files: SecretFiles,
+) -> Result<(Vec<u8>, FileSource), ApiError> {
     let path = path.to_owned();
     let wanted = Arc::new(());
     let still = Arc::downgrade(&wanted);
-    let inspected = tokio::task::spawn_blocking(move || inspect(&path, &still)).await;
+    let look = move || inspect(&path, &secret_files.read().for_one_peer(), &still);
+    let inspected = tokio::task::spawn_blocking(look).await;
     drop(wanted);
     inspected.map_err(|e| {
         ApiError::new(Code::Internal, "the file could not be read").why(e.to_string())
     })?
 }
 
-fn inspect(text: &str, wanted: &Weak<()>) -> Result<(Vec<u8>, FileSource), ApiError> {
+fn inspect(
+    text: &str,
+    secrets: &Secrets,
+    wanted: &Weak<()>,
+) -> Result<(Vec<u8>, FileSource), ApiError> {
     let refuse =
         |why: String| Err(ApiError::new(Code::Usage, format!("{text} cannot be sent")).why(why));
     let path = Path::new(text);
@@ -109,12 +118,14 @@ fn inspect(text: &str, wanted: &Weak<()>) -> Result<(Vec<u8>, FileSource), ApiEr
         if before.len() > OFFERED_BYTES_MAX {
             return Err(io::Error::other("it exceeds the size limit of 1 PiB"));
         }
+        let secret = secrets.in_file(&path.canonicalize()?, &file)?;
         let sha256 =
             hash(&mut CancellableReader { file: &file, wanted }, before.len())?.finalize().into();
-        Ok::<_, io::Error>((before, sha256, file.metadata()?))
+        Ok::<_, io::Error>((secret, before, sha256, file.metadata()?))
     })();
     let (before, sha256, after) = match inspected {
-        Ok(inspected) => inspected,
+        Ok((None, before, sha256, after)) => (before, sha256, after),
+        Ok((Some(secret), ..)) => return Err(secret.refusal(text, "sent")),
         Err(error) => return refuse(error.to_string()),
     };
     let modified_ns = modified_ns(&after);
@@ -172,15 +183,15 @@ mod tests {
         let pipe = dir.path().join("pipe");
         nix::unistd::mkfifo(&pipe, nix::sys::stat::Mode::S_IRWXU).unwrap();
         for path in ["/dev/zero", pipe.to_str().unwrap(), dir.path().to_str().unwrap()] {
-            let error = inspect(path, &still).unwrap_err();
+            let error = inspect(path, &Secrets::default(), &still).unwrap_err();
             assert_eq!(error.code, Code::Usage);
             assert_eq!(error.why.as_deref(), Some("it is not a file"), "{path}");
         }
         let file = dir.path().join("file");
         std::fs::write(&file, b"content").unwrap();
-        assert!(inspect(file.to_str().unwrap(), &still).is_ok());
+        assert!(inspect(file.to_str().unwrap(), &Secrets::default(), &still).is_ok());
         drop(wanted);
-        let why = inspect(file.to_str().unwrap(), &still).unwrap_err().why;
+        let why = inspect(file.to_str().unwrap(), &Secrets::default(), &still).unwrap_err().why;
         assert_eq!(why.as_deref(), Some("the request was cancelled"));
     }
 }

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
+use homing_api::documents::{AddContentRequest, AddedContent};
 use homing_api::references::{Reference, ReferenceState};
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::ContentId;
@@ -23,6 +24,9 @@ pub(crate) enum ContentCommand {
     Add {
         /// The file or folder to store
         file: PathBuf,
+        /// Leave this name, path or pattern out of the folder, such as .git or '*.log'; repeatable
+        #[arg(long, value_name = "PATTERN")]
+        exclude: Vec<String>,
     },
     /// List stored content
     #[command(after_help = help_text!("content-list"))]
@@ -41,18 +45,36 @@ pub(crate) enum ContentCommand {
 
 pub(crate) async fn run(session: &Session, command: ContentCommand) -> Outcome {
     match command {
-        ContentCommand::Add { file } => add(session, &file).await,
+        ContentCommand::Add { file, exclude } => add(session, &file, exclude).await,
         ContentCommand::List => list(session).await,
         ContentCommand::Rm { cids, yes } => remove(session, &cids, yes).await,
     }
 }
 
-async fn add(session: &Session, file: &Path) -> Outcome {
-    let shared = SharedPath::of(session, file).await?;
-    let added = session.client()?.add_content(shared.path.clone()).await?;
+async fn add(session: &Session, file: &Path, exclude: Vec<String>) -> Outcome {
+    let shared = SharedPath::of(session, file, exclude).await?;
+    let added = store(session, &shared.path, &shared.exclude).await?;
     let unchanged = if added.changed { "" } else { ", unchanged" };
     let text = || format!("{}  {} bytes{unchanged}\n", added.cid, added.size_bytes);
     session.finish(&added, || vec![added.cid.to_string()], text)
+}
+
+/// Stores a file or folder for good, and passes on the daemon's warnings.
+pub(super) async fn store(
+    session: &Session,
+    path: &str,
+    exclude: &[String],
+) -> Result<AddedContent, ApiError> {
+    let request = AddContentRequest { path: path.to_owned(), exclude: exclude.to_vec() };
+    let added = session.client()?.store_content(&request).await?;
+    warn(&added.warnings);
+    Ok(added)
+}
+
+pub(super) fn warn(warnings: &[String]) {
+    for warning in warnings {
+        inform(&format!("warning: {warning}"));
+    }
 }
 
 async fn list(session: &Session) -> Outcome {

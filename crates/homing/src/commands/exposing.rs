@@ -14,6 +14,7 @@ use homing_base::{Service, ServiceProtocol};
 use homing_home::flags::ServiceArgs;
 use serde::Serialize;
 
+pub(super) use self::older_daemon::too_old;
 use super::attest::view;
 use super::expose::{warn_of_missing_script, warn_of_other_names};
 use super::{OK, Outcome, header_file, trial};
@@ -233,6 +234,10 @@ impl<'a> ExposeOutput<'a> {
         let service = &self.exposed.service;
         if let Some(file) = &self.header_file {
             header_file::warn(session, file);
+        }
+        if !self.exposed.withheld.is_empty() {
+            let secrets = self.exposed.withheld.join("; ");
+            session.out.advise(&format!("note: these are hidden from peers: {secrets}"));
         }
         warn_of_variables(session, service);
         warn_of_missing_script(session, service);

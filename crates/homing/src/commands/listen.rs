@@ -13,6 +13,7 @@ use homing_api::streams::{ListenRequest, Protocol};
 use homing_api::{ApiError, Client, Code};
 use homing_base::Service;
 use homing_core::session::Reason;
+use homing_home::outgoing::at_socket;
 use homing_node::daemon::raise_open_files;
 use homing_node::reset::ResetCause;
 use homing_node::shares::Shares;
@@ -98,6 +99,11 @@ enum Target {
 }
 
 pub(crate) async fn listen(session: &Session, args: &ListenArgs) -> Outcome {
+    if let Some(LocalAddress::Unix(path)) = &args.to
+        && let Some(secret) = at_socket(path)
+    {
+        return Err(secret.refusal(&path.display().to_string(), "offered"));
+    }
     let mut terminate = signals::terminate()?;
     let stdio = Arc::new(Semaphore::new(1));
     tokio::select! {

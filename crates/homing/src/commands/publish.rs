@@ -8,6 +8,7 @@ use homing_api::content::{PublishContent, PublishProgress};
 use homing_api::references::{PublishReference, Reference};
 use homing_api::{ApiError, Code, HOMING, words};
 use homing_base::reference::content_path;
+use serde::Serialize;
 
 use super::Outcome;
 use super::progress::Progress;
@@ -28,6 +29,9 @@ pub(crate) struct PublishArgs {
     /// Store a copy of this file or folder and point the reference to it
     #[arg(long, value_name = "PATH")]
     file: Option<PathBuf>,
+    /// Leave this name, path or pattern out of the folder, such as .git or '*.log'; repeatable
+    #[arg(long, value_name = "PATTERN", conflicts_with = "value")]
+    exclude: Vec<String>,
     /// Have these agents or tags keep copies, for this and later versions
     #[arg(long, value_name = "PEER", value_delimiter = ',')]
     keepers: Option<Vec<String>>,
@@ -48,12 +52,23 @@ pub(crate) struct PublishArgs {
     delegation: Option<PathBuf>,
 }
 
+/// The JSON result: the reference, and what its new version contains.
+#[derive(Serialize)]
+struct Publication<'a> {
+    #[serde(flatten)]
+    reference: &'a Reference,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    files: Option<u64>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
+}
+
 pub(crate) async fn run(session: &Session, args: PublishArgs) -> Outcome {
     if let Some(value) = &args.value {
         check_value(&args.name, value)?;
     }
     let file = match &args.file {
-        Some(path) => Some(SharedPath::of(session, path).await?),
+        Some(path) => Some(SharedPath::of(session, path, args.exclude).await?),
         None => None,
     };
     if let Some(path) = args.file.as_deref().filter(|path| is_empty(path)) {
@@ -65,6 +80,7 @@ pub(crate) async fn run(session: &Session, args: PublishArgs) -> Outcome {
     let mut request = PublishContent::default();
     request.name = args.name;
     request.path = file.as_ref().map(|it| it.path.clone());
+    request.exclude = file.as_ref().map(|it| it.exclude.clone()).unwrap_or_default();
     request.value = args.value;
     request.lifetime_s = args.lifetime.map(|it| it.as_secs());
     request.ttl_s = args.ttl.map(|it| it.as_secs());
@@ -77,7 +93,15 @@ pub(crate) async fn run(session: &Session, args: PublishArgs) -> Outcome {
         return super::delegation::publish(session, file, &request.name, &value, times).await;
     }
     let mut progress = Progress::new();
-    let show = |now: PublishProgress| show_progress(&mut progress, now);
+    let (mut files, mut warnings) = (None, Vec::new());
+    let show = |now: PublishProgress| {
+        if files.is_none() && now.files.is_some() {
+            (files, warnings) = (now.files, now.warnings.clone());
+            progress = Progress::new();
+            super::content::warn(&warnings);
+        }
+        show_progress(&mut progress, now);
+    };
     let published = session.client()?.publish_content(&request, show).await;
     drop(progress);
     let reference = match published {
@@ -86,7 +110,9 @@ pub(crate) async fn run(session: &Session, args: PublishArgs) -> Outcome {
         }
         published => published?,
     };
-    super::reference::show(session, &reference)
+    let names = || vec![reference.ipns.clone().unwrap_or_default()];
+    let text = || super::reference::describe(&reference, files);
+    session.finish(&Publication { reference: &reference, files, warnings }, names, text)
 }
 
 /// Returns whether a path is a directory without any file, as where a volume is not mounted.
@@ -175,6 +201,6 @@ async fn publish_with_older_daemon(
 /// Stores the request's file for good, if it has one, and returns the value to publish.
 async fn stored_value(session: &Session, request: &PublishContent) -> Result<String, ApiError> {
     let Some(path) = &request.path else { return Ok(request.value.clone().unwrap_or_default()) };
-    let cid = session.client()?.add_content(path.clone()).await?.cid;
+    let cid = super::content::store(session, path, &request.exclude).await?.cid;
     Ok(if Path::new(path).is_dir() { format!("/ipfs/{cid}/") } else { cid.to_string() })
 }

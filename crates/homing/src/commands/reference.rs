@@ -148,7 +148,13 @@ fn validity(found: &ReferenceResolution) -> String {
     }
 }
 
-pub(super) fn show(session: &Session, reference: &Reference) -> Outcome {
+fn show(session: &Session, reference: &Reference) -> Outcome {
+    let names = || vec![reference.ipns.clone().unwrap_or_default()];
+    session.finish(reference, names, || describe(reference, None))
+}
+
+/// Describes a reference, with the number of its files if that is known.
+pub(super) fn describe(reference: &Reference, files: Option<u64>) -> String {
     let left =
         |ends| if reference.is_lasting() { reference.time_left() } else { words::left(ends) };
     let keeper = |k: &homing_api::references::Keeper| match k.holds_until {
@@ -161,17 +167,18 @@ pub(super) fn show(session: &Session, reference: &Reference) -> Outcome {
     };
     let keepers: Vec<_> = reference.keepers.iter().map(keeper).collect();
     let away = "nobody; use --keepers PEER to keep it available while you are offline";
-    let text = || {
-        fields(&[
-            ("reference", reference.reference.clone()),
-            ("value", listed(&reference.value)),
-            ("IPNS name", listed(&reference.ipns)),
-            ("sequence", listed(reference.sequence)),
-            ("valid", listed(reference.expires.map(left))),
-            ("kept by", if keepers.is_empty() { away.to_owned() } else { keepers.join(", ") }),
-        ])
-    };
-    session.finish(reference, || vec![reference.ipns.clone().unwrap_or_default()], text)
+    let mut rows = vec![
+        ("reference", reference.reference.clone()),
+        ("value", listed(&reference.value)),
+        ("IPNS name", listed(&reference.ipns)),
+        ("sequence", listed(reference.sequence)),
+        ("valid", listed(reference.expires.map(left))),
+        ("kept by", if keepers.is_empty() { away.to_owned() } else { keepers.join(", ") }),
+    ];
+    if let Some(files) = files {
+        rows.insert(2, ("content", words::count(files, "file")));
+    }
+    fields(&rows)
 }
 
 async fn list(session: &Session) -> Outcome {

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use homing_api::documents::IdentifyPath;
 use homing_api::{ApiError, Code, HomeFlag, operations as op};
+use homing_home::outgoing::Excludes;
 use homing_node::home::Home;
 use homing_transfer::sidecar::{Spooled, identify};
 use serde_json::Value;
@@ -17,20 +18,36 @@ const MOUNTS: &str = "/proc/self/ns/mnt";
 pub(super) struct SharedPath {
     /// The daemon's path for it.
     pub path: String,
+    /// The patterns that the daemon still has to apply.
+    pub exclude: Vec<String>,
     copy: Option<Spooled>,
 }
 
 impl SharedPath {
-    pub(super) async fn of(session: &Session, local: &Path) -> Result<Self, ApiError> {
+    pub(super) async fn of(
+        session: &Session,
+        local: &Path,
+        exclude: Vec<String>,
+    ) -> Result<Self, ApiError> {
         let path = super::content::absolute_path(local)?;
-        if has_same_mounts(session, &path).await? != Some(false)
-            || has_same_files(session, &path).await?
-        {
-            return Ok(Self { path, copy: None });
+        if !exclude.is_empty() && !local.is_dir() {
+            return Err(Excludes::misplaced());
+        }
+        let has_same_mounts = has_same_mounts(session, &path).await?;
+        // A daemon that cannot tell its mounts is also too old for patterns.
+        if has_same_mounts.is_none() && !exclude.is_empty() {
+            return Err(super::exposing::too_old("for --exclude"));
+        }
+        if has_same_mounts != Some(false) || has_same_files(session, &path).await? {
+            return Ok(Self { path, exclude, copy: None });
         }
         let (here, there) = shared_home(session).await?.ok_or_else(|| not_shared(local))?;
-        let copy = blocking(move || Spooled::copy(&here, &path)).await?;
-        Ok(Self { path: there.join(&copy.path).to_string_lossy().into_owned(), copy: Some(copy) })
+        let copy = blocking(move || Spooled::copy(&here, &path, &exclude)).await?;
+        Ok(Self {
+            path: there.join(&copy.path).to_string_lossy().into_owned(),
+            exclude: Vec::new(),
+            copy: Some(copy),
+        })
     }
 
     /// Works like [`Self::of`] for a file that the daemon reads after this command has ended.
@@ -39,7 +56,7 @@ impl SharedPath {
         if local.metadata().is_ok_and(|it| !it.is_file()) {
             return Err(unsent(Code::Usage).why("it is not a file"));
         }
-        let mut shared = Self::of(session, local).await?;
+        let mut shared = Self::of(session, local, Vec::new()).await?;
         if let Some(copy) = &mut shared.copy {
             copy.persist().map_err(|e| unsent(Code::DiskFull).why(e.to_string()))?;
         }
@@ -58,13 +75,18 @@ impl SharedPath {
             _ => return Ok(None),
         };
         let mut request: Value = serde_json::from_slice(body).unwrap_or_default();
+        let exclude: Option<Vec<String>> = serde_json::from_value(request["exclude"].clone())
+            .map_err(|_| ApiError::new(Code::Usage, "`exclude` must be a list of patterns"))?;
         let shared = match request[property].as_str().map(Path::new).filter(|it| it.is_absolute()) {
             Some(local) if route == op::MESSAGES => Self::for_message(session, local).await?,
-            Some(local) => Self::of(session, local).await?,
+            Some(local) => Self::of(session, local, exclude.unwrap_or_default()).await?,
             None => return Ok(None),
         };
         if shared.copy.is_some() {
             request[property] = shared.path.clone().into();
+            if let Some(Value::Array(patterns)) = request.get_mut("exclude") {
+                patterns.clear();
+            }
             *body = request.to_string().into_bytes();
         }
         Ok(Some(shared))

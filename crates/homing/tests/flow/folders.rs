@@ -16,12 +16,12 @@ const CAN_MOUNT: &[&str] = &["--map-root-user", "--mount"];
 
 /// Runs a script in a directory.
 #[track_caller]
-fn sh(dir: &Path, script: &str) {
+pub(super) fn sh(dir: &Path, script: &str) {
     let done = Command::new("sh").args(["-ec", script]).current_dir(dir).output().unwrap();
     assert!(done.status.success(), "{script}: {done:?}");
 }
 
-fn at(dir: &Path, name: &str) -> String {
+pub(super) fn at(dir: &Path, name: &str) -> String {
     dir.join(name).display().to_string()
 }
 
@@ -68,12 +68,16 @@ fn a_sidecar_works_with_its_callers_files() {
     assert!(apart.current_dir(dir).status().unwrap().success());
     establish_trust(&sidecar, &peer, "peer");
 
-    sidecar.json(&["publish", "model", "--file", &at(dir, "state")]);
+    sh(dir, "chmod 600 state/config; touch state/draft");
+    sidecar.json(&["publish", "model", "--file", &at(dir, "state"), "--exclude", "draft"]);
+    sh(dir, "rm state/draft");
     sh(sidecar.dir(), "test -z \"$(ls spool)\"");
     sidecar.json(&["fetch", "model", "-o", &at(dir, "own/out")]);
     let request = json!({"what": "model", "folder_to": at(dir, "own/raw")}).to_string();
     assert_eq!(sidecar.run(&["api", "/v1/content/fetch", "--data", &request]).code, 0);
     sh(dir, "diff -r state own/out; diff -r state own/raw");
+    sh(dir, "test $(stat -c %a own/out/config) = 600");
+    sh(dir, "test $(stat -c %a own/out/weights) = $(stat -c %a state/weights)");
     sidecar.json(&["send", "peer", "--file", &at(dir, "state/sub/step"), "--wait"]);
     assert_eq!(fs::read(peer.path("inbox/step")).unwrap(), b"1\n");
 }

@@ -57,6 +57,7 @@ mod restart;
 mod roots;
 mod rotation;
 mod sandbox;
+mod secrets;
 mod server_keys;
 mod service;
 mod service_options;

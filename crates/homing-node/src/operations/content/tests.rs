@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bao_tree::io::sync::CreateOutboard;
-use homing_api::content::AddContentRequest;
+use homing_api::documents::AddContentRequest;
 use homing_api::documents::{ApproveRequest, FetchRequest, Fetched, HandshakeRequest};
 use homing_api::{ApiError, Code};
 use homing_base::ContentId;
@@ -155,7 +155,10 @@ async fn a_holder_that_lies_is_named_and_another_one_completes_it() {
     let file = home.path().join("model.bin");
     std::fs::write(&file, content()).unwrap();
     let path = file.to_str().unwrap().to_owned();
-    assert_eq!(honest.add_content(AddContentRequest { path }).await.unwrap().cid, cid);
+    assert_eq!(
+        honest.store_content(AddContentRequest { path, exclude: Vec::new() }).await.unwrap().cid,
+        cid
+    );
     establish_trust(&node, &honest).await;
     let from = vec!["liar".to_owned()];
     let request = FetchRequest { what: cid.to_string(), from, ..FetchRequest::default() };
@@ -208,7 +211,7 @@ async fn a_holder_that_trickles_is_left_for_the_next_one() {
     let file = homes[1].path().join("model.bin");
     std::fs::write(&file, content()).unwrap();
     let path = file.to_str().unwrap().to_owned();
-    honest.add_content(AddContentRequest { path }).await.unwrap();
+    honest.store_content(AddContentRequest { path, exclude: Vec::new() }).await.unwrap();
     establish_trust(&node, &liar.node).await;
     establish_trust(&node, &honest).await;
     let from = vec!["liar".to_owned()];

@@ -26,7 +26,8 @@ fn leads_to(root: &Path, path: &str) -> String {
 
 fn leads_with(root: &Path, path: &str, permit: &Permit) -> String {
     let Some(below) = relative(path) else { return "refused".into() };
-    match find(root, &below, path.ends_with('/'), permit, "GET") {
+    let folder = Folder::new(root, &Default::default(), Default::default()).unwrap();
+    match find(&folder, &below, path.ends_with('/'), permit, "GET") {
         Ok(PathMatch::File { mut file, .. }) => {
             let mut text = String::new();
             file.read_to_string(&mut text).unwrap();

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::path::Path;
 
-use homing_api::documents::{ExposeRequest, ServiceOptions};
+use homing_api::documents::ExposeRequest;
 use homing_api::exposures::{Mode, Target};
 use homing_api::{ApiError, Code};
 use url::Url;
@@ -62,28 +62,4 @@ fn is_confidential(target: &Target) -> bool {
             .is_ok_and(|url| url.scheme() == "https" || url.host_str().is_some_and(is_loopback)),
         _ => true,
     }
-}
-
-/// Takes the targets and options of services, and checks that none serves the keys of another.
-pub(crate) fn check_unserved(services: &[(&Target, &ServiceOptions)]) -> Result<(), ApiError> {
-    let headers = services.iter().flat_map(|(_, it)| &it.header_file).map(|file| ("header", file));
-    let variables = services.iter().flat_map(|(_, it)| &it.env_files).map(|file| ("env", file));
-    for (kind, file) in headers.chain(variables) {
-        let serving = services.iter().find(|(target, _)| serves(target, file).unwrap_or(false));
-        if let Some((directory, _)) = serving {
-            let message = format!("peers could download the {kind} file {}", file.display());
-            return Err(ApiError::new(Code::Usage, message)
-                .why(format!("it would be in the exposed directory {directory}"))
-                .hint("keep the file outside that directory"));
-        }
-    }
-    Ok(())
-}
-
-fn serves(target: &Target, file: &Path) -> Option<bool> {
-    let Target::Directory { path } = target else { return None };
-    let file = file.canonicalize().ok()?;
-    let below = file.strip_prefix(path.canonicalize().ok()?).ok()?;
-    // A directory hides its dotfiles.
-    Some(below.iter().all(|name| !name.as_encoded_bytes().starts_with(b".")))
 }

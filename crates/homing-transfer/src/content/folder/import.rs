@@ -38,12 +38,13 @@ struct Folder<'a> {
 }
 
 /// Stores a folder on the inner shelf, and returns its ID and the size of its files.
-pub(crate) fn import(import: &Import<'_>) -> Result<(ContentId, u64), ApiError> {
-    let source = Source::list(&import.store.shelves, import.what)?;
+pub(crate) fn import(
+    import: &Import<'_>,
+    source: &Source<'_>,
+) -> Result<(ContentId, u64), ApiError> {
     let Totals { entries, files, size, .. } = source.totals;
     import.expect_bytes(size);
-    let mut folder =
-        Folder { import, source: &source, files: BTreeMap::new(), missing: BTreeMap::new() };
+    let mut folder = Folder { import, source, files: BTreeMap::new(), missing: BTreeMap::new() };
     let manifest = Manifest { entries, files, size, parts: folder.hash_parts()? }.to_bytes();
     let root = blob_of(&manifest);
     folder.require(root, Origin::Manifest(manifest))?;
@@ -108,7 +109,12 @@ impl Folder<'_> {
                 Body::Inline(bytes[..].into())
             }
         };
-        let entry = Entry { path: item.path[..].into(), is_executable: item.is_executable, body };
+        let entry = Entry {
+            path: item.path[..].into(),
+            is_executable: item.is_executable,
+            body,
+            umask: item.umask,
+        };
         Ok(homing_base::cbor::encode(&entry))
     }
 

@@ -3,7 +3,7 @@
 //! ```text
 //! manifest   "homing folder 1\n" ‖ [entries, files, size, [part, …]]      its CID names the folder
 //! part       entry ‖ entry ‖ …                                            content of its own
-//! entry      [path, executable, directory | the bytes | [CID, size]]
+//! entry      [path, executable, directory | the bytes | [CID, size], ? umask]
 //! ```
 //! A folder of many files has many parts, and its small files are inside them. A change therefore
 //! costs one part, and 20,000 files are not 20,000 transfers. There are no links, owners or times.
@@ -69,6 +69,19 @@ pub struct Entry<'a> {
     /// What it is.
     #[b(2)]
     pub body: Body<'a>,
+    /// The permissions that a private entry must not get. Older readers ignore this.
+    #[n(3)]
+    pub umask: Option<u8>,
+}
+
+/// Returns the `umask` of an entry with this mode, unless everyone can read it.
+pub(super) fn umask_of(mode: u32) -> Option<u8> {
+    (mode & 0o004 == 0).then_some(if mode & 0o040 == 0 { 0o077 } else { 0o007 })
+}
+
+/// Applies an entry's `umask`, which cannot take anything from the owner.
+pub(super) fn masked(mode: u32, umask: Option<u8>) -> u32 {
+    mode & !u32::from(umask.unwrap_or(0) & 0o077)
 }
 
 /// What an entry is.

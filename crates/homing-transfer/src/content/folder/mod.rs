@@ -5,6 +5,7 @@ pub(super) mod import;
 pub mod manifest;
 mod placed;
 mod plan;
+mod review;
 mod source;
 mod staging;
 mod survey;
@@ -12,6 +13,7 @@ mod update;
 
 pub use self::destination::Destination;
 pub use self::plan::Overwrite;
+pub use self::review::Review;
 pub(crate) use self::source::Source;
 pub use self::update::finish_updates;
 

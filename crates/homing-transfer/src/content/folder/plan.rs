@@ -8,9 +8,9 @@
 //! [`Overwrite`] lifts these limits. Nothing here changes the destination.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{File, Metadata, OpenOptions};
+use std::fs::{DirBuilder, File, Metadata, OpenOptions};
 use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use homing_api::documents::FetchRequest;
@@ -18,7 +18,7 @@ use homing_api::words;
 use homing_base::ContentId;
 use minicbor::bytes::ByteVec;
 
-use super::manifest::{Blob, Body, Entry, inside, parent, shown};
+use super::manifest::{Blob, Body, Entry, inside, masked, parent, shown};
 use super::placed::{Placed, PlacedFile, is_untouched};
 use super::staging::Staging;
 use super::survey::{Survey, is_lost_and_found, is_reserved};
@@ -114,7 +114,7 @@ impl<'a> Plan<'a> {
             }
             None if found.is_some() => None,
             None => {
-                std::fs::create_dir(self.stage(&path, 0)?)?;
+                DirBuilder::new().mode(masked(0o777, entry.umask)).create(self.stage(&path, 0)?)?;
                 self.fresh.insert(path.clone());
                 None
             }
@@ -154,7 +154,9 @@ impl<'a> Plan<'a> {
         let local = inside(self.root, &path);
         if let Some(found) = &found {
             let is_equal = self.is_equal(&path, found, blob);
-            if is_equal && (found.mode() & 0o100 != 0) == entry.is_executable {
+            let has_mode = (found.mode() & 0o100 != 0) == entry.is_executable
+                && masked(found.mode(), entry.umask) == found.mode();
+            if is_equal && has_mode {
                 return Ok(FileStamp::of(found));
             }
             if !is_equal && self.overwrite == Overwrite::Fetched && self.recorded(&path).is_none() {
@@ -165,7 +167,8 @@ impl<'a> Plan<'a> {
         let to = self.stage(&path, blob.size)?;
         let file = self.create(entry, blob, &to)?;
         if let Some(found) = found.filter(Metadata::is_file) {
-            adopt_access(&file, &found, next_mode(found.mode(), entry.is_executable))?;
+            let mode = next_mode(found.mode(), entry.is_executable);
+            adopt_access(&file, &found, masked(mode, entry.umask))?;
         }
         let written = file.metadata()?;
         if written.len() != blob.size {
@@ -186,7 +189,8 @@ impl<'a> Plan<'a> {
 
     fn create(&self, entry: &Entry<'_>, blob: Blob, to: &Path) -> io::Result<File> {
         let mut options = OpenOptions::new();
-        options.write(true).create_new(true).mode(if entry.is_executable { 0o777 } else { 0o666 });
+        let mode = if entry.is_executable { 0o777 } else { 0o666 };
+        options.write(true).create_new(true).mode(masked(mode, entry.umask));
         // Creating it first refuses two names that this file system takes for the same.
         let mut file = options.open(to)?;
         let mirrored = || self.stagings[&key(b"")].blobs().join(blob.cid.to_string());

@@ -2,26 +2,33 @@
 //!
 //! Links are followed, because what they lead to would be missing on another host.
 
-use std::fs::{File, Metadata};
+use std::collections::BTreeSet;
+use std::ffi::OsStr;
+use std::fs::{File, Metadata, Permissions};
 use std::io::{self, Read};
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 
 use homing_api::ApiError;
 use homing_base::ContentId;
+use homing_home::outgoing::{Excludes, Secret, at_place};
 
-use super::manifest::{Blob, Body, Entry, Totals, inside, shown};
+use super::manifest::{Blob, Body, Entry, Totals, inside, masked, shown, umask_of};
 use super::staging::STAGING;
 use super::survey::{identity, is_lost_and_found};
 use super::update::MARKER;
 use crate::content::store::import::{being_written, is_steady, open, refusal};
-use crate::content::store::shelves::{FileStamp, Shelf, Shelves};
+use crate::content::store::shelves::FileStamp;
 
 /// A folder's entries in the manifest's order, or a single file with an empty path.
 pub(crate) struct Source<'a> {
-    shelves: &'a Shelves,
-    root: &'a str,
+    pub(super) root: &'a str,
+    pub(super) exclude: &'a [String],
+    /// The patterns that have left something out.
+    pub(super) matched: BTreeSet<String>,
+    /// The directories that must not leave, whose contents are not listed.
+    pub(super) private_places: Vec<(Vec<u8>, Secret)>,
     pub(super) listed: Vec<Listed>,
     pub(super) totals: Totals,
 }
@@ -32,22 +39,24 @@ pub(super) struct Listed {
     /// `None` for a directory.
     pub stamp: Option<FileStamp>,
     pub is_executable: bool,
+    pub umask: Option<u8>,
+    pub is_link: bool,
 }
 
 impl<'a> Source<'a> {
-    pub(crate) fn list(shelves: &'a Shelves, root: &'a str) -> Result<Self, ApiError> {
-        let store = shelves.dir(Shelf::Top);
-        let key = store.with_file_name("identity.json");
-        let secrets = [store, key].map(|path| std::fs::metadata(path).ok().map(|it| identity(&it)));
-        let mut lister = Lister {
-            root: Path::new(root),
-            secrets,
-            ancestors: Vec::new(),
+    pub(crate) fn list(root: &'a str, exclude: &'a [String]) -> Result<Self, ApiError> {
+        let source = Self {
+            root,
+            exclude,
+            matched: BTreeSet::new(),
+            private_places: Vec::new(),
             listed: Vec::new(),
             totals: Totals::default(),
         };
+        let excludes = Excludes::parse(exclude, Path::new(root))?;
+        let mut lister = Lister { source, excludes, ancestors: Vec::new() };
         lister.visit(Vec::new()).map_err(|why| refusal(root, why))?;
-        Ok(Self { shelves, root, listed: lister.listed, totals: lister.totals })
+        Ok(lister.source)
     }
 
     pub(crate) fn size(&self) -> u64 {
@@ -56,7 +65,7 @@ impl<'a> Source<'a> {
 
     /// Lists it again, since half of one checkpoint and half of the next would be neither.
     pub(crate) fn check_unchanged(&self) -> Result<(), ApiError> {
-        let again = Self::list(self.shelves, self.root)?.listed;
+        let again = Self::list(self.root, self.exclude)?.listed;
         let is_same = |before: &Listed, now: &Listed| {
             let is_steady = match (before.stamp, now.stamp) {
                 (Some(earlier), Some(later)) => {
@@ -75,7 +84,7 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// Copies what was listed to a new path.
+    /// Copies what was listed to a new path, which must be in a private directory.
     pub(crate) fn copy_to(&self, to: &Path, on_created: impl Fn(&Path)) -> io::Result<()> {
         let root = Path::new(self.root);
         if root.is_dir() {
@@ -85,13 +94,13 @@ impl<'a> Source<'a> {
         for item in &self.listed {
             let path = inside(to, &item.path);
             if let Some(stamp) = item.stamp {
-                let mode = if item.is_executable { 0o700 } else { 0o600 };
-                let mut copy =
-                    File::options().write(true).create_new(true).mode(mode).open(&path)?;
+                let mut copy = File::create_new(&path)?;
                 io::copy(&mut open(&inside(root, &item.path))?.0.take(stamp.size), &mut copy)?;
             } else {
                 std::fs::create_dir(&path)?;
             }
+            let mode = if item.is_executable || item.stamp.is_none() { 0o755 } else { 0o644 };
+            std::fs::set_permissions(&path, Permissions::from_mode(masked(mode, item.umask)))?;
             on_created(&path);
         }
         Ok(())
@@ -99,18 +108,15 @@ impl<'a> Source<'a> {
 }
 
 struct Lister<'a> {
-    root: &'a Path,
-    /// The agent's store and key, which a stray link must not publish.
-    secrets: [Option<(u64, u64)>; 2],
+    source: Source<'a>,
+    excludes: Excludes,
     ancestors: Vec<(u64, u64)>,
-    listed: Vec<Listed>,
-    totals: Totals,
 }
 
 impl Lister<'_> {
     /// Lists an entry and everything below it, in the manifest's order.
     fn visit(&mut self, path: Vec<u8>) -> Result<(), String> {
-        let local = inside(self.root, &path);
+        let local = inside(Path::new(self.source.root), &path);
         let name = || if path.is_empty() { "it".to_owned() } else { shown(&path) };
         if !path.is_empty() && (local.ends_with(STAGING) || is_lost_and_found(&local)) {
             return Ok(());
@@ -118,14 +124,22 @@ impl Lister<'_> {
         if local.ends_with(MARKER) {
             return Err(format!("{} says that a fetch has not finished; run that again", name()));
         }
-        let metadata = std::fs::metadata(&local).map_err(|error| match local.is_symlink() {
-            true => {
+        if self.is_excluded(&path) {
+            return Ok(());
+        }
+        let failed = |error: io::Error| format!("{}: {error}", name());
+        let mut metadata = local.symlink_metadata().map_err(failed)?;
+        let is_link = metadata.is_symlink();
+        if is_link {
+            metadata = local.metadata().map_err(|_| {
                 format!("{} is a link that leads nowhere; restore its file, or remove it", name())
-            }
-            false => format!("{}: {error}", name()),
-        })?;
-        if self.secrets.contains(&Some(identity(&metadata))) {
-            return Err(format!("{} belongs to this agent's home", name()));
+            })?;
+        }
+        if metadata.is_dir()
+            && let Some(secret) = at_place(&local.canonicalize().map_err(failed)?)
+        {
+            self.source.private_places.push((path, secret));
+            return Ok(());
         }
         if self.ancestors.contains(&identity(&metadata)) {
             return Err(format!("{} is a link to a directory that contains it", name()));
@@ -134,7 +148,7 @@ impl Lister<'_> {
             return Err(format!("{} is neither a file nor a directory", name()));
         }
         if !path.is_empty() || metadata.is_file() {
-            self.note(&path, &metadata)?;
+            self.note(&path, &metadata, is_link)?;
         }
         if metadata.is_file() {
             return Ok(());
@@ -142,7 +156,7 @@ impl Lister<'_> {
         let children = std::fs::read_dir(&local).and_then(|entries| {
             entries.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>()
         });
-        let mut children = children.map_err(|error| format!("{}: {error}", name()))?;
+        let mut children = children.map_err(failed)?;
         children.sort_unstable();
         self.ancestors.push(identity(&metadata));
         let separator: &[u8] = if path.is_empty() { b"" } else { b"/" };
@@ -153,16 +167,30 @@ impl Lister<'_> {
         Ok(())
     }
 
-    fn note(&mut self, path: &[u8], metadata: &Metadata) -> Result<(), String> {
+    fn is_excluded(&mut self, path: &[u8]) -> bool {
+        let mut patterns = self.excludes.matching(Path::new(OsStr::from_bytes(path))).peekable();
+        let is_excluded = patterns.peek().is_some();
+        self.source.matched.extend(patterns.cloned());
+        is_excluded
+    }
+
+    fn note(&mut self, path: &[u8], metadata: &Metadata, is_link: bool) -> Result<(), String> {
         let stamp = metadata.is_file().then(|| FileStamp::of(metadata));
         let is_executable = metadata.is_file() && metadata.mode() & 0o100 != 0;
+        let umask = umask_of(metadata.mode());
         // The limits are checked before any file is read, when only its size is known.
         let sized = |it: FileStamp| Body::Stored(Blob { cid: ContentId([0; 32]), size: it.size });
         let body = stamp.map_or(Body::Directory, sized);
         if !path.is_empty() {
-            self.totals.add(&Entry { path: path.into(), is_executable, body })?;
+            self.source.totals.add(&Entry { path: path.into(), is_executable, body, umask })?;
         }
-        self.listed.push(Listed { path: path.to_vec(), stamp, is_executable });
+        self.source.listed.push(Listed {
+            path: path.to_vec(),
+            stamp,
+            is_executable,
+            umask,
+            is_link,
+        });
         Ok(())
     }
 }

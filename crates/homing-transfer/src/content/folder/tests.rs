@@ -152,6 +152,22 @@ fn a_replaced_file_stays_private_and_may_end_in_a_hole() {
 }
 
 #[test]
+fn a_private_file_arrives_private_also_over_an_open_one() {
+    let bench = Bench::new();
+    bench.place(bench.publish(&files(&[("changed", "1"), ("same", "1")])), false).unwrap();
+    write(&bench.path("source"), &files(&[("changed", "2"), ("dir/run", "2")]));
+    let modes = [("changed", 0o600), ("same", 0o600), ("dir", 0o700), ("dir/run", 0o700)];
+    for (path, mode) in modes {
+        fs::set_permissions(bench.path("source").join(path), fs::Permissions::from_mode(mode))
+            .unwrap();
+    }
+    bench.place(add(&bench.store, &bench.path("source"), None).unwrap(), false).unwrap();
+    for (path, mode) in modes {
+        assert_eq!(bench.path("out").join(path).metadata().unwrap().mode() & 0o777, mode, "{path}");
+    }
+}
+
+#[test]
 fn an_exact_fetch_refuses_a_checkout() {
     let bench = Bench::new();
     let own = files(&[(".git/HEAD", "main"), ("train.py", "")]);
@@ -174,7 +190,7 @@ fn only_a_log_may_grow_while_it_is_published() {
         ("dialog.jsonl", false),
     ] {
         write(&root, &files(&[(name, "1")]));
-        let source = super::Source::list(&bench.store.shelves, root.to_str().unwrap()).unwrap();
+        let source = super::Source::list(root.to_str().unwrap(), &[]).unwrap();
         fs::File::options().append(true).open(root.join(name)).unwrap().write_all(b"2").unwrap();
         assert_eq!(source.check_unchanged().is_ok(), is_log, "{name}");
     }
@@ -246,7 +262,7 @@ fn links_are_followed_and_modes_and_empty_directories_arrive() {
     assert!(bench.path("out/model").metadata().unwrap().mode() & 0o100 != 0);
     assert!(bench.path("out/empty").is_dir());
 
-    fs::write(bench.path("agent/identity.json"), "secret").unwrap();
+    write(&bench.path("agent"), &files(&[("identity.json", "secret"), ("homing.db", "")]));
     for (target, why) in
         [("nowhere", "leads nowhere"), (".", "contains it"), ("../agent/identity.json", "home")]
     {
@@ -285,6 +301,7 @@ fn a_manifest_cannot_lead_outside_or_name_a_path_twice() {
                 path: path.as_bytes().into(),
                 is_executable: false,
                 body,
+                umask: None,
             }));
         }
         let parts = vec![Blob { cid: id_of(&part), size: part.len() as u64 }];
@@ -316,7 +333,11 @@ fn a_manifest_cannot_lead_outside_or_name_a_path_twice() {
 #[test]
 fn the_bytes_of_a_manifest_are_pinned() {
     let bench = Bench::new();
-    let cid = bench.publish(&files(&[("a/b", "x")]));
+    write(&bench.path("source"), &files(&[("a/b", "x")]));
+    for (path, mode) in [("source/a", 0o755), ("source/a/b", 0o644)] {
+        fs::set_permissions(bench.path(path), fs::Permissions::from_mode(mode)).unwrap();
+    }
+    let cid = add(&bench.store, &bench.path("source"), None).unwrap();
     let manifest = Manifest::load(&bench.store.shelves, cid).unwrap().unwrap();
     let part = bench.store.shelves.read(manifest.parts[0].cid, 1_000).unwrap();
     let id = |cid: ContentId| [&b"\x58\x24\x01\x55\x1e\x20"[..], &cid.0].concat();

@@ -12,18 +12,30 @@ use bao_tree::io::outboard::PreOrderOutboard;
 use bao_tree::io::sync::CreateOutboard;
 use homing_api::{ApiError, Code};
 use homing_base::ContentId;
+use homing_home::outgoing::{Excludes, SecretFiles, Secrets};
 use nix::fcntl::OFlag;
 
 use super::quota::Loan;
 use super::shelves::{FileStamp, Shelf, pairs_of, remove_with_tree};
 use super::{Condition, Lease, Store, unreadable, unstored};
 use crate::content::folder::{
-    self,
+    self, Review, Source,
     manifest::{Blob, MAGIC},
 };
 use crate::content::limits::{CONTENT_BYTES_MAX, PIECE_BYTES};
 use crate::content::meter::Meter;
 use crate::content::tree::geometry;
+
+/// A local file or folder that is to be stored.
+#[derive(Clone, Debug, Default)]
+pub struct Selection {
+    /// Its absolute path.
+    pub path: String,
+    /// The patterns to leave out of a folder.
+    pub exclude: Vec<String>,
+    /// The agent's secret files, which it must not contain.
+    pub secret_files: SecretFiles,
+}
 
 /// A file or folder that has been stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,6 +54,8 @@ pub struct Added {
 pub struct Draft {
     /// What was imported.
     pub added: Added,
+    /// What to tell its owner.
+    pub review: Review,
     loan: Loan,
     _lease: Arc<Lease>,
 }
@@ -67,20 +81,25 @@ impl Store {
     /// Imports a file or folder durably, for a reference or else for good.
     pub(crate) fn add(
         &self,
-        what: &str,
+        selection: &Selection,
         is_version: bool,
         meter: &Weak<Meter>,
     ) -> Result<Draft, ApiError> {
+        let what = selection.path.as_str();
         let path = Path::new(what);
         if !path.is_absolute() {
             return Err(refusal(what, "the path is not absolute"));
         }
         let (lease, loan) = (self.lease(), self.loan());
         let import = Import { store: self, lease: &lease, loan: &loan, what, meter };
-        let (cid, size) = if path.is_dir() {
-            folder::import::import(&import)?
+        let secrets = selection.secret_files.read();
+        let (review, (cid, size)) = if path.is_dir() {
+            let source = Source::list(what, &selection.exclude)?;
+            (source.review(&secrets)?, folder::import::import(&import, &source)?)
+        } else if selection.exclude.is_empty() {
+            (Review::of(1, [what.as_bytes()].into_iter()), import.single_file(path, &secrets)?)
         } else {
-            import.single_file(path)?
+            return Err(Excludes::misplaced());
         };
         let is_new = !self.shelves.path(Shelf::Top, cid).exists();
         // What a user has stored for good stays so when it becomes a version.
@@ -90,7 +109,7 @@ impl Store {
         self.promote(cid).map_err(|e| unstored(&e))?;
         remove_with_tree(&self.shelves.partial_path(Shelf::Top, cid)).map_err(|e| unstored(&e))?;
         self.flush_all(cid).map_err(|e| unstored(&e))?;
-        Ok(Draft { added: Added { cid, size, is_new }, loan, _lease: lease })
+        Ok(Draft { added: Added { cid, size, is_new }, review, loan, _lease: lease })
     }
 
     /// Makes a file, or a folder with all its contents, survive a power loss.
@@ -100,8 +119,12 @@ impl Store {
 }
 
 impl Import<'_> {
-    fn single_file(&self, path: &Path) -> Result<(ContentId, u64), ApiError> {
+    fn single_file(&self, path: &Path, secrets: &Secrets) -> Result<(ContentId, u64), ApiError> {
         let (file, stamp) = open(path).map_err(|e| refusal(self.what, e))?;
+        let found = path.canonicalize().and_then(|real| secrets.in_file(&real, &file));
+        if let Some(secret) = found.map_err(|e| refusal(self.what, e))? {
+            return Err(secret.refusal(self.what, "published"));
+        }
         let mut start = [0; MAGIC.len()];
         if file.read_exact_at(&mut start, 0).is_ok() && start == *MAGIC {
             return Err(refusal(self.what, "readers would take it for the manifest of a folder")

@@ -6,7 +6,7 @@ use tempfile::TempDir;
 
 use super::versions::Label;
 use super::*;
-use crate::content::{Draft, Meter};
+use crate::content::{Draft, Meter, Selection};
 
 pub(crate) fn add(
     store: &Store,
@@ -24,7 +24,8 @@ pub(crate) fn add(
 
 fn draft(store: &Store, path: &Path, is_version: bool) -> Result<Draft, ApiError> {
     let meter = Arc::new(Meter::default());
-    store.add(path.to_str().unwrap(), is_version, &Arc::downgrade(&meter))
+    let what = Selection { path: path.display().to_string(), ..Selection::default() };
+    store.add(&what, is_version, &Arc::downgrade(&meter))
 }
 
 /// Opens a store whose agent has no records.

@@ -21,6 +21,9 @@ pub(super) async fn expose(
     if request.options.shared_tasks {
         return Err(too_old("for --shared-tasks"));
     }
+    if !request.options.exclude.is_empty() {
+        return Err(too_old("for --exclude"));
+    }
     let plain =
         ExposeRequest { require: None, replace: false, from_flag: false, ..request.clone() };
     let sending = async {
@@ -43,7 +46,7 @@ pub(super) async fn expose(
     Ok((exposed, hold))
 }
 
-fn too_old(what: &str) -> ApiError {
+pub(crate) fn too_old(what: &str) -> ApiError {
     ApiError::new(Code::VersionIncompatible, format!("the running daemon is too old {what}"))
         .hint(format!("{HOMING} restart"))
 }

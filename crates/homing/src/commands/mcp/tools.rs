@@ -205,6 +205,11 @@ async fn expose(client: &Client, what: Expose) -> Result<Exposed, ApiError> {
         }
     }
     target.check()?;
+    if client.info().await?.gateway.is_some_and(|it| target.port() == Some(it.listen.port())) {
+        return Err(ApiError::new(Code::Usage, "this tool cannot expose the gateway's port")
+            .why("peers could act as this agent, and read its messages")
+            .hint("expose the port of the server that peers need"));
+    }
     let name = what.name.as_deref().map(service).transpose()?;
     client.expose_service(&ExposeRequest::new(target, name)).await
 }

@@ -166,6 +166,12 @@ def seconds(duration: float | None) -> int | None:
     return None if duration is None else math.ceil(duration)
 
 
+def excluding(patterns: Iterable[str]) -> dict[str, Any]:
+    """Returns the field `exclude` unless it is empty, because an older daemon refuses it."""
+    listed = [patterns] if isinstance(patterns, str) else list(patterns)
+    return {"exclude": listed} if listed else {}
+
+
 def absolute(path: FilePath) -> str:
     """Resolves a path for the daemon, which has its own working directory."""
     return str(Path(path).expanduser().absolute())

@@ -11,6 +11,7 @@ from .base import (
     Operations,
     Peer,
     absolute,
+    excluding,
     milliseconds,
     peers,
     seconds,
@@ -22,9 +23,11 @@ class ContentOperations(Operations):
         """Lists the stored files."""
         return await self._call(models.ContentList, get("/v1/content"))
 
-    async def add_content(self, path: FilePath) -> models.AddedContent:
+    async def add_content(
+        self, path: FilePath, *, exclude: Iterable[str] = ()
+    ) -> models.AddedContent:
         """Stores a copy of a file or folder and serves it to trusted peers."""
-        request = post("/v1/content", path=absolute(path))
+        request = post("/v1/content", path=absolute(path), **excluding(exclude))
         return models.AddedContent.from_json(await self._with_path(request, "path"))
 
     async def identify_path(self, path: FilePath, *, deep: bool = False) -> models.PathIdentity:
@@ -106,11 +109,13 @@ class ContentOperations(Operations):
         lifetime: float | None = None,
         ttl: float | None = None,
         progress: Callable[[models.PublishProgress], object] | None = None,
+        exclude: Iterable[str] = (),
     ) -> models.Reference:
         """Stores a file or folder as the next version of a reference.
 
         `keepers` are agents or tags that keep copies; omitted, they stay the same. With `wait`, the
-        version is published only once they have it on disk.
+        version is published only once they have it on disk. `exclude` leaves names, paths or
+        patterns out of a folder. The last `progress` counts the files, and has any warnings.
         """
         request = post(
             "/v1/content/publish",
@@ -121,6 +126,7 @@ class ContentOperations(Operations):
             wait=wait or None,
             lifetime_s=seconds(lifetime),
             ttl_s=seconds(ttl),
+            **excluding(exclude),
         )
         done = await self._with_path(request, "path", models.PublishProgress.from_json, progress)
         return models.Reference.from_json(done)

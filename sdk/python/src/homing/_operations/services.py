@@ -18,7 +18,7 @@ from .._resume import Opener
 from .._server import SHUTDOWN_SECONDS, Offer, Running, Server
 from .._streams import LIMIT_BYTES, Stream, StreamWriter, abort_on_cancel
 from .._tasks import Opening, cancel
-from .base import Operations, Peer, identify, milliseconds
+from .base import Operations, Peer, excluding, identify, milliseconds
 
 if TYPE_CHECKING:
     import httpx
@@ -184,6 +184,7 @@ class ServiceOperations(Operations):
         replace: bool = False,
         interchangeable: bool = False,
         shared_tasks: bool = False,
+        exclude: Sequence[str] = (),
     ) -> models.Exposed:
         """Exposes a local port, URL or `models.Target` until `unexpose`, like `homing expose`.
 
@@ -196,6 +197,7 @@ class ServiceOperations(Operations):
         With `replace`, it takes the place of a different service of that name.
         With `interchangeable`, callers list an MCP server and its replicas as one.
         With `shared_tasks`, they can list and use each other's A2A and MCP tasks.
+        A directory hides the names, paths or patterns in `exclude`.
         """
         options = _options(
             mode, keep_host, unlisted, allow_roots=allow_roots, sticky=sticky, protocol=protocol
@@ -203,6 +205,7 @@ class ServiceOperations(Operations):
         options |= {"interchangeable": True} if interchangeable else {}
         options |= {"shared_tasks": True} if shared_tasks else {}
         options |= _header_file(header_file) | _requirement(require) | _variables(env, env_files)
+        options |= excluding(exclude)
         options |= {"replace": True} if replace else {}
         request = _exposure("/v1/services", name, target, **options)
         return await self._call(models.Exposed, request)
@@ -226,6 +229,7 @@ class ServiceOperations(Operations):
         env_files: Sequence[str | os.PathLike[str]] = (),
         interchangeable: bool = False,
         shared_tasks: bool = False,
+        exclude: Sequence[str] = (),
     ) -> Opening[Server]:
         """Works like `expose`, but only until the server is closed or this program exits.
 
@@ -238,6 +242,7 @@ class ServiceOperations(Operations):
         options |= {"interchangeable": True} if interchangeable else {}
         options |= {"shared_tasks": True} if shared_tasks else {}
         options |= _header_file(header_file) | _requirement(require) | _variables(env, env_files)
+        options |= excluding(exclude)
         return serving(self._servers.start(offer, self._exposing(offer, target, options)))
 
     async def preview_expose(self, name: str | int, target: Target) -> models.ServicePreview:
