@@ -5,6 +5,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Component, Path};
 
 use homing_base::cbor;
+use homing_core::io::Audience;
 use homing_transfer::content::folder::manifest::Manifest;
 use homing_transfer::content::keepers::wire::{Recalled, Step};
 use homing_transfer::content::wire::Request;
@@ -38,6 +39,9 @@ pub fn folder_manifest(data: &[u8]) {
 pub fn keeper_frames(data: &[u8]) {
     if let Ok(request) = Request::decode(data) {
         assert_eq!(Request::decode(&cbor::encode(&request)), Ok(request));
+    }
+    if let Some(audience) = Audience::verify(data) {
+        assert_eq!(audience.bytes(), data);
     }
     if let Some(step) = Step::parse(data) {
         assert_eq!(Step::parse(&cbor::encode(&step)), Some(step));

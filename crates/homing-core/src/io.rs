@@ -4,6 +4,7 @@
 //! import this module, which imports only formats.
 
 mod attestation;
+pub(crate) mod audience;
 mod audit;
 mod cluster;
 mod commands;
@@ -38,6 +39,7 @@ pub use attestation::{
     AttestationCommand, AttestationRequest, AttestationView, Challenge, EvidenceStatus, Report,
     ServiceRequirements,
 };
+pub use audience::Audience;
 pub use audit::{CosignError, LogEvent, LogRequest, StoredCheckpoint, WitnessWrite};
 pub use cluster::{Bounds, Changes, Leaf, Unbounded};
 pub use commands::{

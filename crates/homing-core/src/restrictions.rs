@@ -181,6 +181,11 @@ impl Restrictions {
         self.has_lost(Kind::Peer, peer.0)
     }
 
+    /// Returns the lost marks of peers, by which the holders of this agent's content refuse them too.
+    pub(crate) fn lost_peers(&self) -> Vec<u8> {
+        encode(&listed(&self.lost, Kind::Peer))
+    }
+
     pub(crate) fn has_lost_setting(&self, name: &str) -> bool {
         self.has_lost(Kind::Setting, name)
     }

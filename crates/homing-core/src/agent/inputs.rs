@@ -250,6 +250,9 @@ impl Agent {
                 self.part::<Requests>().own().changed.insert(report.challenge.peer);
                 self.part::<Authorization>().on_report(*report)
             }
+            AttestationCommand::RequireForCopy { peer, required } => {
+                self.part::<Authorization>().require_for_copy(peer, required)
+            }
             AttestationCommand::Log(verdict) => {
                 self.part::<Authorization>().audit_evidence(verdict)
             }

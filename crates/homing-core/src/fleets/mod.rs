@@ -17,7 +17,7 @@
 //! | `peering` | what carriers tell each other about members |
 //! | `departures` | members that leave |
 //! | `relays` | the relays to use and to peer with |
-//! | `access` | read-only questions, such as who may use what |
+//! | `access`, `publishers` | read-only questions, such as who may use what |
 //! | `rows`, [`wire`] | the stored and the transmitted form |
 //!
 //! Links and streams are not handled here; `agent::fleets` applies the verdicts to them.
@@ -39,6 +39,7 @@ mod offers;
 mod own;
 mod own_name;
 mod peering;
+mod publishers;
 mod queries;
 mod relays;
 mod replica_log;

@@ -23,6 +23,13 @@ pub enum AttestationCommand {
     Publish(Option<[u8; 32]>),
     /// Replaces the requirements of the local services.
     Require(ServiceRequirements),
+    /// Has a peer challenged for what the publisher of some stored content requires.
+    RequireForCopy {
+        /// The peer that wants the content.
+        peer: NodeId,
+        /// The requirements.
+        required: Vec<Requirement>,
+    },
     /// Reports the lasting requirement that the owner has chosen, which replaces a lost one.
     Decide(Service, Option<Requirement>),
 }

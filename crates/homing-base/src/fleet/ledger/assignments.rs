@@ -137,12 +137,19 @@ impl Ledger {
         self.sign_copy(key, assignment.issued(), copy)
     }
 
+    /// Returns when a member's earlier name and tags were last ended.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn reassigned(&self, member: NodeId) -> Option<Wall> {
+        self.marked(Subject::new(&member.0, Mark::Reassigned))
+    }
+
     /// Checks that a member has not been given other terms since this invitation was issued.
     ///
     /// # Errors
     /// Returns [`FleetError::Reassigned`].
     pub fn check_terms(&self, member: NodeId, notice: &Notice) -> Result<(), FleetError> {
-        match self.marked(Subject::new(&member.0, Mark::Reassigned)) {
+        match self.reassigned(member) {
             Some(at) if notice.issued() < at => Err(FleetError::Reassigned { at }),
             _ => Ok(()),
         }

@@ -12,8 +12,9 @@
 //! and [`exceptions`] compares a grant with the policy. [`own`] decides on the agent's own calls.
 //! What a grant or policy permits may still need [`Evidence`], and [`permits`] says which requests it
 //! covers. Nothing here changes any state: fetching evidence and closing streams are the jobs of
-//! the parts that ask.
+//! the parts that ask. [`copies`] decides on content that another agent has published.
 
+mod copies;
 mod evidence;
 mod exceptions;
 mod membership;
@@ -35,6 +36,7 @@ use crate::message::Refusal;
 use crate::restrictions::Restrictions;
 use crate::trust::Pair;
 use crate::trust::state::is_consent;
+pub use copies::{Passage, Publisher};
 pub use evidence::Evidence;
 pub use permits::GRANT_RULE;
 
@@ -206,12 +208,16 @@ impl Access<'_> {
     /// Returns whether the peer shares a fleet with this agent and no statement excludes it. It may
     /// be trusted pairwise as well.
     pub(crate) fn is_member(&self) -> bool {
+        self.peer != self.me && self.shares_fleet() && !self.is_excluded()
+    }
+
+    fn is_excluded(&self) -> bool {
         // The state is not enough: a revoked peer can change it to `Pending` with a new request.
         let excludes = |pair: &Pair| match (&pair.ours, &pair.theirs) {
             (Some(ours), Some(theirs)) => !ours.consents(self.now) || !theirs.consents(self.now),
             (ours, theirs) => ours.iter().chain(theirs).any(|only| !is_consent(only)),
         };
-        self.peer != self.me && self.shares_fleet() && !self.pair.is_some_and(excludes)
+        self.pair.is_some_and(excludes)
     }
 
     /// Decides whether the peer may use a service of this agent.

@@ -10,12 +10,12 @@ use homing_base::{IdentityKey, Mono, StatementKind, Wall};
 
 use super::*;
 use crate::fleets::Interest;
-use crate::io::Challenge;
+use crate::io::{Audience, Challenge};
 use crate::trust::{Terms, Trust};
 
 const NOW: Now = Now { mono: Mono(1_000_000), wall: Wall(1_795_230_000_000) };
 const POLICY: &str = r#"{"default": "deny", "rule": [
-    {"from": "*", "to": "*", "services": ["web", "vault", "console"]},
+    {"from": "*", "to": "*", "services": ["web", "vault", "console", "content"]},
     {"from": "*", "to": "*", "services": ["db"], "require": "tdx,mrtd=01"}]}"#;
 
 /// Our statement | theirs | the peer | its evidence | the call || relation | verdict | basis.
@@ -148,6 +148,21 @@ fn statements_policy_and_evidence_combine_as_the_table_says() {
             }
         };
         assert_eq!([relation, verdict, &basis], expected, "{row}");
+        assert_a_holder_agrees(access, row);
+    }
+}
+
+/// Checks that a holder with only the audience answers as the publisher does.
+fn assert_a_holder_agrees(access: Access<'_>, row: &str) {
+    let content = built_in(Service::CONTENT);
+    let guarded = Ok(BTreeMap::from([(content.clone(), "tdx,mrtd=01".parse().unwrap())]));
+    for publisher in [access, Access { services: &guarded, ..access }] {
+        let terms = publisher.own_terms(publisher.listing().into_iter().collect());
+        let audience = Audience::verify(Audience::sign(NOW.wall, &key(1), terms, None).bytes());
+        let known = Publisher { id: access.me, audience, is_paired: false };
+        let passage = Access { pair: None, ..access }.copy_of(&known, false);
+        let is_served = publisher.incoming(&content).verdict == Verdict::Allow;
+        assert_eq!(passage == Passage::Allowed, is_served, "{row}: {passage:?}");
     }
 }
 

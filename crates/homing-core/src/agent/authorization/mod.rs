@@ -15,6 +15,7 @@ pub(super) mod verdicts;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use homing_base::attestation::Requirement;
 use homing_base::{InstanceId, Mono, NodeId, Rank, Service};
 
 use super::access::{Evidence, built_in};
@@ -40,6 +41,8 @@ const WAIT_MAX: Duration = Duration::from_secs(4);
 const WAITING_MAX: usize = 1_024;
 /// Services with a requirement that one peer may call; a fleet rule can cover any name.
 const CALLED_MAX: usize = 256;
+/// The publishers' requirements that are watched for one peer; the oldest gives way.
+const FOR_COPIES_MAX: usize = 8;
 
 /// The requirements of the local services, and the peers' evidence.
 pub(crate) struct Authorization {
@@ -61,6 +64,8 @@ pub(crate) struct Authorization {
 struct Attester {
     /// The services that the peer has called and that require evidence.
     called: BTreeSet<Service>,
+    /// What the publishers of the copies that it has last asked for require, the oldest first.
+    for_copies: Vec<Requirement>,
     report: Option<Report>,
     in_flight: Option<Challenge>,
     /// When the last challenge ended.
@@ -282,6 +287,17 @@ impl Context<'_, Authorization> {
         self.enforce(None);
         self.output(Output::PermitsChanged { peer: Some(self.me) });
         self.track_all_granted();
+    }
+
+    /// Watches what the publisher of a copy requires, and challenges the peer if that may help.
+    pub(crate) fn require_for_copy(&mut self, peer: NodeId, required: Vec<Requirement>) {
+        let watched = &mut self.own().attester(peer).for_copies;
+        watched.retain(|it| !required.contains(it));
+        watched.extend(required);
+        watched.drain(..watched.len().saturating_sub(FOR_COPIES_MAX));
+        if may_improve(self, peer) {
+            self.challenge(peer);
+        }
     }
 
     fn track_all_granted(&mut self) {

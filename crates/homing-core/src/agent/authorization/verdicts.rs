@@ -32,6 +32,9 @@ impl Verdicts {
             statuses.push((Some(service.clone()), evidence.status));
             required.extend(evidence.by_service);
         }
+        let attester = state.authorization.peers.get(&peer);
+        let for_copies = attester.map(|it| it.for_copies.as_slice()).unwrap_or_default();
+        required.extend_from_slice(for_copies);
         required.sort();
         required.dedup();
         let overall = match statuses.iter().find(|(_, s)| *s != EvidenceStatus::Verified) {
@@ -39,7 +42,7 @@ impl Verdicts {
                 EvidenceStatus::Rejected(format!("for the service {service}, {why}"))
             }
             Some((_, status)) => status.clone(),
-            None if !required.is_empty() => EvidenceStatus::Verified,
+            None if !required.is_empty() => access.judge_all(for_copies),
             None => report.map_or(EvidenceStatus::Unchecked, |r| r.judge(now, None, None)),
         };
         let lifetime = report.and_then(|report| {
