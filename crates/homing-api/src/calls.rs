@@ -36,7 +36,7 @@ pub struct Call {
     pub peer_tags: Vec<String>,
     /// The service that was called.
     pub service: String,
-    /// The HTTP method, or the JSON-RPC method of a tool call or task.
+    /// The HTTP method, the JSON-RPC method of a tool call or task, or what was done with content.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub method: Option<String>,
     /// The HTTP path, without its query.
@@ -51,6 +51,12 @@ pub struct Call {
     /// The URI of the MCP resource, without its query and credentials.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub resource: Option<String>,
+    /// The CID of the file or folder that was fetched or kept.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub content: Option<String>,
+    /// A reference that names that content, such as `trainer/model`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reference: Option<String>,
     /// The JSON-RPC ID of the request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub request_id: Option<String>,
@@ -123,6 +129,8 @@ impl Call {
             tool: None,
             prompt: None,
             resource: None,
+            content: None,
+            reference: None,
             request_id: None,
             task: None,
             status: None,

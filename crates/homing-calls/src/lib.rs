@@ -247,7 +247,8 @@ fn bound(call: &mut Call) {
     call.peer_tags.truncate(TAGS_MAX);
     let Call { peer_name, method, tool, task, error, trace_id, span_id, parent_span_id, .. } = call;
     let short = [peer_name, method, tool, task, error, trace_id, span_id, parent_span_id];
-    let short = short.into_iter().chain([&mut call.prompt, &mut call.request_id]);
+    let short =
+        short.into_iter().chain([&mut call.prompt, &mut call.request_id, &mut call.reference]);
     for text in short.flatten().chain(&mut call.peer_tags).chain([&mut call.service]) {
         cut(text, TEXT_BYTES_MAX);
     }

@@ -122,6 +122,7 @@ fn attributes(call: &Call, error: Option<&str>) -> Vec<Value> {
         ("homing.service", Some(&call.service)),
         ("homing.kind", Some(call.kind.label())),
         ("homing.outcome", Some(call.outcome.label())),
+        ("homing.content", call.content.as_deref()),
         ("homing.rule", call.rule.as_deref()),
         ("homing.route", call.route.map(CallRoute::label)),
         ("homing.task.id", call.task.as_deref()),

@@ -81,6 +81,7 @@ fn row(visit: &Visit, call: &Call) -> Markup {
     let is_ok = call.outcome == CallOutcome::Ok;
     let outcome = if is_ok { "Served".to_owned() } else { capitalize(call.outcome.label()) };
     let subject = call.resource.as_deref().or(call.prompt.as_deref()).or(call.path.as_deref());
+    let subject = subject.or(call.reference.as_deref()).or(call.content.as_deref());
     let request = match (call.tool.as_ref().or(call.task.as_ref()), &call.method) {
         (Some(name), _) => format!("{} {name}", call.kind.label()),
         (None, Some(method)) => format!("{method} {}", subject.unwrap_or_default()),

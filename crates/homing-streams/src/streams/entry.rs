@@ -165,8 +165,10 @@ impl Entry {
         let Some(mut call) = self.record.lock().take() else { return };
         (call.received_bytes, call.sent_bytes) = self.bytes();
         call.route = self.calls.route();
+        // A service's own refusal stands, however the stream has ended after it.
+        let error = error.filter(|_| call.error.is_none());
         error.into_iter().for_each(|code| call.fail(code));
-        if call.outcome == CallOutcome::Denied {
+        if error.is_some() && call.outcome == CallOutcome::Denied {
             // The rule that allowed the stream is not the one that has ended it.
             let permit = self.calls.permit();
             call.rule = (!permit.is_open()).then(|| permit.for_stream().rule.clone());

@@ -276,6 +276,8 @@ pub struct Streams {
     backends: Mutex<BTreeMap<Service, Backend>>,
     /// How often the core has said that permits have changed.
     permit_changes: AtomicU64,
+    /// Wakes one task whenever it says so.
+    pub access_changed: Notify,
     /// Signals that a peer has got its first open stream, or lost its last.
     peers_changed: Notify,
 }
@@ -299,6 +301,7 @@ impl Streams {
             unfinished: Arc::default(),
             backends: Mutex::default(),
             permit_changes: AtomicU64::new(0),
+            access_changed: Notify::new(),
             peers_changed: Notify::new(),
         })
     }

@@ -91,6 +91,7 @@ impl Streams {
     pub fn refresh_permits(&self, now: Now, agent: &Agent, peer: Option<NodeId>) {
         let tables = self.tables();
         self.permit_changes.fetch_add(1, Ordering::Release);
+        self.access_changed.notify_one();
         // Thousands of streams can share one decision.
         let mut parties = BTreeMap::new();
         for entry in tables.peers.of(peer) {

@@ -7,8 +7,18 @@ use homing_core::Agent;
 use homing_core::io::{MessageEvent, Verdict};
 use homing_system::boxed;
 
-use super::Streams;
+use super::{Stream, Streams};
 use crate::calls::{Party, RunningCall, is_recorded};
+
+impl Stream {
+    /// Adds what only the service knows to this stream's record.
+    #[doc(hidden)]
+    pub fn annotate(&self, change: impl FnOnce(&mut RunningCall)) {
+        if let Some(call) = &mut *self.open.entry.record.lock() {
+            change(call);
+        }
+    }
+}
 
 impl Streams {
     /// Returns the records so far of the streams that peers have open here, which no log has yet.

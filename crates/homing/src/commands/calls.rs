@@ -244,7 +244,10 @@ fn action(call: &Call) -> String {
     let parts: Vec<&str> = match (&call.tool, subject) {
         (Some(tool), _) => vec!["tool", tool],
         (None, Some(subject)) => vec![call.method.as_deref().unwrap_or("task"), subject],
-        (None, None) => call.method.iter().chain(&call.path).map(String::as_str).collect(),
+        (None, None) => {
+            let all = [&call.method, &call.path, &call.reference, &call.content];
+            all.into_iter().flatten().map(String::as_str).collect()
+        }
     };
     if parts.is_empty() { call.kind.label().to_owned() } else { one_line(&parts.join(" ")) }
 }
