@@ -98,6 +98,24 @@ pub(super) const CROWD_WINDOW: Duration = Duration::from_secs(3);
 /// The files and folders that an agent announces, newest first, beside those that it keeps.
 pub(super) const ANNOUNCED_MAX: usize = 256;
 
+// Passing copies on
+
+/// How long a request waits for the publisher's latest audience, before the stored one decides.
+pub(super) const AUDIENCE_WAIT: Duration = Duration::from_millis(800);
+/// How long the fleet, and then the publisher, may take to be reached for that.
+pub(super) const AUDIENCE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The bounds of the time for which a publisher is not asked again.
+pub(super) const AUDIENCE_REST_MIN: Duration = Duration::from_millis(500);
+pub(super) const AUDIENCE_REST_MAX: Duration = Duration::from_secs(30);
+/// How long a request waits for the reader's evidence. The reader is then told to try again.
+pub(super) const EVIDENCE_WAIT: Duration = Duration::from_secs(3);
+/// The pause between two looks at that evidence, or at this agent's own audience.
+pub(super) const POLL_PAUSE: Duration = Duration::from_millis(50);
+/// How often a running upload is checked against its publisher's audience and the policy.
+pub(super) const CLEARANCE_TIME: Duration = Duration::from_secs(5);
+/// The latest holders that a publisher tells of a change. The others have to ask.
+pub(super) const TOLD_MAX: usize = 256;
+
 // Folders
 
 /// The maximum number of files and directories in a folder.
@@ -154,4 +172,6 @@ pub(super) const RECALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 const _: () = assert!(PART_BYTES_FULL + 2 * INLINE_BYTES_MAX < PART_BYTES_MAX);
 const _: () = assert!(ENTRIES_MAX * 48 < MANIFEST_BYTES_MAX);
+const _: () =
+    assert!(EVIDENCE_WAIT.as_millis() + AUDIENCE_WAIT.as_millis() < STALL_MAX.as_millis());
 const _: () = assert!(SEARCH_PAUSE.as_millis() < SEAT_LINGER.as_millis());

@@ -8,6 +8,7 @@
 //! before it is written or sent, so a failing holder can be replaced without losing progress. See
 //! `spec/16-content.md` and decision 010.
 
+mod audiences;
 mod copy;
 mod counts;
 mod crowd;
@@ -20,6 +21,7 @@ pub mod keepers;
 mod limits;
 mod meter;
 mod names;
+mod passing;
 mod pipe;
 mod role;
 mod scrub;

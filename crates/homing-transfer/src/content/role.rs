@@ -10,9 +10,10 @@ use homing_base::{ContentId, Mono, NodeId, Service};
 use homing_control::agent::blocking;
 use homing_streams::dialer::Dialer;
 use parking_lot::Mutex;
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Notify, OnceCell, Semaphore};
 use tracing::warn;
 
+use super::audiences::Audiences;
 use super::counts::Counts;
 use super::crowd::Crowds;
 use super::download::Download;
@@ -59,6 +60,9 @@ pub struct Content {
     pub(super) serving: Semaphore,
     pub(super) crowds: Crowds,
     pub(super) copies: Copies,
+    pub(super) audiences: Audiences,
+    /// Set once what 0.3.0 has stored has been given its origins.
+    pub(super) has_origins: OnceCell<()>,
     pub(super) duties: Duties,
     pub(super) refusals: Mutex<Refusals>,
     pub(super) recovery: Mutex<Recovery>,
@@ -88,6 +92,8 @@ impl Content {
             serving: Semaphore::new(limits::SERVED_MAX),
             crowds: Crowds::default(),
             copies: Copies::default(),
+            audiences: Audiences::default(),
+            has_origins: OnceCell::new(),
             duties: Duties::default(),
             refusals: Mutex::default(),
             recovery: Mutex::default(),

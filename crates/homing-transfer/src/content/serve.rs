@@ -1,26 +1,32 @@
 //! The `content` service, which uploads stored content.
 //!
-//! The core checks trust and scope before a stream gets here. If a group fails verification, the
-//! stream is reset before that group and the file is marked partial.
+//! The core checks trust and scope before a stream gets here, and [`super::passing`] checks the
+//! content. If a group fails verification, the stream is reset before that group and the file is
+//! marked partial.
 
 use std::io::{self, ErrorKind, Write};
 use std::sync::Arc;
 
 use bao_tree::io::EncodeError;
-use homing_base::Service;
+use homing_base::{NodeId, Service};
 use homing_streams::streams::Stream;
 use homing_system::shares::Shares;
 use homing_system::{boxed, task};
 use tokio::sync::Semaphore;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tracing::debug;
 
-use super::limits::{IDLE_TIMEOUT, REQUESTS_MAX, SERVED_PER_PEER, TAKEN_MAX, TAKEN_PER_PEER};
+use super::limits::{
+    CLEARANCE_TIME, IDLE_TIMEOUT, REQUESTS_MAX, SERVED_PER_PEER, TAKEN_MAX, TAKEN_PER_PEER,
+};
+use super::passing::{Ask, Refusal};
 use super::pipe::{PipeWriter, pipe};
 use super::role::Content;
 use super::store::shelves::Shelves;
 use super::tree::{groups, is_lost};
-use super::wire::{BUSY, NOT_HERE, QUEUED, Reply, Request, frame, read_frame, write_frame};
+use super::wire::{
+    BUSY, NOT_HERE, QUEUED, Reply, Request, Source, denial, frame, read_frame, write_frame,
+};
 
 /// The limits on what peers ask for at once.
 struct Slots {
@@ -75,29 +81,75 @@ async fn serve(
         let permit = slots.versions.take(peer).zip(slots.all_versions.try_acquire().ok());
         return role.answer_keep(lent, first.cid, *keep, permit.is_some()).await;
     }
+    if let Some(theirs) = &first.audience {
+        drop(permit);
+        return role.answer_swap(stream, theirs).await;
+    }
     if let Some(owner) = first.recall {
+        stream.annotate(|call| call.method = Some("list".to_owned()));
         return role.answer_recall(stream, owner, first.name).await;
     }
+    let root = first.within.unwrap_or(first.cid);
+    role.record_content(stream, "fetch", Some(root), role.label_naming(root)).await;
     if permit.is_none() {
         role.counts.busy.add(1);
         return refuse(stream, BUSY).await;
     }
-    let seat = match first.crowd.filter(|_| role.store.shelves.locate(first.cid).is_some()) {
-        Some(crowd) => match role.crowds.enter(crowd, peer) {
-            Some(seat) => Some(seat),
-            None => return refuse(stream, QUEUED).await,
-        },
-        None => None,
-    };
+    upload(role, stream, first).await
+}
+
+async fn upload(role: &Arc<Content>, stream: &mut Stream, first: Request) -> io::Result<()> {
+    let (peer, within) = (stream.peer(), first.within);
+    let crowd = first.crowd.filter(|_| role.store.shelves.locate(first.cid).is_some());
     let mut requests = vec![first];
     while requests.len() < REQUESTS_MAX
         && let Some(request) = read_request(stream).await?
     {
         requests.push(request);
     }
+    let content = requests.iter().map(|request| request.cid).collect();
+    let ask = Ask { peer, endpoint: stream.endpoint(), within, content, kept_for: None };
+    let publisher = match role.clear(&ask).await {
+        Ok(publisher) => publisher,
+        Err(refusal) => {
+            withhold(stream, refusal).await?;
+            return stream.finish(IDLE_TIMEOUT).await;
+        }
+    };
+    let seat = match crowd.map(|crowd| role.crowds.enter(crowd, peer)) {
+        Some(None) => return refuse(stream, QUEUED).await,
+        seat => seat.flatten(),
+    };
     let on_sent = |bytes| seat.iter().for_each(|seat| seat.note_sent(bytes));
-    send(role, stream, requests, on_sent).await?;
+    tokio::select! {
+        sent = send(role, stream, requests, publisher, on_sent) => sent?,
+        refusal = until_denied(role, &ask) => {
+            record_refusal(stream, refusal);
+            return Err(io::Error::other("the publisher no longer allows it"));
+        }
+    }
     stream.finish(IDLE_TIMEOUT).await
+}
+
+async fn until_denied(role: &Arc<Content>, ask: &Ask) -> Refusal {
+    loop {
+        sleep(CLEARANCE_TIME).await;
+        if let Some(refusal) = role.clear(ask).await.err().filter(|it| it.code != NOT_HERE) {
+            return refusal;
+        }
+    }
+}
+
+fn record_refusal(stream: &Stream, refusal: Refusal) {
+    let Some(code) = denial(refusal.code) else { return };
+    stream.annotate(|call| call.refuse(code, &refusal.rule.unwrap_or_else(|| "publisher".into())));
+}
+
+/// Answers requests with a refusal.
+pub(super) async fn withhold(stream: &mut Stream, refusal: Refusal) -> io::Result<()> {
+    let reply = Reply::no(refusal.code);
+    record_refusal(stream, refusal);
+    write_frame(stream, &reply).await
 }
 
 pub(super) async fn read_request(stream: &mut Stream) -> io::Result<Option<Request>> {
@@ -115,14 +167,20 @@ pub(super) async fn send(
     role: &Arc<Content>,
     stream: &mut Stream,
     requests: Vec<Request>,
+    publisher: NodeId,
     on_sent: impl Fn(u64),
 ) -> io::Result<()> {
+    let mut source = None;
+    if requests.first().is_some_and(Request::asks_for_source) {
+        let peer = stream.peer();
+        source = Some(role.source(publisher, peer).await.map_err(io::Error::other)?);
+    }
     let (pieces, mut made) = pipe();
     let content = role.clone();
     let encoding = tokio::task::spawn_blocking(move || {
         let mut to = PipeWriter::new(pieces);
         for (index, request) in requests.iter().enumerate() {
-            match answer(&content.store.shelves, request, &mut to) {
+            match answer(&content.store.shelves, request, source.take().as_ref(), &mut to) {
                 Ok(true) => content.counts.served.add(u64::from(index == 0)),
                 Ok(false) => break,
                 Err(error) => {
@@ -145,7 +203,12 @@ pub(super) async fn send(
 }
 
 /// Writes one answer, and returns whether the content was there.
-fn answer(shelves: &Shelves, request: &Request, to: &mut PipeWriter) -> Result<bool, EncodeError> {
+fn answer(
+    shelves: &Shelves,
+    request: &Request,
+    source: Option<&Source>,
+    to: &mut PipeWriter,
+) -> Result<bool, EncodeError> {
     let Some(tree) = shelves.whole(request.cid)? else {
         to.write_all(&frame(&Reply::no(NOT_HERE)))?;
         return Ok(false);
@@ -153,7 +216,7 @@ fn answer(shelves: &Shelves, request: &Request, to: &mut PipeWriter) -> Result<b
     let size = tree.pairs.tree.size();
     let wanted = request.wanted(groups(size));
     let wanted = wanted.ok_or_else(|| io::Error::other("the requested range is invalid"))?;
-    to.write_all(&frame(&Reply::yes(size)))?;
+    to.write_all(&frame(&Reply::yes(size).naming(source)))?;
     tree.encode(&wanted, to).map(|()| true)
 }
 

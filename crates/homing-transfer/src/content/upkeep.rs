@@ -15,6 +15,8 @@ impl Content {
     pub async fn upkeep(self: Arc<Self>) {
         let agent = &self.dialer.agent;
         agent.spawn(self.clone().keep_recovering());
+        agent.spawn(self.clone().keep_telling());
+        self.presume_origins().await;
         self.tidy().await;
         let mut activity = self.dialer.fleet_activity.subscribe();
         loop {
@@ -26,6 +28,7 @@ impl Content {
             let Ok(views) = agent.query(move |agent| agent.references(now)).await else { return };
             self.note_named(&views);
             self.tend_own(&views);
+            self.tell_keepers();
             // Looking at a large store must not take more than a hundredth of the time.
             let pause = (limits::UPKEEP_PAUSE * (1 + views.len() as u32 / 1_024))
                 .max(self.mono().since(began) * 100)

@@ -9,8 +9,11 @@
 //! Each request gets such an answer, until one is refused. A request without groups asks for the
 //! last group, which proves the size. Not here: the conversations with [keepers](super::keepers).
 
+use homing_api::Code;
 use homing_base::cbor::{self, CborError};
 use homing_base::{ContentId, NodeId};
+use homing_core::io::Audience;
+use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
@@ -38,10 +41,16 @@ pub struct Request {
     /// Narrows that to one name. An older keeper sends all.
     #[n(6)]
     pub(super) name: Option<String>,
+    /// In the first request: the file or folder that all of them are part of.
+    #[n(7)]
+    pub(super) within: Option<ContentId>,
+    /// Gives the sender's audience, and asks for the receiver's instead of content.
+    #[n(8)]
+    pub(super) audience: Option<ByteVec>,
 }
 
 /// The header of a holder's response.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Reply {
     /// A refusal code such as [`NOT_HERE`] or [`BUSY`]. Unknown codes count as temporary.
@@ -50,6 +59,19 @@ pub struct Reply {
     /// The content size in bytes.
     #[n(2)]
     pub(super) size: Option<u64>,
+    /// With the last group of a whole file or folder: who has published it.
+    #[n(6)]
+    pub(super) publisher: Option<NodeId>,
+    /// That agent's audience.
+    #[n(7)]
+    pub(super) audience: Option<ByteVec>,
+}
+
+/// The publisher of some content, as a holder names it.
+#[derive(Clone, Debug)]
+pub(crate) struct Source {
+    pub publisher: NodeId,
+    pub audience: Option<Audience>,
 }
 
 /// The holder does not have the complete content.
@@ -58,6 +80,22 @@ pub(super) const NOT_HERE: u32 = 1;
 pub(super) const BUSY: u32 = 2;
 /// The holder is serving as many readers of this content as it does well.
 pub(super) const QUEUED: u32 = 3;
+/// The fetcher's evidence does not meet what the publisher requires.
+pub(super) const UNATTESTED: u32 = 4;
+/// The policy does not let the fetcher get content from the publisher.
+pub(super) const DENIED: u32 = 5;
+/// The publisher has not given the fetcher access.
+pub(super) const NOT_GRANTED: u32 = 6;
+
+/// Returns the error for a refusal on a publisher's behalf.
+pub(super) fn denial(refused: u32) -> Option<Code> {
+    match refused {
+        UNATTESTED => Some(Code::AttestationRejected),
+        DENIED => Some(Code::PolicyDenied),
+        NOT_GRANTED => Some(Code::ScopeDenied),
+        _ => None,
+    }
+}
 
 impl Request {
     pub(super) fn new(cid: ContentId, groups: &[(u64, u64)]) -> Self {
@@ -66,7 +104,21 @@ impl Request {
     }
 
     pub(super) fn last_group(cid: ContentId) -> Self {
-        Self { cid, groups: None, crowd: None, keep: None, recall: None, name: None }
+        Self {
+            cid,
+            groups: None,
+            crowd: None,
+            keep: None,
+            recall: None,
+            name: None,
+            within: None,
+            audience: None,
+        }
+    }
+
+    /// Returns whether the answer is to name the publisher.
+    pub(super) fn asks_for_source(&self) -> bool {
+        self.groups.is_none() && self.within == Some(self.cid)
     }
 
     /// Returns the requested ranges, or `None` if they are invalid for this group count.
@@ -87,15 +139,30 @@ impl Request {
 impl Reply {
     /// Returns the reply of a holder that will send the content.
     pub fn yes(size: u64) -> Self {
-        Self { refused: None, size: Some(size) }
+        Self { size: Some(size), ..Self::default() }
+    }
+
+    pub(super) fn naming(self, source: Option<&Source>) -> Self {
+        let audience = source.and_then(|it| Some(it.audience.as_ref()?.bytes().to_vec().into()));
+        Self { publisher: source.map(|it| it.publisher), audience, ..self }
+    }
+
+    /// Returns the publisher, or `None` if its audience is invalid. Version 0.3.0 names none.
+    pub(super) fn source(&self, presumed: NodeId) -> Option<Source> {
+        let publisher = self.publisher.unwrap_or(presumed);
+        let audience = match &self.audience {
+            Some(bytes) => Some(Audience::verify(bytes).filter(|it| it.publisher() == publisher)?),
+            None => None,
+        };
+        Some(Source { publisher, audience })
     }
 
     pub(super) fn no(why: u32) -> Self {
-        Self { refused: Some(why), size: None }
+        Self { refused: Some(why), ..Self::default() }
     }
 
     /// Returns the size or refusal code, or `None` for an invalid reply.
-    pub(super) fn outcome(self) -> Option<Result<u64, u32>> {
+    pub(super) fn outcome(&self) -> Option<Result<u64, u32>> {
         match (self.refused, self.size) {
             (Some(why), _) => Some(Err(why)),
             (None, Some(size)) if size <= CONTENT_BYTES_MAX => Some(Ok(size)),

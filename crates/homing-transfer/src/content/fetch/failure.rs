@@ -1,15 +1,15 @@
 //! Tells the user why a download has failed.
 
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::ContentId;
 
 use super::receive::FetchError;
+use crate::content::download::FetchSpec;
 use crate::content::role::Content;
 
 /// Combines the holders' errors under the most significant error code.
 pub(super) async fn of_all(
     role: &Content,
-    cid: ContentId,
+    wanted: &FetchSpec,
     fetched: u64,
     misses: Vec<(String, FetchError)>,
 ) -> ApiError {
@@ -19,17 +19,26 @@ pub(super) async fn of_all(
         Code::PeerOffline => 2,
         _ => 1,
     };
+    let cid = wanted.cid;
+    let mut withheld = None;
     let mut reasons = Vec::new();
     let mut code = Code::NotFound;
     let mut culprit = None;
     for (holder, miss) in misses {
         let is_one_peers = matches!(miss, FetchError::Interrupted(_) | FetchError::Unavailable(..));
+        if let FetchError::Withheld(code) = miss {
+            withheld = Some(code);
+        }
         let error = of_lender(miss);
         reasons.push(format!("{}: {}", label(role, &holder).await, error.message));
         if weight(error.code) > weight(code) {
             code = error.code;
             culprit = is_one_peers.then_some(holder);
         }
+    }
+    // Only the publisher can change that, and waiting for it to return would not.
+    if let Some(denial) = withheld.filter(|_| fetched == 0) {
+        (code, culprit) = (denial, wanted.publisher.map(|(id, _)| id.to_string()));
     }
     let message = match (code, fetched) {
         (_, 1..) => format!("the download of {cid} is incomplete"),
@@ -43,6 +52,7 @@ pub(super) async fn of_all(
     };
     let peer = match culprit {
         Some(holder) => argument_for(role, &holder).await,
+        None if withheld.is_some() => "PUBLISHER".to_owned(),
         None => "PEER".to_owned(),
     };
     let hint = match code {
@@ -55,6 +65,7 @@ pub(super) async fn of_all(
         Code::PolicyDenied => {
             format!("see which rule applies: {HOMING} explain self {peer} content")
         }
+        Code::AttestationRejected => format!("see what this host can prove: {HOMING} attest"),
         Code::NotAMember => format!("see who is in the fleet: {HOMING} fleet members"),
         _ if code.denies_access() => {
             format!("request access: {HOMING} handshake {peer} --allow content")
@@ -70,6 +81,12 @@ pub(super) async fn of_all(
 pub(super) fn of_lender(miss: FetchError) -> ApiError {
     match miss {
         FetchError::Unavailable(code, text) => ApiError::new(code, text),
+        FetchError::Withheld(code @ Code::AttestationRejected) => {
+            ApiError::new(code, "has a copy, but its publisher requires other evidence")
+        }
+        FetchError::Withheld(code) => {
+            ApiError::new(code, "has a copy, but only for those who may get it from its publisher")
+        }
         FetchError::Invalid(text) => ApiError::new(Code::ContentInvalid, text),
         FetchError::Interrupted(text) => ApiError::new(Code::PeerOffline, text),
         FetchError::Busy | FetchError::Queued => {

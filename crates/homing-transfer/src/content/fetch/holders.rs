@@ -24,12 +24,13 @@ use crate::content::download::{FetchSpec, Tally};
 use crate::content::folder::manifest::Blob;
 use crate::content::holdings::Subject;
 use crate::content::limits::{
-    CONNECT_TIMEOUT, HEDGE_AFTER, PARALLEL_BYTES_MIN, SEARCH_PAUSE, SEARCH_PAUSE_MAX,
+    CONNECT_TIMEOUT, HEDGE_AFTER, PARALLEL_BYTES_MIN, REQUESTS_MAX, SEARCH_PAUSE, SEARCH_PAUSE_MAX,
     SHARE_GROUPS_MIN, SHARE_PATIENCE, SOURCES_MAX,
 };
 use crate::content::role::{Content, service};
+use crate::content::store::versions::Label;
 use crate::content::tree::last_group;
-use crate::content::wire::Request;
+use crate::content::wire::{Reply, Request, Source};
 
 /// How often a download looks whether another holder is due.
 const TICK: Duration = Duration::from_millis(100);
@@ -47,6 +48,8 @@ pub(super) struct Holders<'a> {
     sources: OnceCell<Mutex<Sources>>,
     /// Whether a tracker has answered, so that other readers can be found too.
     has_tracker: Mutex<bool>,
+    /// The publisher that the first holder has named.
+    source: OnceCell<Source>,
 }
 
 impl<'a> Holders<'a> {
@@ -56,7 +59,48 @@ impl<'a> Holders<'a> {
         tally: Arc<Mutex<Tally>>,
         lent: Option<&'a tokio::sync::Mutex<Stream>>,
     ) -> Self {
-        Self { role, wanted, tally, lent, sources: OnceCell::new(), has_tracker: Mutex::default() }
+        Self {
+            role,
+            wanted,
+            tally,
+            lent,
+            sources: OnceCell::new(),
+            has_tracker: Mutex::default(),
+            source: OnceCell::new(),
+        }
+    }
+
+    pub(super) fn is_lent(&self) -> bool {
+        self.lent.is_some()
+    }
+
+    /// Returns the publisher, on the word of a holder that has proven the size.
+    pub(super) async fn source(&self) -> Result<Source, ApiError> {
+        if !self.source.initialized() {
+            self.prove_size().await?;
+        }
+        Ok(self.source.get().expect("it comes with the proof of the size").clone())
+    }
+
+    /// Has a holder show that its folder has these files, by the last group of each.
+    pub(super) async fn prove_possession(&self, blobs: &[Blob]) -> Result<(), ApiError> {
+        for some in blobs.chunks(REQUESTS_MAX) {
+            let ask = |holder: String| async move { self.sample(&holder, some.to_vec()).await };
+            self.drive(false, &ask).await?;
+        }
+        Ok(())
+    }
+
+    async fn sample(&self, holder: &str, blobs: Vec<Blob>) -> Result<(), FetchError> {
+        let requests: Vec<_> = blobs.iter().map(|it| Request::last_group(it.cid)).collect();
+        let read = move |answers: &mut Answers, _| {
+            for blob in blobs {
+                answers.size()?;
+                answers.groups(blob, &last_group(blob.size), |_| Ok(true))?;
+            }
+            answers.end()
+        };
+        self.exchange(self.connect(holder).await?, requests, read).await
     }
 
     /// Gets the last group of the content, which proves its size.
@@ -120,7 +164,7 @@ impl<'a> Holders<'a> {
             }
             if running.is_empty() && sources.lock().is_hopeless(now, |it| self.has_served(it)) {
                 let misses = sources.lock().misses();
-                return Err(failure::of_all(self.role, self.wanted.cid, fetched, misses).await);
+                return Err(failure::of_all(self.role, self.wanted, fetched, misses).await);
             }
             if running.len() < SOURCES_MAX && search.is_terminated() && now >= next_search {
                 next_search =
@@ -234,7 +278,7 @@ impl<'a> Holders<'a> {
                 let store = move |answers: &mut Answers, peer| {
                     batch.store_answers(answers, peer, share, &wants)
                 };
-                self.exchange(channel, &requests, store).await
+                self.exchange(channel, requests, store).await
             };
             let came = came.await;
             batch.plan.lock().release(share);
@@ -253,26 +297,39 @@ impl<'a> Holders<'a> {
         let range = group.map(|group| [(group, group + 1)]);
         let request = range.map_or_else(|| Request::last_group(cid), |it| Request::new(cid, &it));
         let read = move |answers: &mut Answers, peer| {
-            let size = answers.size()?;
+            let (size, reply) = answers.head()?;
             let mut items = Vec::new();
             answers.groups(Blob { cid, size }, &range.unwrap_or(last_group(size)), |item| {
                 items.extend(item);
                 Ok(true)
             })?;
-            answers.end().map(|()| (size, peer, items))
+            answers.end().map(|()| ((size, peer, items), reply))
         };
-        self.exchange(channel, &[Request { crowd, ..request }], read).await
+        let (proof, reply): (Proof, Reply) =
+            self.exchange(channel, vec![Request { crowd, ..request }], read).await?;
+        if cid == self.wanted.cid && group.is_none() {
+            let presumed = match self.wanted.label {
+                Some(Label::Own(_)) => self.role.me,
+                _ => self.wanted.publisher.map_or(proof.1, |(id, _)| id),
+            };
+            let invalid = || FetchError::Invalid("sent an invalid audience".into());
+            let _ = self.source.set(reply.source(presumed).ok_or_else(invalid)?);
+        }
+        Ok(proof)
     }
 
     async fn exchange<T: Send + 'static>(
         &self,
         channel: Channel<'_>,
-        requests: &[Request],
+        mut requests: Vec<Request>,
         read: impl FnOnce(&mut Answers, NodeId) -> Result<T, FetchError> + Send + 'static,
     ) -> Result<T, FetchError> {
+        if let Some(first) = requests.first_mut() {
+            first.within = Some(self.wanted.cid);
+        }
         let peer = channel.peer();
         let clock = self.role.dialer.agent.clock;
-        let outcome = channel.exchange(clock, requests, move |answers| read(answers, peer)).await;
+        let outcome = channel.exchange(clock, &requests, move |answers| read(answers, peer)).await;
         if let Err(FetchError::Invalid(why)) = &outcome {
             warn!(peer = %peer.fmt_short(), cid = %self.wanted.cid, why, "a peer sent invalid content");
             self.tally.lock().done.blamed.push(peer);
@@ -287,7 +344,7 @@ impl<'a> Holders<'a> {
         let label = failure::label(self.role, holder).await;
         let callee = Callee { peer: holder, label: &label };
         let connected = self.role.dialer.connect_to(callee, &service(), CONNECT_TIMEOUT).await;
-        let stream = connected.map_err(|error| {
+        let mut stream = connected.map_err(|error| {
             if error.retryable {
                 FetchError::Interrupted(error.message)
             } else {
@@ -295,6 +352,8 @@ impl<'a> Holders<'a> {
             }
         })?;
         stream.allow_lanes();
+        let reference = self.wanted.label.clone();
+        self.role.record_content(&mut stream, "fetch", Some(self.wanted.cid), reference).await;
         Ok(Channel::Dialled(Box::new(stream)))
     }
 

@@ -7,6 +7,7 @@ mod appended;
 mod batch;
 mod failure;
 mod holders;
+mod origin;
 mod plan;
 mod receive;
 mod sink;
@@ -79,6 +80,7 @@ impl Content {
         wanted: &FetchSpec,
         lent: Option<&tokio::sync::Mutex<Stream>>,
     ) -> Result<FetchSummary, ApiError> {
+        self.presume_origins().await;
         let download = self.download(wanted.cid);
         let _gate = download.gate.lock().await;
         *download.progress.lock() = Progress::default();
@@ -137,6 +139,7 @@ impl<'a> Fetch<'a> {
             None => None,
         };
         let label = self.wanted.label.clone();
+        let (source, me) = (self.find_source().await?, self.role.me);
         let is_cache = destination.is_some();
         let loan = self.loan.clone();
         self.role
@@ -145,7 +148,14 @@ impl<'a> Fetch<'a> {
                     store.flush_all(cid).map_err(|e| unstored(&e))?;
                 }
                 store.repay(&loan);
-                label.map_or(Ok(()), |label| store.edit_book(|book| book.complete(&label, cid)))
+                store.edit_book(|book| {
+                    if let Some(source) = source {
+                        book.add_source(cid, source, me);
+                    }
+                    if let Some(label) = label {
+                        book.complete(&label, cid);
+                    }
+                })
             })
             .await?;
         self.role.note_damage(cid, false);
@@ -187,6 +197,7 @@ impl<'a> Fetch<'a> {
         let Some((peer, items)) = proof else {
             return self.role.with_store(move |it| it.promote(cid).map_err(|e| unstored(&e))).await;
         };
+        self.note_audience().await?;
         self.tally.lock().begin(size);
         self.is_last_step = size > MANIFEST_BYTES_MAX;
         let place = (Shelf::Top, Output::Store);

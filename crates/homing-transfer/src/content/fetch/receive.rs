@@ -21,12 +21,14 @@ use crate::content::keepers::wire::Step;
 use crate::content::limits::{FRAME_BYTES_MAX, PACE_BYTES, PACE_TIME, PIECE_BYTES, STALL_MAX};
 use crate::content::pipe::{PipeReader, pipe};
 use crate::content::tree::{GROUP_BYTES, geometry, ranges};
-use crate::content::wire::{BUSY, NOT_HERE, QUEUED, Reply, Request, frame};
+use crate::content::wire::{BUSY, NOT_HERE, QUEUED, Reply, Request, denial, frame};
 
 /// The reason a request to one holder failed.
 pub(super) enum FetchError {
     /// This holder lacks the content or denies access.
     Unavailable(Code, String),
+    /// The holder has a copy, which its publisher does not let this agent have.
+    Withheld(Code),
     /// The holder sent invalid data.
     Invalid(String),
     /// A retry may succeed.
@@ -90,6 +92,10 @@ impl Channel<'_> {
         drop(pieces);
         match (decoding.await.map_err(|_| FetchError::Fatal(stopping()))?, passed) {
             (Err(FetchError::Interrupted(_)), Err(error)) => Err(error.into()),
+            (Err(FetchError::Withheld(code)), _) => {
+                stream.annotate(|call| call.refuse(code, "publisher"));
+                Err(FetchError::Withheld(code))
+            }
             (decoded, _) => decoded,
         }
     }
@@ -125,19 +131,28 @@ pub(super) struct Answers {
 impl Answers {
     /// Reads the head of the next answer, and returns the size that the holder claims.
     pub(super) fn size(&mut self) -> Result<u64, FetchError> {
+        self.head().map(|(size, _)| size)
+    }
+
+    /// Works like [`Self::size`], and also returns the head.
+    pub(super) fn head(&mut self) -> Result<(u64, Reply), FetchError> {
         let ended = |_| FetchError::Interrupted("the stream ended early".into());
         let mut length = [0; 4];
         self.from.read_exact(&mut length).map_err(ended)?;
         let mut bytes = vec![0; FRAME_BYTES_MAX.min(u32::from_be_bytes(length) as usize)];
         self.from.read_exact(&mut bytes).map_err(ended)?;
-        match Reply::decode(&bytes).ok().and_then(Reply::outcome) {
-            Some(Ok(size)) => Ok(size),
+        let reply = Reply::decode(&bytes).unwrap_or_default();
+        match reply.outcome() {
+            Some(Ok(size)) => Ok((size, reply)),
             Some(Err(NOT_HERE)) => {
                 Err(FetchError::Unavailable(Code::NotFound, "does not have this content".into()))
             }
             Some(Err(BUSY)) => Err(FetchError::Busy),
             Some(Err(QUEUED)) => Err(FetchError::Queued),
-            Some(Err(other)) => Err(FetchError::Interrupted(format!("refused with code {other}"))),
+            Some(Err(other)) => Err(denial(other).map_or_else(
+                || FetchError::Interrupted(format!("refused with code {other}")),
+                FetchError::Withheld,
+            )),
             None => Err(FetchError::Interrupted("sent an invalid reply".into())),
         }
     }

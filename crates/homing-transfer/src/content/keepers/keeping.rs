@@ -73,6 +73,9 @@ impl Content {
         let version = self.read_version(sender, cid, keep)?;
         let key = key_of(&version)?;
         let label = label_of(&key);
+        self.record_content(&mut *lent.lock().await, "keep", version.content, Some(label.clone()))
+            .await;
+        self.presume_origins().await;
         let stored = self.store_version(lent, &version, &key, sender == version.owner).await;
         self.note_outcome(&label, stored.as_ref().err()).await;
         stored
@@ -92,11 +95,8 @@ impl Content {
                 return Ok(());
             }
         } else {
-            let admitted = (label.clone(), version.keepers.clone());
-            self.with_store(move |store| {
-                store.edit_book(|book| admit(book, admitted, is_owners))?
-            })
-            .await?;
+            let admitted = (label.clone(), is_owners.then(|| version.keepers.clone()));
+            self.with_store(move |store| store.edit_book(|book| admit(book, admitted))?).await?;
         }
         let mut has_content = Ok(());
         if let Some(cid) = version.content {
@@ -106,7 +106,13 @@ impl Content {
             let is_recount = version.reference.is_some() && self.store.read_book(is_known);
             let purpose = if is_recount { Purpose::Recount } else { Purpose::Use };
             let wanted = FetchSpec { label: Some(label.clone()), purpose, ..FetchSpec::of(cid) };
-            has_content = self.fetch_over(&wanted, Some(lent)).await.map(drop);
+            let offered =
+                FetchSpec { publisher: Some((version.owner, is_owners)), ..wanted.clone() };
+            has_content = self.fetch_over(&offered, Some(lent)).await.map(drop);
+            if !is_owners {
+                has_content.clone()?;
+                self.note_keepers(&label, version).await?;
+            }
             // An owner that has moved may know a version that only its other keepers have.
             if has_content.as_ref().is_err_and(|error| error.code == Code::NotFound) {
                 has_content = self.fetch_content(&wanted).await.map(drop);
@@ -121,6 +127,15 @@ impl Content {
         }
         self.announce_version(Some(version.owner)).await;
         has_content
+    }
+
+    /// Those on a list of keepers may read, so only a sender that has the content can bring one.
+    async fn note_keepers(&self, label: &Label, version: &Version) -> Result<(), ApiError> {
+        let (label, keepers) = (label.clone(), version.keepers.clone());
+        let note = move |book: &mut Book| {
+            book.entry(&label).keepers.get_or_insert(keepers);
+        };
+        self.with_store(move |store| store.edit_book(note)).await
     }
 
     fn read_version(
@@ -362,11 +377,7 @@ fn spaced(pause: Duration, rank: usize) -> Duration {
 }
 
 /// Notes a reference as kept, within the limits. Only its owner can change who keeps it.
-fn admit(
-    book: &mut Book,
-    (label, keepers): (Label, Keepers),
-    is_owners: bool,
-) -> Result<(), ApiError> {
+fn admit(book: &mut Book, (label, keepers): (Label, Option<Keepers>)) -> Result<(), ApiError> {
     let is_full = book.count(Group::Kept) >= KEPT_MAX
         || book.count(Group::For(label.owner())) >= KEPT_PER_PEER_MAX;
     if is_full && book.get(&label).is_none() {
@@ -376,9 +387,7 @@ fn admit(
         return Err(ApiError::new(Code::LimitReached, message));
     }
     let entry = book.entry(&label);
-    if is_owners || entry.keepers.is_none() {
-        entry.keepers = Some(keepers);
-    }
+    entry.keepers = keepers.or(entry.keepers.take());
     // The record that comes with the version says whether it has an end.
     entry.ends_ms = None;
     Ok(())

@@ -3,6 +3,7 @@
 use homing_api::{ApiError, Code};
 use homing_base::fleet::TagRef;
 use homing_control::agent::{peer_ref, tag_ref};
+use homing_core::io::{PeerRef, RosterEntry};
 use homing_core::references::limits::KEEPERS_MAX;
 use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
@@ -51,6 +52,22 @@ impl Keepers {
     /// Lists the keepers that are single agents.
     pub fn agents(&self) -> impl Iterator<Item = &String> {
         self.names.iter().filter(|name| matches!(tag_ref(name), Ok(None)))
+    }
+
+    /// Returns whether it names a member, or one of its tags.
+    pub(crate) fn includes(&self, entry: &RosterEntry) -> bool {
+        let member = &entry.membership;
+        let held = member.name.as_ref().filter(|_| entry.holds_name);
+        let has_tag = |it: TagRef| {
+            member.tags.contains(&it.tag) && it.fleet.is_none_or(|it| it == *member.fleet_name())
+        };
+        let is_meant = |text: &String| match peer_ref(text) {
+            Ok(PeerRef::NodeId(id)) => id == member.node_id(),
+            Ok(PeerRef::Name(name)) => held == Some(&name),
+            Ok(PeerRef::Member(it)) => held == Some(&it.member) && it.fleet == *member.fleet_name(),
+            _ => false,
+        };
+        self.tags().any(has_tag) || self.agents().any(is_meant)
     }
 
     pub(super) fn tags(&self) -> impl Iterator<Item = TagRef> {

@@ -179,6 +179,7 @@ impl Content {
     ) -> Option<Vec<Listed>> {
         let limit = CallLimit { timeout: RECALL_TIMEOUT, extensible: false };
         let mut stream = self.dialer.try_connect(keeper, &service(), limit).await.ok()?;
+        stream.annotate(|call| call.method = Some("list".to_owned()));
         let patience = if name.is_some() { RECALL_TIMEOUT } else { LISTING_TIME_MAX };
         let name = name.map(str::to_owned);
         let request = Request { recall: Some(owner), name, ..Request::last_group(NO_CONTENT) };

@@ -23,9 +23,10 @@ use crate::content::limits::{
     CONNECT_TIMEOUT, COPIES_DEFAULT, IDLE_TIMEOUT, KEEPER_SILENCE_MAX, REQUESTS_MAX,
 };
 use crate::content::meter::Meter;
+use crate::content::passing::Ask;
 use crate::content::role::{Content, service};
 use crate::content::serve;
-use crate::content::store::Store;
+use crate::content::store::versions::Label;
 use crate::content::wire::{Request, read_frame, write_frame};
 
 /// The time allowed for finding a tag's members.
@@ -236,6 +237,8 @@ impl Content {
         stream: &mut Stream,
         meter: &Meter,
     ) -> std::io::Result<Step> {
+        let label = Label::Kept(Some(version.owner), version.name.clone());
+        self.record_content(stream, "keep", version.content, Some(label)).await;
         let keep = Keep {
             name: version.name.clone(),
             reference: version.reference.as_ref().map(|it| it.to_bytes().into()),
@@ -254,17 +257,20 @@ impl Content {
                 requests.push(serve::read_request(stream).await?.ok_or_else(ended)?);
             }
             // The keeper may have no access to this agent's content, and gets only this version.
-            let root = version.content;
-            let asked: Vec<_> = requests.iter().map(|request| request.cid).collect();
-            let check =
-                move |store: &Arc<Store>| Ok(root.is_some_and(|it| store.contains(it, &asked)));
-            if !self.with_store(check).await.unwrap_or(false) {
-                requests = vec![Request::last_group(NO_CONTENT)];
-            }
+            let ask = Ask {
+                peer: stream.peer(),
+                endpoint: stream.endpoint(),
+                within: Some(version.content.unwrap_or(NO_CONTENT)),
+                content: requests.iter().map(|request| request.cid).collect(),
+                kept_for: Some(version.owner),
+            };
             let count = |bytes| {
                 meter.done.fetch_add(bytes, Ordering::Relaxed);
             };
-            serve::send(self, stream, requests, count).await?;
+            match self.clear(&ask).await {
+                Ok(publisher) => serve::send(self, stream, requests, publisher, count).await?,
+                Err(refusal) => serve::withhold(stream, refusal).await?,
+            }
         }
     }
 }

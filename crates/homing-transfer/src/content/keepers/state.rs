@@ -77,6 +77,13 @@ impl Copies {
         }
     }
 
+    /// Lists the running keepers that have any copy.
+    pub(crate) fn holders(&self) -> BTreeSet<NodeId> {
+        let all = self.0.lock();
+        let keepers = all.values().flat_map(|it| &it.keepers);
+        keepers.filter(|(_, held)| held.is_some()).map(|(keeper, _)| *keeper).collect()
+    }
+
     /// Returns the keepers that were last chosen for a name.
     pub(super) fn chosen(&self, name: &str) -> BTreeSet<NodeId> {
         self.0.lock().get(name).map(|it| it.keepers.keys().copied().collect()).unwrap_or_default()

@@ -21,7 +21,7 @@ use super::list::Keepers;
 use crate::content::limits::FRAME_BYTES_MAX;
 
 /// Stands in a request that concerns no content.
-pub(super) const NO_CONTENT: ContentId = ContentId([0; 32]);
+pub(crate) const NO_CONTENT: ContentId = ContentId([0; 32]);
 
 /// Asks for a version of a reference to be kept.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]

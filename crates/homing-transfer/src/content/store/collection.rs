@@ -182,14 +182,14 @@ impl Store {
     }
 
     /// Lists the top shelf, and the folders whose files wait for their manifest's repair.
-    fn roots(&self) -> Vec<ContentId> {
+    pub(super) fn roots(&self) -> Vec<ContentId> {
         let partial = listing(&self.shelves.partial_dir(Shelf::Top));
         let damaged = partial.filter(|(root, _)| self.contents.lock().contains_key(root));
         listing(&self.shelves.dir(Shelf::Top)).chain(damaged).map(|(root, _)| root).collect()
     }
 
     /// Lists what a folder contains, as far as its manifest has arrived.
-    fn known_contents(&self, root: ContentId) -> io::Result<Vec<ContentId>> {
+    pub(super) fn known_contents(&self, root: ContentId) -> io::Result<Vec<ContentId>> {
         let is_incomplete =
             |e: &io::Error| matches!(e.kind(), ErrorKind::NotFound | ErrorKind::InvalidData);
         match self.contents(root) {

@@ -17,6 +17,7 @@ use nix::fcntl::OFlag;
 
 use super::quota::Loan;
 use super::shelves::{FileStamp, Shelf, pairs_of, remove_with_tree};
+use super::versions::Origin;
 use super::{Condition, Lease, Store, unreadable, unstored};
 use crate::content::folder::{
     self, Review, Source,
@@ -103,9 +104,13 @@ impl Store {
         };
         let is_new = !self.shelves.path(Shelf::Top, cid).exists();
         // What a user has stored for good stays so when it becomes a version.
-        if !(is_version && self.is_listed(cid)) {
-            self.edit_book(|book| book.set_automatic(cid, is_version))?;
-        }
+        let stays = is_version && self.is_listed(cid);
+        self.edit_book(|book| {
+            book.add_origins(cid, [Origin::Own]);
+            if !stays {
+                book.set_automatic(cid, is_version);
+            }
+        })?;
         self.promote(cid).map_err(|e| unstored(&e))?;
         remove_with_tree(&self.shelves.partial_path(Shelf::Top, cid)).map_err(|e| unstored(&e))?;
         self.flush_all(cid).map_err(|e| unstored(&e))?;

@@ -61,10 +61,15 @@ impl Journal {
         Ok(result)
     }
 
+    /// Makes the next change write the whole book.
+    pub(super) fn rewrite_next(&mut self) {
+        self.room = 0;
+    }
+
     fn save(&mut self, shelves: &Shelves, change: &Change) -> io::Result<()> {
         let line = format!("\n{}", serde_json::to_string(change)?);
         if let Some(room) = std::mem::take(&mut self.room).checked_sub(line.len())
-            && self.book.count(Group::All) > FEW_REFERENCES
+            && self.book.count(Group::All).max(self.book.origins.rows().len() / 8) > FEW_REFERENCES
             && append(shelves, &line).is_ok()
         {
             self.room = room;

@@ -6,7 +6,7 @@
 //! ├── bafkr4i….tree   0600   its hash tree
 //! ├── .partial/       0700   downloads in progress, counted against the quota at full size
 //! ├── .files/         0700   the contents of folders, in the same layout
-//! ├── .versions       0600   which content came with which reference
+//! ├── .versions       0600   which content came with which reference, and from which publisher
 //! ├── .scrub                 how far the store has been reread
 //! └── .placed/        0700   what was written into which destination
 //! ```
@@ -17,11 +17,13 @@ mod collection;
 mod condition;
 pub(super) mod import;
 mod journal;
+mod origins;
 pub(super) mod quota;
 pub(super) mod shelves;
+mod tracked;
 pub(super) mod versions;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::fs::{File, OpenOptions};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
@@ -168,17 +170,10 @@ impl Store {
             && self.contents(root).is_ok_and(|blobs| blobs.iter().all(is_stored))
     }
 
-    /// Returns whether all this content is a file or folder itself, or is in that folder.
-    pub(super) fn contains(&self, root: ContentId, content: &[ContentId]) -> bool {
-        let inside: BTreeSet<_> =
-            self.contents(root).iter().flat_map(|it| it.iter()).map(|it| it.cid).collect();
-        content.iter().all(|cid| *cid == root || inside.contains(cid))
-    }
-
     /// Lists the files and folders on the top shelf that need some content.
     pub(super) fn roots_of(&self, cid: ContentId) -> Vec<ContentId> {
         let roots = listing(&self.shelves.dir(Shelf::Top)).map(|(root, _)| root);
-        roots.filter(|root| self.contains(*root, &[cid])).collect()
+        roots.filter(|root| self.covers(*root, &[cid])).collect()
     }
 
     /// Lists complete and partial content, sorted by CID. A folder is one item.

@@ -9,10 +9,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use homing_base::{ContentId, NodeId, Wall};
+use homing_core::io::Audience;
 use homing_core::references::limits::WITHDRAWN_MAX;
 use homing_core::references::table::{Row, Table};
 use serde::{Deserialize, Serialize};
 
+use super::tracked::{Rows, Tracked};
 use crate::content::keepers::list::Keepers;
 use crate::content::limits::{LABELS_MAX, VERSIONS_KEPT};
 
@@ -35,6 +37,18 @@ impl Label {
     }
 }
 
+/// One publisher of some content. The same bytes can have several.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Origin {
+    Own,
+    Agent(NodeId),
+    /// Version 0.3.0 has fetched it from the agent with this name.
+    Named(String),
+    /// Version 0.3.0 has added it, or fetched it by its CID.
+    Unknown,
+}
+
 /// Which content came with which reference. The [journal](super::journal) stores it.
 #[derive(Debug, Default)]
 pub(crate) struct Book {
@@ -44,6 +58,10 @@ pub(crate) struct Book {
     /// What the core's records name. Some have no entry: a delegate's, or a second name of 0.3.0.
     /// Nothing is garbage until it is known.
     pub(super) named: Option<BTreeMap<Label, ContentId>>,
+    /// The publishers of each file or folder.
+    pub(super) origins: Tracked<ContentId, BTreeSet<Origin>>,
+    /// Whom each of them lets have its content.
+    pub(crate) audiences: Tracked<NodeId, Audience>,
     last_turn: u64,
     /// The entries that the running edit has touched, as they were before.
     touched: BTreeMap<Label, Option<Entry>>,
@@ -60,6 +78,10 @@ pub(super) struct Change {
     removed: Vec<Label>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     not_automatic: Vec<ContentId>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    origins: Rows<ContentId, BTreeSet<Origin>>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    audiences: Rows<NodeId, Audience>,
 }
 
 impl Change {
@@ -214,6 +236,8 @@ impl Book {
 
     /// Notes content that is about to be fetched, for a reference or else for good.
     pub(super) fn expect(&mut self, label: Option<&Label>, cid: ContentId, is_stored: bool) {
+        // An empty row tells it from what 0.3.0 has stored.
+        self.add_origins(cid, []);
         // The other kinds have limits of their own.
         let has_room = |it: &&Label| {
             !matches!(it, Label::Read(_))
@@ -282,6 +306,7 @@ impl Book {
     /// Forgets content that has been removed.
     pub(super) fn forget(&mut self, cid: ContentId) {
         self.set_automatic(cid, false);
+        self.forget_origins(cid);
         for label in self.entries.up_to(Group::Needing(cid), u64::MAX) {
             let entry = self.entry(&label);
             entry.versions.retain(|version| *version != cid);
@@ -346,6 +371,8 @@ impl Book {
             change.set_automatic(cid, self.automatic.contains(&cid));
             undo.set_automatic(cid, !self.automatic.contains(&cid));
         }
+        (change.origins, undo.origins) = self.origins.end_edit();
+        (change.audiences, undo.audiences) = self.audiences.end_edit();
         (change, undo)
     }
 
@@ -360,6 +387,8 @@ impl Book {
         for label in &change.removed {
             self.entries.remove(label);
         }
+        self.origins.apply(change.origins);
+        self.audiences.apply(change.audiences);
         self.automatic.extend(change.automatic);
         for cid in &change.not_automatic {
             self.automatic.remove(cid);
@@ -368,6 +397,12 @@ impl Book {
 
     pub(super) fn whole(&self) -> Change {
         let entries = self.entries.values().cloned().collect();
-        Change { entries, automatic: self.automatic.iter().copied().collect(), ..Change::default() }
+        Change {
+            entries,
+            automatic: self.automatic.iter().copied().collect(),
+            origins: self.origins.whole(),
+            audiences: self.audiences.whole(),
+            ..Change::default()
+        }
     }
 }

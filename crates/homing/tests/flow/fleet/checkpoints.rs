@@ -13,30 +13,30 @@ use super::{Fleet, LOOPBACK, invite, member, set_policy, text};
 use crate::support::{Home, finished};
 
 /// A fleet with a trainer, and a place for folders.
-struct Lab {
-    fleet: Fleet,
-    trainer: Home,
+pub(super) struct Lab {
+    pub fleet: Fleet,
+    pub trainer: Home,
     token: String,
     dir: TempDir,
 }
 
 impl Lab {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         let fleet = Fleet::new();
         let token = invite(&fleet.admin, &["--tag", "gpu"]);
         Self { trainer: member("trainer", &token), fleet, token, dir: TempDir::new().unwrap() }
     }
 
-    fn member(&self, name: &str, tag: &str) -> Home {
+    pub(super) fn member(&self, name: &str, tag: &str) -> Home {
         member(name, &invite(&self.fleet.admin, &["--tag", tag]))
     }
 
-    fn path(&self, name: &str) -> String {
+    pub(super) fn path(&self, name: &str) -> String {
         self.dir.path().join(name).display().to_string()
     }
 
     /// Writes a checkpoint whose weights stay and whose state changes, and returns its path.
-    fn save(&self, step: u32) -> String {
+    pub(super) fn save(&self, step: u32) -> String {
         let root = PathBuf::from(self.path(&format!("step-{step}")));
         fs::create_dir_all(root.join("tokenizer")).unwrap();
         fs::write(root.join("weights"), noise(0, 1_500_000)).unwrap();
@@ -45,7 +45,7 @@ impl Lab {
         root.display().to_string()
     }
 
-    fn publish(&self, step: u32, flags: &[&str]) -> Value {
+    pub(super) fn publish(&self, step: u32, flags: &[&str]) -> Value {
         self.trainer.json(&[&["publish", "model", "--file", &self.save(step)], flags].concat())
     }
 
@@ -59,7 +59,7 @@ impl Lab {
     }
 
     /// Kills the trainer, and starts it on a host that has only its key.
-    fn move_trainer(&mut self) {
+    pub(super) fn move_trainer(&mut self) {
         self.trainer.kill();
         self.trainer = self.trainer.with_same_key();
         self.trainer
@@ -67,7 +67,7 @@ impl Lab {
     }
 
     #[track_caller]
-    fn fetch(&self, reader: &Home, what: &str, step: u32) -> Value {
+    pub(super) fn fetch(&self, reader: &Home, what: &str, step: u32) -> Value {
         let out = reader.path("out").display().to_string();
         let fetched = reader.json(&["fetch", what, "-o", &out]);
         assert_same(&self.save(step), &out);

@@ -106,7 +106,7 @@ fn keeping<'a>(name: &'a str, path: &'a str) -> [&'a str; 7] {
     ["publish", name, "--file", path, "--keepers", "store", "--wait"]
 }
 
-fn cid_of(reference: &Value) -> String {
+pub(super) fn cid_of(reference: &Value) -> String {
     text(&reference["value"]).replace("/ipfs/", "").replace('/', "")
 }
 

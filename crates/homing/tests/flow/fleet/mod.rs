@@ -5,6 +5,7 @@ mod attestation;
 mod checkpoints;
 mod choosing;
 mod clock;
+mod copies;
 mod explain;
 mod failing;
 mod fan;
