@@ -452,8 +452,8 @@ impl Agent {
 
     /// Returns the members of a fleet that may use a service of this agent, once that is known.
     #[must_use]
-    pub fn audience(&self, fleet: FleetId, service: &Service) -> Option<crate::fleets::Audience> {
-        self.state.fleets.machine.audience(fleet, service)
+    pub fn callers(&self, fleet: FleetId, service: &Service) -> Option<crate::fleets::Callers> {
+        self.state.fleets.machine.callers(fleet, service)
     }
 
     /// Applies the policy of each known fleet that two other agents share, even while they are away.

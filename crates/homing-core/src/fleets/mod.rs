@@ -70,7 +70,7 @@ pub use basis::{assigned_name, is_provisional, replacement};
 use directory::Directory;
 use limits::ROUND;
 pub use members::{Affected, Interest};
-pub use offers::Audience;
+pub use offers::Callers;
 pub use queries::Need;
 pub use relays::{RelayCandidates, stored_relay_candidates};
 pub use rows::stored_memberships;

@@ -11,7 +11,7 @@ use super::rows::Row;
 
 /// The members that may use a service, in the words of the policy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Audience {
+pub struct Callers {
     /// Those who may; empty if nobody may.
     pub to: Vec<Selector>,
     /// Those who may not, if `to` is every member.
@@ -75,7 +75,7 @@ impl Fleets {
 
     /// Returns who may use a service of this agent, or `None` without a membership or a policy.
     #[must_use]
-    pub fn audience(&self, id: FleetId, service: &Service) -> Option<Audience> {
+    pub fn callers(&self, id: FleetId, service: &Service) -> Option<Callers> {
         let fleet = self.fleets.get(&id)?;
         let (own, (_, policy)) = (self.latest(fleet)?, fleet.directory.ledger.policy()?);
         let may_use = |callers: &Selector| {
@@ -106,9 +106,9 @@ impl Fleets {
             }
         }
         Some(if is_open {
-            Audience { to: vec![Selector::Any], except: others }
+            Callers { to: vec![Selector::Any], except: others }
         } else {
-            Audience { to: others, except: Vec::new() }
+            Callers { to: others, except: Vec::new() }
         })
     }
 }

@@ -78,8 +78,8 @@ impl OwnServices {
         let named = rules.flat_map(|rule| &rule.services).chain(own.offers.iter().flatten());
         let mut opens = Vec::new();
         for service in self.candidates(named) {
-            let audience = agent.audience(own.fleet(), &service)?;
-            let [to, excluded] = [audience.to, audience.except]
+            let callers = agent.callers(own.fleet(), &service)?;
+            let [to, excluded] = [callers.to, callers.except]
                 .map(|all| all.iter().map(ToString::to_string).collect::<Vec<_>>());
             if !to.is_empty() {
                 self.add(&mut opens, Opening { to, excluded, ..Opening::default() }, service);
