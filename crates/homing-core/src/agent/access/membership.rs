@@ -76,7 +76,10 @@ impl Access<'_> {
             || returned.verdicts(self.peer, self.me, service).iter().any(|(_, it)| it.allowed);
         // A wildcard never covers the console.
         let is_granted = *scope != Scope::All || !service.is_console();
-        scope.covers(service) && if defers { is_allowed() } else { is_granted }
+        let own_end = self.ours().and_then(|ours| ours.ends().get(service));
+        scope.covers(service)
+            && own_end.is_none_or(|end| *end > self.now.wall)
+            && if defers { is_allowed() } else { is_granted }
     }
 
     /// Returns whether a statement waits for both sides to be members, and they are or have been.

@@ -31,6 +31,7 @@ impl Context<'_, Statements> {
         let (state, pair) = (trust.state(now, peer), trust.pair(peer));
         let ours = pair.and_then(|p| p.ours.as_ref());
         let is_mutual = state == TrustState::Mutual;
+        check_length(ours, lifetime)?;
         let lifetime = lifetime.or(ours.filter(|_| !is_mutual).and_then(SignedStatement::length));
         let expires = end_of(now, lifetime)?;
         let scope = checked_scope(services)?;
@@ -128,6 +129,7 @@ impl Context<'_, Statements> {
         let state = pair.state(now);
         let request = request::pending(state, pair.ours.as_ref(), pair.theirs.as_ref());
         options.answers.check(reference, state, request.as_ref())?;
+        check_length(pair.ours.as_ref(), lifetime)?;
         let scope = offered_scope(options)?.or(checked_scope(services)?);
         let new_condition = require.clone().is_some_and(|new| new.map(Ok) != pair.required);
         let deference = self.access(now, peer).new_deference(beyond_policy);
@@ -334,6 +336,15 @@ fn adds_limits(old: &SignedStatement, limits: &GrantLimits) -> bool {
 
 pub(super) fn invalid(error: StatementError) -> Failure {
     Failure::Invalid(error.to_string())
+}
+
+/// Fails if a renewal has no length to repeat. Version 0.3 dropped it when a key was replaced.
+fn check_length(old: Option<&SignedStatement>, lifetime: Option<Duration>) -> Result<(), Failure> {
+    if lifetime.is_none() && old.and_then(SignedStatement::length) == Some(Duration::ZERO) {
+        let problem = "the length of the earlier grant is unknown, so give one with --expires";
+        return Err(Failure::Invalid(problem.into()));
+    }
+    Ok(())
 }
 
 fn end_of(now: Now, lifetime: Option<Duration>) -> Result<Option<Wall>, Failure> {

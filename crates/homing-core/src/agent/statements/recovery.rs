@@ -61,7 +61,14 @@ impl Context<'_, Statements> {
         let revoked = stale.filter_map(|old| {
             let (kind, content) = (StatementKind::Revoke, Statement::clone(old));
             Statement { kind, issued: floor, expires: None, reason: None, name: None, ..content }
-                .sign_limiting(&self.key, None, None, None, old.limits().clone())
+                .sign_limiting(
+                    &self.key,
+                    None,
+                    old.requirement().ok().flatten(),
+                    None,
+                    old.limits().clone(),
+                )
+                .and_then(|it| it.continuing(old, &self.key).with_ends(&self.key, old.ends()))
                 .ok()
         });
         self.keep(revoked.collect(), None);
