@@ -80,7 +80,10 @@ impl Part for Context<'_, Statements> {
                 self.flag_namesakes(self.statements.pending.clone());
             }
             Change::Started => self.take_over_stored(),
-            Change::FloorInherited(floor) => self.void_stored(*floor),
+            Change::FloorInherited(floor) => {
+                self.void_stored(*floor);
+                self.forget_offers(*floor);
+            }
             Change::CommandResolved { request, peer, command } => {
                 let (command, options) = GrantOptions::split(command);
                 if let Command::Handshake { reason, services, lifetime, .. } = command {
@@ -149,6 +152,7 @@ impl Context<'_, Statements> {
         let SyncOutcome { theirs, restored, mut void, .. } = synced;
         if let Some(returned) = restored.as_ref().or(void.as_ref()) {
             self.emit(Change::EpochReturned(returned.epoch()));
+            self.forget_offers(returned.issued);
         }
         // The dates of a stolen key mean nothing, so the owner decides and not the floor.
         let mut restored = restored.or(void.take_if(|s| s.generation() < self.key.epoch()));

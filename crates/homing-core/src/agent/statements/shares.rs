@@ -171,6 +171,14 @@ impl Context<'_, Statements> {
         Ok(Answer::Done { changed: true })
     }
 
+    /// Drops the offers that another run, which was active at this time, may have used up or ended.
+    pub(super) fn forget_offers(&mut self, until: Wall) {
+        if self.statements.offers.iter().any(|offer| offer.issued <= until) {
+            self.own().offers.retain(|offer| offer.issued > until);
+            self.save_offers();
+        }
+    }
+
     fn save_offers(&mut self) {
         let offers = self.statements.offers.clone();
         self.persist(vec![Write::ShareOffers(offers)]);

@@ -54,6 +54,20 @@ fn a_refused_claim_leaves_nothing_behind() {
 }
 
 #[test]
+fn an_old_copy_of_the_store_loses_its_offers_once_a_borrower_returns() {
+    let mut world = World::pair();
+    let secret = offer(&mut world, 2, "llm", 600);
+    let copy = world.disks[&2].clone();
+    assert_eq!(claim(&mut world, 2, secret), None);
+    world.kill(2);
+    world.disks.insert(2, copy);
+    world.start(2, settings(2, 2));
+    world.run_for(secs(60));
+    assert_eq!(open_at(&world, 2), ["llm"]);
+    assert!(world.agent(2).share_offers().is_empty());
+}
+
+#[test]
 fn a_share_does_not_put_an_open_request_of_either_side_into_force() {
     for owner in [1, 2] {
         let mut world = World::pair();
