@@ -142,6 +142,12 @@ impl Context<'_, Statements> {
             }
             (TrustState::Mutual, Some(ours), ..) => {
                 let more = request.as_ref().map(|request| request.scope.clone());
+                if let Some(more) = &more
+                    && scope.is_none()
+                    && options.answers != Answers::Nothing
+                {
+                    self.check_not_ended(ours, more)?;
+                }
                 let same_scope = scope.as_ref().is_none_or(|s| *s == ours.approved_scope());
                 let is_lifted = beyond_policy && !is_exception(ours);
                 if same_scope

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use homing_base::statement::{Deference, SignedStatement};
 use homing_base::ticket::ShareSecret;
-use homing_base::{NodeId, Service, StatementError, Wall};
+use homing_base::{NodeId, Scope, Service, StatementError, Wall};
 
 use super::Statements;
 use super::commands::invalid;
@@ -169,6 +169,22 @@ impl Context<'_, Statements> {
         offer.ok_or_else(changed_meanwhile)?.expires = Some(end);
         self.save_offers();
         Ok(Answer::Done { changed: true })
+    }
+
+    /// Keeps a plain approval from bringing an ended share back without its end and its limits.
+    pub(super) fn check_not_ended(
+        &self,
+        grant: &SignedStatement,
+        asked: &Scope,
+    ) -> Result<(), Failure> {
+        let used = self.statements.offers.iter().filter(|it| it.borrower == Some(grant.to));
+        match used.map(|it| &it.service).find(|it| asked.covers(it) && !grant.scope().covers(it)) {
+            Some(service) => Err(Failure::Invalid(format!(
+                "the share of {service} has ended, and this would grant it on other terms; \
+                 share it again, or name the services to allow"
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// Drops the offers that another run, which was active at this time, may have used up or ended.

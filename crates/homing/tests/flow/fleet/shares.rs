@@ -133,7 +133,7 @@ fn a_line_outlasts_its_owners_crash_and_brings_only_the_named_tools() {
     tools::until_tools(&guest, &["owner add"]);
     assert!(said(&guest, &["services"]).contains("mcp owner"));
 
-    let mut assistant = Assistant::start(&guest, "connect");
+    let mut assistant = Assistant::with(&guest, &["mcp", "connect", "--max-tools", "8"]);
     let mut is_listed = || assistant.ask("tools/list", &json!({})).to_string().contains("add\"");
     until("the entry has the tool", &mut is_listed);
     owner.json(&["share", "end", "guest"]);
@@ -159,6 +159,10 @@ fn the_end_of_one_share_leaves_the_others_and_their_streams() {
     ada.json(&["share", "extend", "bob", "notes", "--expires", "2s"]);
     wait_until_closed(&notes);
     assert!(echoes(&llm));
+    bob.until_json(&["services"], |all| all["borrowed"].as_array().unwrap().len() == 1);
+    bob.until_json(&["handshake", "ada", "--allow", "notes"], |it| it["changed"] == true);
+    ada.until_json(&["pending"], |all| all["requests"] != json!([]));
+    assert!(text(&ada.failure(&["approve", "bob"])["message"]).contains("share it again"));
     ada.json(&["share", "end", "bob"]);
     wait_until_closed(&llm);
     assert!(echoes(&back));
