@@ -4,7 +4,7 @@ use std::path::Path;
 
 use homing_api::fleet_admin::FleetLosses;
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::fleet::{FleetError, MemberName};
+use homing_base::fleet::{FleetError, MemberName, Reason};
 use homing_base::{Name, NodeId};
 use homing_core::io::{FleetCause, FleetFailure};
 
@@ -29,10 +29,13 @@ pub(crate) fn of_failure(me: NodeId, what: &str, failure: &FleetFailure) -> ApiE
             format!("fleet {fleet} does not allow this agent to use {service} on {what}"),
         )
         .why(reason.to_string())
-        .hint(format!(
-            "{HOMING} explain self {what} {service}; on the machine with the fleet key: homing \
-             fleet policy edit {fleet}"
-        )),
+        .hint(match reason {
+            Reason::NotOffered => format!("on {what}, see what it offers: homing fleet offer"),
+            _ => format!(
+                "{HOMING} explain self {what} {service}; on the machine with the fleet key: homing \
+                 fleet policy edit {fleet}"
+            ),
+        }),
     }
 }
 

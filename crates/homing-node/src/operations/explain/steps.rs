@@ -6,6 +6,7 @@ use homing_api::explain::{ExplainedStep, Explanation, StepState};
 use homing_api::hint::shell_quote;
 use homing_api::{ApiError, Code};
 use homing_base::attestation::printable;
+use homing_base::fleet::Reason;
 use homing_base::permit::{Clause, Permit, plain_path};
 use homing_base::{NodeId, Service};
 use homing_core::access::Basis;
@@ -186,6 +187,9 @@ impl Case {
                 denied = denied.noting(assumption);
             }
             return denied.hint(match basis {
+                Basis::Policy { reason: Reason::NotOffered, .. } => {
+                    format!("on {to}, see what it offers: homing fleet offer")
+                }
                 Basis::Policy { fleet, .. } if rule.starts_with(&format!("{fleet} ")) => {
                     format!("on the machine with the fleet key: homing fleet policy edit {fleet}")
                 }
