@@ -450,12 +450,6 @@ impl Agent {
         self.state.fleets.machine.views(now)
     }
 
-    /// Returns the members of a fleet that may use a service of this agent, once that is known.
-    #[must_use]
-    pub fn callers(&self, fleet: FleetId, service: &Service) -> Option<crate::fleets::Callers> {
-        self.state.fleets.machine.callers(fleet, service)
-    }
-
     /// Applies the policy of each known fleet that two other agents share, even while they are away.
     #[must_use]
     pub fn fleet_verdicts(

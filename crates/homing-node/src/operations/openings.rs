@@ -71,7 +71,7 @@ impl OwnServices {
         opens
     }
 
-    fn open_to_fleet(&self, agent: &Agent, fleet: &FleetView) -> Option<Vec<Opening>> {
+    fn open_to_fleet(&self, agent: &Agent, now: Now, fleet: &FleetView) -> Option<Vec<Opening>> {
         let (own, (_, policy)) = (fleet.membership.as_ref()?, fleet.ledger.policy()?);
         let rules =
             policy.rules.iter().filter(|it| !it.denies() && policy.selects(&it.to, own.party()));
@@ -106,7 +106,8 @@ impl Node {
         let changed = self.limit_offer(id, request.services.as_deref()).await?;
         let (view, own) = (self.fleet(Some(&id.to_string())).await?, self.own_services());
         let fleet = view.ledger.name().clone();
-        let opens = self.query(move |agent| own.open_to_fleet(agent, &view)).await?;
+        let now = self.now();
+        let opens = self.query(move |agent| own.open_to_fleet(agent, now, &view)).await?;
         Ok(FleetOffer { schema: Schema::new(), fleet, changed, opens })
     }
 

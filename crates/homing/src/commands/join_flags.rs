@@ -34,7 +34,8 @@ pub(crate) struct JoinFlags {
     /// Drop this agent from the fleet's member lists soon after it stops
     #[arg(long)]
     pub(super) ephemeral: bool,
-    /// With --join: let members use only these services of this agent, or `none` [default: as before, or all that the policy allows]
+    /// With --join: let members use only these services of this agent, or `none`
+    /// [default: as before, or all]
     #[arg(long, value_name = "SERVICE", value_delimiter = ',')]
     offer: Option<Vec<Service>>,
     /// Whether the user asks for this very token, rather than repeating a boot line.

@@ -5,10 +5,11 @@
 //! with [`crate::io::Settings::is_sandboxed`] a policy has to allow it.
 
 use homing_base::Service;
-use homing_base::fleet::Reason;
+use homing_base::fleet::{FleetId, Reason};
 use homing_base::permit::Permit;
 
 use super::{Access, Basis, Decision, Evidence, Relation, by_policy};
+use crate::fleets::Audience;
 use crate::io::{EvidenceStatus, Failure, FleetCause, FleetFailure, OwnDenial};
 
 /// The name of this decision in the clauses of a permit.
@@ -29,6 +30,12 @@ impl Access<'_> {
             self.by_own_rules(service)
         };
         Decision::new(Relation::Pairwise, grounds, denial, Evidence::none())
+    }
+
+    /// Returns the members of a fleet that may use a service of this agent, once that is known.
+    #[must_use]
+    pub fn callers(&self, fleet: FleetId, service: &Service) -> Option<Callers> {
+        self.fleets.callers(fleet, service)
     }
 
     fn by_own_rules(&self, service: &Service) -> (Grounds, Option<Failure>) {

@@ -62,7 +62,7 @@ pub(super) enum FleetCommand {
         /// Drop this agent from member lists soon after it stops
         #[arg(long)]
         ephemeral: bool,
-        /// Let members use only these services of this agent, or `none` [default: as before, or all that the policy allows]
+        /// Let members use only these services of this agent, or `none` [default: as before, or all]
         #[arg(long, value_name = "SERVICE", value_delimiter = ',')]
         offer: Option<Vec<Service>>,
     },
