@@ -258,7 +258,6 @@ impl Change {
             Self::RecordFound { record, .. } => record.node_id() == me,
             Self::MembershipsSeen(_)
             | Self::EarlierRecordFound(_)
-            | Self::OtherHomeFound(_)
             | Self::EpochReturned(_)
             | Self::Dial(Goal::Dht(_), _) => false,
             _ => true,

@@ -93,6 +93,8 @@ pub struct Fleets {
     exposed_ports: crate::io::ExposedPorts,
     /// The services that the owner has chosen to offer to a fleet; `None` for all.
     offers: BTreeMap<FleetId, Option<Vec<Service>>>,
+    /// The fleets for which that was chosen in this run, and so is not from an old backup.
+    fresh_offers: BTreeSet<FleetId>,
     fleets: BTreeMap<FleetId, Box<Fleet>>,
     /// Fleets whose memberships must not be recovered from peers.
     left: BTreeSet<FleetId>,
@@ -279,6 +281,7 @@ impl Fleets {
             confirmers: if public { confirmer_keys(&key) } else { Vec::new() },
             default_name: None,
             offers: BTreeMap::new(),
+            fresh_offers: BTreeSet::new(),
             configured_name: None,
             key,
             public,

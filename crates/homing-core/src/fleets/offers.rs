@@ -22,6 +22,11 @@ impl Fleets {
     /// Limits what this agent offers to a fleet that it has joined or is about to join, and returns
     /// whether that has changed.
     pub fn set_offer(&mut self, now: Now, id: FleetId, offer: Scope) -> bool {
+        self.fresh_offers.insert(id);
+        self.store_offer(now, id, offer)
+    }
+
+    fn store_offer(&mut self, now: Now, id: FleetId, offer: Scope) -> bool {
         let held = self.fleets.get(&id).and_then(|fleet| self.latest(fleet)).cloned();
         let before = self.choice(id, held.as_ref());
         let choice: Option<Vec<_>> = match offer {
@@ -45,14 +50,24 @@ impl Fleets {
         if !self.offers.contains_key(&id)
             && let Some(choice) = self.choice(id, Some(returned))
         {
-            self.set_offer(now, id, Scope::Only(choice.into_iter().collect()));
+            self.store_offer(now, id, Scope::Only(choice.into_iter().collect()));
+        }
+    }
+
+    /// Offers no more than a membership does that was signed after this store was copied.
+    pub(crate) fn inherit_offer(&mut self, now: Now, later: &Membership) {
+        let id = later.fleet();
+        let Some(held) = self.fleets.get(&id).and_then(|fleet| self.latest(fleet)) else { return };
+        let stored = self.choice(id, Some(held));
+        if let Some(mut limit) = signed_choice(later).filter(|_| !self.fresh_offers.contains(&id)) {
+            limit.retain(|it| stored.as_ref().is_none_or(|stored| stored.contains(it)));
+            self.store_offer(now, id, Scope::Only(limit.into_iter().collect()));
         }
     }
 
     /// Returns the only services that the owner wants to offer, if there is such a limit.
     fn choice(&self, id: FleetId, held: Option<&Membership>) -> Option<Vec<Service>> {
-        let signed = || held.filter(|it| it.offers != it.invitation().offers)?.offers.clone();
-        self.offers.get(&id).cloned().unwrap_or_else(signed)
+        self.offers.get(&id).cloned().unwrap_or_else(|| held.and_then(signed_choice))
     }
 
     /// Returns the limit for a membership under `invitation` that follows the one `held`.
@@ -111,4 +126,9 @@ impl Fleets {
             Callers { to: others, except: Vec::new() }
         })
     }
+}
+
+/// Returns the limit in a membership, unless it only repeats that of its invitation.
+fn signed_choice(membership: &Membership) -> Option<Vec<Service>> {
+    membership.offers.clone().filter(|_| membership.offers != membership.invitation().offers)
 }

@@ -113,6 +113,27 @@ fn a_backup_undoes_no_later_revocation_or_requirement() {
 }
 
 #[test]
+fn a_backup_offers_its_fleet_no_more_than_was_chosen_later() {
+    let Fleet { admin, relay, .. } = &Fleet::new();
+    let token = invite(admin, &[]);
+    let mut host = boot(Home::new(), &token, &[]);
+    until("the service is open", || open(admin, "host", "vault"));
+    host.json(&["down"]);
+    host.kill();
+    let backup = copy_of(&host);
+    let mut host = boot(host, &token, &[]);
+    let before = host.until_json(&["info"], |it| it["online"] == true)["record"]["sequence"].take();
+    host.json(&["fleet", "offer", "free"]);
+    host.until_json(&["info"], |it| it["record"]["sequence"] != before);
+    lose(&mut host, relay);
+
+    let restored = boot(backup, &token, &[]);
+    until("the limit is back", || !said(&restored, &["fleet", "offer"]).contains("vault"));
+    until("the rest is open", || open(admin, "host", "free"));
+    open(admin, "host", "vault").unwrap_err();
+}
+
+#[test]
 fn a_sandbox_stays_confined_after_a_move_and_shares_no_port() {
     let Fleet { admin, relay, .. } = &Fleet::new();
     let token = invite(admin, &[]);

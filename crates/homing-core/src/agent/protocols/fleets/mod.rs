@@ -17,7 +17,7 @@ mod wanted;
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
-use homing_base::fleet::{Ledger, Notice};
+use homing_base::fleet::{Ledger, Membership, Notice};
 use homing_base::limits::MESSAGE_BYTES_MAX;
 use homing_base::{Mono, NodeId, Record, Service};
 
@@ -121,6 +121,11 @@ impl Part for Context<'_, FleetState> {
             Change::Started => self.update_own_memberships(),
             Change::RecordFound { record, .. } if record.node_id() == self.me => {
                 self.own().machine.handle_record(now, record, Interest::Needed);
+            }
+            Change::OtherHomeFound(record) if self.is_active() => {
+                for membership in Membership::of_record(record) {
+                    self.own().machine.inherit_offer(now, &membership);
+                }
             }
             Change::RecordAccepted { record, .. } => {
                 self.own().machine.handle_record(now, record, Interest::Needed)
