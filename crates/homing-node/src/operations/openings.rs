@@ -78,7 +78,7 @@ impl OwnServices {
         let named = rules.flat_map(|rule| &rule.services).chain(own.offers.iter().flatten());
         let mut opens = Vec::new();
         for service in self.candidates(named) {
-            let callers = agent.callers(own.fleet(), &service)?;
+            let callers = agent.access(now, own.node_id()).callers(own.fleet(), &service)?;
             let [to, excluded] = [callers.to, callers.except]
                 .map(|all| all.iter().map(ToString::to_string).collect::<Vec<_>>());
             if !to.is_empty() {

@@ -9,7 +9,7 @@ use homing_base::fleet::{FleetId, Reason};
 use homing_base::permit::Permit;
 
 use super::{Access, Basis, Decision, Evidence, Relation, by_policy};
-use crate::fleets::Audience;
+use crate::fleets::Callers;
 use crate::io::{EvidenceStatus, Failure, FleetCause, FleetFailure, OwnDenial};
 
 /// The name of this decision in the clauses of a permit.
