@@ -9,10 +9,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use futures_util::future::BoxFuture;
-use homing_api::ApiError;
 use homing_base::{IdentityKey, Service};
-use homing_calls::Writing;
-use homing_control::agent::{AgentHandle, ExitStatus, Request};
+use homing_control::agent::AgentHandle;
 use homing_control::events::Events;
 use homing_core::Agent;
 use homing_core::audit::history::Link;
@@ -29,7 +27,7 @@ use homing_home::health::Health;
 use homing_home::home::{Home, HomeLock};
 use homing_home::identity_file;
 use homing_home::origin::Origin;
-use homing_home::store::{self, Contents, Store};
+use homing_home::store::{Contents, Store};
 use homing_http::Outbound;
 use homing_monitoring::Monitoring;
 use homing_proof::anchoring;
@@ -60,6 +58,7 @@ use crate::node::{Node, Shared};
 use crate::requirements::StoredRequirements;
 use crate::restrictions::given_settings;
 use crate::services::{offer_services, start_services};
+use crate::supervisor::supervise;
 use crate::{VERSION, console, preflight};
 
 pub use crate::start_error::StartError;
@@ -580,31 +579,4 @@ impl Resources {
         services.extend(registry.filter(|service| !self.config.services.contains(service)));
         services
     }
-}
-
-/// Runs the driver to completion, then shuts down in order: relay, API, logs, registry, lock.
-async fn supervise(
-    driver: Driver,
-    queue: mpsc::Receiver<Request>,
-    wire: mpsc::Receiver<TransportEvent>,
-    serving: Option<api::ApiServer>,
-    (calls, registry, lock, down): (Writing, Option<PathBuf>, HomeLock, watch::Sender<bool>),
-    ended: watch::Sender<ExitStatus>,
-) {
-    let (relay, monitoring) = (driver.relay.clone(), driver.monitoring.clone());
-    let how = driver.run(queue, wire).await;
-    if let Some(relay) = relay {
-        relay.stop().await;
-    }
-    ended.send_replace(Some(how.map_err(|error| ApiError::from(&error))));
-    if let Some(serving) = serving {
-        serving.finish().await;
-    }
-    let _ = tokio::task::spawn_blocking(move || drop(calls)).await;
-    if let Some(database) = registry {
-        let _ = tokio::task::spawn_blocking(move || store::checkpoint(&database)).await;
-    }
-    monitoring.finish().await;
-    lock.end_run();
-    down.send_replace(true);
 }

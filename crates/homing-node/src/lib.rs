@@ -41,6 +41,7 @@ mod requirements;
 mod restrictions;
 mod services;
 mod start_error;
+mod supervisor;
 
 pub use builder::{Builder, StartError};
 pub use homing_proxy::exposure::HeldExposure;
