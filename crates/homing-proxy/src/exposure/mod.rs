@@ -62,6 +62,7 @@ mod shared;
 mod sources;
 mod staged;
 mod startup;
+mod task_owners;
 mod tasks;
 #[cfg(test)]
 mod tests;
@@ -97,9 +98,9 @@ use self::environment::Environment;
 use self::file::Entry;
 use self::health::probes::{Probe, Probes};
 use self::process::Slots;
-use self::tasks::TaskOwners;
+use self::task_owners::TaskOwners;
 use crate::missing::Missing;
-use serve::RunningService;
+use serve::{Resources, RunningService};
 
 pub use self::address::ProxyConnection;
 pub use self::checks::check_services;
@@ -216,6 +217,11 @@ impl Exposures {
         let mut listed: Vec<_> = table.values().filter(|e| !e.entry.options.unlisted).collect();
         listed.sort_by_key(|e| e.entry.since);
         listed.into_iter().map(|e| e.entry.name.clone()).collect()
+    }
+
+    fn resources(&self) -> Resources<'_> {
+        let Self { agent, streams, slots, task_owners, secret_files, .. } = self;
+        Resources { agent, streams, slots, task_owners, secret_files }
     }
 
     fn usable(&self) -> Result<(), ApiError> {

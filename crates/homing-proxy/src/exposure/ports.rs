@@ -29,7 +29,7 @@ impl Exposures {
         group: Option<Group>,
     ) -> Result<RunningService, ApiError> {
         self.report_ports(Some(entry)).await;
-        let started = RunningService::start(self, entry, group);
+        let started = RunningService::start(self.resources(), entry, group);
         if started.is_err() {
             self.report_ports(None).await;
         }

@@ -8,6 +8,8 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use homing_api::exposures::{Mode, Target};
 use homing_api::{ApiError, Code};
+use homing_control::agent::AgentHandle;
+use homing_home::outgoing::SecretFiles;
 use homing_streams::streams::{Group, Listener, Stream, Streams};
 use homing_system::{linger, task};
 use homing_transport::reset::ResetCause;
@@ -27,16 +29,25 @@ use super::health::monitor::Monitor;
 use super::limits::{HEADER_TIMEOUT, IDLE_MAX, SILENCE, STREAMS_MAX};
 use super::places::Places;
 use super::probe::Upstream;
-use super::process::CommandLine;
+use super::process::{CommandLine, Slots};
 use super::proxy::Proxy;
 use super::replay::ReplayStream;
-use super::tasks::ServiceTasks;
+use super::task_owners::{ServiceTasks, TaskOwners};
 use super::tools::ServiceState;
 use super::withheld::{self, Folder};
-use super::{Exposures, command, http, secret};
+use super::{command, http, secret};
 
 const DOWN: &str = "the exposed program is not responding";
 const IDLE: &str = "the stream was idle for a day";
+
+/// What all services of an agent use.
+pub(super) struct Resources<'a> {
+    pub(super) agent: &'a AgentHandle,
+    pub(super) streams: &'a Arc<Streams>,
+    pub(super) slots: &'a Slots,
+    pub(super) task_owners: &'a Arc<TaskOwners>,
+    pub(super) secret_files: &'a SecretFiles,
+}
 
 /// A running service.
 #[derive(Debug)]
@@ -55,11 +66,11 @@ impl RunningService {
     /// # Errors
     /// `already_exists` if the name is in use, or `usage` for an invalid target.
     pub(super) fn start(
-        exposures: &Exposures,
+        resources: Resources<'_>,
         entry: &Entry,
         group: Option<Group>,
     ) -> Result<Self, ApiError> {
-        let Exposures { agent, streams, slots, task_owners, secret_files, .. } = exposures;
+        let Resources { agent, streams, slots, task_owners, secret_files } = resources;
         withheld::check_target(&entry.target, &entry.options)?;
         let header_file = entry.options.header_file.as_deref();
         if header_file.is_some() {

@@ -171,7 +171,7 @@ impl Exposures {
                 entries.iter().try_for_each(|it| check_unserved(&[(&entry.target, &it.options)]));
             exposure.running = unserved
                 .and(check_declared(entry))
-                .and_then(|()| RunningService::start(self, entry, None));
+                .and_then(|()| RunningService::start(self.resources(), entry, None));
             match &exposure.running {
                 Ok(running) => {
                     if let Some(upstream) = &running.upstream {

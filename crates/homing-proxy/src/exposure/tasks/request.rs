@@ -19,13 +19,15 @@ use memchr::memmem;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
-use super::caller::CallerTasks;
-use super::limits::UNIQUE_ID_BYTES;
 use super::response::Reader;
 use crate::exposure::guard::grpc_type;
 use crate::exposure::headers::is_plain_utf8;
 use crate::exposure::problem::problem;
+use crate::exposure::task_owners::CallerTasks;
 use crate::exposure::tools::{BODY_TIMEOUT, RequestBody, hold};
+
+/// An ID of this length is not also that of something else by chance.
+const UNIQUE_ID_BYTES: usize = 16;
 
 /// What the head of a request shows.
 #[derive(Clone, Copy, PartialEq)]

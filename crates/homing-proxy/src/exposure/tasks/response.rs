@@ -10,7 +10,7 @@ use hyper::Response;
 use hyper::body::{Body, Bytes, Frame, SizeHint};
 use hyper::header::CONTENT_LENGTH;
 
-use super::caller::CallerTasks;
+use crate::exposure::task_owners::CallerTasks;
 use crate::exposure::tools::{BoxError, mark_filtered};
 
 /// What a request has settled about the reading of its response.

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 
 use super::endpoints::Trial;
 use super::view::PermitView;
-use crate::exposure::tasks::CallerTasks;
+use crate::exposure::task_owners::CallerTasks;
 
 /// What the client's and the server's direction share.
 pub(super) struct Dialogue {

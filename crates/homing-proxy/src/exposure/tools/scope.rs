@@ -14,7 +14,7 @@ use tokio::sync::Semaphore;
 use super::endpoints::{Endpoints, Trial};
 use super::feeds::Feeds;
 use super::limits::BODY_BUDGET_BYTES;
-use crate::exposure::tasks::{CallerTasks, ServiceTasks};
+use crate::exposure::task_owners::{CallerTasks, ServiceTasks};
 
 /// The circumstances of one request.
 pub(crate) struct Scope<'a> {

@@ -5,7 +5,7 @@ use homing_mcp::rules::View;
 use homing_mcp::work::TaskOwner;
 use homing_streams::calls::CallSource;
 
-use crate::exposure::tasks::CallerTasks;
+use crate::exposure::task_owners::CallerTasks;
 
 /// A caller's view of one endpoint.
 pub(super) struct PermitView<'a> {

@@ -10,5 +10,3 @@ pub(super) const FILE_BYTES_MAX: u64 = 1_024 * LINES_MAX as u64;
 pub(super) const TOOL_BYTES_MAX: usize = 128;
 /// The letters and digits by which an ID is known, since a response's reader cuts long ones.
 pub(super) const ID_CHARS_MAX: usize = 256;
-/// An ID of this length is not also that of something else by chance.
-pub(super) const UNIQUE_ID_BYTES: usize = 16;

@@ -52,13 +52,13 @@ impl CallerTasks {
     }
 
     /// Returns whether the owner has said, or the server has shown, that it speaks MCP or A2A.
-    pub(super) fn is_at_agent(&self) -> bool {
+    pub(crate) fn is_at_agent(&self) -> bool {
         let ServiceTasks { owners, name, is_declared } = &*self.service;
         *is_declared || owners.ask(|table| table.has_caller(name, |_| true))
     }
 
     /// Returns whether other callers have tasks or contexts at the service.
-    pub(super) fn has_others(&self) -> bool {
+    pub(crate) fn has_others(&self) -> bool {
         self.service.owners.ask(|table| table.has_caller(&self.service.name, |it| *it != self.peer))
     }
 

@@ -1,0 +1,9 @@
+//! Remembers which caller owns each MCP or A2A task and context, also through a restart.
+
+mod caller;
+mod limits;
+mod store;
+mod table;
+
+pub(super) use self::caller::{CallerTasks, ServiceTasks};
+pub(super) use self::store::TaskOwners;
