@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-/// How long a list waits for slow servers, while the assistant's user waits too.
-pub(super) const LIST_WAIT: Duration = Duration::from_secs(1);
+/// How long a list waits for slow servers, while the assistant's user waits too. A dead server
+/// costs all of it once, and one that is merely late is announced as a change.
+pub(super) const LIST_WAIT: Duration = Duration::from_millis(500);
 /// The same for the first list while it has no tool, or if it is the only one. Codex waits 10 s.
 pub(super) const FIRST_LIST_WAIT: Duration = Duration::from_secs(6);
 /// How long the daemon may take over a list that it has at hand.

@@ -94,8 +94,8 @@ impl Entry {
             && (list.servers.iter().any(is_starting) || is_cut)
             && began.elapsed() < FIRST_LIST_WAIT
         {
-            sleep(LIST_WAIT / 10).await;
-            (list, is_cut) = (ask(Some(LIST_WAIT / 2)).await?, false);
+            sleep(LIST_WAIT / 5).await;
+            (list, is_cut) = (ask(Some(LIST_WAIT)).await?, false);
         }
         Ok(list)
     }
