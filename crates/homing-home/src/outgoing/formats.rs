@@ -7,7 +7,7 @@ use homing_base::fleet::Token;
 use homing_base::ticket::ShareTicket;
 use memchr::memmem;
 
-use super::Secret;
+use super::secret::Secret;
 
 /// How far after its mark a value is looked for.
 const VALUE_BYTES_MAX: usize = 256;

@@ -13,7 +13,8 @@ use parking_lot::Mutex;
 use zeroize::Zeroizing;
 
 use super::formats::is_api_key;
-use super::{Secret, Secrets, open, read_start};
+use super::reading::{open, read_start};
+use super::secret::Secret;
 use crate::backup::CERTIFICATE;
 use crate::config::Settings;
 use crate::home::Home;
@@ -39,12 +40,9 @@ impl SecretFiles {
         paths.extend(services.flat_map(files_of).map(|(path, secret)| (path.clone(), secret)));
     }
 
-    /// Reads the files for one check, because a key can be replaced at any time. This blocks.
-    #[must_use]
-    pub fn read(&self) -> Secrets {
+    pub(super) fn texts(&self) -> Vec<InUse> {
         let paths = self.0.lock().clone();
-        let in_use = paths.iter().filter_map(|(path, secret)| InUse::read(path, *secret)).collect();
-        Secrets { in_use, is_for_one_peer: false }
+        paths.iter().filter_map(|(path, secret)| InUse::read(path, *secret)).collect()
     }
 }
 

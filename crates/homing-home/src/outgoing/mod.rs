@@ -13,67 +13,23 @@ mod excludes;
 mod formats;
 mod in_use;
 mod places;
+mod reading;
+mod secret;
 #[cfg(test)]
 mod tests;
 
 use std::fs::File;
-use std::io::{self, Read, Seek};
-use std::os::unix::fs::OpenOptionsExt;
+use std::io::{self, Seek};
 use std::path::Path;
 
-use homing_api::{ApiError, Code};
 use homing_base::text;
 
 pub use self::excludes::Excludes;
 use self::in_use::InUse;
 pub use self::in_use::{SecretFiles, files_of};
 pub use self::places::{at_place, at_socket, is_api_socket, is_often_private};
-
-/// How much of a binary file is read, so that models and images cost little.
-const BINARY_BYTES_MAX: u64 = 16 * 1_024;
-/// How much of a text is read.
-const TEXT_BYTES_MAX: u64 = 1_024 * 1_024;
-
-/// Why something must not leave. The text follows its name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[allow(missing_docs, reason = "the texts say it")]
-pub enum Secret {
-    #[error("holds a private key")]
-    Key,
-    #[error("holds a key backup")]
-    Backup,
-    #[error("holds a fleet token")]
-    Token,
-    #[error("holds the key of a reference")]
-    Delegation,
-    #[error("holds the ticket of a shared service")]
-    Share,
-    #[error("holds the key of a header file")]
-    HeaderFile,
-    #[error("holds the variables of a service")]
-    Variables,
-    #[error("is an agent's home")]
-    Home,
-    #[error("is a private part of an agent's home")]
-    State,
-    #[error("is an agent's local API, which gives full control of that agent")]
-    Socket,
-}
-
-impl Secret {
-    /// Returns the error for `what`, which cannot be `done`, such as `sent`.
-    #[must_use]
-    pub fn refusal(self, what: &str, done: &str) -> ApiError {
-        let hint = match self {
-            Self::Home | Self::State => "copy what peers need to another folder, and name that",
-            Self::Socket => "to let a peer manage this agent, grant it console-admin",
-            _ => "to hand it over on purpose, encrypt it first, or copy it with scp",
-        };
-        ApiError::new(Code::Usage, format!("{what} cannot be {done}"))
-            .why(format!("it {self}"))
-            .hint(hint)
-    }
-}
+use self::reading::{open, read_start};
+pub use self::secret::Secret;
 
 /// Recognises secrets. The default knows of no files in use; see [`SecretFiles::read`].
 #[derive(Default)]
@@ -113,18 +69,10 @@ impl Secrets {
     }
 }
 
-/// Opens a file, and does not block if that has become a FIFO.
-fn open(path: &Path) -> io::Result<File> {
-    File::options().read(true).custom_flags(nix::libc::O_NONBLOCK).open(path)
-}
-
-fn read_start(file: &File) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::with_capacity(BINARY_BYTES_MAX as usize);
-    let count = file.take(BINARY_BYTES_MAX).read_to_end(&mut bytes)?;
-    // The last character may be cut.
-    let is_utf_8 = || str::from_utf8(&bytes).err().is_none_or(|error| error.error_len().is_none());
-    if count as u64 == BINARY_BYTES_MAX && (is_utf_8() || text::is_utf_16(&bytes)) {
-        file.take(TEXT_BYTES_MAX - BINARY_BYTES_MAX).read_to_end(&mut bytes)?;
+impl SecretFiles {
+    /// Reads the files for one check, because a key can be replaced at any time. This blocks.
+    #[must_use]
+    pub fn read(&self) -> Secrets {
+        Secrets { in_use: self.texts(), is_for_one_peer: false }
     }
-    Ok(bytes)
 }

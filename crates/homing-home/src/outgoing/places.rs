@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::Secret;
+use super::secret::Secret;
 use crate::backup::{CERTIFICATE, IDENTITY};
 use crate::home::Home;
 

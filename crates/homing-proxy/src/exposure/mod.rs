@@ -56,6 +56,7 @@ mod requirements;
 mod roots;
 mod run;
 pub mod secret;
+mod secret_files;
 mod serve;
 mod sessions;
 mod shared;

@@ -4,19 +4,14 @@ use std::collections::VecDeque;
 use std::fs::Metadata;
 use std::path::{Path, PathBuf};
 
-use homing_api::documents::{ServiceOptions, ServiceView};
+use homing_api::documents::ServiceOptions;
 use homing_api::exposures::Target;
-use homing_api::{ApiError, Code, words};
-use homing_control::agent::blocking;
+use homing_api::{ApiError, Code};
 use homing_home::outgoing::{
     Excludes, Secret, SecretFiles, Secrets, at_place, at_socket, files_of,
 };
 
-use super::Exposures;
 use super::limits::{PREVIEWED_BYTES_MAX, PREVIEWED_ENTRIES_MAX};
-
-/// The most files that `expose` names.
-const NAMED_MAX: usize = 10;
 
 /// An exposed directory.
 pub(super) struct Folder {
@@ -42,7 +37,7 @@ impl Folder {
     }
 
     /// Describes the secrets near the top. Each request is checked anyway, so this need not be complete.
-    fn preview(&self) -> Vec<String> {
+    pub(super) fn preview(&self) -> Vec<String> {
         let secrets = self.secret_files.read();
         let (mut open, mut found) = (VecDeque::from([PathBuf::new()]), Vec::new());
         let mut left = PREVIEWED_ENTRIES_MAX;
@@ -72,24 +67,6 @@ pub(super) fn glance(secrets: &Secrets, real: &Path, facts: &Metadata) -> Option
     }
     let is_small = facts.is_file() && facts.len() <= PREVIEWED_BYTES_MAX;
     is_small.then(|| secrets.in_file_at(real))?.ok()?
-}
-
-impl Exposures {
-    /// Describes the secrets that a service's directory hides.
-    pub async fn withheld(&self, service: &ServiceView) -> Vec<String> {
-        let Target::Directory { path } = &service.target else { return Vec::new() };
-        let Ok(folder) = Folder::new(path, &service.options, self.secret_files.clone()) else {
-            return Vec::new();
-        };
-        let found = blocking(move || folder.preview()).await.unwrap_or_default();
-        words::abridged(found.into_iter(), NAMED_MAX)
-    }
-
-    pub(super) fn note_secret_files(&self) {
-        let table = self.table.lock();
-        let entries = table.values().map(|it| &it.entry).chain(self.hidden.values());
-        self.secret_files.set_services(entries.map(|entry| &entry.options));
-    }
 }
 
 /// Refuses a target that is private as a whole, and patterns that cannot apply to it.

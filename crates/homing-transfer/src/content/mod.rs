@@ -19,6 +19,7 @@ pub mod folder;
 mod holdings;
 pub mod keepers;
 mod limits;
+mod local;
 mod meter;
 mod names;
 mod passing;

@@ -17,7 +17,8 @@ use super::source::Source;
 use crate::content::limits::{
     INLINE_BYTES_MAX, INLINE_FROM_FILES, PART_BYTES_FULL, PART_BYTES_MIN,
 };
-use crate::content::store::import::{Import, open, refusal};
+use crate::content::local::{open, refusal};
+use crate::content::store::import::Import;
 use crate::content::store::shelves::id_of;
 use crate::content::store::unstored;
 

@@ -11,7 +11,7 @@ use homing_home::outgoing::{Excludes, Secret, Secrets, is_often_private};
 
 use super::manifest::{inside, shown};
 use super::source::{Listed, Source};
-use crate::content::store::import::refusal;
+use crate::content::local::refusal;
 
 /// The most paths that one message names.
 const NAMED_MAX: usize = 10;

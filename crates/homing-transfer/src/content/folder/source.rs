@@ -18,7 +18,7 @@ use super::manifest::{Blob, Body, Entry, Totals, inside, masked, shown, umask_of
 use super::staging::STAGING;
 use super::survey::{identity, is_lost_and_found};
 use super::update::MARKER;
-use crate::content::store::import::{being_written, is_steady, open, refusal};
+use crate::content::local::{being_written, is_steady, open, refusal};
 use crate::content::store::shelves::FileStamp;
 
 /// A folder's entries in the manifest's order, or a single file with an empty path.

@@ -1,8 +1,8 @@
 //! Copies local files into the store.
 
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io::{self, BufReader, BufWriter, ErrorKind, Read, Seek, Write};
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -10,10 +10,9 @@ use std::sync::{Arc, Weak};
 use bao_tree::blake3;
 use bao_tree::io::outboard::PreOrderOutboard;
 use bao_tree::io::sync::CreateOutboard;
-use homing_api::{ApiError, Code};
+use homing_api::ApiError;
 use homing_base::ContentId;
 use homing_home::outgoing::{Excludes, SecretFiles, Secrets};
-use nix::fcntl::OFlag;
 
 use super::quota::Loan;
 use super::shelves::{FileStamp, Shelf, pairs_of, remove_with_tree};
@@ -23,7 +22,8 @@ use crate::content::folder::{
     self, Review, Source,
     manifest::{Blob, MAGIC},
 };
-use crate::content::limits::{CONTENT_BYTES_MAX, PIECE_BYTES};
+use crate::content::limits::PIECE_BYTES;
+use crate::content::local::{being_written, is_steady, open, refusal};
 use crate::content::meter::Meter;
 use crate::content::tree::geometry;
 
@@ -242,43 +242,6 @@ impl Import<'_> {
     }
 }
 
-/// Opens a regular file for import.
-pub(crate) fn open(path: &Path) -> io::Result<(File, FileStamp)> {
-    // Do not block on a FIFO that has no writer.
-    let file = OpenOptions::new().read(true).custom_flags(OFlag::O_NONBLOCK.bits()).open(path)?;
-    let metadata = file.metadata()?;
-    if !metadata.is_file() {
-        return Err(io::Error::other("it is not a file"));
-    }
-    if metadata.len() > CONTENT_BYTES_MAX {
-        return Err(io::Error::other("it exceeds 1 PiB"));
-    }
-    Ok((file, FileStamp::of(&metadata)))
-}
-
-/// Returns whether a file still has what it had when the import began.
-///
-/// A log may have grown, since its beginning is a log too. Half a checkpoint also grows, and is
-/// useless, so only a name can tell the two apart.
-pub(crate) fn is_steady(path: &Path, before: FileStamp, now: FileStamp) -> bool {
-    now == before || (now.extends(before) && is_log(path))
-}
-
-fn is_log(path: &Path) -> bool {
-    let name = path.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
-    let has_word = |wanted: &[&str]| {
-        name.split(|c: char| !c.is_ascii_alphabetic()).any(|word| wanted.contains(&word))
-    };
-    match name.rsplit_once('.').map_or("", |(_, extension)| extension) {
-        "log" | "out" | "err" | "wandb" => true,
-        "" | "txt" | "csv" | "jsonl" => {
-            has_word(&["log", "logs", "metrics", "events", "stdout", "stderr"])
-                || path.parent().is_some_and(|dir| dir.ends_with("logs"))
-        }
-        _ => has_word(&["tfevents"]),
-    }
-}
-
 /// A writer that counts half of its bytes, and fails once the request is cancelled.
 struct Watched<'a> {
     inner: &'a mut blake3::Hasher,
@@ -313,14 +276,4 @@ impl<R: Read> Read for TeeReader<'_, R> {
         self.to.write_all(&buffer[..read])?;
         Ok(read)
     }
-}
-
-pub(crate) fn refusal(what: &str, why: impl ToString) -> ApiError {
-    ApiError::new(Code::Usage, format!("{what} cannot be published")).why(why.to_string())
-}
-
-pub(crate) fn being_written(what: &str, name: &str) -> ApiError {
-    let name = if name == what { "it" } else { name };
-    refusal(what, format!("{name} changed while it was being read"))
-        .hint("publish it once it is complete; only a log, such as NAME.log, may grow meanwhile")
 }
