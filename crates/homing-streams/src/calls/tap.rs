@@ -114,7 +114,7 @@ impl Tap {
             Self::Waiting(_) => protocol == Protocol::Http,
             Self::Http(http) => {
                 let mut requests = http.open.iter().filter_map(|open| open.origin.request.as_ref());
-                requests.all(|call| call.status.is_some())
+                requests.all(|call| call.status.is_some() || call.is_listening())
             }
             Self::Lines(_) | Self::Off => false,
         }
@@ -365,6 +365,7 @@ impl Drop for Exchange {
         if let Some(call) = &mut self.origin.request
             && call.status.is_none()
             && call.error.is_none()
+            && !call.is_listening()
         {
             (call.outcome, call.error) = (CallOutcome::Failed, Some(UNANSWERED.to_owned()));
         }

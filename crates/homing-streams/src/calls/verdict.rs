@@ -29,6 +29,12 @@ pub(super) const NEXT_REQUEST_MAX: Duration = Duration::from_secs(3);
 const REPETITION_MAX: Duration = Duration::from_secs(20);
 
 impl RunningCall {
+    /// Returns whether it opens the event stream of an MCP session. A client may leave that at any
+    /// time, and a short session ends before the server has answered.
+    pub(super) fn is_listening(&self) -> bool {
+        self.session.is_some() && self.method.as_deref() == Some("GET")
+    }
+
     /// Takes the outcome from a gRPC status in a response's headers or trailers.
     pub fn on_grpc_status(&mut self, fields: &HeaderMap) {
         let code = fields.get("grpc-status").and_then(|code| code.to_str().ok()?.parse().ok());
@@ -38,12 +44,9 @@ impl RunningCall {
         }
     }
 
-    /// Notes that the response was cut short. An MCP session's standing stream has no other end.
+    /// Notes that the response was cut short.
     pub fn on_cut(&mut self) {
-        let is_standing = self.session.is_some()
-            && self.status.is_some()
-            && self.method.as_deref() == Some("GET");
-        if self.outcome == CallOutcome::Ok && !is_standing {
+        if self.outcome == CallOutcome::Ok && !self.is_listening() {
             self.fail(Code::StreamBroken);
         }
     }
