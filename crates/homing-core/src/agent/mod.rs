@@ -111,6 +111,12 @@ impl Agent {
         authorization::losses::view(&self.state)
     }
 
+    /// Returns the offers to lend a service, oldest first.
+    #[must_use]
+    pub fn share_offers(&self) -> &[crate::io::ShareOffer] {
+        &self.state.statements.offers
+    }
+
     /// Returns whether the gateway may lead only to agents.
     #[must_use]
     pub fn is_sandboxed(&self) -> bool {

@@ -1,11 +1,9 @@
-//! What the view of a peer's trust means for access and for its pending request, and what is lent.
+//! What the view of a peer's trust means for access and for its pending request.
 
-use homing_base::statement::SignedStatement;
-use homing_base::{NodeId, Now, Service};
+use homing_base::Service;
 
-use super::Agent;
 use super::access::Relation;
-use crate::io::{ShareOffer, TrustState};
+use crate::io::TrustState;
 use crate::trust::access::{open_request, services_of};
 use crate::trust::request;
 use crate::view::{RequestView, TrustView};
@@ -32,20 +30,5 @@ impl TrustView {
             TrustState::Mutual => open_request(theirs, self.ours.as_ref()?).map(services_of),
             _ => None,
         }
-    }
-}
-
-impl Agent {
-    /// Returns the offers to lend a service, oldest first.
-    #[must_use]
-    pub fn share_offers(&self) -> &[ShareOffer] {
-        &self.state.statements.offers
-    }
-
-    /// Returns the grant to a peer, if its services can be extended and ended as shares.
-    #[must_use]
-    pub fn lent_to(&self, now: Now, peer: NodeId) -> Option<&SignedStatement> {
-        let grant = self.state.statements.trust.pair(peer)?.lent(now)?;
-        (!self.access(now, peer).is_under_policy()).then_some(grant)
     }
 }

@@ -166,7 +166,8 @@ fn lent(agent: &Agent, now: Now) -> Vec<Lent> {
     let mut all: Vec<_> = open.map(|it| (ShareRef::Offer(it.id.clone()), of_offer(it))).collect();
     for view in agent.peers(now) {
         let peer = view.node_id;
-        let Some(grant) = agent.lent_to(now, peer) else { continue };
+        let access = agent.access(now, peer);
+        let Some(grant) = access.lent() else { continue };
         let wildcard = || "all".parse().into_iter().collect::<Vec<Service>>();
         for service in super::offered(grant).unwrap_or_else(wildcard) {
             let line = offers.iter().rfind(|it| it.borrower == Some(peer) && it.service == service);

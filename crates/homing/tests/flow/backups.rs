@@ -204,6 +204,8 @@ fn the_printed_commands_lead_from_a_new_fleet_to_its_restore() {
     let disk = Home::new();
     let paste = |home: &Home, printed: &str| {
         let line = printed.lines().find_map(|line| line.split_once(": homing key ")).unwrap().1;
+        // A shell would do this.
+        let line = line.replace('~', disk.dir().to_str().unwrap());
         let args: Vec<_> = ["key"].into_iter().chain(line.split(' ')).collect();
         let done = finished(home.command(&args).current_dir(disk.dir()).output().unwrap());
         assert_eq!(done.code, 0, "{done:?}");

@@ -94,6 +94,12 @@ impl Access<'_> {
         self.new_deference(false) == Some(Deference::Narrow)
     }
 
+    /// Returns the grant to the peer, if its services can be extended and ended as shares.
+    #[must_use]
+    pub fn lent(&self) -> Option<&SignedStatement> {
+        self.pair?.lent(self.now).filter(|_| !self.is_under_policy())
+    }
+
     /// Returns how a new consent defers to the policy, unless the user chooses to go beyond it.
     ///
     /// A membership can be unknown here, or have lapsed while the peer was away. So a consent also

@@ -204,8 +204,7 @@ impl Context<'_, Statements> {
     fn take_loan(&self, peer: NodeId, service: &Service) -> Result<(Loan, Loans), Failure> {
         self.check_active()?;
         let pair = self.pair_with(peer);
-        let is_lent =
-            pair.lent(self.now).is_some() && !self.access(self.now, peer).is_under_policy();
+        let is_lent = self.access(self.now, peer).lent().is_some();
         let mut loans = Loans::of(self.now, &pair);
         let loan = loans.services.remove(service).filter(|_| is_lent);
         Ok((loan.ok_or_else(changed_meanwhile)?, loans))
