@@ -21,7 +21,7 @@ use crate::session::Session;
 pub(crate) enum A2aCommand {
     /// Expose an A2A agent and publish its card; persists across restarts
     #[command(after_help = help_text!("a2a-expose"))]
-    Expose(expose::ExposeArgs),
+    Expose(Box<expose::ExposeArgs>),
     /// Send a message to a peer's agent and print the reply
     #[command(after_help = help_text!("a2a-call"))]
     Call(call::CallArgs),

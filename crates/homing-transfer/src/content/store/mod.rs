@@ -52,7 +52,7 @@ pub(crate) struct Store {
     /// At least the bytes that count against the quota. They are measured when that seems too much.
     /// Holding it keeps files from being created or moved.
     used: Mutex<u64>,
-    /// The bytes of all [`Loan`]s.
+    /// The bytes of all [loans](quota::Loan).
     lent: Arc<AtomicU64>,
     /// The content that has been verified in this run, as it was then.
     verified: Mutex<HashMap<ContentId, FileStamp>>,
