@@ -17,6 +17,8 @@ type AckRequest struct {
 type AddContentRequest struct {
 	// The absolute path of a file or folder.
 	Path string `json:"path"`
+	// The names, paths or patterns to leave out of a folder, such as .git or *.log.
+	Exclude []string `json:"exclude,omitzero"`
 }
 
 // AddFleetRelay is the request body of POST /v1/fleets/relays.
@@ -43,6 +45,10 @@ type AddedContent struct {
 	SizeBytes uint64 `json:"size_bytes"`
 	// Whether the content was new to this agent.
 	Changed bool `json:"changed"`
+	// The number of files, once they are stored.
+	Files *uint64 `json:"files,omitzero"`
+	// Remarks for people on what may have been included by mistake, such as .env.
+	Warnings []string `json:"warnings,omitzero"`
 }
 
 // AgentCounts is the number of agents that each filter selects.
@@ -145,9 +151,9 @@ type ApplyUpdate struct {
 type ApproveRequest struct {
 	// The name, address or node ID of the peer.
 	Peer string `json:"peer"`
-	// The services to allow; unset means those requested.
+	// The services to allow, all or none; unset means those in the request's terms.
 	Services []string `json:"services,omitzero"`
-	// The lifetime of the grant; unset means as requested.
+	// The lifetime of the grant; unset means as requested, and no longer than the last one.
 	LifetimeS uint64 `json:"lifetime_s,omitzero"`
 	// The evidence that the peer must present. unset keeps the requirement; none removes it.
 	Require string `json:"require,omitzero"`
@@ -317,6 +323,14 @@ type AuditProof struct {
 	Anchors []AuditAnchor `json:"anchors"`
 }
 
+// BorrowRequest is the request body of POST /v1/borrow.
+type BorrowRequest struct {
+	// The lender's line, or its last word.
+	Line string `json:"line"`
+	// How long to wait for the lender; unset means 15 seconds.
+	TimeoutMs uint64 `json:"timeout_ms,omitzero"`
+}
+
 // Call is one stream, request or message, as one of its two sides saw it. It holds no body,
 // argument, query string or credential.
 type Call struct {
@@ -336,7 +350,7 @@ type Call struct {
 	PeerTags []string `json:"peer_tags,omitzero"`
 	// The service that was called.
 	Service string `json:"service"`
-	// The HTTP method, or the JSON-RPC method of a tool call or task.
+	// The HTTP method, the JSON-RPC method of a tool call or task, or what was done with content.
 	Method string `json:"method,omitzero"`
 	// The HTTP path, without its query.
 	Path string `json:"path,omitzero"`
@@ -346,6 +360,10 @@ type Call struct {
 	Prompt string `json:"prompt,omitzero"`
 	// The URI of the MCP resource, without its query and credentials.
 	Resource string `json:"resource,omitzero"`
+	// The CID of the file or folder that was fetched or kept.
+	Content string `json:"content,omitzero"`
+	// A reference that names that content, such as trainer/model.
+	Reference string `json:"reference,omitzero"`
 	// The JSON-RPC ID of the request.
 	RequestID string `json:"request_id,omitzero"`
 	// The ID of the MCP or A2A task.
@@ -833,6 +851,14 @@ type DrainStatus struct {
 	UndeliveredTo []PeerSummary `json:"undelivered_to"`
 }
 
+// EndShare is the request body of POST /v1/shares/end.
+type EndShare struct {
+	// The borrower, service or ID of the shares.
+	Share string `json:"share"`
+	// Selects among the services of a borrower.
+	Service string `json:"service,omitzero"`
+}
+
 // Event is a change that a user or operator would notice.
 type Event struct {
 	// When the event occurred.
@@ -905,6 +931,8 @@ type ExposeRequest struct {
 	// Whether any member of a tag can answer for this MCP server, so that callers list them as
 	// one.
 	Interchangeable bool `json:"interchangeable,omitzero"`
+	// Whether callers can list and use each other's MCP and A2A tasks and contexts.
+	SharedTasks bool `json:"shared_tasks,omitzero"`
 	// The absolute path of a file with Name: value lines, which are added to each request.
 	HeaderFile string `json:"header_file,omitzero"`
 	// A command's variables. With any, it gets only a few of the daemon's. A row hides the values.
@@ -913,6 +941,8 @@ type ExposeRequest struct {
 	EnvFiles []string `json:"env_files,omitzero"`
 	// A command's PATH, in place of the daemon's. It counts as a variable.
 	SearchPath string `json:"search_path,omitzero"`
+	// The names, paths or patterns that a directory hides, such as drafts or *.log.
+	Exclude []string `json:"exclude,omitzero"`
 	// The entry from which homing mcp import made the service, as FILE#NAME.
 	ImportedFrom string `json:"imported_from,omitzero"`
 	// What the service speaks, mcp or a2a, so that a search by protocol finds it.
@@ -931,6 +961,8 @@ type Exposed struct {
 	Changed bool `json:"changed"`
 	// What differs from the service that was replaced, such as the target or --sticky.
 	Replaced []string `json:"replaced,omitzero"`
+	// Remarks for people on the secrets that a directory hides. It may hide more.
+	Withheld []string `json:"withheld,omitzero"`
 	// The service.
 	Service ServiceView `json:"service"`
 }
@@ -948,6 +980,16 @@ type ExtendInvitation struct {
 	WindowS uint64 `json:"window_s,omitzero"`
 	// Whether the invitation lasts until it is closed or revoked.
 	NeverExpires bool `json:"never_expires,omitzero"`
+}
+
+// ExtendShare is the request body of POST /v1/shares/extend.
+type ExtendShare struct {
+	// The share's borrower, service or ID. It must select one share.
+	Share string `json:"share"`
+	// Selects among the services of a borrower.
+	Service string `json:"service,omitzero"`
+	// How long it lasts from now.
+	LifetimeS uint64 `json:"lifetime_s"`
 }
 
 // ExtendedInvitation is the response to POST /v1/fleets/extend.
@@ -1066,6 +1108,9 @@ type Fleet struct {
 	PolicyVersion *uint64 `json:"policy_version,omitzero"`
 	// Whether a member, relay or registry that follows the fleet is connected.
 	Connected bool `json:"connected"`
+	// What members can reach here. Only joining or creating a fleet reports it, and only once the
+	// policy is known.
+	Opens []Opening `json:"opens,omitzero"`
 }
 
 // FleetChange is the result of a change to a fleet.
@@ -1238,6 +1283,16 @@ type FleetMemberships struct {
 	Confirmations []string `json:"confirmations"`
 	// Whether a relay or another member contributed to the list, and none of it was cut off.
 	Complete bool `json:"complete"`
+}
+
+// FleetOffer: What this agent offers to a fleet.
+type FleetOffer struct {
+	// The fleet's name.
+	Fleet string `json:"fleet"`
+	// Whether this request changed anything.
+	Changed bool `json:"changed"`
+	// What members can reach here; unset until this agent has a membership and the policy.
+	Opens []Opening `json:"opens,omitzero"`
 }
 
 // FleetPolicy is the response to GET /v1/fleets/policy.
@@ -1465,9 +1520,12 @@ type HandshakeRequest struct {
 	Peer string `json:"peer"`
 	// The reason for the request, shown to the peer's owner.
 	Reason string `json:"reason,omitzero"`
-	// The services covered; unset means all.
+	// The services to ask for; unset means those of the last grant, or all.
 	Services []string `json:"services,omitzero"`
-	// The lifetime of the grant; unset means until revoked.
+	// The services of this agent that the peer may use, all or none. An empty list offers none;
+	// unset means no more than before, and at first the same as services.
+	Offer []string `json:"offer,omitzero"`
+	// The lifetime of the grant; unset means as long as the last one, or until revoked.
 	LifetimeS uint64 `json:"lifetime_s,omitzero"`
 	// Whether a fellow member may use the services even if the fleet's policy denies them, and
 	// after its removal. Otherwise the grant only narrows the policy.
@@ -1715,6 +1773,9 @@ type JoinFleet struct {
 	Token string `json:"token"`
 	// Whether this agent should disappear from lists soon after it stops.
 	Ephemeral bool `json:"ephemeral,omitzero"`
+	// The only services of this agent that members may use, all or none. An empty list offers
+	// none; unset keeps the last choice, which at first is all.
+	Offer []string `json:"offer,omitzero"`
 }
 
 // KeepReference is the request body of POST /v1/references/keep.
@@ -1960,12 +2021,43 @@ type NetworkFacts struct {
 	MappingVaries *bool `json:"mapping_varies,omitzero"`
 }
 
+// NewShare is the response to POST /v1/shares.
+type NewShare struct {
+	// The line for the borrower to run. It is a secret, works once, and is not shown again.
+	Line string `json:"line"`
+	// What it lends.
+	Share Share `json:"share"`
+}
+
+// OfferRequest is the request body of POST /v1/fleets/offer.
+type OfferRequest struct {
+	// The fleet's name or ID.
+	Fleet string `json:"fleet,omitzero"`
+	// The only services of this agent that members may use, all or none. An empty list offers
+	// none; unset changes nothing.
+	Services []string `json:"services,omitzero"`
+}
+
 // OpenConsole is the request body of POST /v1/console.
 type OpenConsole struct {
 	// The name, address or node ID of the peer to show; unset means this agent.
 	Peer string `json:"peer,omitzero"`
 	// Whether to forbid changes in this session.
 	ReadOnly bool `json:"read_only,omitzero"`
+}
+
+// Opening: Services of this agent that some callers can reach.
+type Opening struct {
+	// The peer, or members as the fleet's policy names them; * is every member.
+	To []string `json:"to"`
+	// The members among those that the policy denies.
+	Excluded []string `json:"excluded"`
+	// The services that are exposed now.
+	Services []string `json:"services"`
+	// The built-in services, such as message and content.
+	BuiltIn []string `json:"built_in"`
+	// The services that are reachable as soon as they are exposed; all stands for any.
+	Later []string `json:"later"`
 }
 
 // OutboxList is the response to GET /v1/outbox: undelivered messages, oldest first for each
@@ -2200,6 +2292,8 @@ type PendingRequest struct {
 	Asked time.Time `json:"asked"`
 	// Whether there was an earlier request or trust relationship.
 	SeenBefore bool `json:"seen_before"`
+	// What an approval without options would let the peer reach here.
+	Opens []Opening `json:"opens,omitzero"`
 	// How fleets bear on trust with the peer; absent if they do not.
 	Fleet *FleetStanding `json:"fleet,omitzero"`
 	// The limits that our request or grant places on the peer's calls; absent without any.
@@ -2272,7 +2366,7 @@ type PolicyRule struct {
 	Tools []string `json:"tools,omitzero"`
 	// The HTTP methods. Absent for any request.
 	Methods []string `json:"methods,omitzero"`
-	// The prefixes of HTTP paths. Absent for any request.
+	// The prefixes of HTTP paths, or exact paths after a =. Absent for any request.
 	Paths []string `json:"paths,omitzero"`
 	// The most calls in a second, minute or hour, such as 10/s.
 	Rate string `json:"rate,omitzero"`
@@ -2358,6 +2452,8 @@ type PublishContent struct {
 	Copies int `json:"copies,omitzero"`
 	// Whether to sign the version, and to respond, only once the keepers have it on disk.
 	Wait bool `json:"wait,omitzero"`
+	// The names, paths or patterns to leave out of a folder, such as .git or *.log.
+	Exclude []string `json:"exclude,omitzero"`
 }
 
 // PublishEvidenceRequest is the request body of POST /v1/attestation.
@@ -2378,6 +2474,10 @@ type PublishProgress struct {
 	CopiedBytes uint64 `json:"copied_bytes"`
 	// Why a keeper has to be tried again.
 	WaitingFor string `json:"waiting_for,omitzero"`
+	// The number of files, once they are stored.
+	Files *uint64 `json:"files,omitzero"`
+	// Remarks for people on what may have been included by mistake, such as .env.
+	Warnings []string `json:"warnings,omitzero"`
 }
 
 // PublishReference is the request body of POST /v1/references.
@@ -2628,6 +2728,8 @@ type RequestTerms struct {
 	Services []string `json:"services,omitzero"`
 	// The limits on its calls to them; absent without any.
 	Limits []ServiceLimits `json:"limits,omitzero"`
+	// How long it would last at most, like the grant that it renews; absent if that had no end.
+	LifetimeS *uint64 `json:"lifetime_s,omitzero"`
 	// The evidence that the peer would have to present; absent without any.
 	Require string `json:"require,omitzero"`
 	// The evidence that the peer requires of this agent; absent without any.
@@ -2795,7 +2897,7 @@ type ServiceLimits struct {
 	Tools []string `json:"tools,omitzero"`
 	// The HTTP methods. Absent for any request.
 	Methods []string `json:"methods,omitzero"`
-	// The prefixes of HTTP paths. Absent for any request.
+	// The prefixes of HTTP paths, or exact paths after a =. Absent for any request.
 	Paths []string `json:"paths,omitzero"`
 	// The most calls in a second, minute or hour, such as 10/s.
 	Rate string `json:"rate,omitzero"`
@@ -2873,6 +2975,8 @@ type ServiceView struct {
 	// Whether any member of a tag can answer for this MCP server, so that callers list them as
 	// one.
 	Interchangeable bool `json:"interchangeable,omitzero"`
+	// Whether callers can list and use each other's MCP and A2A tasks and contexts.
+	SharedTasks bool `json:"shared_tasks,omitzero"`
 	// The absolute path of a file with Name: value lines, which are added to each request.
 	HeaderFile string `json:"header_file,omitzero"`
 	// A command's variables. With any, it gets only a few of the daemon's. A row hides the values.
@@ -2881,6 +2985,8 @@ type ServiceView struct {
 	EnvFiles []string `json:"env_files,omitzero"`
 	// A command's PATH, in place of the daemon's. It counts as a variable.
 	SearchPath string `json:"search_path,omitzero"`
+	// The names, paths or patterns that a directory hides, such as drafts or *.log.
+	Exclude []string `json:"exclude,omitzero"`
 	// The entry from which homing mcp import made the service, as FILE#NAME.
 	ImportedFrom string `json:"imported_from,omitzero"`
 	// The protocol announced to connecting peers.
@@ -2925,6 +3031,44 @@ type SetPolicy struct {
 	Fleet string `json:"fleet,omitzero"`
 	// The new policy, as TOML.
 	Policy string `json:"policy"`
+}
+
+// Share is one lent or borrowed service.
+type Share struct {
+	// The ID of the line that made it, if this host printed that.
+	ID string `json:"id,omitzero"`
+	// The service, or all.
+	Service string `json:"service"`
+	// The other agent; unset until the line is used. It has a name only if that leads to it.
+	Peer *PeerSummary `json:"peer,omitzero"`
+	// unused, active, expired, ended, or inactive while the peer does not consent.
+	State string `json:"state"`
+	// When it ends; unset means never.
+	Expires time.Time `json:"expires,omitzero"`
+	// The limits on calls to it; absent without any.
+	Limits []ServiceLimits `json:"limits,omitzero"`
+	// The evidence that the borrower must present.
+	Require string `json:"require,omitzero"`
+}
+
+// ShareRequest is the request body of POST /v1/shares.
+type ShareRequest struct {
+	// The service to lend.
+	Service string `json:"service"`
+	// How long the share lasts from now; unset means trust.lifetime, or until it is ended.
+	LifetimeS uint64 `json:"lifetime_s,omitzero"`
+	// The limits on calls, as in an approval. They can name no other service.
+	Limits []ServiceLimits `json:"limits,omitzero"`
+	// The evidence that the borrower must present.
+	Require string `json:"require,omitzero"`
+}
+
+// Shares is a list of shares. The grants of handshakes count too.
+type Shares struct {
+	// This agent's services.
+	Lent []Share `json:"lent"`
+	// The peers' services that this agent may use.
+	Borrowed []Share `json:"borrowed"`
 }
 
 // SignedChange is one change to a fleet, and the key that signed it.
@@ -3282,6 +3426,8 @@ type TrustChange struct {
 	Changed bool `json:"changed"`
 	// Whether the peer has received the statement. If not, it is sent when both are online.
 	Delivered bool `json:"delivered"`
+	// What the peer can reach here while it consents too; absent after a refusal.
+	Opens []Opening `json:"opens,omitzero"`
 	// How fleets bear on trust with the peer; absent if they do not.
 	Fleet *FleetStanding `json:"fleet,omitzero"`
 	// The limits that our request or grant places on the peer's calls; absent without any.

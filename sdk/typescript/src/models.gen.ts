@@ -10,6 +10,8 @@ export interface AckRequest {
 export interface AddContentRequest {
   /** The absolute path of a file or folder. */
   path: string;
+  /** The names, paths or patterns to leave out of a folder, such as `.git` or `*.log`. */
+  exclude?: Array<string>;
 }
 
 /** The request body of `POST /v1/fleets/relays`. */
@@ -37,6 +39,10 @@ export interface AddedContent {
   size_bytes: number;
   /** Whether the content was new to this agent. */
   changed: boolean;
+  /** The number of files, once they are stored. */
+  files?: number | null;
+  /** Remarks for people on what may have been included by mistake, such as `.env`. */
+  warnings?: Array<string>;
 }
 
 /** The number of agents that each filter selects. */
@@ -143,9 +149,9 @@ export interface ApplyUpdate {
 export interface ApproveRequest {
   /** The name, address or node ID of the peer. */
   peer: string;
-  /** The services to allow; `null` means those requested. */
+  /** The services to allow, `all` or `none`; `null` means those in the request's `terms`. */
   services?: Array<string> | null;
-  /** The lifetime of the grant; `null` means as requested. */
+  /** The lifetime of the grant; `null` means as requested, and no longer than the last one. */
   lifetime_s?: number | null;
   /** The evidence that the peer must present. `null` keeps the requirement; `none` removes it. */
   require?: string | null;
@@ -319,6 +325,14 @@ export interface AuditProof {
   anchors: Array<AuditAnchor>;
 }
 
+/** The request body of `POST /v1/borrow`. */
+export interface BorrowRequest {
+  /** The lender's line, or its last word. */
+  line: string;
+  /** How long to wait for the lender; `null` means 15 seconds. */
+  timeout_ms?: number | null;
+}
+
 /** One stream, request or message, as one of its two sides saw it. It holds no body, argument,
  * query string or credential. */
 export interface Call {
@@ -339,7 +353,7 @@ export interface Call {
   peer_tags?: Array<string>;
   /** The service that was called. */
   service: string;
-  /** The HTTP method, or the JSON-RPC method of a tool call or task. */
+  /** The HTTP method, the JSON-RPC method of a tool call or task, or what was done with content. */
   method?: string | null;
   /** The HTTP path, without its query. */
   path?: string | null;
@@ -349,6 +363,10 @@ export interface Call {
   prompt?: string | null;
   /** The URI of the MCP resource, without its query and credentials. */
   resource?: string | null;
+  /** The CID of the file or folder that was fetched or kept. */
+  content?: string | null;
+  /** A reference that names that content, such as `trainer/model`. */
+  reference?: string | null;
   /** The JSON-RPC ID of the request. */
   request_id?: string | null;
   /** The ID of the MCP or A2A task. */
@@ -842,6 +860,14 @@ export interface DrainStatus {
   undelivered_to: Array<PeerSummary>;
 }
 
+/** The request body of `POST /v1/shares/end`. */
+export interface EndShare {
+  /** The borrower, service or ID of the shares. */
+  share: string;
+  /** Selects among the services of a borrower. */
+  service?: string | null;
+}
+
 /** A change that a user or operator would notice. */
 export interface Event {
   schema: "homing.event/v1";
@@ -915,6 +941,8 @@ export interface ExposeRequest {
   sticky?: boolean;
   /** Whether any member of a tag can answer for this MCP server, so that callers list them as one. */
   interchangeable?: boolean;
+  /** Whether callers can list and use each other's MCP and A2A tasks and contexts. */
+  shared_tasks?: boolean;
   /** The absolute path of a file with `Name: value` lines, which are added to each request. */
   header_file?: string | null;
   /** A command's variables. With any, it gets only a few of the daemon's. A row hides the values. */
@@ -923,6 +951,8 @@ export interface ExposeRequest {
   env_files?: Array<string>;
   /** A command's `PATH`, in place of the daemon's. It counts as a variable. */
   search_path?: string | null;
+  /** The names, paths or patterns that a directory hides, such as `drafts` or `*.log`. */
+  exclude?: Array<string>;
   /** The entry from which `homing mcp import` made the service, as `FILE#NAME`. */
   imported_from?: string | null;
   /** What the service speaks, `mcp` or `a2a`, so that a search by protocol finds it. */
@@ -942,6 +972,8 @@ export interface Exposed {
   changed: boolean;
   /** What differs from the service that was replaced, such as `the target` or `--sticky`. */
   replaced?: Array<string>;
+  /** Remarks for people on the secrets that a directory hides. It may hide more. */
+  withheld?: Array<string>;
   /** The service. */
   service: ServiceView;
 }
@@ -958,6 +990,16 @@ export interface ExtendInvitation {
   window_s?: number | null;
   /** Whether the invitation lasts until it is closed or revoked. */
   never_expires?: boolean;
+}
+
+/** The request body of `POST /v1/shares/extend`. */
+export interface ExtendShare {
+  /** The share's borrower, service or ID. It must select one share. */
+  share: string;
+  /** Selects among the services of a borrower. */
+  service?: string | null;
+  /** How long it lasts from now. */
+  lifetime_s: number;
 }
 
 /** The response to `POST /v1/fleets/extend`. */
@@ -1080,6 +1122,9 @@ export interface Fleet {
   policy_version: number | null;
   /** Whether a member, relay or registry that follows the fleet is connected. */
   connected: boolean;
+  /** What members can reach here. Only joining or creating a fleet reports it, and only once the
+   * policy is known. */
+  opens?: Array<Opening> | null;
 }
 
 /** The result of a change to a fleet. */
@@ -1256,6 +1301,17 @@ export interface FleetMemberships {
   confirmations: Array<string>;
   /** Whether a relay or another member contributed to the list, and none of it was cut off. */
   complete: boolean;
+}
+
+/** What this agent offers to a fleet. */
+export interface FleetOffer {
+  schema: "homing.fleet_offer/v1";
+  /** The fleet's name. */
+  fleet: string;
+  /** Whether this request changed anything. */
+  changed: boolean;
+  /** What members can reach here; `null` until this agent has a membership and the policy. */
+  opens: Array<Opening> | null;
 }
 
 /** The response to `GET /v1/fleets/policy`. */
@@ -1488,9 +1544,12 @@ export interface HandshakeRequest {
   peer: string;
   /** The reason for the request, shown to the peer's owner. */
   reason?: string | null;
-  /** The services covered; `null` means all. */
+  /** The services to ask for; `null` means those of the last grant, or all. */
   services?: Array<string> | null;
-  /** The lifetime of the grant; `null` means until revoked. */
+  /** The services of this agent that the peer may use, `all` or `none`. An empty list offers none;
+   * `null` means no more than before, and at first the same as `services`. */
+  offer?: Array<string> | null;
+  /** The lifetime of the grant; `null` means as long as the last one, or until revoked. */
   lifetime_s?: number | null;
   /** Whether a fellow member may use the services even if the fleet's policy denies them, and after
    * its removal. Otherwise the grant only narrows the policy. */
@@ -1742,6 +1801,9 @@ export interface JoinFleet {
   token: string;
   /** Whether this agent should disappear from lists soon after it stops. */
   ephemeral?: boolean;
+  /** The only services of this agent that members may use, `all` or `none`. An empty list offers
+   * none; `null` keeps the last choice, which at first is `all`. */
+  offer?: Array<string> | null;
 }
 
 /** The request body of `POST /v1/references/keep`. */
@@ -1992,12 +2054,44 @@ export interface NetworkFacts {
   mapping_varies: boolean | null;
 }
 
+/** The response to `POST /v1/shares`. */
+export interface NewShare {
+  schema: "homing.new_share/v1";
+  /** The line for the borrower to run. It is a secret, works once, and is not shown again. */
+  line: string;
+  /** What it lends. */
+  share: Share;
+}
+
+/** The request body of `POST /v1/fleets/offer`. */
+export interface OfferRequest {
+  /** The fleet's name or ID. */
+  fleet?: string | null;
+  /** The only services of this agent that members may use, `all` or `none`. An empty list offers
+   * none; `null` changes nothing. */
+  services?: Array<string> | null;
+}
+
 /** The request body of `POST /v1/console`. */
 export interface OpenConsole {
   /** The name, address or node ID of the peer to show; `null` means this agent. */
   peer?: string | null;
   /** Whether to forbid changes in this session. */
   read_only?: boolean;
+}
+
+/** Services of this agent that some callers can reach. */
+export interface Opening {
+  /** The peer, or members as the fleet's policy names them; `*` is every member. */
+  to: Array<string>;
+  /** The members among those that the policy denies. */
+  excluded: Array<string>;
+  /** The services that are exposed now. */
+  services: Array<string>;
+  /** The built-in services, such as `message` and `content`. */
+  built_in: Array<string>;
+  /** The services that are reachable as soon as they are exposed; `all` stands for any. */
+  later: Array<string>;
 }
 
 /** The response to `GET /v1/outbox`: undelivered messages, oldest first for each peer. */
@@ -2232,6 +2326,8 @@ export interface PendingRequest {
   asked: string;
   /** Whether there was an earlier request or trust relationship. */
   seen_before: boolean;
+  /** What an approval without options would let the peer reach here. */
+  opens?: Array<Opening> | null;
   /** How fleets bear on trust with the peer; absent if they do not. */
   fleet?: FleetStanding | null;
   /** The limits that our request or grant places on the peer's calls; absent without any. */
@@ -2305,7 +2401,7 @@ export interface PolicyRule {
   tools?: Array<string>;
   /** The HTTP methods. Absent for any request. */
   methods?: Array<string>;
-  /** The prefixes of HTTP paths. Absent for any request. */
+  /** The prefixes of HTTP paths, or exact paths after a `=`. Absent for any request. */
   paths?: Array<string>;
   /** The most calls in a second, minute or hour, such as `10/s`. */
   rate?: string | null;
@@ -2391,6 +2487,8 @@ export interface PublishContent {
   copies?: number | null;
   /** Whether to sign the version, and to respond, only once the keepers have it on disk. */
   wait?: boolean;
+  /** The names, paths or patterns to leave out of a folder, such as `.git` or `*.log`. */
+  exclude?: Array<string>;
 }
 
 /** The request body of `POST /v1/attestation`. */
@@ -2412,6 +2510,10 @@ export interface PublishProgress {
   copied_bytes: number;
   /** Why a keeper has to be tried again. */
   waiting_for?: string | null;
+  /** The number of files, once they are stored. */
+  files?: number | null;
+  /** Remarks for people on what may have been included by mistake, such as `.env`. */
+  warnings?: Array<string>;
 }
 
 /** The request body of `POST /v1/references`. */
@@ -2670,6 +2772,8 @@ export interface RequestTerms {
   services: Array<string> | null;
   /** The limits on its calls to them; absent without any. */
   limits?: Array<ServiceLimits>;
+  /** How long it would last at most, like the grant that it renews; absent if that had no end. */
+  lifetime_s?: number | null;
   /** The evidence that the peer would have to present; absent without any. */
   require?: string | null;
   /** The evidence that the peer requires of this agent; absent without any. */
@@ -2840,7 +2944,7 @@ export interface ServiceLimits {
   tools?: Array<string>;
   /** The HTTP methods. Absent for any request. */
   methods?: Array<string>;
-  /** The prefixes of HTTP paths. Absent for any request. */
+  /** The prefixes of HTTP paths, or exact paths after a `=`. Absent for any request. */
   paths?: Array<string>;
   /** The most calls in a second, minute or hour, such as `10/s`. */
   rate?: string | null;
@@ -2919,6 +3023,8 @@ export interface ServiceView {
   sticky?: boolean;
   /** Whether any member of a tag can answer for this MCP server, so that callers list them as one. */
   interchangeable?: boolean;
+  /** Whether callers can list and use each other's MCP and A2A tasks and contexts. */
+  shared_tasks?: boolean;
   /** The absolute path of a file with `Name: value` lines, which are added to each request. */
   header_file?: string | null;
   /** A command's variables. With any, it gets only a few of the daemon's. A row hides the values. */
@@ -2927,6 +3033,8 @@ export interface ServiceView {
   env_files?: Array<string>;
   /** A command's `PATH`, in place of the daemon's. It counts as a variable. */
   search_path?: string | null;
+  /** The names, paths or patterns that a directory hides, such as `drafts` or `*.log`. */
+  exclude?: Array<string>;
   /** The entry from which `homing mcp import` made the service, as `FILE#NAME`. */
   imported_from?: string | null;
   /** The protocol announced to connecting peers. */
@@ -2972,6 +3080,45 @@ export interface SetPolicy {
   fleet?: string | null;
   /** The new policy, as TOML. */
   policy: string;
+}
+
+/** One lent or borrowed service. */
+export interface Share {
+  /** The ID of the line that made it, if this host printed that. */
+  id: string | null;
+  /** The service, or `all`. */
+  service: string;
+  /** The other agent; `null` until the line is used. It has a name only if that leads to it. */
+  peer: PeerSummary | null;
+  /** `unused`, `active`, `expired`, `ended`, or `inactive` while the peer does not consent. */
+  state: string;
+  /** When it ends; `null` means never. */
+  expires: string | null;
+  /** The limits on calls to it; absent without any. */
+  limits?: Array<ServiceLimits>;
+  /** The evidence that the borrower must present. */
+  require: string | null;
+}
+
+/** The request body of `POST /v1/shares`. */
+export interface ShareRequest {
+  /** The service to lend. */
+  service: string;
+  /** How long the share lasts from now; `null` means `trust.lifetime`, or until it is ended. */
+  lifetime_s?: number | null;
+  /** The limits on calls, as in an approval. They can name no other service. */
+  limits?: Array<ServiceLimits> | null;
+  /** The evidence that the borrower must present. */
+  require?: string | null;
+}
+
+/** A list of shares. The grants of handshakes count too. */
+export interface Shares {
+  schema: "homing.shares/v1";
+  /** This agent's services. */
+  lent: Array<Share>;
+  /** The peers' services that this agent may use. */
+  borrowed: Array<Share>;
 }
 
 /** One change to a fleet, and the key that signed it. */
@@ -3334,6 +3481,8 @@ export interface TrustChange {
   changed: boolean;
   /** Whether the peer has received the statement. If not, it is sent when both are online. */
   delivered: boolean;
+  /** What the peer can reach here while it consents too; absent after a refusal. */
+  opens?: Array<Opening> | null;
   /** How fleets bear on trust with the peer; absent if they do not. */
   fleet?: FleetStanding | null;
   /** The limits that our request or grant places on the peer's calls; absent without any. */

@@ -75,6 +75,31 @@ export interface Operations {
     input: models.PeerRequest;
     result: models.TrustChange;
   };
+  /** Create a line with which one agent can borrow a service */
+  share: {
+    input: models.ShareRequest;
+    result: models.NewShare;
+  };
+  /** List the lent and borrowed services */
+  shares: {
+    input: Record<string, never>;
+    result: models.Shares;
+  };
+  /** Give a share a new end, and return it */
+  share_extend: {
+    input: models.ExtendShare;
+    result: models.Shares;
+  };
+  /** End shares and their streams, and return them */
+  share_end: {
+    input: models.EndShare;
+    result: models.Shares;
+  };
+  /** Borrow a service, and return it with whatever its lender could already use here */
+  borrow: {
+    input: models.BorrowRequest;
+    result: models.Shares;
+  };
   /** Get this agent's key certificate, and what waits for a confirmation */
   key_status: {
     input: Record<string, never>;
@@ -477,6 +502,11 @@ export interface Operations {
     input: models.JoinFleet;
     result: models.Fleet;
   };
+  /** Show or limit what this agent offers to a fleet */
+  fleet_offer: {
+    input: models.OfferRequest;
+    result: models.FleetOffer;
+  };
   /** Leave a fleet */
   leave_fleet: {
     input: models.LeaveFleet;
@@ -824,6 +854,11 @@ export const routes = {
   trust_show: ["GET", "/v1/trust/{peer}"],
   revoke: ["POST", "/v1/trust/revoke", []],
   trust_reset: ["POST", "/v1/trust/reset", []],
+  share: ["POST", "/v1/shares", []],
+  shares: ["GET", "/v1/shares"],
+  share_extend: ["POST", "/v1/shares/extend", []],
+  share_end: ["POST", "/v1/shares/end", []],
+  borrow: ["POST", "/v1/borrow", []],
   key_status: ["GET", "/v1/key"],
   key_support: ["GET", "/v1/key/support"],
   confirm_key: ["POST", "/v1/key/confirm", []],
@@ -896,6 +931,7 @@ export const routes = {
   fleets: ["GET", "/v1/fleets"],
   create_fleet: ["POST", "/v1/fleets", []],
   join_fleet: ["POST", "/v1/fleets/join", []],
+  fleet_offer: ["POST", "/v1/fleets/offer", []],
   leave_fleet: ["POST", "/v1/fleets/leave", []],
   fleet_members: ["GET", "/v1/fleets/members"],
   fleet_services: ["GET", "/v1/fleets/services"],

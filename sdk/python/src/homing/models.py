@@ -83,6 +83,7 @@ __all__ = [
     "FleetMember",
     "FleetMembers",
     "FleetMemberships",
+    "FleetOffer",
     "FleetPolicy",
     "FleetPreview",
     "FleetRelay",
@@ -126,6 +127,8 @@ __all__ = [
     "NameHolder",
     "Netcheck",
     "NetworkFacts",
+    "NewShare",
+    "Opening",
     "Origin",
     "OutboxList",
     "OutboxMessage",
@@ -182,6 +185,8 @@ __all__ = [
     "ServiceView",
     "Services",
     "Severity",
+    "Share",
+    "Shares",
     "SignedChange",
     "Spender",
     "StatementFacts",
@@ -471,6 +476,10 @@ class AddedContent(Model):
     """The size of the file."""
     changed: bool
     """Whether the content was new to this agent."""
+    files: int | None = None
+    """The number of files, once they are stored."""
+    warnings: list[str] = dataclasses.field(default_factory=list)
+    """Remarks for people on what may have been included by mistake, such as `.env`."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -749,7 +758,8 @@ class Call(Model):
     service: str
     """The service that was called."""
     method: str | None = None
-    """The HTTP method, or the JSON-RPC method of a tool call or task."""
+    """The HTTP method, the JSON-RPC method of a tool call or task, or what was done with
+    content."""
     path: str | None = None
     """The HTTP path, without its query."""
     tool: str | None = None
@@ -758,6 +768,10 @@ class Call(Model):
     """The name of the MCP prompt."""
     resource: str | None = None
     """The URI of the MCP resource, without its query and credentials."""
+    content: str | None = None
+    """The CID of the file or folder that was fetched or kept."""
+    reference: str | None = None
+    """A reference that names that content, such as `trainer/model`."""
     request_id: str | None = None
     """The JSON-RPC ID of the request."""
     task: str | None = None
@@ -1302,6 +1316,8 @@ class Exposed(Model):
     """Whether anything changed."""
     replaced: list[str] = dataclasses.field(default_factory=list)
     """What differs from the service that was replaced, such as `the target` or `--sticky`."""
+    withheld: list[str] = dataclasses.field(default_factory=list)
+    """Remarks for people on the secrets that a directory hides. It may hide more."""
     service: ServiceView
     """The service."""
 
@@ -1400,6 +1416,9 @@ class Fleet(Model):
     """The version of the policy; `None` if none is known."""
     connected: bool
     """Whether a member, relay or registry that follows the fleet is connected."""
+    opens: list[Opening] | None = None
+    """What members can reach here. Only joining or creating a fleet reports it, and only once
+    the policy is known."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -1603,6 +1622,19 @@ class FleetMemberships(Model):
     """The signed confirmations that members do not use yet, in the same form."""
     complete: bool
     """Whether a relay or another member contributed to the list, and none of it was cut off."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class FleetOffer(Model):
+    """What this agent offers to a fleet."""
+
+    schema = "homing.fleet_offer/v1"
+    fleet: str
+    """The fleet's name."""
+    changed: bool
+    """Whether this request changed anything."""
+    opens: list[Opening] | None = None
+    """What members can reach here; `None` until this agent has a membership and the policy."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -2320,6 +2352,33 @@ class NetworkFacts(Model):
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
+class NewShare(Model):
+    """The response to `POST /v1/shares`."""
+
+    schema = "homing.new_share/v1"
+    line: str
+    """The line for the borrower to run. It is a secret, works once, and is not shown again."""
+    share: Share
+    """What it lends."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class Opening(Model):
+    """Services of this agent that some callers can reach."""
+
+    to: list[str]
+    """The peer, or members as the fleet's policy names them; `*` is every member."""
+    excluded: list[str]
+    """The members among those that the policy denies."""
+    services: list[str]
+    """The services that are exposed now."""
+    built_in: list[str]
+    """The built-in services, such as `message` and `content`."""
+    later: list[str]
+    """The services that are reachable as soon as they are exposed; `all` stands for any."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
 class OutboxList(Model):
     """The response to `GET /v1/outbox`: undelivered messages, oldest first for each peer."""
 
@@ -2574,6 +2633,8 @@ class PendingRequest(Model):
     """When the request was made, by the peer's clock."""
     seen_before: bool
     """Whether there was an earlier request or trust relationship."""
+    opens: list[Opening] | None = None
+    """What an approval without options would let the peer reach here."""
     fleet: FleetStanding | None = None
     """How fleets bear on trust with the peer; absent if they do not."""
     limits: list[ServiceLimits] = dataclasses.field(default_factory=list)
@@ -2646,7 +2707,7 @@ class PolicyRule(Model):
     methods: list[str] = dataclasses.field(default_factory=list)
     """The HTTP methods. Absent for any request."""
     paths: list[str] = dataclasses.field(default_factory=list)
-    """The prefixes of HTTP paths. Absent for any request."""
+    """The prefixes of HTTP paths, or exact paths after a `=`. Absent for any request."""
     rate: str | None = None
     """The most calls in a second, minute or hour, such as `10/s`."""
     also_services: list[str] = dataclasses.field(default_factory=list)
@@ -2705,6 +2766,10 @@ class PublishProgress(Model):
     """The bytes that have been sent to keepers so far."""
     waiting_for: str | None = None
     """Why a keeper has to be tried again."""
+    files: int | None = None
+    """The number of files, once they are stored."""
+    warnings: list[str] = dataclasses.field(default_factory=list)
+    """Remarks for people on what may have been included by mistake, such as `.env`."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -2924,6 +2989,9 @@ class RequestTerms(Model):
     """The services that the peer would gain; `None` means all."""
     limits: list[ServiceLimits] = dataclasses.field(default_factory=list)
     """The limits on its calls to them; absent without any."""
+    lifetime_s: int | None = None
+    """How long it would last at most, like the grant that it renews; absent if that had no
+    end."""
     require: str | None = None
     """The evidence that the peer would have to present; absent without any."""
     required_by_peer: str | None = None
@@ -3065,7 +3133,7 @@ class ServiceLimits(Model):
     methods: list[str] = dataclasses.field(default_factory=list)
     """The HTTP methods. Absent for any request."""
     paths: list[str] = dataclasses.field(default_factory=list)
-    """The prefixes of HTTP paths. Absent for any request."""
+    """The prefixes of HTTP paths, or exact paths after a `=`. Absent for any request."""
     rate: str | None = None
     """The most calls in a second, minute or hour, such as `10/s`."""
 
@@ -3159,6 +3227,8 @@ class ServiceView(Model):
     interchangeable: bool = False
     """Whether any member of a tag can answer for this MCP server, so that callers list them as
     one."""
+    shared_tasks: bool = False
+    """Whether callers can list and use each other's MCP and A2A tasks and contexts."""
     header_file: str | None = None
     """The absolute path of a file with `Name: value` lines, which are added to each request."""
     env: dict[str, str] = dataclasses.field(default_factory=dict)
@@ -3169,6 +3239,8 @@ class ServiceView(Model):
     precedence."""
     search_path: str | None = None
     """A command's `PATH`, in place of the daemon's. It counts as a variable."""
+    exclude: list[str] = dataclasses.field(default_factory=list)
+    """The names, paths or patterns that a directory hides, such as `drafts` or `*.log`."""
     imported_from: str | None = None
     """The entry from which `homing mcp import` made the service, as `FILE#NAME`."""
     protocol: Protocol
@@ -3209,6 +3281,37 @@ class Services(Model):
     declared: dict[str, ServiceSource] = dataclasses.field(default_factory=dict)
     """The services that every start takes from a setting, each with the source of that
     setting."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class Share(Model):
+    """One lent or borrowed service."""
+
+    id: str | None = None
+    """The ID of the line that made it, if this host printed that."""
+    service: str
+    """The service, or `all`."""
+    peer: PeerSummary | None = None
+    """The other agent; `None` until the line is used. It has a name only if that leads to it."""
+    state: str
+    """`unused`, `active`, `expired`, `ended`, or `inactive` while the peer does not consent."""
+    expires: datetime | None = None
+    """When it ends; `None` means never."""
+    limits: list[ServiceLimits] = dataclasses.field(default_factory=list)
+    """The limits on calls to it; absent without any."""
+    require: str | None = None
+    """The evidence that the borrower must present."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class Shares(Model):
+    """A list of shares. The grants of handshakes count too."""
+
+    schema = "homing.shares/v1"
+    lent: list[Share]
+    """This agent's services."""
+    borrowed: list[Share]
+    """The peers' services that this agent may use."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -3514,6 +3617,8 @@ class TrustChange(Model):
     """Whether this request changed anything."""
     delivered: bool
     """Whether the peer has received the statement. If not, it is sent when both are online."""
+    opens: list[Opening] | None = None
+    """What the peer can reach here while it consents too; absent after a refusal."""
     fleet: FleetStanding | None = None
     """How fleets bear on trust with the peer; absent if they do not."""
     limits: list[ServiceLimits] = dataclasses.field(default_factory=list)
