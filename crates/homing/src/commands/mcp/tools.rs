@@ -52,8 +52,8 @@ struct Find {
 struct Handshake {
     peer: String,
     reason: Option<String>,
-    offer: Option<Vec<String>>,
     services: Option<Vec<String>>,
+    offer: Option<Vec<String>>,
     lifetime_s: Option<u64>,
     #[serde(default)]
     beyond_policy: bool,
