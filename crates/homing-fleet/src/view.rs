@@ -129,10 +129,23 @@ pub fn change(ledger: &Ledger) -> api::FleetChange {
 /// Returns whether the agent has only an expired token, and nobody who would know it has answered.
 #[must_use]
 pub fn is_waiting(fleet: &FleetView) -> bool {
-    // A removal or a revocation is certain.
-    let has_expired = matches!(fleet.validity, Some(Err(FleetError::InvitationExpired { .. })));
-    (fleet.peers == 0 || (fleet.is_incomplete && has_expired))
+    let may_return = matches!(&fleet.validity, Some(Err(error)) if ends_only_token(error));
+    (fleet.peers == 0 || (fleet.is_incomplete && may_return))
         && fleet.membership.as_ref().is_some_and(is_provisional)
+}
+
+/// Returns whether a confirmed member outlasts what has made its token useless. A removal or a
+/// revocation ends the member too.
+#[must_use]
+pub fn ends_only_token(error: &FleetError) -> bool {
+    matches!(
+        error,
+        FleetError::InvitationExpired { .. }
+            | FleetError::Closed { .. }
+            | FleetError::Outdated { .. }
+            | FleetError::Reassigned { .. }
+            | FleetError::Unauthorized { .. }
+    )
 }
 
 /// Returns the agent's view of one fleet.

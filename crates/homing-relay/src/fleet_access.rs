@@ -12,6 +12,7 @@ use homing_base::{NodeId, Now, RelayRef};
 use homing_control::agent::AgentHandle;
 use homing_core::Agent;
 use homing_fleet::fleet_pass::FleetPass;
+use homing_fleet::view::ends_only_token;
 use homing_transport::relay_node;
 use parking_lot::Mutex;
 
@@ -92,7 +93,7 @@ impl FleetAccess {
             let is_in_doubt = agent.fleet_state().may_have_lost(&pass.membership);
             match verify(agent, now, pass) {
                 // A denial without a cause is not final, so the host keeps trying.
-                Err(FleetError::InvitationExpired { .. }) if is_in_doubt => None,
+                Err(error) if is_in_doubt && ends_only_token(&error) => None,
                 verdict => Some(verdict),
             }
         });

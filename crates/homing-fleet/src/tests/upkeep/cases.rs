@@ -38,6 +38,38 @@ async fn a_host_that_moves_and_restarts_while_the_relay_is_down_gets_its_members
 }
 
 #[tokio::test]
+async fn a_host_with_a_void_token_waits_for_a_new_relay_to_be_refilled() {
+    for upkeep in ["rotate", "close"] {
+        let mut history = History::begin(1).await;
+        history.laptop().trust_relays(None, None).await.unwrap();
+        history.add_host();
+        history.audit().await;
+        let invitation = history.hosts[&1].to_string();
+        if upkeep == "close" {
+            history.laptop().close(&CloseInvitation { fleet: None, invitation }).await.unwrap();
+        }
+        world::with(|world| world.pass(DAY * 800));
+        history.audit().await;
+        if upkeep == "rotate" {
+            history.laptop().compact(&CompactFleet::default()).await.unwrap();
+            history.laptop().rotate(None).await.unwrap();
+        }
+        history.audit().await;
+        world::with(|world| {
+            world.stop(2);
+            world.wipe(1);
+            world.rebuild_relay(true);
+        });
+        let laptop = history.laptop();
+        laptop.publish(&laptop.ledger(None).await.unwrap()).await.unwrap();
+        history.boot(1);
+        history.boot(2);
+        world::with(|world| world.pass(Duration::from_secs(61)));
+        history.check(world::with(|world| world.is_member(1)), upkeep);
+    }
+}
+
+#[tokio::test]
 async fn a_retag_outlasts_a_second_token_and_the_revocation_of_the_first() {
     for home in ["running", "same", "fresh"] {
         let mut history = History::begin(1).await;
