@@ -395,6 +395,8 @@ pub struct Settings {
     /// Whether local programs may be confined to the mesh, so that they need a policy's permission
     /// for this agent's own services too.
     pub is_sandboxed: bool,
+    /// Whether the key is older than the store, so that peers may hold grants that it lacks.
+    pub may_have_moved: bool,
 }
 
 /// A peer to join through.

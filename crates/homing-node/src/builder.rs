@@ -551,6 +551,7 @@ impl Resources {
             port_prediction: self.config.port_prediction,
             public_relays: self.config.public.relays.clone(),
             is_sandboxed: self.config.gateway.mesh_only,
+            may_have_moved: !self.origin.is_first,
         };
         let stored = std::mem::take(&mut self.contents.stored);
         let seed = identity_file::random_seed();

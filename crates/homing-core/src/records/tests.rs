@@ -44,6 +44,7 @@ fn settings() -> Settings {
         port_prediction: false,
         public_relays: Vec::new(),
         is_sandboxed: false,
+        may_have_moved: false,
         token_relays: Default::default(),
         own_relay: None,
     }

@@ -238,6 +238,7 @@ impl Mesh {
             port_prediction: false,
             public_relays: Vec::new(),
             is_sandboxed: false,
+            may_have_moved: false,
             token_relays: Default::default(),
             own_relay: identity.serves.map(|relay| self.relays[relay.0].reference.clone()),
         }

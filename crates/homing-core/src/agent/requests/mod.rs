@@ -178,7 +178,7 @@ impl Context<'_, Requests> {
                 self.locate(request, *command, ends);
             }
             Stage::Find { again: Some(at), .. } => self.look_again(request, at),
-            Stage::Statement { peer, command } => {
+            Stage::Statement { peer, command, .. } => {
                 self.resume_after_recovery(request, peer, *command, ends);
             }
             Stage::Record { peer } if is_over => self.reply_with_record(request, peer, None),

@@ -24,7 +24,7 @@ pub(super) enum Stage {
     /// The lookup of its peer. One that could not ask anybody is repeated at `again`.
     Find { key: LookupKey, command: Box<Command>, again: Option<Mono> },
     /// The peer's trust statements, during recovery.
-    Statement { peer: NodeId, command: Box<Command> },
+    Statement { peer: NodeId, command: Box<Command>, dials: bool },
     /// A record of the peer.
     Record { peer: NodeId },
     /// The peer's answer to a ping.
@@ -49,11 +49,12 @@ impl Stage {
     pub(super) fn need(&self) -> Option<(NodeId, Need)> {
         match self {
             Self::Find { .. } | Self::DhtLookup => None,
-            Self::Statement { peer, .. } => Some((*peer, Need::Statement)),
+            Self::Statement { peer, dials: false, .. } => Some((*peer, Need::Statement)),
             Self::Record { peer } => Some((*peer, Need::Record)),
-            Self::Echo { peer, .. } | Self::Path { peer, .. } | Self::Claim(Claim { peer, .. }) => {
-                Some((*peer, Need::Link))
-            }
+            Self::Statement { peer, .. }
+            | Self::Echo { peer, .. }
+            | Self::Path { peer, .. }
+            | Self::Claim(Claim { peer, .. }) => Some((*peer, Need::Link)),
         }
     }
 

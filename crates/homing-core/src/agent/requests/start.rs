@@ -11,7 +11,7 @@ use crate::agent::context::Context;
 use crate::agent::naming::{self, lookup_key};
 use crate::agent::overload;
 use crate::io::{Answer, Command, Failure, Layer, PeerRef, RequestId, Resolution, TrustState};
-use crate::limits::{COMMAND_RETRY, LOOKUP_TIMEOUT_JOINING};
+use crate::limits::{COMMAND_RETRY, LOOKUP_TIMEOUT_JOINING, RECOVERY_TIMEOUT};
 use crate::message::LookupKey;
 use crate::names::NameMatch;
 use crate::resolve::RunningLookup;
@@ -124,7 +124,8 @@ impl Context<'_, Requests> {
 
     /// Returns how long a command should wait for the peer to resend statements that were lost here.
     fn recovery_deadline(&self, peer: NodeId, command: &Command) -> Option<Mono> {
-        let until = self.statements.recovering_until().filter(|until| *until > self.now.mono)?;
+        let until = self.statements.recovering_until().max(self.dialling_until(peer));
+        let until = until.filter(|until| *until > self.now.mono)?;
         let needs_trust = matches!(
             command,
             Command::Ping { .. } | Command::Connect { .. } | Command::Send { .. }
@@ -135,6 +136,17 @@ impl Context<'_, Requests> {
             Relation::Untrusted(TrustState::None | TrustState::Pending)
         );
         (needs_trust && is_open && peer != self.me).then_some(until)
+    }
+
+    /// Returns until when an agent that has moved dials a peer, and then waits for its statements.
+    fn dialling_until(&self, peer: NodeId) -> Option<Mono> {
+        let until = self.statements.redialled_by().filter(|until| *until > self.now.mono)?;
+        // A member needs no statement, but this agent's membership, which the relay returns.
+        if self.fleets.machine.claims_of(peer).next().is_some() {
+            return None;
+        }
+        let linked = self.connections.links.of(peer).map(|link| link.up_at).min();
+        Some(linked.map_or(until, |at| at.after(RECOVERY_TIMEOUT)))
     }
 
     fn resolve_and_run(
@@ -163,7 +175,8 @@ impl Context<'_, Requests> {
         lookup: Option<&RunningLookup>,
     ) {
         if self.recovery_deadline(peer, &command).is_some() && ends > self.now.mono {
-            let stage = Stage::Statement { peer, command: Box::new(command) };
+            let dials = self.dialling_until(peer).is_some();
+            let stage = Stage::Statement { peer, command: Box::new(command), dials };
             return self.wait(request, stage, ends);
         }
         if let (true, PeerRef::Name(name)) = (pin && peer != self.me, peer_of(&command)) {

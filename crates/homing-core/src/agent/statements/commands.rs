@@ -232,10 +232,15 @@ impl Context<'_, Statements> {
     }
 
     pub(crate) fn revoke(&mut self, reference: &PeerRef) -> Outcome {
-        let peer = self.subject(reference)?;
+        // After a move, even an unknown peer may hold a grant that it has not returned yet.
+        let may_have_moved = self.settings.may_have_moved;
+        let peer = match (self.subject(reference), reference) {
+            (Err(Failure::NotFound { .. }), PeerRef::NodeId(id)) if may_have_moved => *id,
+            (found, _) => found?,
+        };
         let ours = self.statements.trust.pair(peer).and_then(|pair| pair.ours.as_ref());
         // In a fleet, any peer may turn out to be a member, even if it is not known as one now.
-        let changed = ours.map_or(self.fleets.has_joined(), |s| is_consent(s));
+        let changed = ours.map_or(self.fleets.has_joined() || may_have_moved, |s| is_consent(s));
         if changed {
             self.restrict(peer, self.refusal(peer, StatementKind::Revoke)).map_err(invalid)?;
         }

@@ -80,6 +80,11 @@ impl Part for Context<'_, Statements> {
                 self.flag_namesakes(self.statements.pending.clone());
             }
             Change::Started => self.take_over_stored(),
+            Change::OtherHomeFound(_) => {
+                if let Some(recovery) = &mut self.own().recovery {
+                    recovery.has_moved = true;
+                }
+            }
             Change::FloorInherited(floor) => {
                 self.void_stored(*floor);
                 self.forget_offers(*floor);

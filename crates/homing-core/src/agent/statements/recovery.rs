@@ -3,7 +3,8 @@
 //! The agent first asks its neighbours for its own latest record, whose trust floor shows which
 //! grants were revoked. Until it arrives or `RECOVERY_LOOKUP_TIMEOUT` passes, peers' copies of this
 //! agent's statements are held back. Until `RECOVERY_TIMEOUT` passes, pings, streams and messages
-//! wait for the peer's statements; trusted peers reconnect without being dialled.
+//! wait for the peer's statements; trusted peers reconnect without being dialled. One that has long
+//! tried in vain does so only after `REDIAL.max`, so an agent that has moved dials those it calls.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +12,7 @@ use homing_base::{Mono, NodeId, Now, Statement, StatementKind, Wall};
 
 use super::Statements;
 use crate::agent::context::Context;
-use crate::limits::{LINKS_MAX, RECOVERY_TIMEOUT};
+use crate::limits::{LINKS_MAX, RECOVERY_TIMEOUT, REDIAL};
 use crate::message::TrustSync;
 use crate::trust::SyncOutcome;
 use crate::trust::state::is_reset;
@@ -23,11 +24,17 @@ pub(super) struct Recovery {
     held_back: Option<BTreeMap<NodeId, TrustSync>>,
     /// The time by which trusted peers are expected to have reconnected.
     until: Mono,
+    /// Whether a record shows that the key has run with another store.
+    pub(super) has_moved: bool,
 }
 
 impl Recovery {
     pub(super) fn new(now: Now) -> Self {
-        Self { held_back: Some(BTreeMap::new()), until: now.mono.after(RECOVERY_TIMEOUT) }
+        Self {
+            held_back: Some(BTreeMap::new()),
+            until: now.mono.after(RECOVERY_TIMEOUT),
+            has_moved: false,
+        }
     }
 
     /// Removes our own statement from `synced` and holds it until the trust floor is known.
@@ -49,6 +56,11 @@ impl Statements {
     /// Returns until when lost statements are expected back; `None` if this run lost none.
     pub(crate) fn recovering_until(&self) -> Option<Mono> {
         self.recovery.as_ref().map(|recovery| recovery.until)
+    }
+
+    /// Returns by when every running peer will have redialled, if this run follows a move.
+    pub(crate) fn redialled_by(&self) -> Option<Mono> {
+        self.recovery.as_ref().filter(|it| it.has_moved).map(|it| it.until.after(REDIAL.max))
     }
 }
 

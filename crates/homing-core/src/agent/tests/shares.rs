@@ -54,6 +54,40 @@ fn a_refused_claim_leaves_nothing_behind() {
 }
 
 #[test]
+fn a_borrower_that_has_moved_need_not_wait_for_its_lender_to_redial() {
+    let mut world = World::new();
+    let seed = PeerHint::At { peer: Some(PeerRef::NodeId(id(3))), direct: vec![addr(3)] };
+    let seeded = |node, run| Settings { peers: vec![seed.clone()], ..settings(node, run) };
+    world.start(3, Settings { public: true, ..settings(3, 1) });
+    world.start(1, seeded(1, 1));
+    world.start(2, seeded(2, 1));
+    world.run_for(secs(2));
+    let secret = offer(&mut world, 2, "llm", 6_000);
+    assert_eq!(claim(&mut world, 2, secret), None);
+    world.kill(1);
+    world.run_for(secs(200));
+    world.disks.remove(&1);
+    world.start(1, seeded(1, 2));
+    let (peer, service) = (PeerRef::NodeId(id(2)), "llm".parse().unwrap());
+    world.command(1, Command::Connect { peer, service, timeout: secs(5) }).unwrap();
+}
+
+#[test]
+fn a_lender_that_has_moved_revokes_a_borrower_that_it_has_not_heard_of() {
+    let mut world = World::pair();
+    let secret = offer(&mut world, 2, "llm", 6_000);
+    assert_eq!(claim(&mut world, 2, secret), None);
+    world.kill(1);
+    world.kill(2);
+    world.disks.remove(&2);
+    world.start(2, Settings { may_have_moved: true, ..settings(2, 2) });
+    world.command(2, Command::Revoke { peer: PeerRef::NodeId(id(1)) }).unwrap();
+    world.start(1, settings(1, 2));
+    world.run_for(secs(60));
+    assert_eq!(world.states(1, 2), (TrustState::RevokedByPeer, TrustState::RevokedByUs));
+}
+
+#[test]
 fn an_old_copy_of_the_store_loses_its_offers_once_a_borrower_returns() {
     let mut world = World::pair();
     let secret = offer(&mut world, 2, "llm", 600);

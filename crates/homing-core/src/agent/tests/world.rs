@@ -95,6 +95,7 @@ pub(super) fn settings(n: u8, run: u64) -> Settings {
         port_prediction: false,
         public_relays: Vec::new(),
         is_sandboxed: false,
+        may_have_moved: false,
         token_relays: Default::default(),
         own_relay: None,
     }
