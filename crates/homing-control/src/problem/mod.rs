@@ -55,8 +55,9 @@ pub fn of_failure(me: NodeId, what: &str, failure: &Failure, now: Wall) -> ApiEr
         Failure::NotTrusted { state, .. } => not_trusted(what, *state),
         Failure::Refused { refusal, .. } => of_refusal(what, *refusal),
         Failure::ScopeDenied { service, scope, .. } => {
+            let allowed = Some(scope.to_string()).filter(|it| !it.is_empty());
             ApiError::new(Code::ScopeDenied, format!("{what} does not allow {service}"))
-                .why(format!("it allows: {scope}"))
+                .why(format!("it allows: {}", allowed.as_deref().unwrap_or("nothing")))
                 .hint(format!("request access: {HOMING} handshake {what} --allow {service}"))
         }
         Failure::RequestChanged { what } => ApiError::new(
@@ -135,11 +136,9 @@ fn not_found(what: &str, asked: usize) -> ApiError {
         return crate::problem::fleet::no_such_member(&name);
     }
     let why = match asked {
-        0 => {
-            "it is not known locally, and no lookup was sent: either no neighbour is connected or \
+        0 => "it is unknown here and in this agent's fleets; no other neighbour is connected, or \
              the same lookup just failed"
-                .to_owned()
-        }
+            .to_owned(),
         1 => "it is unknown to this agent and to the one neighbour queried".to_owned(),
         n => format!("it is unknown to this agent and to the {n} neighbours queried"),
     };
@@ -246,9 +245,10 @@ fn not_trusted(what: &str, state: TrustState) -> ApiError {
             format!("trust with {what} has expired"),
             format!("renew it on the same terms: {handshake}"),
         ),
-        TrustState::RejectedByPeer | TrustState::RevokedByPeer => {
-            (format!("{what} has rejected or revoked trust"), format!("ask again: {handshake}"))
-        }
+        TrustState::RejectedByPeer | TrustState::RevokedByPeer => (
+            format!("{what} has rejected or revoked trust, or ended its share"),
+            format!("ask again: {handshake}"),
+        ),
         TrustState::RejectedByUs | TrustState::RevokedByUs => (
             format!("you have rejected or revoked trust in {what}"),
             format!("to change that: {handshake}"),

@@ -113,9 +113,7 @@ impl Node {
         }
         found.retain(|(_, share)| service.is_none_or(|it| *it == share.service));
         if found.is_empty() {
-            return Err(ApiError::new(Code::NotFound, "this agent has no such share").hint(format!(
-                "see what is lent: {HOMING} share list; to lend it again: {HOMING} share SERVICE"
-            )));
+            return Err(unknown_share());
         }
         Ok(found)
     }
@@ -148,6 +146,18 @@ fn is_meant(peer: &PeerSummary, text: &str) -> bool {
     peer.name.as_ref().is_some_and(|name| name.as_str() == text)
         || peer.address.to_string() == text
         || (text.len() >= ID_CHARS && peer.node_id.to_string().starts_with(text))
+}
+
+fn unknown_share() -> ApiError {
+    ApiError::new(Code::NotFound, "no such share is known here")
+        .why(
+            "only the lender can change a share, and after a move with only its key it learns of \
+             one when the borrower connects",
+        )
+        .hint(format!(
+            "see what is lent: {HOMING} share list; to shut out a borrower that is away: \
+             {HOMING} untrust NODE_ID"
+        ))
 }
 
 fn ambiguous(what: &str, found: &[Lent]) -> ApiError {

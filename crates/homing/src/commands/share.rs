@@ -134,7 +134,9 @@ async fn extend(session: &Session, request: &ExtendShare) -> Outcome {
 
 async fn list(session: &Session) -> Outcome {
     let shares = session.client()?.list_shares().await?;
-    let none = format!("nothing is lent; to lend a service: {HOMING} share SERVICE --expires 7d\n");
+    let none = format!(
+        "no lent service is known here; to lend one: {HOMING} share SERVICE --expires 7d\n"
+    );
     let lent = table(&shares.lent, "LENT TO")
         .column("STATE", |it| &it.state)
         .list("ID", |it| &it.id)

@@ -6,7 +6,7 @@ use serde_json::json;
 use super::tools::{self, Assistant};
 use super::{
     Fleet, LOOPBACK, echoes, expose_echo, invite, member, open, said, text, until_open,
-    wait_until_closed,
+    until_refused, wait_until_closed,
 };
 use crate::support::{Home, agent, relay};
 
@@ -92,6 +92,20 @@ fn only_the_lent_service_is_open_through_a_renewal_and_the_moves_of_both_hosts()
     assert_lent(&lender, &guest, &[]);
     lender.move_with_only_the_key();
     assert_lent(&lender, &guest, &[]);
+}
+
+#[test]
+fn a_lender_that_has_moved_shuts_out_a_borrower_that_is_away() {
+    let (mut lender, mut guest) = (Owner::new("worker"), Owner::new("guest"));
+    guest.host.json(&["borrow", &share(&lender.host, &["llm", "--expires", "7d"])]);
+    until_open(&guest.host, "worker", "llm");
+    let borrower = guest.host.node_id();
+    guest.host.kill();
+    lender.move_with_only_the_key();
+    assert!(text(&lender.host.failure(&["share", "end", "llm"])["hint"]).contains("untrust"));
+    lender.host.json(&["untrust", &borrower, "--yes"]);
+    guest.host.start(&LOOPBACK);
+    until_refused(&guest.host, &lender.host.node_id(), "llm", "peer_not_trusted");
 }
 
 #[test]
