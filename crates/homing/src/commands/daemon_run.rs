@@ -8,6 +8,7 @@ use std::io::Write;
 use clap::Args;
 use homing_api::agent::Info;
 use homing_api::{ApiError, Client, Code};
+use homing_base::fleet::FleetId;
 use homing_home::config::Settings;
 use homing_node::config::{ConfigError, Origin, outbound};
 use homing_node::home::HomeError;
@@ -69,12 +70,14 @@ pub(crate) async fn run(session: &Session, args: &RunArgs) -> Outcome {
     if !args.detached {
         notes
             .extend(identity_file::mount_warning(&key_file).map(|text| format!("warning: {text}")));
+        let serving = serving()?;
+        let fleet = args.start.join.credential()?.map(|it| it.ledger().id());
         let ready = |client| {
             owners.start();
             notes.iter().for_each(|note| output::inform(note));
-            tokio::spawn(report_ready(client));
+            tokio::spawn(report_ready(client, fleet));
         };
-        return serve(session, serving()?, ready).await.inspect(|_| owners.finish());
+        return serve(session, serving, ready).await.inspect(|_| owners.finish());
     }
     // This fails only for a process group leader, which is sufficiently detached.
     let _ = nix::unistd::setsid();
@@ -148,7 +151,7 @@ fn left_behind(session: &Session) -> Option<String> {
         ("services.json", "exposed services"),
         ("attestation.json", "what services require; those stay closed"),
         ("card.json", "agent card"),
-        ("homing.db", "aliases, messages"),
+        ("homing.db", "aliases, messages, unused shares; used ones return with their borrowers"),
         ("inbox/", "received files"),
         ("content/", "content that no keeper has"),
         ("audit/", "audit log"),
@@ -162,10 +165,13 @@ fn left_behind(session: &Session) -> Option<String> {
     ))
 }
 
-async fn report_ready(client: Client) {
+async fn report_ready(client: Client, fleet: Option<FleetId>) {
     if let Ok(Info { address, name, pid, .. }) = client.info().await {
         let name = name.map(|n| format!("{n} ")).unwrap_or_default();
         output::inform(&format!("ready: {name}{address} (pid {pid})"));
+    }
+    if let Some(fleet) = fleet {
+        super::fleet::offer::report_when_known(&client, fleet).await;
     }
 }
 

@@ -1,12 +1,16 @@
 //! `homing fleet offer`, and what a join says about this agent's own services.
 
-use homing_api::HOMING;
+use std::time::Duration;
+
 use homing_api::documents::{JoinedFleet, OfferRequest, Opening};
 use homing_api::fleets::Fleet;
+use homing_api::{Client, HOMING};
+use homing_base::fleet::FleetId;
 use homing_base::{Name, Service};
 
 use super::Context;
 use crate::commands::{Outcome, trust};
+use crate::output;
 use crate::session::Session;
 
 pub(super) async fn run(context: &Context<'_>, services: Vec<Service>) -> Outcome {
@@ -42,6 +46,20 @@ pub(crate) fn after_join(JoinedFleet { fleet, opens }: &JoinedFleet) -> String {
         return text;
     }
     format!("{text}to open nothing: {HOMING} fleet offer none --fleet {}\n", fleet.name)
+}
+
+/// Says what a daemon in the foreground opens to a fleet, once the policy has arrived.
+pub(crate) async fn report_when_known(client: &Client, fleet: FleetId) {
+    let request = OfferRequest { fleet: Some(fleet.to_string()), services: None };
+    // The pauses double, so a relay that is down for a day costs a few requests.
+    for pause in (0..17).map(|round| Duration::from_secs(1 << round)) {
+        tokio::time::sleep(pause).await;
+        if let Ok(offer) = client.offer_to_fleet(&request).await
+            && offer.opens.is_some()
+        {
+            return output::inform(describe(&offer.fleet, offer.opens.as_deref()).trim_end());
+        }
+    }
 }
 
 fn describe(fleet: &Name, opens: Option<&[Opening]>) -> String {

@@ -57,6 +57,17 @@ fn a_join_names_what_it_opens_and_to_whom() {
 }
 
 #[test]
+fn a_daemon_in_the_foreground_says_what_its_join_opens() {
+    let (fleet, mut guest) = (Fleet::new(), Home::new());
+    let token = invite(&fleet.admin, &[]);
+    guest.start(&[&["--join", &token, "--expose", "notes=9"], &LOOPBACK[..]].concat());
+    until("the opening is reported", || {
+        let log = std::fs::read_to_string(guest.path("run.log")).unwrap();
+        log.contains("opens to every member: notes;")
+    });
+}
+
+#[test]
 fn an_offer_outlasts_a_confirmation_a_new_token_and_a_move() {
     let fleet = Fleet::new();
     let check = |home: &Home| {
