@@ -32,6 +32,7 @@ fn secrets_leave_by_no_way_and_the_rest_of_a_project_does() {
     symlink(owner.path("homing.db"), dir.join("x/link")).unwrap();
 
     let refusal = owner.failure(&["publish", "project", "--file", root]);
+    assert!(refusal["hint"].as_str().unwrap().contains(".env"), "{refusal}");
     let listing = get(&reader, "site", "/x/").1;
     for name in ["backup", "notes", "other", "copy", "link"] {
         let file = at(dir, &format!("x/{name}"));

@@ -30,8 +30,10 @@ impl Review {
         let private = paths.filter(|path| is_often_private(&inside(Path::new(""), path)));
         let names: Vec<_> = private.map(shown).collect();
         let names = words::abridged(names.into_iter(), NAMED_MAX).join(", ");
-        let warning =
-            format!("peers can fetch {names}, which may hold secrets; a folder takes --exclude");
+        let warning = format!(
+            "peers can fetch {names}, which may hold secrets, for as long as this version is kept; \
+             a folder takes --exclude"
+        );
         Self { files, warnings: Vec::from_iter((!names.is_empty()).then_some(warning)) }
     }
 }
@@ -48,7 +50,7 @@ impl Source<'_> {
         match &found[..] {
             [] => {}
             [(path, secret)] if path.is_empty() => return Err(secret.refusal(self.root, "shared")),
-            _ => return Err(with_secrets(self.root, &found)),
+            _ => return Err(with_secrets(self.root, &found, &self.listed)),
         }
         let mut review = Review::of(self.totals.files, self.listed.iter().map(|it| &it.path[..]));
         let unused = self.exclude.iter().filter(|pattern| !self.matched.contains(*pattern));
@@ -64,9 +66,13 @@ fn secret_in(root: &Path, item: &Listed, secrets: &Secrets) -> io::Result<Option
     secrets.in_file_at(&if item.is_link { path.canonicalize()? } else { path })
 }
 
-fn with_secrets(root: &str, found: &[(Vec<u8>, Secret)]) -> ApiError {
+fn with_secrets(root: &str, found: &[(Vec<u8>, Secret)], listed: &[Listed]) -> ApiError {
     let causes = found.iter().map(|(path, secret)| format!("{} {secret}", shown(path)));
-    let flags = found.iter().take(NAMED_MAX).map(|(path, _)| {
+    // Following the hint must not publish what would only be warned of afterwards.
+    let private = listed.iter().map(|item| &item.path).filter(|path| {
+        is_often_private(&inside(Path::new(""), path)) && found.iter().all(|(it, _)| it != *path)
+    });
+    let flags = found.iter().map(|(path, _)| path).chain(private).take(NAMED_MAX).map(|path| {
         format!("--exclude {}", shell_quote(&Excludes::literal(&String::from_utf8_lossy(path))))
     });
     refusal(root, words::abridged(causes, NAMED_MAX).join("; ")).hint(format!(
