@@ -7,7 +7,7 @@ use homing_testing::until;
 use serde_json::{Value, json};
 
 use super::checkpoints::{has_whole, noise};
-use super::{Fleet, LOOPBACK, invite, member, text, until_health};
+use super::{Fleet, LOOPBACK, invite, member, text, until_confirmed, until_health};
 use crate::support::Home;
 
 fn member_with_quota(fleet: &Fleet, name: &str, bytes: &str) -> Home {
@@ -19,6 +19,8 @@ fn member_with_quota(fleet: &Fleet, name: &str, bytes: &str) -> Home {
 
 fn start(home: &mut Home, name: &str, token: &str) {
     home.start(&[&["--hostname", name, "--join", token], &LOOPBACK[..]].concat());
+    // The daemon answers before it has joined, and its name is unknown until then.
+    until_confirmed(home);
 }
 
 /// Writes a run's checkpoint, and returns its folder.
@@ -53,6 +55,7 @@ fn five_thousand_names_outlast_a_keepers_crash_and_a_move_with_only_the_key() {
     let fleet = Fleet::new();
     let token = invite(&fleet.admin, &["--tag", "gpu"]);
     let (mut trainer, mut store) = (member("trainer", &token), member("store", &token));
+    until_confirmed(&store);
     let began = Instant::now();
     for run in 1..=runs {
         save(&trainer, run);
@@ -119,6 +122,7 @@ fn removing_content_warns_of_a_last_copy() {
     let fleet = Fleet::new();
     let token = invite(&fleet.admin, &["--tag", "gpu"]);
     let (trainer, store) = (member("trainer", &token), member("store", &token));
+    until_confirmed(&store);
     save(&trainer, 1);
     let cid = text(&store.json(&["content", "list"])["items"][0]["cid"]);
     assert_eq!(trainer.run(&["content", "rm", &cid]).stderr, "", "the keeper has one");
