@@ -1,6 +1,6 @@
 //! Recognises Homing's secrets by their formats, also among other text.
 //!
-//! A format's name alone is no secret, since manuals and code have it too. A value must follow.
+//! A format's name alone proves nothing, since manuals and code have it too. A value must follow.
 
 use data_encoding::BASE32_NOPAD;
 use homing_base::fleet::Token;

@@ -18,7 +18,7 @@ pub enum Owner {
     Caller,
     /// Another caller's.
     Another,
-    /// Nobody's that the host remembers. It is in no list, but whoever knows it may use it, because
+    /// The host remembers no owner. It is in no list, but a caller with its ID may use it, because
     /// a server's tasks can outlast a host.
     Unknown,
 }
