@@ -253,11 +253,9 @@ impl Dialer {
         self.targets.lock().note(target);
         let header = Header::new(service.clone(), attempt.continues());
         let first = attempt.first_bytes();
-        let (opened, party) = tokio::join!(
-            self.transport.open_stream_within(target, header, first, patience),
-            self.streams.party(peer, service, Direction::Out)
-        );
-        let party = party?;
+        // This can wait behind a crowd at the core, and a host closes a stream that stays silent.
+        let party = self.streams.party(peer, service, Direction::Out).await?;
+        let opened = self.transport.open_stream_within(target, header, first, patience).await;
         Ok(opened.map(|(opened, acceptance)| {
             self.streams.counts.opened.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
             let mut stream = self.streams.register(party, service, opened, Direction::Out);
