@@ -54,10 +54,12 @@ impl Dialer {
         deadline: Instant,
         should_retry: fn(&ApiError) -> bool,
     ) -> Result<RawStream, ApiError> {
-        attempts(deadline, should_retry, |within| self.once(within)).await
+        attempts(deadline, should_retry, |within| self.once(within.min(ATTEMPT_MAX))).await
     }
 
     /// Opens a stream for a socket that `forward` has accepted, retrying until `deadline`.
+    ///
+    /// An attempt gets all the time. A stream that is given up still takes a place at a busy host.
     pub(crate) async fn socket_until(&self, deadline: Instant) -> Result<SocketStream, ApiError> {
         let PeerService { peer, service } = &self.to;
         let once = |within: Duration| async move {
@@ -87,7 +89,7 @@ impl Dialer {
         reports_all: bool,
     ) -> Option<Reports> {
         let PeerService { peer, service } = &self.to;
-        let daemon = self.client.connect_listener(peer, service.as_str(), within.min(ATTEMPT_MAX));
+        let daemon = self.client.connect_listener(peer, service.as_str(), within);
         Reports::start(daemon.await.ok()?, listener, reports_all).await.ok()
     }
 
@@ -129,7 +131,7 @@ fn is_refusal(before: Option<TrustState>, now: Option<TrustState>) -> bool {
     }
 }
 
-/// Calls `once` with a per-attempt timeout until success, a permanent error or `deadline`.
+/// Calls `once` with the time that is left, until success, a permanent error or `deadline`.
 async fn attempts<T, F: Future<Output = Result<T, ApiError>>>(
     deadline: Instant,
     should_retry: fn(&ApiError) -> bool,
@@ -137,7 +139,7 @@ async fn attempts<T, F: Future<Output = Result<T, ApiError>>>(
 ) -> Result<T, ApiError> {
     loop {
         let left = deadline.saturating_duration_since(Instant::now());
-        let error = match once(left.min(ATTEMPT_MAX)).await {
+        let error = match once(left).await {
             Ok(stream) => return Ok(stream),
             Err(error) => error,
         };
