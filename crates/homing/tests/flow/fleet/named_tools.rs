@@ -37,6 +37,8 @@ fn tools_keep_their_names_and_hints_and_the_rest_stay_behind_the_search() {
 
     expose(&host, "db", &["stateless", "read"]);
     assert_eq!(read(assistant, "box/db", "read")["name"], "read");
+    // The search also names a server whose tools have not arrived yet.
+    until_listed(assistant, "[box.research/fs]");
     let after = until_listed(assistant, "only this search finds: box.research/db");
     assert_eq!(
         [&after[6]["name"], &after[7], &after[8]],
