@@ -155,8 +155,8 @@ fn unknown_share() -> ApiError {
              one when the borrower connects",
         )
         .hint(format!(
-            "see what is lent: {HOMING} share list; to shut out a borrower that is away: \
-             {HOMING} untrust NODE_ID"
+            "see what is lent: {HOMING} share list; to shut out a borrower that is away, and with \
+             it all others that are not listed yet: {HOMING} untrust NODE_ID"
         ))
 }
 
