@@ -13,8 +13,16 @@ const COMMANDS: &str = "\
 # Commands
 
 This page explains every command and option. `homing help COMMAND` adds examples.
-[The command line](cli.md) has the rules that all commands share.
+[The command line](cli.md) has the rules that all commands share. Every command takes these options:
+
 ";
+/// The arguments that so many commands have that the page explains them at its top.
+const COMMON_ARGUMENTS: [&str; 2] = [
+    "* `PEER`: Name, address or node ID\n",
+    "* `[SELECTED]`: The fleet's name or ID [default: the only fleet]\n",
+];
+/// Up to this many shared options are named, even if they are all that another command has.
+const NAMED_OPTIONS_MAX: usize = 4;
 const SETTINGS: &str = "\
 # Settings
 
@@ -31,19 +39,20 @@ takes precedence.
 fn the_page_of_commands_is_up_to_date() {
     let home = Home::new();
     let root = &home.json(&["schema", "commands"])["commands"];
-    let mut page = format!("{COMMANDS}\n| global option | meaning |\n|---|---|\n");
-    for option in list(root, "arguments") {
-        page += &row(option);
-    }
-    // The groups and their order are those of the help.
-    let help = home.run(&["help", "--all"]).stdout;
-    for group in help.split("\n\n").skip(2).take_while(|group| !group.starts_with("Rarely")) {
-        let (title, rows) = group.split_once(":\n").unwrap();
+    let mut page = COMMANDS.to_owned();
+    page.extend(list(root, "arguments").iter().map(item));
+    page += "\nUnless a command says otherwise, these arguments mean:\n\n";
+    page.extend(COMMON_ARGUMENTS);
+
+    let groups = groups(&home.run(&["help", "--all"]).stdout, root);
+    // Shared options are explained at the shortest command: at `expose`, not at `mcp expose`.
+    let mut ranked: Vec<&Section<'_>> = groups.iter().flat_map(|(_, sections)| sections).collect();
+    ranked.sort_by_key(|section| section.path.split(' ').count());
+    for (title, sections) in &groups {
         page += &format!("\n## {title}\n");
-        for name in rows.lines().filter_map(|row| row.strip_prefix("  ")?.split(' ').next()) {
-            if let Some(command) = list(root, "commands").iter().find(|c| c["name"] == name) {
-                add_command(&mut page, name, command, root);
-            }
+        for section in sections {
+            let rank = ranked.iter().position(|other| other.path == section.path).unwrap();
+            page += &section.render(&ranked[..rank]);
         }
     }
     assert!(page.contains("### `homing fleet invite"), "{page}");
@@ -67,32 +76,83 @@ fn the_page_of_settings_is_up_to_date() {
     compare("settings.md", &page);
 }
 
+/// What the page says about one command.
+struct Section<'a> {
+    path: String,
+    about: &'a str,
+    positional: Vec<&'a Value>,
+    options: Vec<&'a Value>,
+}
+
+impl Section<'_> {
+    fn title(&self) -> String {
+        let mut words = vec![format!("homing {}", self.path)];
+        words.extend(self.positional.iter().copied().map(label));
+        words.join(" ")
+    }
+
+    fn link(&self) -> String {
+        let anchor = self.title().to_lowercase().replace(['[', ']'], "").replace(' ', "-");
+        format!("[`{}`](#{anchor})", self.path)
+    }
+
+    /// Renders the section, with links for the options that one of `others` explains. A single
+    /// option is explained again, because that is quicker to read than a link is to follow.
+    fn render(&self, others: &[&Self]) -> String {
+        let mut section = format!("\n### `{}`\n\n{}.\n", self.title(), self.about);
+        let mut options = self.options.clone();
+        let included = others.iter().find(|other| {
+            other.options.len() > NAMED_OPTIONS_MAX
+                && other.options.iter().all(|it| options.contains(it))
+        });
+        if let Some(other) = included {
+            options.retain(|it| !other.options.contains(it));
+            section += &format!("It takes the options of {}.\n", other.link());
+        }
+        let mut links = Vec::new();
+        for other in others {
+            let shared = options.iter().copied().filter(|it| other.options.contains(it));
+            let names: Vec<_> = shared.map(|it| format!("`{}`", text(it, "name"))).collect();
+            if names.len() > 1 {
+                options.retain(|it| !other.options.contains(it));
+                links.push(format!("* {}: As for {}\n", names.join(", "), other.link()));
+            }
+        }
+        let own = self.positional.iter().chain(&options).copied().map(item);
+        let items: String =
+            own.filter(|line| !COMMON_ARGUMENTS.contains(&line.as_str())).chain(links).collect();
+        if items.is_empty() { section } else { format!("{section}\n{items}") }
+    }
+}
+
+/// Returns the titles and sections of the groups in `homing help --all`, in its order.
+fn groups<'a>(help: &str, root: &'a Value) -> Vec<(String, Vec<Section<'a>>)> {
+    let mut groups = Vec::new();
+    for group in help.split("\n\n").skip(2).take_while(|group| !group.starts_with("Rarely")) {
+        let (title, rows) = group.split_once(":\n").unwrap();
+        let mut sections = Vec::new();
+        for name in rows.lines().filter_map(|row| row.strip_prefix("  ")?.split(' ').next()) {
+            if let Some(command) = list(root, "commands").iter().find(|c| c["name"] == name) {
+                add_sections(&mut sections, name, command, root);
+            }
+        }
+        groups.push((title.to_owned(), sections));
+    }
+    groups
+}
+
 /// Adds a section for the command, unless it only groups others, and then those of its subcommands.
-fn add_command(page: &mut String, path: &str, command: &Value, root: &Value) {
-    let mut arguments = own_arguments(command, root);
+fn add_sections<'a>(sections: &mut Vec<Section<'a>>, path: &str, command: &'a Value, root: &Value) {
+    let arguments = own_arguments(command, root);
     let subcommands = list(command, "commands");
     if subcommands.is_empty() || !arguments.is_empty() {
-        let names = arguments.iter().copied().map(label);
-        let positional = names.filter(|name| !name.starts_with('-'));
-        let usage: Vec<_> = [path.to_owned()].into_iter().chain(positional).collect();
-        *page += &format!("\n### `homing {}`\n\n{}.\n", usage.join(" "), text(command, "about"));
-
-        // Several commands start an agent, and the page explains those options once.
-        let up = list(root, "commands").iter().find(|other| other["name"] == "up").unwrap();
-        let shared = own_arguments(up, root);
-        if path != "up" && shared.iter().all(|option| arguments.contains(option)) {
-            arguments.retain(|option| !shared.contains(option));
-            *page += "It takes the options of [`homing up`](#homing-up).\n";
-        }
-        if !arguments.is_empty() {
-            *page += "\n| argument | meaning |\n|---|---|\n";
-        }
-        for argument in arguments {
-            *page += &row(argument);
-        }
+        let (options, positional): (Vec<_>, Vec<_>) =
+            arguments.into_iter().partition(|it| text(it, "name").starts_with('-'));
+        let about = text(command, "about");
+        sections.push(Section { path: path.to_owned(), about, positional, options });
     }
     for sub in subcommands {
-        add_command(page, &format!("{path} {}", text(sub, "name")), sub, root);
+        add_sections(sections, &format!("{path} {}", text(sub, "name")), sub, root);
     }
 }
 
@@ -102,7 +162,7 @@ fn own_arguments<'a>(command: &'a Value, root: &Value) -> Vec<&'a Value> {
     list(command, "arguments").iter().filter(|own| !global.contains(own)).collect()
 }
 
-fn row(argument: &Value) -> String {
+fn item(argument: &Value) -> String {
     let mut meaning = text(argument, "help").to_owned();
     assert!(!meaning.is_empty(), "{argument} is not explained");
     for (key, title) in [("choices", "one of"), ("defaults", "default")] {
@@ -111,7 +171,7 @@ fn row(argument: &Value) -> String {
             meaning += &format!(" [{title}: {}]", values.join(", "));
         }
     }
-    format!("| `{}` | {} |\n", cell(&label(argument)), cell(&meaning))
+    format!("* `{}`: {}\n", label(argument), meaning.replace('\n', " "))
 }
 
 fn label(argument: &Value) -> String {
