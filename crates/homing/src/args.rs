@@ -219,8 +219,8 @@ pub(crate) enum Command {
 
 /// The commands of `homing --help`, in the order in which a new user needs them.
 pub(crate) const MAIN_COMMANDS: &[&str] = &[
-    "demo", "up", "fleet", "expose", "mcp", "calls", "console", "relay", "run", "status", "doctor",
-    "down",
+    "demo", "up", "fleet", "expose", "mcp", "share", "console", "relay", "status", "ping", "calls",
+    "explain", "logs", "doctor", "down",
 ];
 
 /// The subcommands that only `homing help --all` lists, because most users never need them.

@@ -59,6 +59,9 @@ fn the_overview_fits_one_screen_and_leads_to_every_command() {
     let (short, all) = (home.run(&["--help"]).stdout, home.run(&["help", "--all"]).stdout);
     assert!(short.lines().count() < 24 && short.contains("homing help --all"), "{short}");
     assert_eq!(home.run(&["help"]).stdout, short);
+    for first_day in ["up", "expose", "share", "ping", "explain", "logs"] {
+        assert!(short.contains(&format!("\n  {first_day} ")), "{short}");
+    }
     for command in home.json(&["schema", "commands"])["commands"]["commands"].as_array().unwrap() {
         let row = format!("\n  {} ", command["name"].as_str().unwrap());
         assert!(all.contains(&row), "{row} is missing from {all}");
