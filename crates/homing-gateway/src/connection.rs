@@ -18,7 +18,6 @@ use crate::http1::Http1Sender;
 use crate::limits::{HTTP2_PING, HTTP2_WINDOW_BYTES, RESPONSE_HEAD_BYTES_MAX};
 use crate::mesh::Host;
 use crate::replay::Outgoing;
-use crate::shared::{Channel, SharedStream};
 
 /// The sending end of a connection.
 pub(crate) struct Connection {
@@ -101,14 +100,6 @@ impl Connection {
                 })
             }
         }
-    }
-
-    /// Turns an idle HTTP/1 connection into a shared stream, if its host has offered that. The
-    /// connection is then closed.
-    pub(crate) fn upgrade(&self) -> Option<Channel> {
-        let host = self.host.as_ref().filter(|host| host.offers_sharing())?;
-        let Sender::Http1(sender) = &self.sender else { return None };
-        Some(SharedStream::upgrade(sender.take_stream()?, host.clone(), self.idle))
     }
 
     /// Returns another handle, if the connection carries several requests at once.

@@ -10,7 +10,7 @@ use homing_mcp::observe::Framing;
 use homing_mcp::observe::shared::{Reading, Readings};
 use homing_retry::{Call, CallLimit, Fate, Loss, Recipient, Verdict};
 use hyper::body::{Body, Incoming};
-use hyper::header::{CONTENT_LENGTH, EXPECT, HeaderValue, TRANSFER_ENCODING};
+use hyper::header::{CONTENT_LENGTH, EXPECT, HeaderValue, TRANSFER_ENCODING, UPGRADE};
 use hyper::http::request::Parts;
 use hyper::{Request, Response, Version};
 use tracing::debug;
@@ -20,13 +20,12 @@ use crate::connection::{Connection, Form};
 use crate::failure::Failure;
 use crate::forwarded::Forwarded;
 use crate::hop::{FAREWELL_GIVEN, FAREWELL_WANTED, KEEP_ALIVE};
-use crate::kept::{Key, Needs};
-use crate::limits::{BACK_TO_BACK, DELIVERY_PATIENCE, REPLAY_BYTES_MAX};
+use crate::kept::Key;
+use crate::limits::{BACK_TO_BACK, DELIVERY_PATIENCE, REPLAY_BYTES_MAX, SMALL_BODY_BYTES_MAX};
 use crate::mesh::{Holder, Host, Replica};
 use crate::outcome::AwaitedHead;
 use crate::received::Received;
 use crate::replay::{self, Outgoing, Replay};
-use crate::shared::{self, Channel, Lost};
 use crate::target::{Peer, Target};
 
 /// A request across its attempts.
@@ -113,15 +112,19 @@ impl<'a> Exchange<'a> {
         matches!(self.target.peer, Peer::Tag(_))
     }
 
-    fn is_safe(&self) -> bool {
+    pub(crate) fn is_safe(&self) -> bool {
         self.head.method.is_safe() && self.body.is_empty()
     }
 
-    pub(crate) fn needs(&self) -> Needs {
-        // A repeat takes a stream of its own, which cannot be going away already.
-        let is_shareable =
-            self.call.may_reuse() && shared::is_shareable(&self.head, self.body.length());
-        Needs { is_safe: self.is_safe(), is_shareable }
+    /// Returns whether the request may be written while its stream opens. It must be easy to send
+    /// again, and be meant for whoever has the name.
+    pub(crate) fn may_go_early(&self) -> bool {
+        self.head.version == Version::HTTP_11
+            && ![UPGRADE, EXPECT].iter().any(|name| self.head.headers.contains_key(name))
+            && self.body.length().is_some_and(|length| length <= SMALL_BODY_BYTES_MAX)
+            && self.call.may_reuse()
+            && self.call.owner().is_none()
+            && !self.is_to_tag()
     }
 
     pub(crate) fn key(&self) -> Key {
@@ -209,22 +212,6 @@ impl<'a> Exchange<'a> {
             record.on_end(None);
         }
         Ok(response.map(|body| Received::Recorded(body, record)))
-    }
-
-    pub(crate) async fn send_shared(
-        &mut self,
-        mut channel: Channel,
-    ) -> Result<Response<Received>, Failure> {
-        channel.readings = self.readings();
-        let host = channel.stream().host.clone();
-        // The rest of a burst learns of a dead host as soon as it would on new streams.
-        let may_wait = self.is_safe() && channel.is_alone;
-        let is_urgent = !may_wait && channel.idle > BACK_TO_BACK;
-        let sent = pin!(channel.send(&self.head, self.outgoing()?));
-        let sent = self.await_head(Some(&*host), is_urgent, sent).await?;
-        sent.map_err(|Lost { cause, is_unprocessed }| {
-            Failure::of_cause(self.target, &*cause, is_unprocessed)
-        })
     }
 
     pub(crate) fn request(&self, connection: &Connection) -> Result<Request<Outgoing>, Failure> {

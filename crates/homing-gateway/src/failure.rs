@@ -1,7 +1,5 @@
 //! Finds out how far a request to a peer has come, when the peer's program has not answered it.
 
-use std::error::Error;
-
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::with_causes;
 use homing_retry::Fate;
@@ -72,14 +70,7 @@ impl Failure {
     }
 
     pub(crate) fn of_http(target: &Target, unanswered: &Unanswered) -> Self {
-        Self::of_cause(target, &unanswered.cause, unanswered.is_unprocessed)
-    }
-
-    pub(crate) fn of_cause(
-        target: &Target,
-        cause: &(dyn Error + 'static),
-        is_unprocessed: bool,
-    ) -> Self {
+        let cause = &unanswered.cause;
         let error = find::<ApiError>(cause).cloned().unwrap_or_else(|| {
             ApiError::new(Code::StreamBroken, format!("{} did not respond", target.path()))
                 .why(with_causes(cause))
@@ -87,7 +78,7 @@ impl Failure {
                     "the peer stopped during the request, or does not support this version of HTTP",
                 )
         });
-        let fate = match (error.code, is_unprocessed) {
+        let fate = match (error.code, unanswered.is_unprocessed) {
             (Code::StreamBroken, true) => Fate::Unread,
             (Code::StreamBroken, false) => Fate::Broken,
             // The peer's daemon resets a stream in these ways before its program is reached.

@@ -66,6 +66,8 @@ pub const POOLED_PEERS_MAX: usize = 4_096;
 pub const SWEEP_PAUSE_MIN: Duration = Duration::from_secs(1);
 /// How long an HTTP/2 request waits to share the stream that another one is opening.
 pub const SHARE_WAIT_MAX: Duration = Duration::from_millis(250);
+/// A request with a longer body is an upload, which waits until its stream is open.
+pub const SMALL_BODY_BYTES_MAX: u64 = 256 * 1_024;
 /// The most of a request body that is kept for another attempt. Longer bodies are sent only once.
 pub const REPLAY_BYTES_MAX: usize = 1_024 * 1_024;
 /// The same for a request to a web server. It is less, because peers decide how many there are.
@@ -131,5 +133,7 @@ pub const DRAIN_BYTES_MAX: u64 = 64 * 1_024;
 /// Attempts to find a connection in the socket table, which can skip rows while it changes.
 pub const OWNER_LOOKUPS_MAX: usize = 3;
 
+const _: () = assert!(SMALL_BODY_BYTES_MAX < REPLAY_BYTES_MAX as u64, "it can be sent again");
+const _: () = assert!(STREAM_IDLE_MAX.as_secs() < HEAD_MAX.as_secs(), "the gateway closes first");
 const _: () = assert!(HTTP2_PING.as_secs() > 5 * 60, "gRPC's shortest interval between pings");
 const _: () = assert!(HEAD_BYTES_MAX >= 8 * 1_024, "hyper's minimum buffer size");

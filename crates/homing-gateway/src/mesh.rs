@@ -115,27 +115,11 @@ pub trait Host: Send + Sync + 'static {
     /// Waits to see whether the host has died without acknowledging a request of this age.
     async fn is_gone(&self, age: Duration) -> bool;
 
-    /// Returns whether the stream may become a [shared](crate::shared) one.
-    fn offers_sharing(&self) -> bool;
-
-    /// Notes that it does so, after which each request is reported with [`Host::record`].
-    fn on_shared(&self);
-
-    /// Returns the size of the shared stream's receive window, which grows on a long path.
-    fn window_bytes(&self) -> u64;
-
-    /// Sets what the stream takes from the daemon's budget for larger HTTP/2 windows, and returns
-    /// how much of that it has got.
-    fn reserve_growth(&self, bytes: u64) -> u64;
-
-    /// Does the same for room beside stalled downloads.
-    fn reserve_for_stalls(&self, bytes: u64) -> u64;
-
-    /// Begins the record of a request on the shared stream.
+    /// Begins the record of an HTTP/2 request.
     fn record(&self, request: &Parts, readings: Option<Readings>)
     -> Option<Arc<dyn RequestRecord>>;
 
-    /// Lets the call log share the readings of the next HTTP/1 request on a stream of its own.
+    /// Lets the call log share the readings of the next HTTP/1 request.
     fn share_readings(&self, _readings: Readings) {}
 }
 

@@ -16,7 +16,7 @@ pub enum Received {
     Plain(Incoming),
     /// A peer's response in HTTP/2, which the call log cannot read from the stream.
     Recorded(Incoming, Arc<dyn RequestRecord>),
-    /// From a [shared stream](crate::shared).
+    /// A request from a [shared stream](crate::shared).
     Shared(SharedBody),
 }
 
@@ -37,12 +37,7 @@ pub enum BodyError {
 impl Received {
     /// Shows a response's next frame, error or end to the call log.
     fn record(&self, next: Option<&Result<Frame<Bytes>, BodyError>>) {
-        let record = match self {
-            Self::Plain(_) => None,
-            Self::Recorded(_, record) => Some(&**record),
-            Self::Shared(body) => body.record(),
-        };
-        let Some(record) = record else { return };
+        let Self::Recorded(_, record) = self else { return };
         match next {
             Some(Ok(frame)) => {
                 if let Some(data) = frame.data_ref() {

@@ -19,7 +19,7 @@ use crate::early::EarlyStream;
 use crate::exchange::{Aim, Exchange, note_farewell};
 use crate::failure::{Failure, fate_of};
 use crate::forwarded::Forwarded;
-use crate::kept::{Carrier, KeptStreams, Key};
+use crate::kept::{KeptStreams, Key};
 use crate::mesh::Mesh;
 use crate::received::Received;
 use crate::target::{Peer, Target};
@@ -100,37 +100,22 @@ impl Upstream {
     /// Sends a request once.
     async fn attempt(&self, exchange: &mut Exchange<'_>) -> Sent {
         let target = exchange.target;
-        let (key, carrier) = Box::pin(self.connection(exchange)).await?;
-        if carrier.is_some() {
-            debug!(was_kept = exchange.was_kept, "waiting for the host's response");
-        }
-        let shared = match &carrier {
-            Some(Carrier::Shared(channel)) => Some(channel.stream().host.holder()),
-            _ => None,
-        };
-        let (response, own) = match carrier {
-            Some(Carrier::Shared(channel)) => match exchange.send_shared(channel).await {
-                Ok(response) => (response, None),
-                Err(failure) => {
-                    // A host that declines to share a new stream may still serve the request.
-                    exchange.was_kept |= failure.fate == Fate::Unread;
-                    return Err(failure);
-                }
-            },
-            Some(Carrier::Own(mut own)) => (Box::pin(exchange.send(&mut own)).await?, Some(own)),
-            None => {
-                let (response, own) = Box::pin(self.send_early(&key, exchange)).await?;
-                (response, Some(own))
+        let (key, connection) = Box::pin(self.connection(exchange)).await?;
+        let (response, connection) = match connection {
+            Some(mut connection) => {
+                debug!(was_kept = exchange.was_kept, "waiting for the host's response");
+                (Box::pin(exchange.send(&mut connection)).await?, connection)
             }
+            None => Box::pin(self.send_early(&key, exchange)).await?,
         };
         let fate = fate_of(&response, &exchange.head.method);
         if fate == Some(Fate::Unread) {
             return Err(Failure::unread(target));
         }
-        let holder = shared.or_else(|| Some(own.as_ref()?.host.as_ref()?.holder()));
+        let holder = connection.host.as_ref().map(|host| host.holder());
         // A daemon that has not read a body may be about to close the stream.
         let is_reusable = fate.is_none() || exchange.body.is_empty();
-        if let Some(connection) = own.filter(|_| is_reusable && !exchange.is_aside) {
+        if is_reusable && !exchange.is_aside {
             self.kept.put(key, connection);
         }
         if let Some(replica) = &exchange.replica {
@@ -146,11 +131,11 @@ impl Upstream {
     }
 
     /// Chooses the member if the target is a tag, and takes a kept stream or opens one. There is
-    /// no carrier for a request that is to be written while its stream opens.
+    /// none for a request that is to be written while its stream opens.
     async fn connection(
         &self,
         exchange: &mut Exchange<'_>,
-    ) -> Result<(Key, Option<Carrier>), Failure> {
+    ) -> Result<(Key, Option<Connection>), Failure> {
         let target = exchange.target;
         exchange.was_kept = false;
         if exchange.is_to_tag() {
@@ -161,36 +146,29 @@ impl Upstream {
         }
         if exchange.is_aside {
             let (key, connection) = Box::pin(self.open(exchange)).await?;
-            return Ok((key, Some(Carrier::Own(connection))));
+            return Ok((key, Some(connection)));
         }
         let key = exchange.key();
-        let mut needs = exchange.needs();
-        // An HTTP/1 tunnel has one request at a time.
-        needs.is_shareable &= self.tie.is_none();
+        let is_safe = exchange.is_safe();
         let mut turn = None;
         if exchange.call.may_reuse() {
-            let mut kept = self.kept.take(&key, needs).await;
+            let mut kept = self.kept.take(&key, is_safe).await;
             if kept.is_none() && key.http2 {
                 turn = self.kept.turn(&key).await;
-                kept = self.kept.take(&key, needs).await;
+                kept = self.kept.take(&key, is_safe).await;
             }
-            if let Some(carrier) = kept {
+            if kept.is_some() {
                 exchange.was_kept = true;
-                return Ok((key, Some(carrier)));
+                return Ok((key, kept));
             }
         }
-        let is_first = !self.kept.has_offer(&key);
-        let is_to_peer = !exchange.is_to_tag() && exchange.call.owner().is_none();
-        if is_first && needs.is_shareable && !key.http2 && is_to_peer {
+        // A tunnel has opened its first stream already.
+        if self.tie.is_none() && exchange.may_go_early() {
             return Ok((key, None));
         }
         let (key, connection) = Box::pin(self.open(exchange)).await?;
         drop(turn);
-        if is_first || !needs.is_shareable {
-            return Ok((key, Some(Carrier::Own(connection))));
-        }
-        let carrier = self.kept.share_new(&key, connection);
-        Ok((key, Some(carrier)))
+        Ok((key, Some(connection)))
     }
 
     async fn open(&self, exchange: &mut Exchange<'_>) -> Result<(Key, Connection), Failure> {

@@ -15,7 +15,6 @@ use homing_streams::call_limit::CallLimit;
 use homing_streams::dialer::Dialer;
 use homing_streams::streams::Stream;
 use homing_streams::streams::shared::{SharedCall, SharedCalls};
-use homing_transport::windows::{Purpose, Share};
 use hyper::http::request::Parts;
 use hyper::{HeaderMap, StatusCode};
 use iroh::endpoint::Connection;
@@ -45,9 +44,6 @@ struct WatchedHost {
 struct StreamHost {
     watched: Arc<WatchedHost>,
     calls: SharedCalls,
-    offers_sharing: bool,
-    growth: Mutex<Share>,
-    stalls: Mutex<Share>,
 }
 
 struct Record(SharedCall);
@@ -57,9 +53,6 @@ impl Hosts {
         Arc::new(StreamHost {
             watched: self.watched(dialer, stream),
             calls: SharedCalls::of(stream),
-            offers_sharing: stream.is_shareable(),
-            growth: Mutex::new(dialer.transport.window_share(Purpose::Growth)),
-            stalls: Mutex::new(dialer.transport.window_share(Purpose::Stalls)),
         })
     }
 
@@ -164,26 +157,6 @@ impl Host for StreamHost {
 
     async fn is_gone(&self, age: Duration) -> bool {
         self.watched.is_gone(age).await
-    }
-
-    fn offers_sharing(&self) -> bool {
-        self.offers_sharing
-    }
-
-    fn on_shared(&self) {
-        self.calls.take_over();
-    }
-
-    fn window_bytes(&self) -> u64 {
-        self.calls.window_bytes().unwrap_or(0)
-    }
-
-    fn reserve_growth(&self, bytes: u64) -> u64 {
-        self.growth.lock().resize(bytes)
-    }
-
-    fn reserve_for_stalls(&self, bytes: u64) -> u64 {
-        self.stalls.lock().resize(bytes)
     }
 
     fn record(

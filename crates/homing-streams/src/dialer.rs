@@ -258,8 +258,7 @@ impl Dialer {
         let opened = self.transport.open_stream_within(target, header, first, patience).await;
         Ok(opened.map(|(opened, acceptance)| {
             self.streams.counts.opened.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-            let mut stream = self.streams.register(party, service, opened, Direction::Out);
-            stream.is_shareable = acceptance.is_shareable;
+            let stream = self.streams.register(party, service, opened, Direction::Out);
             stream.set_handling(acceptance.handling);
             stream.span().in_scope(|| debug!("stream opened"));
             if let Some((bytes, at)) = first.and_then(FirstBytes::sent) {

@@ -119,8 +119,6 @@ pub struct Acceptance {
     pub(crate) protocol: Protocol,
     /// For how long it will answer further headers.
     pub(crate) promise: Duration,
-    /// Whether several HTTP requests may use the stream at once.
-    pub is_shareable: bool,
     /// How the host treats the service.
     pub handling: Handling,
 }
@@ -131,12 +129,11 @@ pub(crate) fn read_reply(bytes: &[u8]) -> Result<Acceptance, StreamError> {
     match reply.map_err(|e| StreamError::Broken(e.to_string()))? {
         Reply { refused: Some(_), draining: Some(true), .. } => Err(StreamError::Draining),
         Reply { refused: Some(why), .. } => Err(StreamError::Refused(why)),
-        reply @ Reply { promise_ms, shareable, .. } => {
+        reply @ Reply { promise_ms, .. } => {
             let protocol = reply.speaks();
             Ok(Acceptance {
                 protocol,
                 promise: Duration::from_millis(promise_ms.unwrap_or(0).into()),
-                is_shareable: shareable == Some(true),
                 handling: reply.handling(protocol),
             })
         }
@@ -374,7 +371,7 @@ mod tests {
         assert_eq!(read_reply(&[0xa1, 0x02, 0x07]).unwrap().protocol, Protocol::Bytes);
         let promising = [0xa1, 0x04, 0x18, 100];
         assert_eq!(read_reply(&promising).unwrap().promise, Duration::from_millis(100));
-        assert!(read_reply(&[0xa1, 0x05, 0xf5]).unwrap().is_shareable);
+        assert_eq!(read_reply(&[0xa1, 0x05, 0xf5]).unwrap().handling.reads, Reads::Http);
         let handling = read_reply(&[0xa2, 0x07, 0xf5, 0x08, 0x02]).unwrap().handling;
         assert_eq!(handling, Handling { is_sticky: true, reads: Reads::Mcp });
         assert_eq!(StreamReply::decode(&promising).unwrap(), StreamReply::default());

@@ -102,11 +102,6 @@ impl Http1Sender {
         self.hyper.as_mut().expect("a connection is not used again after a dropped request")
     }
 
-    /// Gives up the stream of an idle connection, unless that has closed.
-    pub(crate) fn take_stream(&self) -> Option<Box<dyn Stream>> {
-        self.wire.take_idle()
-    }
-
     /// Returns whether it can take a request.
     pub(crate) fn is_ready(&self) -> bool {
         self.hyper.as_ref().is_some_and(SendRequest::is_ready)

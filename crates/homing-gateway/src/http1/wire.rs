@@ -81,18 +81,9 @@ impl WireHandle {
 
     /// Takes the stream away from hyper, unless hyper holds a part of the request or the response.
     pub(super) fn take_if_unanswered(&self) -> Option<Box<dyn Stream>> {
-        self.take_in(Phase::Unanswered)
-    }
-
-    /// Takes the stream away from hyper between two requests.
-    pub(super) fn take_idle(&self) -> Option<Box<dyn Stream>> {
-        self.take_in(Phase::Answered)
-    }
-
-    fn take_in(&self, phase: Phase) -> Option<Box<dyn Stream>> {
         let state = self.0.upgrade()?;
         let mut state = state.lock();
-        if state.phase != phase {
+        if state.phase != Phase::Unanswered {
             return None;
         }
         Some(std::mem::replace(&mut state.stream, Box::new(tokio::io::empty())))

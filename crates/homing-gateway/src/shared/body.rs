@@ -9,17 +9,13 @@ use hyper::HeaderMap;
 use hyper::body::{Body, Frame};
 use hyper::header::HeaderValue;
 
-use super::client::OpenRequest;
 use super::heads::{self, TRUNCATED};
-use crate::mesh::RequestRecord;
 use crate::received::BodyError;
 
-/// A body that arrives on a shared stream.
+/// A request's body that arrives on a shared stream.
 pub struct SharedBody {
     stream: RecvStream,
     remaining: Option<u64>,
-    /// The request that it answers, if it is a response.
-    request: Option<OpenRequest>,
 }
 
 /// A future that sends a body, until it ends or the other side no longer wants it.
@@ -31,22 +27,14 @@ pub(super) struct BodyWriter<B> {
 }
 
 impl SharedBody {
-    pub(super) fn new(
-        stream: RecvStream,
-        length: Option<u64>,
-        request: Option<OpenRequest>,
-    ) -> Self {
+    pub(super) fn new(stream: RecvStream, length: Option<u64>) -> Self {
         let remaining = length.or_else(|| stream.is_end_stream().then_some(0));
-        Self { stream, remaining, request }
+        Self { stream, remaining }
     }
 
     /// Returns the bytes that have yet to come, if that is known.
     pub(crate) fn remaining(&self) -> Option<u64> {
         self.remaining
-    }
-
-    pub(crate) fn record(&self) -> Option<&dyn RequestRecord> {
-        self.request.as_ref()?.record.as_deref()
     }
 
     pub(crate) fn poll_frame(
@@ -74,9 +62,6 @@ impl SharedBody {
     fn on_data(&mut self, data: &[u8]) {
         self.stream.flow_control().release_capacity(data.len()).ok();
         self.remaining = self.remaining.map(|bytes| bytes.saturating_sub(data.len() as u64));
-        if let Some(request) = &mut self.request {
-            request.count(data.len() as u64);
-        }
     }
 }
 

@@ -1,20 +1,15 @@
-//! Fits the heads of HTTP/1.1 into HTTP/2, and restores them at the other end.
+//! Restores a request's head to HTTP/1.1, and fits that of its response into HTTP/2.
 
 use hyper::ext::ReasonPhrase;
 use hyper::header::{
-    ACCEPT, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, EXPECT, HeaderName, HeaderValue, RANGE, TE,
-    TRANSFER_ENCODING, UPGRADE,
+    CONNECTION, CONTENT_LENGTH, HeaderName, HeaderValue, TE, TRANSFER_ENCODING, UPGRADE,
 };
 use hyper::http::{request, response};
 use hyper::{HeaderMap, Method, Request, Response, StatusCode, Uri, Version};
 
-use super::limits::{FIELD_OVERHEAD_BYTES, SMALL_BODY_BYTES_MAX, SMALL_HEAD_BYTES_MAX};
 use crate::hop::{self, KEEP_ALIVE, PROXY_CONNECTION};
 
 const PROTOCOL: &str = "homing-shared";
-/// The request after which a stream is shared.
-pub(super) const UPGRADE_REQUEST: &[u8] =
-    b"OPTIONS * HTTP/1.1\r\nhost:\r\nconnection: upgrade\r\nupgrade: homing-shared\r\n\r\n";
 
 /// The start of the fields that say what HTTP/2 cannot. A program's own are dropped.
 const PREFIX: &str = "homing-http1-";
@@ -56,29 +51,6 @@ pub fn declining<B>(empty: B) -> Response<B> {
     response
 }
 
-/// Returns whether a request with a body of this length belongs on a shared stream.
-pub(crate) fn is_shareable(head: &request::Parts, length: Option<u64>) -> bool {
-    let path = head.uri.path_and_query().map_or("", |path| path.as_str());
-    let mut bytes = head.method.as_str().len() + path.len();
-    for (name, value) in &head.headers {
-        let needs_own_stream = name == UPGRADE
-            || name == EXPECT
-            || (name == CONTENT_LENGTH && parse_length(value).is_none())
-            // A download in parallel parts would have only one of QUIC's windows.
-            || name == RANGE
-            // A drain tells an idle subscription by the silence of its stream.
-            || (name == ACCEPT && head.method == Method::GET && names_events(value));
-        if needs_own_stream {
-            return false;
-        }
-        bytes += name.as_str().len() + value.len() + FIELD_OVERHEAD_BYTES;
-    }
-    head.version == Version::HTTP_11
-        && path.starts_with('/')
-        && bytes <= SMALL_HEAD_BYTES_MAX
-        && length.is_some_and(|length| length <= SMALL_BODY_BYTES_MAX)
-}
-
 /// Restores a request, whose `Host` has passed as an ordinary field.
 pub(super) fn unpack_request(head: &mut request::Parts) {
     head.version = Version::HTTP_11;
@@ -109,23 +81,6 @@ pub(super) fn pack_response(head: &mut response::Parts, length: Option<u64>) {
     }
 }
 
-pub(super) fn unpack_response(head: &mut response::Parts) {
-    head.version = Version::HTTP_11;
-    if !head.headers.keys().any(is_reserved) {
-        return;
-    }
-    if let Some(reason) = head.headers.remove(REASON)
-        && let Ok(reason) = ReasonPhrase::try_from(reason.as_bytes())
-    {
-        head.extensions.insert(reason);
-    }
-    for (name, alias) in &RENAMED {
-        if let Some(value) = head.headers.remove(alias) {
-            head.headers.insert(name, value);
-        }
-    }
-}
-
 /// Returns whether a response has no body, whatever its length says (RFC 9112 §6.3).
 pub(super) fn is_bodiless(is_head: bool, status: StatusCode) -> bool {
     is_head || matches!(status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED)
@@ -137,14 +92,6 @@ pub(super) fn drop_reserved(fields: &mut HeaderMap) {
 
 pub(super) fn content_length(headers: &HeaderMap) -> Option<u64> {
     parse_length(headers.get(CONTENT_LENGTH)?)
-}
-
-pub(super) fn is_events(headers: &HeaderMap) -> bool {
-    headers.get(CONTENT_TYPE).is_some_and(names_events)
-}
-
-fn names_events(value: &HeaderValue) -> bool {
-    value.to_str().is_ok_and(|types| types.contains("text/event-stream"))
 }
 
 fn is_reserved(name: &HeaderName) -> bool {

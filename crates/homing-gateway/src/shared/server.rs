@@ -2,8 +2,6 @@
 
 use std::future::poll_fn;
 use std::io;
-use std::sync::Arc;
-use std::task::{Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,16 +10,16 @@ use h2::server::{Builder, Connection, SendResponse};
 use homing_http::Stream;
 use hyper::body::Body;
 use hyper::{Method, Request, Response};
+use tokio::io::BufWriter;
 use tokio::time::timeout;
 use tracing::debug;
 
 use super::body::{BodyWriter, SharedBody};
 use super::heads;
 use super::limits::{
-    CLOSE_CHECK_PERIOD, FRAME_BYTES_MAX, REQUESTS_MAX, REQUESTS_WINDOW_BYTES, SMALL_BODY_BYTES_MAX,
-    SMALL_FRAMES_BYTES_MAX,
+    CLOSE_CHECK_PERIOD, FRAME_BYTES_MAX, REQUEST_WINDOW_BYTES, REQUESTS_MAX, REQUESTS_WINDOW_BYTES,
+    SMALL_FRAMES_BYTES_MAX, WRITE_BUFFER_BYTES,
 };
-use super::wire::{Batching, Wire};
 use crate::limits::{HEAD_BYTES_MAX, HEAD_MAX};
 use crate::received::Received;
 
@@ -30,10 +28,8 @@ type Handler = Box<dyn Fn(Request<Received>, Responder) + Send>;
 
 /// Accepts the requests of one stream. Dropping it cancels them.
 pub struct SharedServer {
-    connection: Connection<Wire, Bytes>,
+    connection: Connection<BufWriter<Box<dyn Stream>>, Bytes>,
     handler: Handler,
-    /// Cloned for each open request.
-    open: Arc<()>,
     was_used: bool,
 }
 
@@ -41,7 +37,6 @@ pub struct SharedServer {
 pub struct Responder {
     reply: SendResponse<Bytes>,
     is_head: bool,
-    _open: Arc<()>,
 }
 
 impl SharedServer {
@@ -51,7 +46,7 @@ impl SharedServer {
     /// If the caller's preface is wrong or late.
     pub async fn over(stream: Box<dyn Stream>, handler: Handler) -> io::Result<Self> {
         let handshake = Builder::new()
-            .initial_window_size(SMALL_BODY_BYTES_MAX as u32)
+            .initial_window_size(REQUEST_WINDOW_BYTES)
             .initial_connection_window_size(REQUESTS_WINDOW_BYTES)
             .data_frame_budget(SMALL_FRAMES_BYTES_MAX)
             .max_frame_size(FRAME_BYTES_MAX)
@@ -60,9 +55,9 @@ impl SharedServer {
             // Clients that give up must not end the requests of the others.
             .max_pending_accept_reset_streams(REQUESTS_MAX)
             .max_local_error_reset_streams(None)
-            .handshake(Wire::of_host(stream));
+            .handshake(BufWriter::with_capacity(WRITE_BUFFER_BYTES, stream));
         let connection = timeout(HEAD_MAX, handshake).await?.map_err(io::Error::other)?;
-        Ok(Self { connection, handler, open: Arc::default(), was_used: false })
+        Ok(Self { connection, handler, was_used: false })
     }
 
     /// Serves until the stream ends or has been idle for too long. Cancel-safe.
@@ -93,17 +88,11 @@ impl SharedServer {
     }
 
     async fn accept_all(&mut self) {
-        let mut batching = Batching::default();
-        let accepting = poll_fn(|cx| {
-            ready!(batching.poll(cx, Arc::strong_count(&self.open) - 1));
-            while let Some(accepted) = ready!(self.connection.poll_accept(cx)) {
-                let (request, reply) = accepted?;
-                self.on_request(request, reply);
+        while let Some(accepted) = self.connection.accept().await {
+            match accepted {
+                Ok((request, reply)) => self.on_request(request, reply),
+                Err(error) => return debug!(%error, "a shared stream failed"),
             }
-            Poll::Ready(Ok::<(), h2::Error>(()))
-        });
-        if let Err(error) = accepting.await {
-            debug!(%error, "a shared stream failed");
         }
     }
 
@@ -111,9 +100,9 @@ impl SharedServer {
         self.was_used = true;
         let (mut head, stream) = request.into_parts();
         heads::unpack_request(&mut head);
-        let body = SharedBody::new(stream, heads::content_length(&head.headers), None);
+        let body = SharedBody::new(stream, heads::content_length(&head.headers));
         let is_head = head.method == Method::HEAD;
-        let responder = Responder { reply, is_head, _open: self.open.clone() };
+        let responder = Responder { reply, is_head };
         (self.handler)(Request::from_parts(head, Received::Shared(body)), responder);
     }
 }

@@ -148,10 +148,6 @@ impl Entry {
         self.tap.lock().share_readings(readings);
     }
 
-    pub(super) fn stop_watching(&self) {
-        self.tap.lock().on_end(None);
-    }
-
     /// Writes the records of the stream and of the requests that were open on it.
     pub(super) fn record_end(&self) {
         // At the host, a stream that its caller did not need is reset before its first byte.

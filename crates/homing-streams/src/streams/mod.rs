@@ -84,7 +84,6 @@ pub struct Stream {
     open: OpenStream,
     connection: Connection,
     switch: Arc<Switch>,
-    pub(crate) is_shareable: bool,
     /// Dropped after `open`, which reports a break to it.
     lease: Opaque<Mutex<Option<Arc<dyn OutcomeSink>>>>,
 }
@@ -118,12 +117,6 @@ impl Stream {
     #[must_use]
     pub fn protocol(&self) -> Protocol {
         self.open.entry.protocol
-    }
-
-    /// Returns whether the host lets several HTTP requests use this outgoing stream at once.
-    #[doc(hidden)]
-    pub fn is_shareable(&self) -> bool {
-        self.is_shareable
     }
 
     /// Returns the stream's span in the log, for the task that serves it.
@@ -351,15 +344,7 @@ impl Streams {
         let receipts =
             self.receipts.get().map(|it| it.register(&connection, send.id().into(), reader));
         let open = OpenStream { entry, streams: self.me.clone(), _receipts: receipts };
-        Stream {
-            send,
-            recv,
-            open,
-            connection,
-            switch,
-            is_shareable: false,
-            lease: Opaque::new(Mutex::default()),
-        }
+        Stream { send, recv, open, connection, switch, lease: Opaque::new(Mutex::default()) }
     }
 
     /// Resets all streams with a peer that is no longer trusted.

@@ -1,4 +1,4 @@
-//! Records the requests on a stream that the gateway shares, whose bytes the tap cannot follow.
+//! Records the requests on a gateway's stream with HTTP/2, whose bytes the tap cannot follow.
 
 use std::sync::{Arc, Weak};
 
@@ -28,23 +28,11 @@ impl SharedCalls {
         Self(Arc::downgrade(&stream.open.entry))
     }
 
-    /// Spares the tap a second reading of the next request, while the stream is not shared.
+    /// Spares the tap a second reading of the next HTTP/1 request.
     pub fn share_readings(&self, readings: Readings) {
         if let Some(entry) = self.0.upgrade() {
             entry.share_readings(readings);
         }
-    }
-
-    /// Notes that from now on, requests are reported with [`Self::begin`].
-    pub fn take_over(&self) {
-        if let Some(entry) = self.0.upgrade() {
-            entry.stop_watching();
-        }
-    }
-
-    /// Returns the size of the stream's receive window, unless the stream has ended.
-    pub fn window_bytes(&self) -> Option<u64> {
-        Some(self.0.upgrade()?.switch.upgrade()?.window_bytes())
     }
 
     /// Begins the record of a request, unless the stream has ended.

@@ -203,11 +203,6 @@ impl Switch {
         self.state.lock().window.allow_growth(origin);
     }
 
-    /// Returns the size of the stream's receive window on QUIC.
-    pub fn window_bytes(&self) -> u64 {
-        self.state.lock().window.bytes()
-    }
-
     /// Returns whether the stream has a lane now.
     pub fn has_lane(&self) -> bool {
         self.state.lock().lane.as_ref().is_some_and(|lane| lane.tcp().is_some())

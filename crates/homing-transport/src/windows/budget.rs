@@ -8,7 +8,7 @@ use super::limits::{GROWTH_BYTES_MAX, STALLS_BYTES_MAX};
 
 /// What a share is for. Each purpose has a part of the budget, so neither can starve the other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Purpose {
+pub(super) enum Purpose {
     /// A larger window for a long path.
     Growth,
     /// Room for other traffic beside stalled readers.
@@ -23,7 +23,7 @@ pub(super) struct Budget {
 
 /// A part of the budget, which is returned when this is dropped.
 #[derive(Debug)]
-pub struct Share {
+pub(super) struct Share {
     free: Arc<Mutex<u64>>,
     bytes: u64,
 }
@@ -50,7 +50,7 @@ impl Budget {
 
 impl Share {
     /// Comes as close to `wanted` bytes as the budget allows, and returns the new size.
-    pub fn resize(&mut self, wanted: u64) -> u64 {
+    pub(super) fn resize(&mut self, wanted: u64) -> u64 {
         if wanted != self.bytes {
             let mut free = self.free.lock();
             let available = *free + self.bytes;

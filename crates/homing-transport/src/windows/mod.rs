@@ -28,8 +28,6 @@ use crate::shared::Shared;
 use crate::{Transport, sharing};
 use bulk::Origin;
 
-pub use budget::{Purpose, Share};
-
 /// Lets the windows of one transport's streams grow.
 #[derive(Debug)]
 pub struct WindowAccess(Weak<Shared>);
@@ -39,12 +37,6 @@ impl Transport {
     #[doc(hidden)]
     pub fn window_access(&self) -> WindowAccess {
         WindowAccess(Arc::downgrade(&self.shared))
-    }
-
-    /// Returns an empty share of the budget, for the windows of a protocol inside a stream.
-    #[doc(hidden)]
-    pub fn window_share(&self, purpose: Purpose) -> Share {
-        self.shared.windows.budget.share(purpose)
     }
 }
 

@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 use iroh::endpoint::{ReadError, SendStream, WriteError};
 
 use super::bulk::{Bulk, Origin};
-use super::limits::{BULK_BYTES, WINDOW_BYTES_MIN};
+use super::limits::BULK_BYTES;
 use crate::received::Received;
 
 /// The window of one stream. A position counts the stream's bytes on QUIC in one direction.
@@ -70,11 +70,6 @@ impl StreamWindow {
         if let Some(bulk) = &self.bulk {
             bulk.close(is_reset);
         }
-    }
-
-    /// Returns the size of the receive window.
-    pub(crate) fn bytes(&self) -> u64 {
-        self.bulk.as_ref().map_or(WINDOW_BYTES_MIN, |bulk| bulk.window_bytes())
     }
 
     fn bulk_at(&mut self, position: u64) -> Option<&Arc<Bulk>> {

@@ -2,11 +2,10 @@ use std::time::Duration;
 
 use homing_base::{Mono, cbor};
 
-use super::budget::Budget;
+use super::budget::{Budget, Purpose};
 use super::control::Header;
 use super::limits::*;
 use super::sizing::{Claim, ConnectionWindow, Growth, Rounds, is_long};
-use super::*;
 use crate::StreamHeader;
 use crate::limits::STREAMS_WINDOW_BYTES;
 

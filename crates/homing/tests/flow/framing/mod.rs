@@ -3,8 +3,8 @@
 mod cases;
 mod http1;
 mod http2;
+mod independence;
 mod outcomes;
-mod shared;
 pub(super) mod wire;
 
 use super::forward::{forward, pair};

@@ -1,9 +1,15 @@
-//! HTTP/1 requests that share one stream between two daemons.
+//! Requests to one service do not hold each other up.
 
-use std::io::{BufReader, Read, Write};
+use std::io::{BufReader, Cursor, Read, Write};
 use std::sync::mpsc::{Receiver, channel};
 
 use homing_testing::{WAIT_LIMIT, until};
+use http_body_util::{BodyExt, Empty};
+use hyper::Request;
+use hyper::body::Bytes;
+use hyper::client::conn::http2::{SendRequest, handshake};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use tokio::io::AsyncReadExt;
 
 use super::World;
 use super::wire::{self, Message, Socket};
@@ -11,12 +17,11 @@ use super::wire::{self, Message, Socket};
 const BURST: usize = 40;
 
 #[test]
-fn a_burst_shares_a_stream_but_is_cancelled_drained_and_recorded_by_the_request() {
+fn a_burst_is_cancelled_drained_and_recorded_by_the_request() {
     let stage = Stage::new();
     let [caller, host, _] = &stage.world.homes;
     let mut calls: Vec<_> = (0..BURST).map(|_| stage.begin("/job")).collect();
-    // On a busy machine, a late acknowledgement sends a request to a stream of its own.
-    assert!(stage.streams() < BURST as u64 / 2);
+    assert!(stage.streams() >= BURST as u64);
 
     for Call { client, mut server } in calls.split_off(BURST / 2) {
         drop(client);
@@ -59,7 +64,7 @@ fn a_stalled_download_holds_up_neither_running_nor_new_requests() {
 }
 
 #[test]
-fn beyond_a_peers_shared_streams_requests_run_once_on_their_own() {
+fn an_older_gateway_may_share_eight_streams() {
     let stage = Stage::unused();
     let upgrade = || {
         let request = "OPTIONS * HTTP/1.1\r\nConnection: upgrade\r\nUpgrade: homing-shared\r\n\r\n";
@@ -70,7 +75,6 @@ fn beyond_a_peers_shared_streams_requests_run_once_on_their_own() {
     let mut held: Vec<_> = (0..8).map(|_| upgrade().unwrap()).collect();
     assert!(upgrade().is_none());
 
-    // The gateway tries to upgrade both new streams and kept ones.
     for _ in 0..2 {
         for call in ["/a", "/b", "/c"].map(|path| stage.begin(path)) {
             call.finish();
@@ -78,11 +82,17 @@ fn beyond_a_peers_shared_streams_requests_run_once_on_their_own() {
     }
     assert!(stage.arrivals.try_recv().is_err());
 
-    drop(held.pop());
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let mut sender = http2_on(held.pop().unwrap()).await;
+        let request = Request::get("http://host/").header("host", &stage.world.forward().host);
+        let response = sender.send_request(request.body(Empty::new()).unwrap());
+        answer(&mut stage.arrivals.recv_timeout(WAIT_LIMIT).unwrap());
+        assert_eq!(response.await.unwrap().collect().await.unwrap().to_bytes(), "ok");
+    });
     until("a closed stream makes room", || upgrade().is_some());
 }
 
-/// Two agents with a shared stream to a server whose responses the test writes.
+/// Two agents with a kept stream to a server whose responses the test writes.
 struct Stage {
     world: World,
     arrivals: Receiver<Socket>,
@@ -129,10 +139,25 @@ impl Stage {
 
 impl Call {
     fn finish(mut self) {
-        let response = "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\nok";
-        wire::write(&mut self.server, response).unwrap();
+        answer(&mut self.server);
         let mut response = Message::read_head(&mut self.client).unwrap();
         response.read_body(&mut self.client).unwrap();
         assert_eq!(response.body, b"ok");
     }
+}
+
+fn answer(server: &mut Socket) {
+    let response = "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\nok";
+    wire::write(server, response).unwrap();
+}
+
+async fn http2_on(socket: Socket) -> SendRequest<Empty<Bytes>> {
+    let ahead = Cursor::new(socket.buffer().to_vec());
+    let socket = socket.into_inner();
+    socket.set_nonblocking(true).unwrap();
+    let (input, output) = tokio::net::TcpStream::from_std(socket).unwrap().into_split();
+    let io = TokioIo::new(tokio::io::join(AsyncReadExt::chain(ahead, input), output));
+    let (sender, connection) = handshake(TokioExecutor::new(), io).await.unwrap();
+    tokio::spawn(connection);
+    sender
 }
