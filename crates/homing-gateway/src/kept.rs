@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | is draining, replaced or without a link | no | no |
 //! | owes an acknowledgement | no | no |
+//! | may have the bytes of a large HTTP/2 request queued | no | no |
 //! | announces its close: HTTP/2, or [`crate::hop::FAREWELL`] | yes | yes |
 //! | does not: an older daemon, or a program behind a raw stream | yes | if it was just in use |
 
@@ -54,7 +55,7 @@ impl KeptStreams {
             let may_be_closing =
                 !connection.announces_close && connection.idle > SERVER_FRESH_IDLE_MAX;
             match &connection.host {
-                Some(host) if Some(host.holder()) != holder => Fit::Never,
+                Some(host) if Some(host.holder()) != holder || host.has_bulk() => Fit::Never,
                 Some(host) if host.is_overdue() => Fit::NotNow,
                 _ if may_be_closing && !is_safe => Fit::NotNow,
                 _ => Fit::Now,

@@ -115,6 +115,9 @@ pub trait Host: Send + Sync + 'static {
     /// Waits to see whether the host has died without acknowledging a request of this age.
     async fn is_gone(&self, age: Duration) -> bool;
 
+    /// Returns whether another HTTP/2 request might wait behind a large one, running or cancelled.
+    fn has_bulk(&self) -> bool;
+
     /// Begins the record of an HTTP/2 request.
     fn record(&self, request: &Parts, readings: Option<Readings>)
     -> Option<Arc<dyn RequestRecord>>;

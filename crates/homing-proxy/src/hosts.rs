@@ -159,6 +159,10 @@ impl Host for StreamHost {
         self.watched.is_gone(age).await
     }
 
+    fn has_bulk(&self) -> bool {
+        self.calls.has_bulk()
+    }
+
     fn record(
         &self,
         request: &Parts,

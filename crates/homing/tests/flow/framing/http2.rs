@@ -23,6 +23,28 @@ const UNLIMITED: u32 = 1 << 20;
 type Body = BoxBody<Bytes, Infallible>;
 
 #[tokio::test(flavor = "multi_thread")]
+async fn requests_share_a_stream_unless_a_download_is_on_it() {
+    let (caller, host, _relay, _) = super::pair();
+    std::fs::create_dir(host.path("site")).unwrap();
+    std::fs::write(host.path("site/small"), "ok").unwrap();
+    std::fs::write(host.path("site/large"), vec![0; 16 << 20]).unwrap();
+    host.json(&["expose", host.path("site").to_str().unwrap(), "--name", "web"]);
+    let info = caller.json(&["info"]);
+    let [_, route, ..] = Route::all("", "", info["gateway"]["listen"].as_str().unwrap());
+    let get = |path: &str| Request::get(path).body(Empty::new().boxed()).unwrap();
+    let streams = || host.json(&["expose", "list"])["services"][0]["streams"].clone();
+
+    send(&route, get("/small")).await;
+    let mut client = connect(&route).await;
+    let download = client.send_request(routed(&route, get("/large"))).await.unwrap();
+    assert_eq!(streams(), 1);
+    assert_eq!(send(&route, get("/small")).await.1.to_bytes(), "ok");
+    assert_eq!(streams(), 2);
+    drop(download);
+    homing_testing::until("the cancelled download's stream closes", || streams() == 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn long_fields_and_trailers_pass_both_ways() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
