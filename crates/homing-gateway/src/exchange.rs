@@ -25,8 +25,9 @@ use crate::limits::{BACK_TO_BACK, DELIVERY_PATIENCE, REPLAY_BYTES_MAX, SMALL_BOD
 use crate::mesh::{Holder, Host, Replica};
 use crate::outcome::AwaitedHead;
 use crate::received::Received;
-use crate::replay::{self, Outgoing, Replay};
+use crate::replay::{self, Outgoing, Replay, SourceBody};
 use crate::target::{Peer, Target};
+use crate::upload::Upload;
 
 /// A request across its attempts.
 pub(crate) struct Exchange<'a> {
@@ -61,8 +62,12 @@ pub(crate) enum Aim {
 
 impl<'a> Exchange<'a> {
     pub(crate) fn new(target: &'a Target, request: Request<Incoming>) -> Self {
-        let (head, body) = request.into_parts();
-        Self::of(target, head, Replay::new(replay::boxed(body), REPLAY_BYTES_MAX))
+        let (mut head, body) = request.into_parts();
+        let body = match head.extensions.remove() {
+            Some(watch) => SourceBody::new(Upload { body, watch }),
+            None => replay::boxed(body),
+        };
+        Self::of(target, head, Replay::new(body, REPLAY_BYTES_MAX))
     }
 
     /// Creates a request that the gateway makes on a client's behalf.

@@ -53,6 +53,7 @@ mod splice;
 mod target;
 mod tunnel;
 mod unshared;
+mod upload;
 mod upstream;
 
 pub use homing_retry::Call;

@@ -1,5 +1,6 @@
 //! The gateway's interface to peers, implemented by the node and by tests.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -52,6 +53,16 @@ pub trait MeshStream: AsyncRead + AsyncWrite + Send + Unpin + 'static {
         true
     }
 
+    /// Returns a TCP client's address and this daemon's.
+    fn ends(&self) -> Option<(SocketAddr, SocketAddr)> {
+        None
+    }
+
+    /// Returns whether a close would cancel an HTTP upload on this stream to a peer.
+    fn has_upload(&self) -> bool {
+        false
+    }
+
     /// Notes that the stream carries the requests that [`Mesh::begin_request`] reports. Returns the
     /// agent at the other end, if there is one.
     fn on_pooled(&self) -> Option<Arc<dyn Host>> {
@@ -71,8 +82,11 @@ impl MeshStream for TcpStream {
     }
 
     fn has_closed(&self) -> bool {
-        let ends = self.peer_addr().ok().zip(self.local_addr().ok());
-        ends.is_none_or(|(client, server)| sockets::has_closed(client, server))
+        self.ends().is_none_or(|(client, server)| sockets::has_closed(client, server))
+    }
+
+    fn ends(&self) -> Option<(SocketAddr, SocketAddr)> {
+        self.peer_addr().ok().zip(self.local_addr().ok())
     }
 }
 

@@ -20,7 +20,7 @@ const FRAME_OVERHEAD_BYTES: usize = 256;
 /// Data up to this size is kept as a copy, because it would hold on to a whole read buffer.
 const COPIED_BYTES_MAX: usize = 4 * 1_024;
 
-type BoxError = Box<dyn std::error::Error + Send + Sync>;
+pub(crate) type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// A request body as it comes from a client.
 pub type SourceBody = UnsyncBoxBody<Bytes, BoxError>;

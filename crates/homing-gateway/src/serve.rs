@@ -10,8 +10,9 @@ use std::time::Duration;
 
 use homing_api::ApiError;
 use homing_http::server::Acceptor;
+use homing_system::upload::{UPLOAD_BYTES_MIN, UploadWatch};
 use hyper::Request;
-use hyper::body::Incoming;
+use hyper::body::{Body, Incoming};
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use nix::sys::resource::{Resource, getrlimit};
@@ -178,8 +179,12 @@ async fn detect_protocol(stream: &TcpStream) -> io::Result<WireProtocol> {
 /// Serves HTTP/1. Client disconnects are routine and are not logged.
 pub(crate) async fn http1(gateway: Arc<Gateway>, stream: impl MeshStream) {
     let last = LastRequest::default();
-    let service = service_fn(|request: Request<Incoming>| {
+    let ends = stream.ends();
+    let service = service_fn(|mut request: Request<Incoming>| {
         last.set(&request);
+        if request.body().size_hint().exact().is_none_or(|length| length > UPLOAD_BYTES_MIN) {
+            request.extensions_mut().insert(UploadWatch::new(ends));
+        }
         running::answer(gateway.clone(), Box::new(request))
     });
     let io = TokioIo::new(FlushWatch(stream));

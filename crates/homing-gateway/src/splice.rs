@@ -10,6 +10,7 @@ use std::task::{Context, Poll, ready};
 
 use homing_system::boxed;
 use homing_system::linger::{self, Linger};
+use homing_system::upload::UploadWatch;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tracing::debug;
 
@@ -29,6 +30,9 @@ struct End {
     passed: u64,
     output: Output,
     error: Option<io::Error>,
+    upload: UploadWatch,
+    /// Whether it has closed during an HTTP upload, whose rest nobody wants.
+    has_cancelled: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -45,10 +49,15 @@ pub async fn splice(near: Box<dyn MeshStream>, first: Vec<u8>, far: Box<dyn Mesh
     let mut near = End::new(near, first);
     let mut far = End::new(far, Vec::new());
     copy_until(&mut near, &mut far, |near, far| {
-        near.error.is_some() || far.error.is_some() || (near.is_over() && far.is_over())
+        near.has_cancelled
+            || near.error.is_some()
+            || far.error.is_some()
+            || (near.is_over() && far.is_over())
     })
     .await;
-    if near.error.is_some() {
+    if near.has_cancelled {
+        far.stream.abort();
+    } else if near.error.is_some() {
         reset(near, far).await;
     } else if far.error.is_some() {
         reset(far, near).await;
@@ -103,7 +112,17 @@ impl End {
     fn new(stream: Box<dyn MeshStream>, mut buffer: Vec<u8>) -> Self {
         let unsent = 0..buffer.len();
         buffer.resize(buffer.len().max(CHUNK_BYTES_FIRST), 0);
-        Self { stream, buffer, unsent, passed: 0, output: Output::Open, error: None }
+        let upload = UploadWatch::new(stream.ends());
+        Self {
+            stream,
+            buffer,
+            unsent,
+            passed: 0,
+            output: Output::Open,
+            error: None,
+            upload,
+            has_cancelled: false,
+        }
     }
 
     fn is_over(&self) -> bool {
@@ -121,6 +140,9 @@ impl End {
             }
             Output::Open if self.unsent.is_empty() => {
                 let read = self.poll_read(cx);
+                self.has_cancelled = read.is_ready()
+                    && self.upload.finds_closed(self.unsent.len())
+                    && to.stream.has_upload();
                 if (read.is_pending() || self.is_over())
                     && to.error.is_none()
                     && let Poll::Ready(Err(error)) = Pin::new(&mut to.stream).poll_flush(cx)

@@ -274,6 +274,10 @@ impl MeshStream for TrustedStream {
         self.stream.has_last_bytes()
     }
 
+    fn has_upload(&self) -> bool {
+        self.stream.has_upload()
+    }
+
     fn reads(&self) -> Reads {
         self.stream.handling().reads
     }

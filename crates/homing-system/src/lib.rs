@@ -21,6 +21,7 @@ pub mod spelling;
 pub mod systemd;
 pub mod task;
 pub mod text_file;
+pub mod upload;
 
 /// Makes an `async fn` return a boxed future. Put it on those that other crates call.
 ///

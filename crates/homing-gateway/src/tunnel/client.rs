@@ -4,6 +4,7 @@
 //! client that half-closes must get its response, and one that closes must cancel its request.
 
 use std::io::{self, IoSlice};
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Weak;
 use std::task::{Context, Poll, ready};
@@ -65,6 +66,10 @@ impl MeshStream for TunnelClient {
 
     async fn deliver(&mut self) {
         self.socket.deliver().await;
+    }
+
+    fn ends(&self) -> Option<(SocketAddr, SocketAddr)> {
+        self.socket.ends()
     }
 }
 

@@ -13,7 +13,7 @@ use homing_gateway::received::Received;
 use homing_gateway::seldom;
 use homing_gateway::shared::{declining, is_upgrade, switching};
 use homing_mcp::headers::{SESSION_ID, VERSION};
-use homing_streams::streams::Activity;
+use homing_streams::streams::{Activity, Stream};
 use http_body_util::{Either, Full};
 use hyper::body::{Body as _, Bytes, Incoming};
 use hyper::header::{CONNECTION, CONTENT_TYPE, HeaderValue};
@@ -164,7 +164,20 @@ async fn connection(
         }
         Close::Linger => downstream::linger(&mut io).await,
     }
+    if ended.is_ok() && io.stream.has_sent_bulk() {
+        Box::pin(stay_cancellable(&mut io.stream, &context)).await;
+    }
     ended
+}
+
+/// Keeps a stream until its response has arrived. Once it is dropped, QUIC sends the rest even if
+/// the caller cancels. A drain has its own way to wait for those bytes.
+async fn stay_cancellable(stream: &mut Stream, context: &StreamContext) {
+    tokio::select! {
+        _ = stream.finish(HEADER_TIMEOUT) => {}
+        () = context.draining() => {}
+        () = context.host.streams.until_draining() => {}
+    }
 }
 
 /// Answers a request, which counts as running until its response is complete, and is then recorded.

@@ -15,6 +15,7 @@ use homing_core::replicas::Outcome;
 use homing_mcp::headers::{LAST_EVENT_ID, SESSION_ID};
 use homing_mcp::observe::shared::{Reading, Readings, SharedObserver};
 use homing_mcp::observe::{Framing, Seen};
+use homing_system::upload::UPLOAD_BYTES_MIN;
 use hyper::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderName, HeaderValue};
 use hyper::{HeaderMap, Method, StatusCode};
 
@@ -120,6 +121,12 @@ impl Tap {
         }
     }
 
+    /// Returns whether an HTTP request with a large body has no response yet.
+    pub(crate) fn has_upload(&self) -> bool {
+        let Self::Http(http) = self else { return false };
+        http.open.back().is_some_and(|open| open.unanswered_bytes >= Some(UPLOAD_BYTES_MIN))
+    }
+
     /// Returns whether each request reports its own outcome to the stream's replica.
     pub(crate) fn sees_requests(&self) -> bool {
         matches!(self, Self::Http(http) if !http.open.is_empty())
@@ -191,6 +198,8 @@ pub(crate) struct Exchange {
     /// The reading of the response, if the gateway shares it.
     reading: Option<Reading>,
     feed: Option<Box<Feed>>,
+    /// How much of its body has been sent, until the response begins.
+    unanswered_bytes: Option<u64>,
     /// The bytes that the response still lacks. With `None`, its client may leave at any time.
     unread: Option<u64>,
     /// What it says about a replica if it ends now.
@@ -209,6 +218,7 @@ impl Exchange {
             received,
             reading: None,
             feed: None,
+            unanswered_bytes: None,
             unread: None,
             outcome: None,
         }
@@ -246,6 +256,7 @@ impl Exchange {
             received: None,
             reading,
             feed,
+            unanswered_bytes: Some(0),
             unread: None,
             outcome: Some(Outcome::Failed),
         };
@@ -255,6 +266,7 @@ impl Exchange {
     }
 
     pub(crate) fn on_sent(&mut self, bytes: &[u8]) {
+        self.unanswered_bytes = self.unanswered_bytes.map(|sent| sent + bytes.len() as u64);
         let Self { origin, method, is_rest, sent, .. } = self;
         if let Some(call) = &mut origin.request {
             call.sent_bytes += bytes.len() as u64;
@@ -277,6 +289,7 @@ impl Exchange {
     }
 
     pub(crate) fn on_response(&mut self, status: StatusCode, head: &Head<'_>) {
+        self.unanswered_bytes = None;
         // The host is leaving, or does not hold the request's work.
         let is_passed_on = matches!(status.as_u16(), 421 | 503);
         if is_passed_on && head.header("homing-unprocessed").is_some() {

@@ -8,6 +8,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::BytesMut;
+use homing_system::upload::UPLOAD_BYTES_MIN;
 use homing_transport::lanes::Received;
 use homing_transport::reset::ResetCause;
 use iroh::endpoint::{ReadError, WriteError};
@@ -106,11 +107,25 @@ impl Stream {
     #[doc(hidden)]
     pub async fn finish(&mut self, limit: Duration) -> io::Result<()> {
         let finishing = async {
-            self.shutdown().await?;
+            if !self.open.entry.ending.is_finished.load(Ordering::Relaxed) {
+                self.shutdown().await?;
+            }
             self.send.stopped().await.ok();
             Ok(())
         };
         tokio::time::timeout(limit, finishing).await.unwrap_or(Ok(()))
+    }
+
+    /// Returns whether so much has been written that it may still occupy the path.
+    #[doc(hidden)]
+    pub fn has_sent_bulk(&self) -> bool {
+        self.open.entry.sent.load(Ordering::Relaxed) >= UPLOAD_BYTES_MIN
+    }
+
+    /// Returns whether a close would cancel an HTTP upload.
+    #[doc(hidden)]
+    pub fn has_upload(&self) -> bool {
+        self.open.entry.has_upload()
     }
 
     fn on_error(&self, error: io::Error) -> io::Error {

@@ -21,6 +21,7 @@ use homing_base::with_causes;
 use homing_system::child::UNREAD_BYTES_MAX;
 use homing_system::linger::{self, FLOOD_BYTES, Linger};
 use homing_system::sockets;
+use homing_system::upload::UploadWatch;
 use homing_transport::lanes::limits::RECORD_BYTES_MAX;
 use homing_transport::lanes::{Received, Switch};
 use homing_transport::reset::ResetCause;
@@ -61,11 +62,14 @@ pub enum LocalKind {
 }
 
 impl Drop for Stream {
-    /// Resets a broken stream. Just dropping its halves would signal a clean end.
+    /// Resets a broken stream or a cancelled upload. Just dropping its halves would send all that is
+    /// queued, and then signal a clean end.
     fn drop(&mut self) {
-        let is_broken = self.open.entry.state().0 == StreamState::Broken;
-        self.switch.close(is_broken);
-        if is_broken {
+        let entry = &self.open.entry;
+        let is_reset =
+            entry.state().0 == StreamState::Broken || entry.has_upload() || entry.has_bulk();
+        self.switch.close(is_reset);
+        if is_reset {
             let code = self.open.entry.cause.get().copied().unwrap_or_default().code();
             self.send.reset(code).ok();
             self.recv.stop(code).ok();
@@ -196,6 +200,8 @@ impl Transfer<'_> {
     ) -> Result<(), ApiError> {
         let mut buffer = BytesMut::new();
         let mut stopped = pin!(send.stopped());
+        let ends = if let LocalKind::Tcp(ends) = self.kind { ends } else { None };
+        let mut upload = UploadWatch::new(ends);
         let stop = loop {
             // A lane keeps the memory that it is given, until the peer has read it.
             if buffer.capacity() < CHUNK_BYTES_MAX {
@@ -207,7 +213,8 @@ impl Transfer<'_> {
                 read = local.read_buf(&mut buffer) => read.map_err(|e| self.on_local_error(&e))?,
                 stop = &mut stopped => break stop,
             };
-            if read == 0 && !self.is_end_genuine() {
+            let is_cancelled = upload.finds_closed(read) && self.entry.has_upload();
+            if is_cancelled || (read == 0 && !self.is_end_genuine()) {
                 return Err(gone());
             }
             if read == 0 {

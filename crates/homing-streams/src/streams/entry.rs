@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use homing_api::ApiError;
 use homing_api::calls::{CallKind, CallOutcome, Direction};
-use homing_api::streams::{Handling, Protocol, StreamState};
+use homing_api::streams::{Handling, Protocol, Reads, StreamState};
 use homing_base::{InstanceId, NodeId, Service};
 use homing_core::replicas::Outcome::{Failed, Served};
 use homing_mcp::observe::shared::Readings;
@@ -48,6 +48,8 @@ pub(crate) struct Entry {
     /// The stream's own record, until it ends.
     pub(super) record: Mutex<Option<RunningCall>>,
     tap: Mutex<Tap>,
+    /// The large HTTP/2 requests without a whole response. A cancelled one stays, as its bytes do.
+    pub(super) bulk_requests: AtomicU64,
     /// Whether the local program has aborted the stream only because it was done with it.
     pub(super) is_dismissed: AtomicBool,
 }
@@ -96,6 +98,7 @@ impl Entry {
             severed: watch::Sender::new(false),
             record: Mutex::new(is_recorded.then(|| calls.begin(CallKind::Stream))),
             tap: Mutex::new(tap),
+            bulk_requests: AtomicU64::new(0),
             is_dismissed: AtomicBool::new(false),
             calls,
         }
@@ -134,6 +137,16 @@ impl Entry {
     /// Returns whether a local program's HTTP/1 request has no complete response yet.
     pub(super) fn awaits_response(&self) -> bool {
         self.tap.lock().sees_requests()
+    }
+
+    /// Returns whether a close would cancel an HTTP upload. Raw bytes are delivered after a close.
+    pub(super) fn has_upload(&self) -> bool {
+        let is_read = self.handling.get().is_some_and(|handling| handling.reads == Reads::Http);
+        (is_read || self.activity.is_http()) && self.tap.lock().has_upload()
+    }
+
+    pub(super) fn has_bulk(&self) -> bool {
+        self.bulk_requests.load(Ordering::Relaxed) > 0
     }
 
     /// Notes that the stream and its requests began this much earlier than their records.

@@ -1,6 +1,6 @@
 //! Records the requests on a gateway's stream with HTTP/2, whose bytes the tap cannot follow.
 
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 
 use homing_mcp::observe::shared::Readings;
@@ -18,51 +18,41 @@ use crate::http1::Head;
 const BULK_BYTES: u64 = 128 << 10;
 
 /// Begins the records of one outgoing stream's requests.
-pub struct SharedCalls {
-    entry: Weak<Entry>,
-    /// The bulk requests without a whole response. A cancelled one stays, as its bytes do.
-    bulk: Arc<AtomicUsize>,
-}
+pub struct SharedCalls(Weak<Entry>);
 
 /// The record of one request, which is written when this is dropped.
 pub struct SharedCall {
     entry: Arc<Entry>,
     exchange: Mutex<Exchange>,
     bytes: AtomicU64,
-    bulk: Arc<AtomicUsize>,
 }
 
 impl SharedCalls {
     /// Returns the handle for a stream.
     pub fn of(stream: &Stream) -> Self {
-        Self { entry: Arc::downgrade(&stream.open.entry), bulk: Arc::default() }
+        Self(Arc::downgrade(&stream.open.entry))
     }
 
     /// Returns whether the bytes of a large request may be queued on the stream.
     pub fn has_bulk(&self) -> bool {
-        self.bulk.load(Relaxed) > 0
+        self.0.upgrade().is_some_and(|entry| entry.has_bulk())
     }
 
     /// Spares the tap a second reading of the next HTTP/1 request.
     pub fn share_readings(&self, readings: Readings) {
-        if let Some(entry) = self.entry.upgrade() {
+        if let Some(entry) = self.0.upgrade() {
             entry.share_readings(readings);
         }
     }
 
     /// Begins the record of a request, unless the stream has ended.
     pub fn begin(&self, request: &Parts, readings: Option<Readings>) -> Option<SharedCall> {
-        let entry = self.entry.upgrade()?;
+        let entry = self.0.upgrade()?;
         let head = Head { request: None, status: None, headers: &fields(&request.headers) };
         let method = request.method.as_str();
         let target = request.uri.path_and_query().map_or("/", |target| target.as_str());
         let exchange = Exchange::of_request(&entry.calls, method, target, &head, readings);
-        Some(SharedCall {
-            entry,
-            exchange: Mutex::new(exchange),
-            bytes: AtomicU64::new(0),
-            bulk: self.bulk.clone(),
-        })
+        Some(SharedCall { entry, exchange: Mutex::new(exchange), bytes: AtomicU64::new(0) })
     }
 }
 
@@ -97,7 +87,7 @@ impl SharedCall {
     /// Notes that the response is whole.
     pub fn on_end(&self, trailers: Option<&HeaderMap>) {
         if self.bytes.swap(0, Relaxed) >= BULK_BYTES {
-            self.bulk.fetch_sub(1, Relaxed);
+            self.entry.bulk_requests.fetch_sub(1, Relaxed);
         }
         self.exchange.lock().on_end(trailers);
     }
@@ -110,7 +100,7 @@ impl SharedCall {
     fn count(&self, bytes: u64) {
         let before = self.bytes.fetch_add(bytes, Relaxed);
         if before < BULK_BYTES && before + bytes >= BULK_BYTES {
-            self.bulk.fetch_add(1, Relaxed);
+            self.entry.bulk_requests.fetch_add(1, Relaxed);
         }
     }
 }

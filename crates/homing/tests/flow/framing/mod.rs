@@ -5,6 +5,8 @@ mod http1;
 mod http2;
 mod independence;
 mod outcomes;
+#[cfg(target_os = "linux")]
+mod uploads;
 pub(super) mod wire;
 
 use super::forward::{forward, pair};
