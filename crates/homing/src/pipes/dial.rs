@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout};
 use super::address::PeerService;
 
 const RETRY_DELAY: Duration = Duration::from_millis(200);
-/// The timeout per attempt. The daemon needs 5 s to detect a dead connection.
+/// How long a reconnect waits for a silent peer. The daemon needs 5 s to detect a dead connection.
 const ATTEMPT_MAX: Duration = Duration::from_secs(8);
 /// The timeout for the host's preamble.
 const PREAMBLE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -54,12 +54,10 @@ impl Dialer {
         deadline: Instant,
         should_retry: fn(&ApiError) -> bool,
     ) -> Result<RawStream, ApiError> {
-        attempts(deadline, should_retry, |within| self.once(within.min(ATTEMPT_MAX))).await
+        attempts(deadline, should_retry, |within| self.once(within)).await
     }
 
     /// Opens a stream for a socket that `forward` has accepted, retrying until `deadline`.
-    ///
-    /// An attempt gets all the time. A stream that is given up still takes a place at a busy host.
     pub(crate) async fn socket_until(&self, deadline: Instant) -> Result<SocketStream, ApiError> {
         let PeerService { peer, service } = &self.to;
         let once = |within: Duration| async move {
@@ -96,10 +94,13 @@ impl Dialer {
     /// Reconnects a session. A daemon that lost its store relearns trust from its peers, so only an
     /// explicit refusal stops the retries.
     pub(crate) async fn again(&self, deadline: Instant) -> Result<RawStream, ApiError> {
+        // The daemon extends such an attempt while the host is only busy.
+        let patient = Self { client: self.client.clone().await_evidence(true), ..self.clone() };
+        let once = |within: Duration| patient.once(within.min(ATTEMPT_MAX));
         let mut before = None;
         loop {
             let began = Instant::now();
-            let error = match self.until(deadline, is_transient_on_reconnect).await {
+            let error = match attempts(deadline, is_transient_on_reconnect, once).await {
                 Ok(stream) => return Ok(stream),
                 Err(error) => error,
             };
@@ -132,6 +133,8 @@ fn is_refusal(before: Option<TrustState>, now: Option<TrustState>) -> bool {
 }
 
 /// Calls `once` with the time that is left, until success, a permanent error or `deadline`.
+///
+/// An attempt gets all the time. A stream that is given up still takes a place at a busy host.
 async fn attempts<T, F: Future<Output = Result<T, ApiError>>>(
     deadline: Instant,
     should_retry: fn(&ApiError) -> bool,
