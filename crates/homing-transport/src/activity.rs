@@ -1,10 +1,12 @@
 //! Tells a busy peer from a dead one by its packets.
 //!
 //! QUIC acknowledges a packet when it arrives, however long the peer's core then takes to answer.
+//! Only frames are counted. QUIC counts datagrams before it authenticates them, and a peer that has
+//! forgotten a connection answers each of its packets with one.
 
 use std::time::Duration;
 
-use iroh::endpoint::Connection;
+use iroh::endpoint::{Connection, FrameStats};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -54,8 +56,18 @@ pub(crate) fn acknowledgements(connection: &Connection) -> u64 {
     frames.acks + frames.path_acks
 }
 
-pub(crate) fn packets_received(connection: &Connection) -> u64 {
-    connection.stats().udp_rx.datagrams
+/// Returns a count that grows whenever the peer is heard on a connection.
+#[must_use]
+pub fn signs_of_life(connection: &Connection) -> u64 {
+    signs_among(&connection.stats().frame_rx)
+}
+
+/// Counts data, acknowledgements and every kind of probe, including [`ping`].
+pub(crate) fn signs_among(frames: &FrameStats) -> u64 {
+    let data = frames.stream + frames.datagram;
+    let answers = frames.acks + frames.path_acks + frames.path_response;
+    let probes = frames.ping + frames.immediate_ack + frames.path_challenge + frames.max_data;
+    data + answers + probes
 }
 
 /// Sends a packet that needs an acknowledgement. `window` is the connection's receive window.

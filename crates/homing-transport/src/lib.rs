@@ -96,6 +96,7 @@ use relays::loopback::Loopback;
 use shared::Shared;
 use tasks::Tasks;
 
+pub use activity::signs_of_life;
 pub use choice::PathFault;
 pub use detour::entry::is_direct;
 pub use detour::wire::read_detour_frame;

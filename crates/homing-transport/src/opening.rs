@@ -21,7 +21,7 @@ use tokio::time::timeout;
 use tracing::debug;
 
 use crate::accept::CLOSE_NOT_ADMITTED;
-use crate::activity::{acknowledgements, packets_received};
+use crate::activity::{acknowledgements, signs_of_life};
 use crate::doors::instance_of;
 use crate::early::EarlyWindow;
 use crate::pool::Slot;
@@ -196,7 +196,7 @@ impl Opening<'_> {
         mut step: Pin<&mut F>,
     ) -> Result<Option<F::Output>, StreamError> {
         loop {
-            let packets = packets_received(connection);
+            let signs = signs_of_life(connection);
             if let Ok(output) = timeout(period / 5, &mut step).await {
                 return Ok(Some(output));
             }
@@ -207,7 +207,7 @@ impl Opening<'_> {
             }
             // A peer whose link lags too is overloaded. If it is dead, the core closes that link.
             let is_busy = self.is_linked() && self.prompt_acknowledgements() <= acknowledged;
-            if packets_received(connection) == packets && !is_busy {
+            if signs_of_life(connection) == signs && !is_busy {
                 // In an outage, a new connection would fail too.
                 if self.is_linked() || !self.has_time() {
                     self.shared.streams.retire(connection);

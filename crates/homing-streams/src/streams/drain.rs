@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use homing_base::{InstanceId, Service};
 use homing_system::{clock, task};
+use homing_transport::signs_of_life;
 use tokio::time::{sleep, timeout};
 
 use super::entry::StreamLoad;
@@ -151,14 +152,13 @@ impl Stream {
                 std::future::poll_fn(|cx| switch.poll_finish(cx)).await.ok();
                 stopped.await
             });
-            let mut packets = connection.stats().udp_rx.datagrams;
+            let mut signs = signs_of_life(&connection);
             for _ in 0..DELIVERY_PERIODS_MAX {
                 if timeout(QUIET, &mut delivered).await.is_ok() {
                     break;
                 }
-                let received = connection.stats().udp_rx.datagrams;
-                if std::mem::replace(&mut packets, received) == received && !switch.is_delivering()
-                {
+                let received = signs_of_life(&connection);
+                if std::mem::replace(&mut signs, received) == received && !switch.is_delivering() {
                     break;
                 }
             }

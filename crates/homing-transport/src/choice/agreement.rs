@@ -23,7 +23,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(5);
 #[derive(Clone, Copy)]
 pub(crate) struct PeersPath {
     pub address: SocketAddr,
-    pub packets_received: u64,
+    pub signs_of_life: u64,
     pub rtt: Duration,
 }
 
@@ -78,7 +78,7 @@ impl Agreement {
         self.split.take_if(|it| it.path.address != path.address);
         let new = Split { path, heard: None, since: now, due, is_followed: false };
         let split = self.split.get_or_insert(new);
-        if path.packets_received > split.path.packets_received {
+        if path.signs_of_life > split.path.signs_of_life {
             split.heard = Some(now);
         }
         split.path = path;
@@ -123,8 +123,8 @@ mod tests {
         let mut times = Vec::new();
         for sample in 0..20 {
             let now = agreement.due().unwrap_or(Mono(0));
-            let packets_received = sample * packets_per_sample;
-            let path = PeersPath { address: address(PEERS), packets_received, rtt: Duration::ZERO };
+            let signs_of_life = sample * packets_per_sample;
+            let path = PeersPath { address: address(PEERS), signs_of_life, rtt: Duration::ZERO };
             if agreement.sample(now, Some(address(OWN)), Some(path)) {
                 times.push(now.since(Mono(0)));
             }
@@ -165,9 +165,9 @@ mod tests {
             let mut agreement = Agreement::new(true);
             for second in 0..15_u64 {
                 let now = Mono(0).after(Duration::from_secs(second));
-                let packets_received = second.div_ceil(5).min(keep_alives);
+                let signs_of_life = second.div_ceil(5).min(keep_alives);
                 let path =
-                    PeersPath { address: address(PEERS), packets_received, rtt: Duration::ZERO };
+                    PeersPath { address: address(PEERS), signs_of_life, rtt: Duration::ZERO };
                 agreement.sample(now, Some(address(OWN)), Some(path));
                 let is_followed = agreement.followed().is_some();
                 assert_eq!(is_followed, (1..=last_followed).contains(&second), "at {second} s");

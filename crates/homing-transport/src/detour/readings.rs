@@ -7,6 +7,7 @@ use iroh::TransportAddr;
 use iroh::endpoint::{Connection, Path};
 
 use super::entry::{first_direct, is_direct};
+use crate::activity::signs_among;
 use crate::choice::agreement::PeersPath;
 use crate::choice::direct::Route;
 use crate::in_use;
@@ -29,11 +30,11 @@ pub(super) fn peers_path(open: &[Connection]) -> Option<PeersPath> {
         let paths = connection.paths();
         let (path, address) = first_direct(connection, &paths)?;
         let stats = path.stats();
-        Some(PeersPath { address, packets_received: stats.udp_rx.datagrams, rtt: stats.rtt })
+        Some(PeersPath { address, signs_of_life: signs_among(&stats.frame_rx), rtt: stats.rtt })
     });
     paths.reduce(|mut first, other| {
         if other.address == first.address {
-            first.packets_received += other.packets_received;
+            first.signs_of_life += other.signs_of_life;
         }
         first
     })

@@ -164,7 +164,7 @@ pub(crate) fn probe(shared: &Shared, connection: &Connection) {
 
 fn counts(connection: &Connection) -> Counts {
     Counts {
-        packets_received: activity::packets_received(connection),
+        signs_of_life: activity::signs_of_life(connection),
         acknowledgements: activity::acknowledgements(connection),
         stream_frames_sent: connection.stats().frame_tx.stream,
     }

@@ -12,7 +12,7 @@ use crate::limits::{
 /// A connection's totals since its start.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Counts {
-    pub(super) packets_received: u64,
+    pub(super) signs_of_life: u64,
     pub(super) acknowledgements: u64,
     pub(super) stream_frames_sent: u64,
 }
@@ -75,7 +75,7 @@ impl History {
         self.settled = self.settled.filter(|_| !has_sent).map(|it| it + STREAM_CHECK_PERIOD);
         self.silent += STREAM_CHECK_PERIOD;
         self.unacknowledged += STREAM_CHECK_PERIOD;
-        if counts.packets_received != before.packets_received {
+        if counts.signs_of_life != before.signs_of_life {
             self.silent = Duration::ZERO;
             self.heard_at = now;
         }
@@ -116,9 +116,8 @@ impl History {
 mod tests {
     use super::*;
 
-    const SILENCE: Counts =
-        Counts { packets_received: 0, acknowledgements: 0, stream_frames_sent: 0 };
-    const ONE_WAY: Counts = Counts { packets_received: 1, ..SILENCE };
+    const SILENCE: Counts = Counts { signs_of_life: 0, acknowledgements: 0, stream_frames_sent: 0 };
+    const ONE_WAY: Counts = Counts { signs_of_life: 1, ..SILENCE };
     const ANSWERS: Counts = Counts { acknowledgements: 1, ..ONE_WAY };
     const DATA: Counts = Counts { stream_frames_sent: 1, ..ANSWERS };
 
@@ -168,7 +167,7 @@ mod tests {
             let end = now.after(Duration::from_secs(*seconds));
             while now < end {
                 now = now.after(STREAM_CHECK_PERIOD);
-                counts.packets_received += step.packets_received;
+                counts.signs_of_life += step.signs_of_life;
                 counts.acknowledgements += step.acknowledgements;
                 counts.stream_frames_sent += step.stream_frames_sent;
                 verdict = history.check(now, counts, || evidence);
