@@ -47,6 +47,7 @@ mod own;
 mod own_endpoints;
 mod path;
 pub mod paths;
+mod pauses;
 mod pool;
 mod ports;
 mod problem;
@@ -182,6 +183,7 @@ impl Transport {
         accept::spawn(&shared, &tasks);
         detour::spawn(&shared, &tasks);
         facts::spawn(&shared, &config, &tasks);
+        tasks.spawn(pauses::run());
         let (notifier, changes) = watch::channel(None);
         tasks.spawn(network_watch::run(shared.clone(), notifier));
         carriers.spawn(shared.relays.clone().connect(changes.clone()));

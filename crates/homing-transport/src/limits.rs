@@ -183,6 +183,8 @@ pub(crate) const DISCOVERY_PERIOD_IDLE: Duration = Duration::from_secs(300);
 pub const SUSPEND_CHECK_PERIOD: Duration = Duration::from_secs(1);
 /// The shortest pause that counts as a suspend. NAT mappings survive anything shorter.
 pub const SLEEP_MIN: Duration = Duration::from_secs(1);
+/// The time without running from which a process was paused. It is less than a peer keeps a silent path.
+pub(crate) const PAUSE_MIN: Duration = Duration::from_secs(10);
 /// The longest pause before a relay that denies access is asked again with the same proof.
 pub const PROBE_DENIED: Duration = Duration::from_secs(30);
 /// The timeout for each address discovery port during NAT classification.

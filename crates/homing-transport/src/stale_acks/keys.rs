@@ -9,11 +9,9 @@ use rustls::crypto::{CipherSuiteCommon, CryptoProvider, ring};
 use rustls::quic::{Algorithm, HeaderProtectionKey, PacketKey, Tag};
 use rustls::{Error, SupportedCipherSuite, Tls13CipherSuite};
 
-use super::backlog::{Activity, Backlog};
+use super::backlog::Backlog;
 use super::exemptions::EXEMPTIONS;
-
-/// A pause stops the whole process, so all its nodes share this.
-static ACTIVITY: Activity = Activity::new();
+use crate::pauses::{PAUSES, Pauses};
 
 /// Returns the provider for the main door.
 pub(crate) fn provider() -> Arc<CryptoProvider> {
@@ -42,8 +40,8 @@ struct WrappedAlgorithm(&'static dyn Algorithm);
 
 impl Algorithm for WrappedAlgorithm {
     fn packet_key(&self, key: AeadKey, iv: Iv) -> Box<dyn PacketKey> {
-        let backlog = Backlog::new(&ACTIVITY, clock::awake_since_boot());
-        Box::new(WrappedKey { inner: self.0.packet_key(key, iv), activity: &ACTIVITY, backlog })
+        let backlog = Backlog::new(&PAUSES, clock::since_boot());
+        Box::new(WrappedKey { inner: self.0.packet_key(key, iv), pauses: &PAUSES, backlog })
     }
 
     fn header_protection_key(&self, key: AeadKey) -> Box<dyn HeaderProtectionKey> {
@@ -85,7 +83,7 @@ impl HeaderProtectionKey for WrappedHeaderKey {
 
 struct WrappedKey {
     inner: Box<dyn PacketKey>,
-    activity: &'static Activity,
+    pauses: &'static Pauses,
     backlog: Backlog,
 }
 
@@ -97,7 +95,7 @@ impl PacketKey for WrappedKey {
         header: &[u8],
         payload: &mut [u8],
     ) -> Result<Tag, Error> {
-        self.activity.note(clock::awake_since_boot());
+        self.pauses.note(clock::since_boot());
         // With full windows, both sides acknowledge only in their rare probes. They would wait for
         // each other for ever if a packet's own path were not exempt.
         let is_exempt =
@@ -124,7 +122,7 @@ impl PacketKey for WrappedKey {
         header: &[u8],
         payload: &'a mut [u8],
     ) -> Result<&'a [u8], Error> {
-        if self.backlog.has_waited(self.activity, clock::awake_since_boot()) {
+        if self.backlog.has_waited(self.pauses, clock::since_boot()) {
             return Err(Error::DecryptError);
         }
         self.inner.decrypt_in_place_for_path(path, number, header, payload)
@@ -161,12 +159,12 @@ mod tests {
     #[test]
     fn a_valid_packet_is_discarded_only_after_a_pause() {
         let suite = ring::cipher_suite::TLS13_AES_256_GCM_SHA384.tls13().unwrap();
-        for (last_active, is_read) in [(clock::awake_since_boot(), true), (Mono(0), false)] {
+        for (last_active, is_read) in [(clock::since_boot(), true), (Mono(0), false)] {
             let inner = suite.quic.unwrap().packet_key([1; 32].into(), [2; 12].into());
             let tag = inner.encrypt_in_place_for_path(0, 7, &[], &mut []).unwrap();
             let mut packet = tag.as_ref().to_vec();
-            let activity: &Activity = Box::leak(Box::new(Activity::new()));
-            let key = WrappedKey { inner, activity, backlog: Backlog::new(activity, last_active) };
+            let pauses: &Pauses = Box::leak(Box::new(Pauses::new()));
+            let key = WrappedKey { inner, pauses, backlog: Backlog::new(pauses, last_active) };
             assert_eq!(key.decrypt_in_place_for_path(0, 7, &[], &mut packet).is_ok(), is_read);
         }
     }
