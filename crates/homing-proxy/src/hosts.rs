@@ -108,6 +108,9 @@ impl WatchedHost {
     }
 
     fn is_overdue(&self) -> bool {
+        if self.dialer.transport.is_doubted(&self.connection) {
+            return true;
+        }
         let Some((count, sent)) = *self.awaited.lock() else { return false };
         let waited = self.now().since(sent);
         // The first test spares most requests the connection's lock.

@@ -374,6 +374,13 @@ impl Transport {
         *self.shared.streams.lease(endpoint).slot.early.lock() = early::EarlyWindow::default();
     }
 
+    /// Returns whether a connection has been silent since a suspend or a long outage. A request on
+    /// one of its kept streams could be lost.
+    #[doc(hidden)]
+    pub fn is_doubted(&self, connection: &iroh::endpoint::Connection) -> bool {
+        self.shared.streams.is_doubted(connection)
+    }
+
     /// Waits until no peer may send a stream's first bytes without asking. A stop before that can
     /// leave it in doubt whether they have arrived.
     #[doc(hidden)]

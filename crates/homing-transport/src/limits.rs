@@ -77,9 +77,13 @@ pub const STREAMS_WINDOW_BYTES: u32 = 64 << 20;
 /// leave it room in an older peer's send buffer of 10 MB.
 pub(crate) const STREAMS_BESIDE_LINK_MAX: u64 = 7;
 /// How long streams survive their peer's silence: an outage of two minutes, and the reconnect after
-/// it. It is QUIC's idle timeout for their connections.
+/// it. It is QUIC's idle timeout for their connections, and includes time asleep.
 pub const STREAM_OUTAGE_MAX: Duration = Duration::from_secs(130);
-/// How long they survive the link of a peer that seems to have exited. If only its connection to the
+/// How long the peer has to answer after a longer sleep. On the same machine, it has slept too.
+pub(crate) const STREAM_WAKE_GRACE: Duration = Duration::from_secs(1);
+/// How long a new stream waits for a doubted connection to answer, before it dials another.
+pub(crate) const STREAM_DOUBT_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long streams survive the link of a peer that seems to have exited. If only its connection to the
 /// relay was reset, it is back sooner.
 pub(crate) const STREAM_EXIT_GRACE: Duration = Duration::from_secs(11);
 /// The time without an acknowledgement from which a connection without a link is pinged.

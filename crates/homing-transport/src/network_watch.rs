@@ -24,6 +24,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use crate::limits::{NETLINK_RETRY_DELAY, NETWORK_DEBOUNCE, REBIND_DELAY, SLEEP_MIN};
+use crate::pauses;
 use crate::shared::Shared;
 use crate::types::{Change, TransportEvent};
 #[cfg(target_os = "linux")]
@@ -46,7 +47,7 @@ pub(crate) async fn run(shared: Arc<Shared>, notifier: watch::Sender<Option<Chan
     let mut moving = false;
     let mut moved = std::pin::pin!(sleep(REBIND_DELAY));
     loop {
-        tokio::select! {
+        let change = tokio::select! {
             received = notifications.next() => {
                 if let Err(error) = received {
                     // The state is read again below, so lost notifications do not matter.
@@ -56,25 +57,27 @@ pub(crate) async fn run(shared: Arc<Shared>, notifier: watch::Sender<Option<Chan
                 // Treat an address and the route that follows it as one change.
                 sleep(NETWORK_DEBOUNCE).await;
                 let now = NetworkState::read();
-                if now.differ_from(&before) {
-                    homing_http::dial::expire_names();
-                    notifier.send_replace(Some(Change::Network));
-                    moved.set(sleep(REBIND_DELAY));
-                    moving = true;
-                }
+                let has_changed = now.differ_from(&before);
                 before = now;
+                has_changed.then_some(Change::Network)
             }
             () = &mut moved, if moving => {
                 moving = false;
                 shared.emit(TransportEvent::NetworkChanged).await;
+                None
             }
             () = alarm.next() => {
-                let now = Clocks::read();
-                if now.slept_since(&clocks) >= SLEEP_MIN {
-                    notifier.send_replace(Some(Change::Sleep));
-                }
-                clocks = now;
+                pauses::check();
+                let earlier = std::mem::replace(&mut clocks, Clocks::read());
+                (clocks.slept_since(&earlier) >= SLEEP_MIN).then_some(Change::Sleep)
             }
+        };
+        // After a suspend, even the same address may be on another network, and timers are behind.
+        if change.is_some() {
+            homing_http::dial::expire_names();
+            notifier.send_replace(change);
+            moved.set(sleep(REBIND_DELAY));
+            moving = true;
         }
     }
 }

@@ -31,7 +31,7 @@ use crate::stream::{
     Acceptance, Header, OpenedStream, StreamError, read_frame, read_reply, write_frame,
 };
 use crate::types::ALPN_STREAM;
-use crate::{dial, in_use, limits, own, path, sharing, spans, streams};
+use crate::{dial, in_use, lifetime, limits, own, path, sharing, spans, streams};
 
 /// Opens a stream; see [`crate::Transport::open_stream_within`].
 pub(crate) async fn open(
@@ -68,6 +68,9 @@ struct Opening<'a> {
 
 impl Opening<'_> {
     async fn run(&self, slot: &Slot) -> Result<(OpenedStream, Acceptance), StreamError> {
+        if let Some(doubted) = slot.connection().filter(|it| self.shared.streams.is_doubted(it)) {
+            Box::pin(lifetime::confirm_or_retire(self.shared, &doubted)).await;
+        }
         let (connection, pooled) = self.connection(slot).await?;
         let may_repeat = || !self.first.is_some_and(FirstBytes::may_have_arrived);
         let is_replaced = || !slot.holds(&connection);

@@ -3,15 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use homing_base::InstanceId;
+use homing_base::{InstanceId, Mono};
+use homing_system::clock;
 use iroh::endpoint::{Connection, WeakConnectionHandle};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use crate::activity::acknowledgements;
 use crate::doors::remote_of;
 use crate::early::{EarlyWindow, Promises};
-use crate::spans;
 use crate::stream::CLOSE_SEVERED;
+use crate::{pauses, spans};
 
 /// All connections that carry application streams.
 #[derive(Default)]
@@ -34,6 +36,15 @@ struct Pooled {
     connection: Connection,
     /// Fires when new streams no longer take it.
     retired: Arc<Notify>,
+    doubt: Doubt,
+}
+
+/// Whether a connection has yet to show that it has outlasted a pause or a long outage.
+struct Doubt {
+    /// Pauses that ended before this have been dealt with.
+    reviewed: Mono,
+    /// The count that it has to exceed.
+    acknowledgements: Option<u64>,
 }
 
 /// What the streams that are being opened to one endpoint share.
@@ -93,7 +104,8 @@ impl Streams {
         let mut endpoints = self.endpoints.lock();
         let entry = endpoints.entry(remote_of(connection)).or_default();
         entry.connections.retain(|it| alive(&it.connection));
-        entry.connections.push(Pooled { connection: connection.clone(), retired });
+        let doubt = Doubt { reviewed: clock::since_boot(), acknowledgements: None };
+        entry.connections.push(Pooled { connection: connection.clone(), retired, doubt });
         entry.connections.len()
     }
 
@@ -119,12 +131,14 @@ impl Streams {
             && let Some(index) =
                 entry.connections.iter().position(|it| it.connection.stable_id() == id)
         {
-            let Pooled { connection, retired } = entry.connections.swap_remove(index);
+            let Pooled { connection, retired, doubt } = entry.connections.swap_remove(index);
             let weak = connection.weak_handle();
             drop(connection);
-            entry
-                .connections
-                .extend(weak.upgrade().map(|connection| Pooled { connection, retired }));
+            entry.connections.extend(weak.upgrade().map(|connection| Pooled {
+                connection,
+                retired,
+                doubt,
+            }));
         }
     }
 
@@ -140,8 +154,40 @@ impl Streams {
         }
     }
 
+    /// Keeps new work off a connection until its next acknowledgement.
+    pub(crate) fn doubt(&self, connection: &Connection) {
+        self.with_pooled(connection, Pooled::raise_doubt);
+    }
+
+    /// Returns whether an open connection has had no acknowledgement since a doubt or a pause.
+    pub(crate) fn is_doubted(&self, connection: &Connection) -> bool {
+        self.with_pooled(connection, Pooled::is_doubted).unwrap_or(false)
+    }
+
+    fn with_pooled<T>(&self, connection: &Connection, act: fn(&mut Pooled) -> T) -> Option<T> {
+        let mut endpoints = self.endpoints.lock();
+        let mut all = endpoints.get_mut(&remote_of(connection))?.connections.iter_mut();
+        all.find(|it| it.connection.stable_id() == connection.stable_id()).map(act)
+    }
+
     pub(crate) fn draining(&self) -> parking_lot::MutexGuard<'_, BTreeSet<InstanceId>> {
         self.draining.lock()
+    }
+}
+
+impl Pooled {
+    fn raise_doubt(&mut self) {
+        let acknowledgements = Some(acknowledgements(&self.connection));
+        self.doubt = Doubt { reviewed: clock::since_boot(), acknowledgements };
+    }
+
+    fn is_doubted(&mut self) -> bool {
+        // A call can be the first thing that runs after a pause.
+        if pauses::check().ended > self.doubt.reviewed {
+            self.raise_doubt();
+        }
+        self.doubt.acknowledgements.take_if(|count| acknowledgements(&self.connection) > *count);
+        self.doubt.acknowledgements.is_some()
     }
 }
 

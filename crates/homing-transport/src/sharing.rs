@@ -15,8 +15,8 @@ use crate::limits::STREAMS_BESIDE_LINK_MAX;
 use crate::link_handle::{LinkHandle, is_shared};
 use crate::pool::alive;
 use crate::shared::Shared;
-use crate::streams;
 use crate::types::TransportEvent;
+use crate::{pauses, streams};
 
 /// Tells the core if a new stream crowds a link. Both sides see the stream, so they agree.
 pub(crate) fn on_stream(
@@ -50,6 +50,10 @@ pub(crate) fn join_link(shared: &Arc<Shared>, endpoint: InstanceId) -> Option<Li
     let ids = shared.links.ids_with(endpoint).into_iter();
     let link =
         ids.filter_map(|id| shared.links.handle(id)).rfind(|it| is_usable(&it.connection))?;
+    // The peer may have dropped it while this process was paused.
+    if link.heard_at() < pauses::check().ended {
+        return None;
+    }
     // A connection that is in the pool already has been retired.
     if shared.streams.connections_with(endpoint).iter().any(|it| link.is_on(it)) {
         return None;

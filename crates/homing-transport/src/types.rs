@@ -84,7 +84,7 @@ pub enum TransportEvent {
         /// The affected link.
         link: LinkId,
     },
-    /// The source address changed, or an interface came back up.
+    /// The source address changed, an interface came back up, or the machine woke.
     NetworkChanged,
 }
 

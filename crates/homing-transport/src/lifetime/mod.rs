@@ -1,6 +1,7 @@
-//! Closes the stream connections that are unused, or whose peer has exited.
+//! Closes the stream connections that are unused, or that their peer no longer has.
 //!
-//! Silence alone ends nothing before QUIC's idle timeout, [`limits::STREAM_OUTAGE_MAX`]. Not here:
+//! Silence alone ends nothing before [`limits::STREAM_OUTAGE_MAX`]. QUIC has the same timeout, but
+//! its clock stands still while the machine sleeps, and the peer's does not. Not here:
 //! restarts. The core learns of a new instance from its record, and expels the old endpoints.
 //! See `docs/design/calls.md`.
 
@@ -15,8 +16,8 @@ use homing_congestion::Meter;
 use homing_system::{clock, task};
 use iroh::endpoint::Connection;
 use tokio::sync::Notify;
-use tokio::time::timeout;
-use tracing::info;
+use tokio::time::{sleep, timeout};
+use tracing::{debug, info};
 
 use self::verdict::{Counts, Evidence, History, Verdict};
 use crate::detour::entry::first_direct;
@@ -25,7 +26,7 @@ use crate::link_handle::LinkHandle;
 use crate::shared::Shared;
 use crate::stream::RESET_REFUSED;
 use crate::tasks::Tasks;
-use crate::{activity, limits, path, queries, spans};
+use crate::{activity, limits, path, pauses, queries, spans};
 
 /// Looks after a pooled connection until it closes. `retired` fires when it gets no more streams.
 pub(crate) fn watch(shared: &Arc<Shared>, connection: &Connection, retired: Arc<Notify>) {
@@ -35,7 +36,7 @@ pub(crate) fn watch(shared: &Arc<Shared>, connection: &Connection, retired: Arc<
         id: connection.stable_id(),
         retired: Some(retired),
         address: None,
-        history: History::default(),
+        history: History::new(clock::since_boot()),
     };
     task::spawn(monitor.run());
 }
@@ -91,12 +92,16 @@ impl Monitor {
         let link = self.link(&shared)?;
         let connection = self.connection(&shared)?;
         drop(shared);
+        let began = clock::since_boot();
         tokio::select! {
             () = link.ended() => {}
+            () = pauses::after(began) => {}
             () = queries::accept_until_closed(&self.shared, &connection) => {}
             () = retired.notified() => self.retired = None,
         }
-        self.history.restart(clock::since_boot(), link.heard_at(), counts(&connection));
+        let pause = pauses::check();
+        let vouched_until = if pause.ended > began { pause.began } else { clock::since_boot() };
+        self.history.restart(vouched_until, link.heard_at(), counts(&connection));
         Some(())
     }
 
@@ -104,7 +109,12 @@ impl Monitor {
     async fn sleep_until_check(&self) -> Option<()> {
         let connection = self.connection(&*self.shared.upgrade()?)?;
         let closed = queries::accept_until_closed(&self.shared, &connection);
-        timeout(limits::STREAM_CHECK_PERIOD, closed).await.ok();
+        tokio::select! {
+            _ = timeout(limits::STREAM_CHECK_PERIOD, closed) => {}
+            () = pauses::after(self.history.checked_at) => {}
+        }
+        // A pause that was found only after the check would cut the next period short.
+        pauses::check();
         Some(())
     }
 
@@ -122,7 +132,13 @@ impl Monitor {
         let expects_streams = self.retired.is_some() && shared.links.reaches(endpoint);
         let is_vouched_for = self.retired.is_some() && self.link(&shared).is_some();
         match verdict {
-            Verdict::Doubtful => probe(&shared, &connection),
+            Verdict::Doubtful => {
+                if self.history.is_long_outage() {
+                    shared.streams.doubt(&connection);
+                }
+                probe(&shared, &connection);
+            }
+            Verdict::Expired => spans::close(&connection, RESET_REFUSED, "silent for too long"),
             // Its keep-alives would cost both sides and their relay for ever. Only the dialler
             // knows that no stream is on its way. The host can still read what it has received.
             Verdict::Delivered if connection.side().is_client() && !expects_streams => {
@@ -150,6 +166,23 @@ impl Monitor {
     fn connection(&self, shared: &Shared) -> Option<Connection> {
         let open = shared.streams.connections_with(self.endpoint);
         open.into_iter().find(|it| it.stable_id() == self.id)
+    }
+}
+
+/// Gives a doubted connection a moment to answer, and otherwise makes new streams dial another.
+pub(crate) async fn confirm_or_retire(shared: &Shared, connection: &Connection) {
+    let answered = async {
+        while shared.streams.is_doubted(connection) {
+            probe(shared, connection);
+            sleep(limits::STREAM_DOUBT_TIMEOUT / 10).await;
+        }
+    };
+    let is_silent = timeout(limits::STREAM_DOUBT_TIMEOUT, answered).await.is_err();
+    // A retired connection lasts as long as its streams, and a host takes only so many.
+    let open = shared.streams.connections_with(remote_of(connection)).len();
+    if is_silent && open <= limits::STREAM_CONNECTIONS_MAX / 2 {
+        debug!(connection = spans::connection_id(connection), "retiring a silent connection");
+        shared.streams.retire(connection);
     }
 }
 

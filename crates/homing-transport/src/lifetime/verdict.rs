@@ -6,7 +6,8 @@ use homing_base::Mono;
 use homing_core::limits::{SILENCE_GRACE, SILENCE_PROBE};
 
 use crate::limits::{
-    DEPARTURE_GAP_MAX, STREAM_CHECK_PERIOD, STREAM_EXIT_GRACE, STREAM_LINGER, STREAM_PING_AFTER,
+    DEPARTURE_GAP_MAX, PAUSE_MIN, STREAM_CHECK_PERIOD, STREAM_EXIT_GRACE, STREAM_LINGER,
+    STREAM_OUTAGE_MAX, STREAM_PING_AFTER, STREAM_WAKE_GRACE,
 };
 
 /// A connection's totals since its start.
@@ -41,12 +42,17 @@ pub(super) enum Verdict {
     Delivered,
     /// The peer's process has ended.
     Exited,
+    /// The outage has lasted so long that the peer has dropped the connection.
+    Expired,
 }
 
-/// What the checks have seen. Each adds one period, however long this process was paused.
+/// What the checks have seen. Each adds one period to the durations, however long this process was paused.
 #[derive(Debug, Default)]
 pub(super) struct History {
     counts: Counts,
+    pub(super) checked_at: Mono,
+    /// The check before the latest acknowledgement, which may be older than a pause that followed.
+    outage_began: Mono,
     heard_at: Mono,
     silent: Duration,
     unacknowledged: Duration,
@@ -55,12 +61,16 @@ pub(super) struct History {
 }
 
 impl History {
+    pub(super) fn new(now: Mono) -> Self {
+        Self { checked_at: now, outage_began: now, ..Self::default() }
+    }
+
     /// Starts again, after a link that last heard the peer at `heard_at`.
     pub(super) fn restart(&mut self, now: Mono, heard_at: Mono, counts: Counts) {
         let heard_at = heard_at.max(self.heard_at);
         // A link that has lagged ends late, which must not put off the verdict as well.
         let silent = now.since(heard_at).saturating_sub(SILENCE_PROBE + SILENCE_GRACE);
-        *self = Self { counts, heard_at, silent, ..Self::default() };
+        *self = Self { counts, heard_at, silent, ..Self::new(now) };
     }
 
     /// Takes the counts once in every [`STREAM_CHECK_PERIOD`].
@@ -79,16 +89,35 @@ impl History {
             self.silent = Duration::ZERO;
             self.heard_at = now;
         }
-        if counts.acknowledgements != before.acknowledgements {
-            return self.on_acknowledgement();
+        let previous = std::mem::replace(&mut self.checked_at, now);
+        let is_acknowledged = counts.acknowledgements != before.acknowledgements;
+        if is_acknowledged {
+            self.outage_began = previous;
         }
-        if self.silent >= STREAM_EXIT_GRACE && self.shows_exit(evidence()) {
+        if now.since(previous) >= PAUSE_MIN {
+            self.unacknowledged = Duration::ZERO;
+            self.settled = None;
+            Verdict::Doubtful
+        } else if is_acknowledged {
+            self.on_acknowledgement()
+        } else if self.silent >= STREAM_EXIT_GRACE && self.shows_exit(evidence()) {
             Verdict::Exited
-        } else if self.unacknowledged >= STREAM_PING_AFTER {
+        } else if self.outage() >= STREAM_OUTAGE_MAX && self.unacknowledged >= STREAM_WAKE_GRACE {
+            Verdict::Expired
+        } else if self.unacknowledged >= STREAM_PING_AFTER || self.is_long_outage() {
             Verdict::Doubtful
         } else {
             Verdict::Waiting
         }
+    }
+
+    /// Returns whether the peer may have dropped the connection's paths, or all of it.
+    pub(super) fn is_long_outage(&self) -> bool {
+        self.outage() >= PAUSE_MIN
+    }
+
+    fn outage(&self) -> Duration {
+        self.checked_at.since(self.outage_began)
     }
 
     fn on_acknowledgement(&mut self) -> Verdict {
@@ -151,6 +180,35 @@ mod tests {
             assert_eq!(after(&[(1, DATA), (60, outage), (1, ANSWERS)], none), Verdict::Working);
             assert_eq!(after(&[(1, DATA), (60, outage), (5, ANSWERS)], none), Verdict::Delivered);
         }
+    }
+
+    #[test]
+    fn time_asleep_counts_towards_an_outage() {
+        use Verdict::{Doubtful, Expired};
+        assert_eq!(after_sleep(60, [0, 0, 0, 0]), [Doubtful; 4]);
+        assert_eq!(after_sleep(128, [0; 5]), [Doubtful, Doubtful, Doubtful, Doubtful, Expired]);
+        // An acknowledgement that the first check finds may be from the evening before.
+        for count in [0, 1] {
+            assert_eq!(after_sleep(30_000, [count; 3]), [Doubtful, Doubtful, Expired]);
+        }
+    }
+
+    #[test]
+    fn a_peer_that_has_slept_too_keeps_its_streams() {
+        use Verdict::{Doubtful, Waiting, Working};
+        assert_eq!(after_sleep(30_000, [0, 0, 1, 1]), [Doubtful, Doubtful, Working, Waiting]);
+    }
+
+    /// Returns the verdicts of the checks that find these totals of acknowledgements.
+    fn after_sleep<const N: usize>(seconds: u64, totals: [u64; N]) -> [Verdict; N] {
+        let mut history = History::default();
+        let mut now = Mono::default().after(Duration::from_secs(seconds));
+        totals.map(|acknowledgements| {
+            let counts = Counts { acknowledgements, ..SILENCE };
+            let verdict = history.check(now, counts, Evidence::default);
+            now = now.after(STREAM_CHECK_PERIOD);
+            verdict
+        })
     }
 
     fn left_at(millis: u64) -> Evidence {
