@@ -165,10 +165,11 @@ impl Opening<'_> {
         mut send: SendStream,
         mut recv: RecvStream,
     ) -> Result<(OpenedStream, Acceptance), StreamError> {
-        write_frame(&mut send, &homing_base::cbor::encode(self.header)).await?;
+        let mut sender = EarlySender { send: &mut send, first: None, is_accepted: false };
+        write_frame(sender.send, &homing_base::cbor::encode(self.header)).await?;
         let asked = clock::since_boot();
         let may_send = slot.early.lock().on_header(asked, || in_use::rtt(connection));
-        let mut sender = EarlySender { send: &mut send, first: self.first.filter(|_| may_send) };
+        sender.first = self.first.filter(|_| may_send);
         let frame = tokio::select! {
             biased;
             frame = read_frame(&mut recv) => frame,
@@ -251,6 +252,7 @@ impl Opening<'_> {
 struct EarlySender<'a> {
     send: &'a mut SendStream,
     first: Option<&'a FirstBytes>,
+    is_accepted: bool,
 }
 
 impl EarlySender<'_> {
@@ -273,7 +275,7 @@ impl EarlySender<'_> {
     }
 
     fn on_acceptance(mut self) {
-        self.first = None;
+        self.is_accepted = true;
     }
 
     fn on_refusal(self) {
@@ -284,9 +286,10 @@ impl EarlySender<'_> {
 }
 
 impl Drop for EarlySender<'_> {
-    /// Resets a stream that is given up, or its first bytes would look like the whole input.
+    /// Resets a stream that is given up. QUIC would finish it, and the service would take its first
+    /// bytes, or none, for the whole input.
     fn drop(&mut self) {
-        if self.first.is_some_and(FirstBytes::may_have_arrived) {
+        if !self.is_accepted {
             self.send.reset(ResetCause::Aborted.code()).ok();
         }
     }

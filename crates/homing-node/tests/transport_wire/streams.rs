@@ -77,6 +77,21 @@ async fn a_stream_is_opened_refused_and_severed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stream_that_is_given_up_before_its_answer_is_reset() {
+    let (a, mut b) = (Peer::private(&[]).await, Peer::private(&[]).await);
+    let target = b.target(Door::Main, &[]);
+    b.admit(a.transport.main());
+    let mut opening = Box::pin(a.transport.open_stream(&target, header("mcp")));
+    let asked = tokio::select! {
+        opened = &mut opening => panic!("it ended without an answer: {opened:?}"),
+        asked = incoming(&mut b) => asked,
+    };
+    let mut accepted = asked.accept(Protocol::Bytes).await.unwrap();
+    drop(opening);
+    accepted.recv.read_to_end(64).await.unwrap_err();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dead_pooled_connection_is_replaced() {
     let (a, mut b) = (Peer::private(&[]).await, Peer::private(&[]).await);
     let target = b.target(Door::Main, &[]);
