@@ -4,7 +4,8 @@ use std::time::Duration;
 
 /// How long a session without requests and event streams keeps its process.
 pub(super) const SESSION_IDLE_MAX: Duration = Duration::from_secs(30 * 60);
-/// The same for one with an unfinished task or question, which would end with the process.
+/// The same for one with an unfinished task or question, which would end with the process, and for
+/// one whose client was cut off, as on a laptop that sleeps.
 pub(super) const WORK_IDLE_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 /// The unfinished tasks and questions that are remembered per process. The oldest is forgotten.
 pub(super) const WORK_MAX: usize = 1_024;

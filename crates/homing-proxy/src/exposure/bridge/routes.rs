@@ -41,6 +41,8 @@ pub(super) struct Routes {
     work: Work,
     next_id: u64,
     last_use: Mono,
+    /// Whether the client's host fell silent while a response was open.
+    is_cut_off: bool,
     /// Whether the session has got past a client's opening request.
     pub(super) is_established: bool,
     /// Whether the process has ended by itself.
@@ -96,6 +98,7 @@ impl Routes {
             work: Work::default(),
             next_id: 0,
             last_use: now,
+            is_cut_off: false,
             is_established: false,
             has_crashed: false,
             version: None,
@@ -116,6 +119,7 @@ impl Routes {
             return Ok(());
         };
         self.check_room()?;
+        self.is_cut_off = false;
         self.is_established |= !message.is_greeting();
         self.work.on_request(&message.seen);
         let mut pending = Pending {
@@ -220,6 +224,7 @@ impl Routes {
     }
 
     fn on_response(&mut self, pending: &Pending, response: &mut Message) {
+        self.is_cut_off = false;
         self.is_established |= response.has(Part::Result);
         self.work.on_response(&response.seen);
         if pending.effect == Effect::Opens {
@@ -314,8 +319,16 @@ impl Routes {
         self.requests.is_empty() && self.listeners.is_empty()
     }
 
+    /// Notes whether the client's host has a link. A client that leaves closes its responses first.
+    pub(super) fn note_link(&mut self, is_linked: bool) {
+        if !self.is_idle() && !self.is_stateless {
+            self.is_cut_off = !is_linked;
+        }
+    }
+
     pub(super) fn is_expired(&self, now: Mono) -> bool {
-        let limit = if self.work.is_empty() { SESSION_IDLE_MAX } else { WORK_IDLE_MAX };
+        let expects_client = self.is_cut_off || !self.work.is_empty();
+        let limit = if expects_client { WORK_IDLE_MAX } else { SESSION_IDLE_MAX };
         self.is_idle() && now.since(self.last_use) >= limit
     }
 

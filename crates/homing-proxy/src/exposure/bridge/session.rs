@@ -243,11 +243,14 @@ impl Session {
             sleep(CHECK_PERIOD).await;
             let (now, peer) = (self.agent.now(), self.key.peer);
             self.routes().forget_abandoned(now.mono);
-            let is_trusted = self
-                .agent
-                .query(move |agent| agent.access(now, peer).relation().is_trusted())
-                .await;
-            let is_allowed = peer == self.agent.node_id || is_trusted.unwrap_or(false);
+            let facts = self.agent.query(move |agent| {
+                let is_trusted = agent.access(now, peer).relation().is_trusted();
+                (is_trusted, !agent.peer(now, peer).links.is_empty())
+            });
+            let (is_trusted, is_linked) = facts.await.unwrap_or_default();
+            let is_own = peer == self.agent.node_id;
+            self.routes().note_link(is_own || is_linked);
+            let is_allowed = is_own || is_trusted;
             if !is_allowed || self.routes().is_expired(now.mono) {
                 return;
             }

@@ -73,6 +73,20 @@ fn a_session_keeps_the_latest_notifications_until_a_stream_opens() {
 }
 
 #[test]
+fn a_session_waits_a_day_only_for_a_client_that_was_cut_off() {
+    for was_linked in [false, true] {
+        let mut routes = Routes::new(START, false);
+        routes.listen(route(1)).unwrap();
+        routes.note_link(was_linked);
+        routes.release(START, 1);
+        routes.note_link(false);
+        assert_eq!(routes.is_expired(START.after(SESSION_IDLE_MAX)), was_linked);
+        assert!(routes.is_expired(START.after(WORK_IDLE_MAX)));
+        assert!(routes.claim(START).is_some(), "it gives way at the limit");
+    }
+}
+
+#[test]
 fn a_session_expires_only_after_its_last_response_has_ended() {
     let mut routes = Routes::new(START, false);
     routes.listen(route(1)).unwrap();
