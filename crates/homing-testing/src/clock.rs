@@ -10,6 +10,7 @@ use std::os::unix::fs::FileExt;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use tempfile::TempDir;
 
@@ -24,8 +25,9 @@ const STEP_MS: i64 = 900;
 pub struct Clock {
     dir: TempDir,
     offsets: File,
-    day: i64,
+    wall_ms: i64,
     since_boot_ms: i64,
+    awake_ms: i64,
 }
 
 impl Clock {
@@ -41,8 +43,8 @@ impl Clock {
         let built = cc.output().map_err(|_| "moving the clock needs the C compiler `cc`")?;
         assert!(built.status.success(), "{built:?}");
         let offsets = File::create(dir.path().join("offsets")).unwrap();
-        offsets.set_len(16).unwrap();
-        Ok(Self { dir, offsets, day: 0, since_boot_ms: 0 })
+        offsets.set_len(24).unwrap();
+        Ok(Self { dir, offsets, wall_ms: 0, since_boot_ms: 0, awake_ms: 0 })
     }
 
     /// Returns the variables that make a dynamically linked program follow this clock.
@@ -53,18 +55,30 @@ impl Clock {
 
     /// Suspends every machine until `day`, which ends all links.
     pub fn suspend_until(&mut self, day: i64) {
-        self.set(day, (day - self.day) * DAY_MS);
+        self.set(day * DAY_MS, day * DAY_MS - self.wall_ms);
     }
 
     /// Moves on to `day` and leaves the links up, as if the daemons had been awake.
     pub fn step_to(&mut self, day: i64) {
-        self.set(day, STEP_MS);
+        self.set(day * DAY_MS, STEP_MS);
     }
 
-    fn set(&mut self, day: i64, elapsed_ms: i64) {
-        self.day = day;
+    /// Lets time pass as in a suspend, in which timers stand still.
+    pub fn suspend_for(&mut self, time: Duration) {
+        let elapsed_ms = time.as_millis() as i64;
+        self.set(self.wall_ms + elapsed_ms, elapsed_ms);
+    }
+
+    /// Lets time pass for timers too, such as QUIC's. Only Rust programs can follow this.
+    pub fn run_for(&mut self, time: Duration) {
+        self.awake_ms += time.as_millis() as i64;
+        self.suspend_for(time);
+    }
+
+    fn set(&mut self, wall_ms: i64, elapsed_ms: i64) {
+        self.wall_ms = wall_ms;
         self.since_boot_ms += elapsed_ms;
-        let offsets = [day * DAY_MS, self.since_boot_ms].map(i64::to_ne_bytes);
+        let offsets = [wall_ms, self.since_boot_ms, self.awake_ms].map(i64::to_ne_bytes);
         self.offsets.write_all_at(offsets.as_flattened(), 0).unwrap();
     }
 }

@@ -67,6 +67,7 @@ mod stalls;
 mod start;
 mod stream_failures;
 mod support_bundle;
+mod suspend;
 mod tampering;
 mod tasks;
 mod terminal;
