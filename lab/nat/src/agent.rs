@@ -6,7 +6,7 @@
 use std::io::{BufRead, BufReader};
 use std::ops::{Deref, DerefMut};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::mpsc::{self, Receiver};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -232,7 +232,17 @@ impl Lines {
     /// # Errors
     /// When it cannot be started.
     pub fn start(mut command: Command) -> Result<Self> {
-        let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?;
+        Self::spawn(command.stdin(Stdio::null()))
+    }
+
+    /// Works like [`Self::start`], and also returns the command's input.
+    pub fn converse(mut command: Command) -> Result<(ChildStdin, Self)> {
+        let mut lines = Self::spawn(command.stdin(Stdio::piped()))?;
+        Ok((lines.child.stdin.take().context("stdin is piped")?, lines))
+    }
+
+    fn spawn(command: &mut Command) -> Result<Self> {
+        let mut child = command.stdout(Stdio::piped()).spawn()?;
         let stdout = child.stdout.take().context("stdout is piped")?;
         let (sender, lines) = mpsc::channel();
         thread::spawn(move || {

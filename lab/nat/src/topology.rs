@@ -286,6 +286,30 @@ impl Router {
         exec::must(tee, &seconds.to_string()).map(drop)
     }
 
+    /// Sends all TCP to a captive portal and drops the rest, until [`Self::sign_in`].
+    pub fn divert_to_portal(&self, portal: Ipv4Addr) -> Result<()> {
+        let rules = format!(
+            "table ip portal {{
+               chain divert {{ type nat hook prerouting priority -110; iifname lan meta l4proto tcp dnat to {portal}; }}
+               chain block {{ type filter hook forward priority -1; iifname lan ip daddr != {portal} drop; }}
+             }}\n"
+        );
+        self.uplink.namespace.nft(&rules).map(drop)
+    }
+
+    /// Lets the hosts pass the portal.
+    pub fn sign_in(&self) -> Result<()> {
+        self.uplink.namespace.nft("delete table ip portal\n").map(drop)
+    }
+
+    /// Limits what the router sends to a `rate` such as `2mbit`, with a modem's queue.
+    pub fn limit_uplink(&self, rate: &str) -> Result<()> {
+        let mut tc = self.uplink.namespace.command("tc");
+        tc.args(["qdisc", "replace", "dev", self.uplink.device, "root", "tbf", "rate", rate]);
+        tc.args(["burst", "6000", "latency", "200ms"]);
+        exec::must(tc, "").map(drop)
+    }
+
     /// Changes the external address and drops all mappings, without notifying the hosts inside.
     pub fn rebind(&mut self) -> Result<()> {
         self.uplink.readdress()
@@ -334,6 +358,18 @@ impl Host {
         self.namespace().ip(&format!("link delete {}", self.uplink.device))?;
         self.uplink = Attachment::plug(self.namespace().clone(), self.uplink.device, segment)?;
         Ok(())
+    }
+
+    /// Adds an interface in `segment` that takes over the default route, as a VPN's tunnel does.
+    pub fn connect_vpn(&self, segment: &Segment) -> Result<()> {
+        Attachment::plug(self.namespace().clone(), "vpn0", segment)?;
+        self.namespace().ip("link set vpn0 mtu 1380")
+    }
+
+    /// Removes that interface, and restores the default route.
+    pub fn disconnect_vpn(&self) -> Result<()> {
+        let gateway = self.uplink.segment.gateway();
+        self.namespace().ip(&format!("link delete vpn0\nroute replace default via {gateway}"))
     }
 
     /// Unplugs (`false`) or reconnects the far end of the cable, keeping addresses and routes.

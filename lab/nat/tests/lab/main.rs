@@ -13,6 +13,7 @@ mod fleets;
 mod harness;
 mod lane_faults;
 mod lanes;
+mod laptop;
 mod matrix;
 mod members;
 mod moves;
@@ -54,6 +55,7 @@ fn main() -> ExitCode {
         moves::SCENARIOS,
         relays::SCENARIOS,
         uplinks::SCENARIOS,
+        laptop::SCENARIOS,
         faults::SCENARIOS,
         detours::SCENARIOS,
         random::SCENARIOS,

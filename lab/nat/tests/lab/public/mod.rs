@@ -42,7 +42,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
 
 const PUBLIC: [&str; 2] = ["--relay", "public"];
 const REUNION_MAX: Duration = Duration::from_secs(10);
-const MCP_SERVER: &str =
+pub(crate) const MCP_SERVER: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/../../crates/homing/tests/matrix/plain_server.py");
 /// Counts whatever leaves a host, and the queries to a resolver on the host itself.
 const CAPTURE: &str = "table ip watch {
