@@ -6,7 +6,7 @@
 //!    └───────────────────── a punch gets through ◄──── search ◄──────┘
 //! ```
 //! A path is only left for one that has just answered. So a pause of the peer, or a delay or outage
-//! that hits both ways alike, changes nothing.
+//! that hits both ways alike, changes nothing. A slow path is only left for one with [`Headroom`].
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -17,6 +17,7 @@ use homing_congestion::Traffic;
 
 use super::PathFault;
 use super::gauge::Gauge;
+use super::headroom::Headroom;
 
 /// The pauses between questions through the relay. They grow with the age of the doubt.
 const ASK_PAUSE_MIN: Duration = Duration::from_millis(400);
@@ -42,7 +43,8 @@ const STAY_MAX: Duration = Duration::from_secs(32);
 const STAY_SILENCE_MAX: Duration = Duration::from_millis(800);
 /// A path that fails this soon after the return has not healed, so the next stay is twice as long.
 const RELAPSE: Duration = Duration::from_secs(4);
-/// How long a slow path is kept after the detour was just as slow.
+/// How long a slow path is kept after the detour was just as slow. A relay may pass a burst, and
+/// then limit the rate.
 const TRIAL_PAUSE: Backoff = Backoff::from_secs(60, 1_800);
 /// The pauses between punches for a lost path. They grow with the time since the loss.
 const SEARCH_PAUSE_MIN: Duration = Duration::from_secs(2);
@@ -63,6 +65,8 @@ pub(crate) enum Route {
 pub(crate) enum Action {
     /// Ask the peer through the relay whether it is there.
     Ask,
+    /// Ask it so many times at once, with padding.
+    Burst(u64),
     /// Tell it to stay on the detour for so long. A stay of no length ends the running one.
     Tell(PathFault, Duration),
     /// Have iroh probe the peer's addresses, because the detour is known to work.
@@ -79,6 +83,7 @@ pub(crate) struct Choice {
     since: Mono,
     gauge: Gauge,
     doubt: Option<Doubt>,
+    headroom: Headroom,
     stay: Option<Stay>,
     /// The length of the latest stay that this side has chosen.
     last_stay: Duration,
@@ -137,9 +142,11 @@ impl Choice {
         // the peer has answered through the relay.
         let stuck = if matches!(route, Route::Direct(_)) { traffic.stuck } else { Duration::ZERO };
         let fault = self.gauge.sample(now, Traffic { stuck, ..traffic }, rtt);
-        match route {
-            Route::Direct(_) => self.review_direct(now, fault, rtt),
-            Route::Detour | Route::Relay => self.review_relayed(now, fault),
+        let headroom = self.headroom.take_proof().filter(|_| self.gauge.limit().is_some());
+        match (route, headroom) {
+            (Route::Direct(_), Some(relay_rtt)) => self.leave(now, PathFault::Slow, relay_rtt),
+            (Route::Direct(_), None) => self.review_direct(now, fault, rtt),
+            (Route::Detour | Route::Relay, _) => self.review_relayed(now, fault),
         }
         self.review_saving(now, rtt);
         std::mem::take(&mut self.actions)
@@ -147,6 +154,7 @@ impl Choice {
 
     /// Notes the answer to the question that was sent at `asked`.
     pub(crate) fn on_answer(&mut self, now: Mono, asked: Mono) {
+        self.headroom.on_answer(now, asked);
         if let Some(doubt) = self.doubt.as_mut().filter(|it| (it.since..=now).contains(&asked)) {
             doubt.answer.get_or_insert((now, now.since(asked)));
         }
@@ -231,9 +239,10 @@ impl Choice {
     }
 
     fn review_direct(&mut self, now: Mono, fault: Option<PathFault>, direct_rtt: Duration) {
-        let is_known = |it: &PathFault| {
-            now < self.moving_until || (*it == PathFault::Slow && now < self.next_trial)
-        };
+        let rate = self.gauge.limit().unwrap_or_default();
+        let may_compare = now >= self.next_trial && self.headroom.is_due(now, rate);
+        let is_known =
+            |it: &PathFault| now < self.moving_until || (*it == PathFault::Slow && !may_compare);
         let Some(fault) = fault.filter(|it| !is_known(it)) else {
             self.doubt = None;
             return;
@@ -248,6 +257,10 @@ impl Choice {
         });
         let age = now.since(doubt.since);
         if let Some((answered, rtt)) = doubt.answer {
+            if fault == PathFault::Slow {
+                self.doubt = None;
+                return self.actions.push(Action::Burst(self.headroom.start(now, rate, rtt)));
+            }
             // What has delayed this answer, such as a busy peer, may be delaying the other too.
             let mut leave_at = answered.after(LEAD_MIN + rtt.saturating_sub(2 * direct_rtt));
             if fault == PathFault::Lossy {

@@ -27,6 +27,7 @@ use super::wire::{Frame, Signal};
 use crate::activity;
 use crate::choice::agreement::Agreement;
 use crate::choice::direct::{Action, Route};
+use crate::choice::headroom::PADDING_BYTES;
 use crate::doors::instance_of;
 use crate::pool::alive;
 use crate::shared::Shared;
@@ -272,6 +273,16 @@ impl Watcher {
         self.ranks = ranks;
     }
 
+    fn send_burst(&self, now: Mono, questions: u64) {
+        for nth in 0..questions {
+            let mut frame = Frame::Signal(Signal::Ask(now.0)).encode();
+            frame.resize(PADDING_BYTES, 0);
+            // The peer takes packets that end alike for copies.
+            frame.extend((now.0 + nth).to_be_bytes());
+            self.shared.relays.send_packet(self.endpoint, frame.into());
+        }
+    }
+
     fn perform(&self, now: Mono, action: Action, open: &[Connection]) {
         debug!(endpoint = %self.endpoint.fmt_short(), route = ?self.route, ?action, "choosing a path");
         let signal = |signal| send(&self.shared, self.endpoint, Frame::Signal(signal));
@@ -283,6 +294,7 @@ impl Watcher {
         }
         match action {
             Action::Ask => signal(Signal::Ask(now.0)),
+            Action::Burst(questions) => self.send_burst(now, questions),
             Action::Tell(fault, length) => signal(Signal::Stay(fault, length)),
             // In QUIC, only the dialler of a connection opens paths.
             Action::Move | Action::Search if !is_dialler => {}

@@ -70,13 +70,7 @@ fn predicted(notes: &mut Notes) -> Result<()> {
         let both = (send(&a, &b)?, send(&b, &a)?);
         notes.add(format!("{name}: {text}, {BYTES} bytes in {} and {}", ms(both.0), ms(both.1)));
         let path = status(&a.agent, "agent-b")?["path"].clone();
-        if path["kind"] != "direct" {
-            // Below 12 Mbit/s an agent tries whether the relay is faster, and unoptimised daemons
-            // on a busy machine are that slow. Nothing else may end the path, and it must return.
-            ensure!(path["reason"] == "direct_slow", "not direct any more: {path}");
-            until_predicted(&a, &b)?;
-            notes.add(format!("{name}: direct again after a trial of the relay"));
-        }
+        ensure!(path["kind"] == "direct", "not direct any more: {path}");
         revoked(&a, &b)?;
     }
     Ok(())
@@ -88,7 +82,7 @@ fn outside(machine: &Machine) -> Result<Ipv4Addr> {
 }
 
 /// Sends data through a `forward` and verifies the receiver's digest.
-fn send(from: &Machine, to: &Machine) -> Result<Duration> {
+pub(crate) fn send(from: &Machine, to: &Machine) -> Result<Duration> {
     let probe = env!("CARGO_BIN_EXE_lab-probe");
     let mut digest = to.host.namespace().command(probe);
     digest.args(["digest", "127.0.0.1:9000"]);

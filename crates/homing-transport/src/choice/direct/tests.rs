@@ -13,12 +13,21 @@ enum Path {
     SmallPacketsOnly,
     /// QUIC's probes pass and carry data, but full packets do not.
     BlackHole,
+    /// It passes a burst, but no more than 1 Mbit/s for long.
     Throttled,
+    /// It is behind an uplink of 8 Mbit/s.
+    Full,
 }
 
 impl Path {
-    const ALL: [Self; 5] =
-        [Self::Good, Self::Dead, Self::BlackHole, Self::SmallPacketsOnly, Self::Throttled];
+    const ALL: [Self; 6] = [
+        Self::Good,
+        Self::Dead,
+        Self::BlackHole,
+        Self::SmallPacketsOnly,
+        Self::Throttled,
+        Self::Full,
+    ];
 
     fn traffic(self) -> Traffic {
         let none = Traffic::default();
@@ -30,11 +39,12 @@ impl Path {
                 Traffic { delivered: 2_400, lost: 4_400, loses_full_packets: true, ..none }
             }
             Self::Throttled => Traffic { delivered: 25_000, busy: SAMPLE_PERIOD, ..none },
+            Self::Full => Traffic { delivered: 200_000, busy: SAMPLE_PERIOD, ..none },
         }
     }
 
     fn can_open(self) -> bool {
-        matches!(self, Self::Good | Self::Throttled)
+        matches!(self, Self::Good | Self::Throttled | Self::Full)
     }
 }
 
@@ -70,6 +80,11 @@ impl World {
                 match action {
                     Action::Ask if relayed != Path::Dead => {
                         self.choice.on_answer(self.now.after(RTT), self.now)
+                    }
+                    Action::Burst(questions) if matches!(relayed, Path::Good | Path::Throttled) => {
+                        for _ in 0..questions {
+                            self.choice.on_answer(self.now.after(RTT), self.now);
+                        }
                     }
                     Action::Move if relayed.can_open() => self.route = Route::Detour,
                     Action::Search if direct.can_open() => self.route = DIRECT,
@@ -170,7 +185,16 @@ fn a_path_that_stays_throttled_gets_a_tenth_of_the_time() {
 }
 
 #[test]
-fn a_slow_uplink_is_rarely_compared_with_the_relay() {
+fn a_full_uplink_moves_nothing_and_does_not_hide_a_later_throttle() {
+    let mut world = World::new();
+    world.run(600, Path::Full, Path::Full);
+    assert_eq!(world.actions, [Action::Ask, Action::Burst(128)].repeat(5));
+    world.run(3, Path::Throttled, Path::Good);
+    assert_eq!(world.route, Route::Detour);
+}
+
+#[test]
+fn a_relay_that_only_passes_bursts_is_rarely_tried() {
     let mut world = World::new();
     assert!(world.run(600, Path::Throttled, Path::Throttled) > Duration::from_secs(585));
     assert_eq!(world.count(Action::Move), 4);
