@@ -4,7 +4,7 @@
 //! [`gauge`] says what is wrong with a path, and [`direct`] when a direct path is left and sought
 //! again. [`lane`] does the same for TCP lanes, and [`uplink`] for relay connections.
 //! [`agreement`] keeps both ends on the same direct path. [`headroom`] tells a slow path from a full
-//! uplink.
+//! uplink, and [`nearer`] compares relays.
 //! `docs/design/paths.md` has the reasons.
 
 pub(crate) mod agreement;
@@ -12,6 +12,7 @@ pub(crate) mod direct;
 pub(crate) mod gauge;
 pub(crate) mod headroom;
 pub(crate) mod lane;
+pub(crate) mod nearer;
 pub(crate) mod uplink;
 
 /// Why a path was left.

@@ -18,7 +18,9 @@ use crate::limits::{
 };
 
 /// The size from which a packet is followed by a ping. Those of an idle link are smaller.
-const LARGE_PACKET_BYTES: usize = 400;
+pub(crate) const LARGE_PACKET_BYTES: usize = 400;
+/// The answers that show a relay's distance. The first is late if a whole fleet is reconnecting.
+const DISTANCE_PONGS: u8 = 4;
 /// The shortest time between such pings.
 const PING_PERIOD: Duration = Duration::from_millis(400);
 /// How long a ping may go unanswered although other frames arrive.
@@ -65,6 +67,7 @@ pub(crate) struct Judge {
     pinged: Option<Mono>,
     rtt: Option<Duration>,
     rtt_min: Option<Duration>,
+    pongs: u8,
     span: Option<Span>,
     /// Until when the relay is known to serve hundreds.
     crowded_until: Mono,
@@ -88,6 +91,7 @@ impl Judge {
         self.heard = now;
         self.pinged = None;
         self.rtt_min = None;
+        self.pongs = 0;
         self.span = None;
         self.ask(now);
     }
@@ -122,6 +126,7 @@ impl Judge {
         let Some(rtt) = self.pinged.take().map(|sent| now.since(sent)) else { return };
         self.rtt = Some(rtt);
         self.rtt_min = Some(self.rtt_min.map_or(rtt, |min| min.min(rtt)));
+        self.pongs = self.pongs.saturating_add(1);
         self.count(rtt);
     }
 
@@ -172,6 +177,15 @@ impl Judge {
 
     pub(crate) fn rtt(&self) -> Option<Duration> {
         self.rtt
+    }
+
+    pub(crate) fn rtt_min(&self) -> Option<Duration> {
+        self.rtt_min
+    }
+
+    /// Returns whether enough pings were answered to rely on the shortest round trip.
+    pub(crate) fn knows_distance(&self) -> bool {
+        self.pongs >= DISTANCE_PONGS
     }
 
     fn stalls_at(&self) -> Option<Mono> {

@@ -13,7 +13,7 @@ const FAULTS: [(u8, PathFault); 3] =
     [(3, PathFault::Silent), (4, PathFault::Lossy), (5, PathFault::Slow)];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Frame<'a> {
+pub(crate) enum Frame<'a> {
     /// QUIC packets of `stride` bytes each, of which the last may be shorter.
     Packets {
         stride: u16,
@@ -23,7 +23,7 @@ pub(super) enum Frame<'a> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Signal {
+pub(crate) enum Signal {
     Ask(u64),
     /// Repeats the number of a question.
     Answer(u64),
@@ -31,7 +31,7 @@ pub(super) enum Signal {
 }
 
 impl<'a> Frame<'a> {
-    pub(super) fn decode(packet: &'a [u8]) -> Option<Self> {
+    pub(crate) fn decode(packet: &'a [u8]) -> Option<Self> {
         let (kind, rest) = packet.strip_prefix(MAGIC)?.split_first()?;
         let (number, bytes) = rest.split_first_chunk()?;
         let number = u64::from_be_bytes(*number);
@@ -51,7 +51,7 @@ impl<'a> Frame<'a> {
         })
     }
 
-    pub(super) fn encode(self) -> Vec<u8> {
+    pub(crate) fn encode(self) -> Vec<u8> {
         let frame = |kind: u8, number: u64, bytes: &[u8]| {
             [&MAGIC[..], &[kind], &number.to_be_bytes(), bytes].concat()
         };

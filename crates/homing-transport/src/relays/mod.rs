@@ -23,6 +23,7 @@ mod recovery;
 pub(crate) mod report;
 pub(crate) mod reservations;
 mod routes;
+mod survey;
 mod switch;
 mod tally;
 mod uplink;

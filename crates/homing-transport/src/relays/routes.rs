@@ -3,6 +3,7 @@
 //! Packets go to the relay on which the endpoint was last heard. If there is none, or it has failed,
 //! or the endpoint has stopped answering there, they go to every relay at which it may be.
 //! A throttled relay is the last resort: small packets pass it quickly, and its backlog keeps arriving.
+//! A route that a [`Survey`] has moved to a nearer relay stays there for as long as it works.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,7 +12,11 @@ use homing_base::{Mono, RelayRef};
 use iroh::EndpointId;
 use tracing::debug;
 
+use super::survey::{Question, Survey};
 use super::uplink::Uplink;
+use crate::choice::nearer::is_comparing;
+use crate::choice::uplink::LARGE_PACKET_BYTES;
+use crate::detour::wire::{Frame, Signal};
 use crate::limits::{
     ROUTE_IDLE, ROUTE_PATIENCE, ROUTE_PATIENCE_AVOIDING, ROUTE_SWITCH_AFTER, ROUTE_UNANSWERED_MAX,
     ROUTES_MAX,
@@ -39,6 +44,7 @@ struct Route {
     /// When `unanswered` reached its limit.
     waiting_since: Option<Mono>,
     recent: [u64; RECENT],
+    survey: Survey,
 }
 
 /// Where a packet goes.
@@ -56,6 +62,8 @@ pub(super) enum Arrival {
     New,
     /// It has already come by a faster relay.
     Copy,
+    /// It is a question whose answer would draw its sender to a throttled relay.
+    Unwanted,
     /// Its sender has changed relays after a silence, so our latest packets are probably lost.
     Rerouted,
 }
@@ -89,6 +97,26 @@ impl Routes {
         }
     }
 
+    /// Notes the size of a packet to an endpoint, and returns whether to look for a nearer relay.
+    pub(super) fn needs_survey(&mut self, now: Mono, endpoint: EndpointId, bytes: usize) -> bool {
+        let Some(route) = self.table.get_mut(&endpoint) else { return false };
+        route.survey.has_traffic |= bytes >= LARGE_PACKET_BYTES;
+        route.via.is_some() && route.survey.is_due(now)
+    }
+
+    /// Returns the questions that compare an endpoint's relay with the much nearer of `uplinks`.
+    pub(super) fn survey(
+        &mut self,
+        now: Mono,
+        endpoint: EndpointId,
+        mut uplinks: Vec<Arc<Uplink>>,
+    ) -> Vec<Question> {
+        let Some(route) = self.table.get_mut(&endpoint) else { return Vec::new() };
+        let Some(via) = &route.via else { return Vec::new() };
+        uplinks.retain(|it| it.is_up() && (route.expects(it) || Arc::ptr_eq(it, via)));
+        route.survey.look(now, via, &uplinks)
+    }
+
     /// Notes a packet from an endpoint.
     pub(super) fn on_packet(
         &mut self,
@@ -98,23 +126,24 @@ impl Routes {
         packet: &[u8],
     ) -> Arrival {
         let Some(route) = self.entry(now, endpoint) else { return Arrival::New };
+        if let Some(arrival) = route.on_comparison(now, endpoint, uplink, packet) {
+            return arrival;
+        }
+        route.survey.has_traffic |= packet.len() >= LARGE_PACKET_BYTES;
         // A QUIC packet ends with its authentication tag.
         let tag = packet.last_chunk().map_or(0, |tail| u64::from_le_bytes(*tail));
         let other = route.via.as_ref().filter(|via| !Arc::ptr_eq(via, uplink));
         if other.is_some() && route.recent.contains(&tag) {
             return Arrival::Copy;
         }
-        // Any relay can claim to forward an endpoint's packets, so a stranger's relay cannot take
-        // over a route that works.
-        let is_expected =
-            || uplink.is_kept() || route.listed.iter().any(|r| r.url == uplink.relay.url);
         let stays = other.is_some_and(|via| {
             if uplink.judge().is_avoided(now) {
                 return route.can_avoid(now);
             }
-            let is_recent =
-                now.since(route.heard) < ROUTE_SWITCH_AFTER && !via.judge().is_avoided(now);
-            via.is_up() && !route.is_stale(now) && (is_recent || !is_expected())
+            let is_recent = now.since(route.heard) < ROUTE_SWITCH_AFTER;
+            let is_better =
+                (is_recent || route.survey.has_chosen(via)) && !via.judge().is_avoided(now);
+            via.is_up() && !route.is_stale(now) && (is_better || !route.expects(uplink))
         });
         let is_rerouted = other.is_some() && !stays && now.since(route.heard) >= ROUTE_PATIENCE;
         route.recent.rotate_right(1);
@@ -126,13 +155,7 @@ impl Routes {
                     Some(via) if !via.is_up() => "its relay is down",
                     Some(_) => "it is silent on its relay",
                 };
-                debug!(
-                    endpoint = %endpoint.fmt_short(),
-                    relay = uplink.relay.authority(),
-                    reason,
-                    "switching an endpoint to a relay"
-                );
-                route.via = Some(uplink.clone());
+                route.switch(endpoint, uplink.clone(), reason);
             }
             (route.heard, route.unanswered, route.waiting_since) = (now, 0, None);
         }
@@ -200,6 +223,48 @@ impl Routes {
 }
 
 impl Route {
+    /// Handles a packet that compares relays. The way that it takes is not its sender's choice.
+    fn on_comparison(
+        &mut self,
+        now: Mono,
+        endpoint: EndpointId,
+        uplink: &Uplink,
+        packet: &[u8],
+    ) -> Option<Arrival> {
+        match Frame::decode(packet)? {
+            Frame::Signal(Signal::Ask(number)) if is_comparing(number) => {
+                if uplink.judge().is_avoided(now) {
+                    return Some(Arrival::Unwanted);
+                }
+                // Our answer will get no reply.
+                self.unanswered = self.unanswered.saturating_sub(1);
+            }
+            Frame::Signal(Signal::Answer(number)) if is_comparing(number) => {
+                if let Some(nearer) = self.survey.on_answer(now, number, uplink) {
+                    self.switch(endpoint, nearer, "it is much nearer");
+                }
+            }
+            _ => return None,
+        }
+        Some(Arrival::New)
+    }
+
+    fn switch(&mut self, endpoint: EndpointId, uplink: Arc<Uplink>, reason: &str) {
+        debug!(
+            endpoint = %endpoint.fmt_short(),
+            relay = uplink.relay.authority(),
+            reason,
+            "switching an endpoint to a relay"
+        );
+        (self.via, self.unanswered, self.waiting_since) = (Some(uplink), 0, None);
+    }
+
+    /// Returns whether a relay is ours or the endpoint's. Any relay can claim to forward its packets,
+    /// so a stranger's cannot take over a route that works.
+    fn expects(&self, uplink: &Uplink) -> bool {
+        uplink.is_kept() || self.listed.iter().any(|it| it.url == uplink.relay.url)
+    }
+
     /// Returns whether the route works well enough to do without a throttled relay.
     fn can_avoid(&self, now: Mono) -> bool {
         self.via.as_ref().is_some_and(|via| via.is_up())
@@ -208,6 +273,7 @@ impl Route {
 
     fn is_stale(&self, now: Mono) -> bool {
         self.waiting_since.is_some_and(|since| now.since(since) >= ROUTE_PATIENCE)
+            && !self.survey.is_moving(now)
     }
 }
 
@@ -298,6 +364,41 @@ mod tests {
         assert!(!routes.avoids(at(1_500), peer(1), &slow));
         routes.on_packet(at(1_500), peer(1), &slow, &[3; 20]);
         assert!(goes_by(&mut routes, 1_500, &slow));
+    }
+
+    #[test]
+    fn a_route_stays_on_a_nearer_relay_unless_the_peer_does_not_follow() {
+        let (mut routes, near, far) = (Routes::default(), uplink(1, true), uplink(2, true));
+        for (relay, ms) in [(&near, 1), (&far, 120)] {
+            relay.check(at(0));
+            relay.verdict(at(0));
+            relay.judge().on_pong(at(ms));
+        }
+        let both = vec![near.clone(), far.clone()];
+        routes.on_packet(at(200), peer(1), &far, &[1; 20]);
+        let questions = routes.survey(at(200), peer(1), both.clone());
+        for (nth, ms) in [(1, 320), (0, 440)] {
+            let answer = Frame::Signal(Signal::Answer(questions[nth].0)).encode();
+            routes.on_packet(at(ms), peer(1), &far, &answer);
+        }
+        for nth in 5..10 {
+            routes.on_packet(at(nth * 100), peer(1), &far, &[nth as u8; 20]);
+            assert!(goes_by(&mut routes, nth * 100, &near));
+        }
+        assert!(routes.survey(at(2_000), peer(1), both).is_empty());
+        routes.on_packet(at(2_000), peer(1), &far, &[2; 20]);
+        assert!(goes_by(&mut routes, 2_000, &far));
+    }
+
+    #[test]
+    fn a_comparison_moves_no_route_and_fails_on_a_throttled_relay() {
+        let (mut routes, used, other) = (Routes::default(), uplink(1, true), uplink(2, true));
+        let question = Frame::Signal(Signal::Ask(u64::MAX)).encode();
+        routes.on_packet(at(0), peer(1), &used, &[1; 20]);
+        assert_eq!(routes.on_packet(at(500), peer(1), &other, &question), Arrival::New);
+        assert!(goes_by(&mut routes, 500, &used));
+        other.judge().on_outrun(at(500));
+        assert_eq!(routes.on_packet(at(600), peer(1), &other, &question), Arrival::Unwanted);
     }
 
     #[test]

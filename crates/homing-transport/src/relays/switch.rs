@@ -13,6 +13,7 @@ use tokio::sync::{mpsc, watch};
 use super::routes::{Arrival, Routes, Way};
 use super::tally::Tally;
 use super::uplink::Uplink;
+use crate::detour::wire::{Frame, Signal};
 use crate::door_key::DoorKey;
 use crate::limits::{INBOUND_QUEUE_MAX, ROUTE_PATIENCE, UPLINKS_MAX};
 
@@ -112,6 +113,12 @@ impl Switch {
     /// Sends packets from iroh towards an endpoint.
     pub(super) fn send(&self, to: EndpointId, datagrams: Datagrams) {
         let now = clock::since_boot();
+        // Only main doors answer questions.
+        if self.key.door == Door::Main
+            && self.routes.lock().needs_survey(now, to, datagrams.contents.len())
+        {
+            self.survey(now, to);
+        }
         let packet = ClientToRelayMsg::Datagrams { dst_endpoint_id: to, datagrams };
         let way = self.routes.lock().way(now, to);
         let uplinks = match way {
@@ -135,6 +142,17 @@ impl Switch {
         }
     }
 
+    /// Asks an endpoint through its relay and through much nearer ones, if there are any.
+    fn survey(&self, now: Mono, to: EndpointId) {
+        let uplinks = self.uplinks.lock().clone();
+        let questions = self.routes.lock().survey(now, to, uplinks);
+        for (number, uplink) in questions {
+            let contents = Frame::Signal(Signal::Ask(number)).encode().into();
+            let datagrams = Datagrams { ecn: None, segment_size: None, contents };
+            uplink.send(now, ClientToRelayMsg::Datagrams { dst_endpoint_id: to, datagrams });
+        }
+    }
+
     /// Passes packets from a relay to iroh, or drops them if iroh is behind.
     pub(super) fn receive(
         &self,
@@ -144,7 +162,9 @@ impl Switch {
     ) -> Arrival {
         let packet = &datagrams.contents;
         let arrival = self.routes.lock().on_packet(clock::since_boot(), from, uplink, packet);
-        if arrival != Arrival::Copy && !self.taker.get().is_some_and(|take| take(from, packet)) {
+        if !matches!(arrival, Arrival::Copy | Arrival::Unwanted)
+            && !self.taker.get().is_some_and(|take| take(from, packet))
+        {
             let frame = RelayToClientMsg::Datagrams { remote_endpoint_id: from, datagrams };
             self.inbound.try_send(frame).ok();
         }
