@@ -2,6 +2,7 @@
 //!
 //! The node is online if it is connected to a relay, or has none.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
@@ -13,6 +14,7 @@ use homing_core::message::Network;
 use homing_system::task;
 use iroh::{EndpointAddr, Watcher};
 
+use crate::bridges::{self, Likeness};
 use crate::doors::{Doors, Pair};
 use crate::limits::MAPPING_ATTEMPTS;
 use crate::network_watch::{has_only_loopback, own_v4};
@@ -27,7 +29,7 @@ pub(crate) fn at_start(doors: &Doors, relays: &Relays, config: &TransportConfig)
     let relays: Vec<_> = relays.usable().into_iter().take(RELAYS_MAX).collect();
     let direct = doors.pair().map(|pair| real_addresses(&pair.main.addr())).unwrap_or_default();
     EndpointFacts {
-        direct: useful(direct, own(config), own_v4()),
+        direct: useful(direct, own(config), own_v4(), &bridges::read()),
         publish_direct: doors.single(),
         online: relays.is_empty(),
         relays,
@@ -73,7 +75,7 @@ async fn watch(shared: Arc<Shared>, own: Option<IpAddr>) {
             measured.filter(|it| it.has_udp() || asked.as_ref().is_some_and(is_testable));
         let relays: Vec<_> = shared.relays.usable().into_iter().take(RELAYS_MAX).collect();
         let facts = EndpointFacts {
-            direct: useful(direct, own, own_v4()),
+            direct: useful(direct, own, own_v4(), &bridges::read()),
             publish_direct: shared.doors.single(),
             online: relays.is_empty() || !connected.is_empty(),
             relays,
@@ -111,16 +113,19 @@ fn network(report: &iroh::unstable_net_report::NetReport, varies: Option<bool>) 
 /// Selects the addresses to advertise, best first, because a DHT contact carries only the first.
 ///
 /// Within each family, public addresses and the default route's `source` come before those of
-/// container bridges and VPNs. Loopback is kept only if there is nothing else.
+/// other networks, and container bridges last. Loopback is kept only if there is nothing else.
 fn useful(
     mut addrs: Vec<SocketAddr>,
     own: Option<IpAddr>,
     source: Option<IpAddr>,
+    interfaces: &BTreeMap<IpAddr, Likeness>,
 ) -> Vec<SocketAddr> {
     addrs.retain(|a| Some(a.ip()) != own);
     addrs.sort_unstable_by_key(|a| {
         let (private, secondary) = (!is_public(a.ip()), Some(a.ip()) != source);
-        (private && secondary, a.is_ipv6(), private, secondary, *a)
+        let likeness = interfaces.get(&a.ip()).copied().unwrap_or_default();
+        let is_minor = secondary && (private || likeness.is_bridge());
+        (is_minor.then_some(likeness), a.is_ipv6(), private, secondary, *a)
     });
     addrs.dedup();
     if addrs.iter().any(|a| !a.ip().is_loopback()) {
@@ -181,11 +186,28 @@ mod tests {
     }
 
     #[test]
+    fn a_network_without_the_default_route_comes_before_a_hundred_bridges() {
+        let netmask = IpAddr::from([255, 255, 255, 0]);
+        for (name, host) in [("eth1", 7), ("eth1", 1), ("br0", 7)] {
+            for [a, b] in [[10, 0], [198, 18]] {
+                let real = IpAddr::from([192, 168, 200, host]);
+                let all = (0..100_u8)
+                    .map(|n| (format!("br-{n:x}"), IpAddr::from([a, b, n, 1]), netmask))
+                    .chain([(name.to_owned(), real, netmask)]);
+                let rated = bridges::rate(all);
+                let addrs = rated.keys().map(|ip| SocketAddr::new(*ip, 1)).collect();
+                assert_eq!(useful(addrs, None, None, &rated)[0].ip(), real);
+            }
+        }
+    }
+
+    #[test]
     fn container_bridges_do_not_displace_reachable_addresses() {
         let best: [SocketAddr; 3] =
             ["203.0.113.7:1", "192.168.1.2:1", "[2001:db8::1]:1"].map(|a| a.parse().unwrap());
         let bridges = (0..40).map(|n| SocketAddr::from(([10, n, 0, 1], 1)));
-        let chosen = useful(bridges.chain(best).collect(), None, Some(best[1].ip()));
+        let chosen =
+            useful(bridges.chain(best).collect(), None, Some(best[1].ip()), &BTreeMap::new());
         assert_eq!(chosen[..3], best);
         assert_eq!(chosen.len(), DIRECT_ADDRESSES_MAX);
     }

@@ -17,6 +17,7 @@ mod accept;
 mod activity;
 mod admission;
 mod batch_socket;
+mod bridges;
 mod choice;
 mod compat;
 mod crowd;

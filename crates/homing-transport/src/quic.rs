@@ -60,6 +60,8 @@ fn common(congestion: Congestion) -> QuicTransportConfigBuilder {
         .max_concurrent_uni_streams(0_u32.into())
         .stream_receive_window(STREAM_WINDOW_BYTES.into())
         .receive_window(LINK_WINDOW_BYTES.into())
+        // iroh offers its numerically lowest addresses, and container bridges can fill its usual 32.
+        .max_remote_nat_traversal_addresses(u8::MAX)
         .initial_rtt(RTT_FIRST_GUESS)
         .congestion_controller_factory(congestion.factory())
 }

@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use homing_lab::agent::Relay;
+use homing_lab::agent::{Agent, Relay};
 use homing_lab::nat::Nat::{Masquerade, PortRestricted, Symmetric};
+use homing_lab::topology::Host;
 use homing_lab::topology::Place::{Behind, Carrier};
 
 use crate::harness::{Notes, Scenario};
+use crate::members::{invite, wait};
 use crate::world::{Machine, World, introduce, ms, path_kind, until};
 
 pub(crate) const SCENARIOS: &[Scenario] = &[
@@ -20,6 +22,16 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         name: "containers_connect_directly_with_other_nats",
         needs_binary: true,
         run: other_nats,
+    },
+    Scenario {
+        name: "bridges_do_not_crowd_out_a_hole_punch",
+        needs_binary: true,
+        run: bridges_behind_nats,
+    },
+    Scenario {
+        name: "bridges_do_not_crowd_out_a_token",
+        needs_binary: true,
+        run: bridges_on_one_switch,
     },
 ];
 
@@ -57,6 +69,45 @@ fn other_nats(notes: &mut Notes) -> Result<()> {
         notes.add(format!("container × {other:?}: direct in {}", ms(took)));
     }
     Ok(())
+}
+
+fn bridges_behind_nats(notes: &mut Notes) -> Result<()> {
+    let world = World::with_relays(1)?;
+    let mut a = world.machine(Behind(PortRestricted), "agent-a")?;
+    let mut b = world.machine(Behind(PortRestricted), "agent-b")?;
+    for machine in [&mut a, &mut b] {
+        add_bridges(&machine.host)?;
+        machine.agent.start(&world.all_relays(), &[])?;
+    }
+    introduce(&a.agent, &b.agent)?;
+    notes.add(format!("direct in {}", ms(wait_direct(&a, &b)?)));
+    Ok(())
+}
+
+/// Neither a relay nor a default route shows which address is the real one.
+fn bridges_on_one_switch(_: &mut Notes) -> Result<()> {
+    let world = World::with_relays(0)?;
+    let mut a = world.machine(Behind(PortRestricted), "agent-a")?;
+    add_bridges(&a.host)?;
+    a.host.namespace().ip("route del default")?;
+    a.agent.start(&[], &[])?;
+    a.agent.json(&["fleet", "create", "lab"])?;
+    let host = world.lab.host(a.routers[0].lan())?;
+    let mut b = Agent::new(&host, "agent-b")?;
+    b.start(&[], &["--join", &invite(&a.agent, "worker")?])?;
+    wait("the token's writer answers", || b.json(&["ping", "agent-a", "-c", "1"])).map(drop)
+}
+
+/// Adds a hundred networks, whose addresses are lower than all others of the host.
+fn add_bridges(host: &Host) -> Result<()> {
+    let mut lines = String::new();
+    for n in 0..100 {
+        lines += &format!(
+            "link add br{n} type veth peer name ct{n}\nlink set br{n} up\nlink set ct{n} up\n\
+             addr add 10.89.{n}.1/24 dev br{n}\n"
+        );
+    }
+    host.namespace().ip(&lines)
 }
 
 /// Waits until both agents report a direct path, then checks that it carries traffic.
