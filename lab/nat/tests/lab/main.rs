@@ -3,6 +3,7 @@
 //! `--exact`, `--skip WORD`, `--test-threads`) and never captures output.
 #![allow(clippy::unwrap_used, clippy::print_stdout, clippy::print_stderr)]
 
+mod choices;
 mod containers;
 mod detours;
 mod diagnosis;
@@ -48,6 +49,7 @@ fn main() -> ExitCode {
         pairs::SCENARIOS,
         matrix::SCENARIOS,
         ports::SCENARIOS,
+        choices::SCENARIOS,
         containers::SCENARIOS,
         subnet::SCENARIOS,
         diagnosis::SCENARIOS,
