@@ -409,12 +409,21 @@ pub enum PeerHint {
         /// Its addresses.
         direct: Vec<SocketAddr>,
     },
-    /// A peer given as `ADDR@HOST:PORT`.
+    /// A peer given as `ADDR@IP:PORT`.
     At {
         /// The expected peer; `None` accepts any.
         peer: Option<PeerRef>,
         /// Its UDP addresses.
         direct: Vec<SocketAddr>,
+    },
+    /// The same with a host name, which is resolved at each dial.
+    Named {
+        /// The expected peer; `None` accepts any.
+        peer: Option<PeerRef>,
+        /// The host name.
+        host: String,
+        /// Its UDP port.
+        port: u16,
     },
 }
 

@@ -60,12 +60,25 @@ async fn connect(
         DialTarget::Endpoint { endpoint, from, relays, direct } => {
             reach(shared, *endpoint, *from, relays, direct, alpn).await
         }
-        DialTarget::Sockets { direct } => {
-            let (endpoint, addr) = whois::ask(direct).await?;
-            reach(shared, endpoint, Door::Main, &[], &[addr], ALPN_MESH).await
+        DialTarget::Sockets { direct } => reach_anyone(shared, direct).await,
+        DialTarget::Host { host, port } => {
+            let found = homing_http::dial::Dial::keeping_addresses().look_up(host).await;
+            let mut direct = found.map_err(|e| DialError::Unreachable(format!("{host}: {e}")))?;
+            for address in &mut direct {
+                address.set_port(*port);
+            }
+            reach_anyone(shared, &direct).await
         }
         DialTarget::Relay(relay) => Box::pin(behind(shared, relay)).await,
     }
+}
+
+async fn reach_anyone(
+    shared: &Arc<Shared>,
+    direct: &[SocketAddr],
+) -> Result<(Connection, Door), DialError> {
+    let (endpoint, addr) = whois::ask(direct).await?;
+    reach(shared, endpoint, Door::Main, &[], &[addr], ALPN_MESH).await
 }
 
 /// Connects one of our doors to an endpoint, trying all of the endpoint's addresses at once.

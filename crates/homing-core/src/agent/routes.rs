@@ -108,6 +108,9 @@ pub(super) fn to_seed(state: &State, seed: &Seed) -> Vec<Route> {
             vec![(DialTarget::Relay(relay.clone()), format!("the relay {}", relay.url))]
         }
         SeedTarget::Hint(PeerHint::At { direct, .. }) => to_sockets(direct).into_iter().collect(),
+        SeedTarget::Hint(PeerHint::Named { host, port, .. }) => {
+            vec![(DialTarget::Host { host: host.clone(), port: *port }, format!("{host}:{port}"))]
+        }
         SeedTarget::Hint(PeerHint::Ticket { record, direct }) => {
             let newest = state.directory.known.valid(state.now, record.node_id());
             let route = newest.and_then(|record| to_instance(state, record));

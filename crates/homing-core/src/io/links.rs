@@ -82,6 +82,13 @@ pub enum DialTarget {
         /// The addresses, which are tried in parallel.
         direct: Vec<SocketAddr>,
     },
+    /// The same at the addresses that a name has at the time of the dial.
+    Host {
+        /// The host name.
+        host: String,
+        /// The UDP port.
+        port: u16,
+    },
     /// The node behind a relay: its record is fetched over HTTPS first.
     Relay(RelayRef),
 }

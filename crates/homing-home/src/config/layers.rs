@@ -224,17 +224,18 @@ pub fn peer_hint(text: &str) -> Result<PeerHint, String> {
         Some((peer, socket)) => (Some(parsed(&spelling::peer(peer))?), socket),
         None => (None, text),
     };
-    Ok(PeerHint::At { peer, direct: sockets(socket)? })
+    if let Ok(socket) = socket.parse() {
+        return Ok(PeerHint::At { peer, direct: vec![socket] });
+    }
+    let (host, port) = host_and_port(socket).ok_or("expected a ticket or ADDRESS@HOST:PORT")?;
+    Ok(PeerHint::Named { peer, host: host.to_owned(), port })
 }
 
-/// Parses a socket address, resolving a host name if necessary.
-fn sockets(text: &str) -> Result<Vec<std::net::SocketAddr>, String> {
-    use std::net::ToSocketAddrs;
-    if let Ok(socket) = text.parse() {
-        return Ok(vec![socket]);
-    }
-    match text.to_socket_addrs() {
-        Ok(found) => Ok(found.take(8).collect()),
-        Err(e) => Err(format!("expected a ticket or ADDRESS@HOST:PORT ({e})")),
-    }
+/// Splits `HOST:PORT`. The resolver also takes an IPv6 address without brackets, and with a zone.
+fn host_and_port(text: &str) -> Option<(&str, u16)> {
+    let (host, port) = text.rsplit_once(':')?;
+    let is_name = host.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
+        && host.contains(|c: char| c.is_ascii_alphabetic());
+    let is_ipv6 = host.split('%').next()?.parse::<std::net::Ipv6Addr>().is_ok();
+    (is_name || is_ipv6).then_some((host, port.parse().ok()?))
 }

@@ -129,7 +129,7 @@ impl SavedFlags {
             let value = match (layers.values.get(name), value) {
                 (Some((_, Origin::Environment(_))), _) => continue,
                 (configured, Value::List(mut peers)) if *name == PEERS => {
-                    // A host name that no longer resolves must not keep the agent from starting.
+                    // A damaged entry must not keep the agent from starting.
                     peers.retain(|peer| {
                         let warn =
                             |why| warnings.push(format!("skipping saved peer {peer}: {why}"));

@@ -199,6 +199,11 @@ fn peers_are_tickets_or_addresses() {
     assert!(layers::peer_hint("BOB@127.0.0.1:5").is_ok());
     assert!(layers::peer_hint("b_b@127.0.0.1:5").is_err());
     assert!(layers::peer_hint("127.0.0.1").is_err());
+    let named = PeerHint::Named { peer: None, host: "seed.invalid".into(), port: 5 };
+    assert_eq!(layers::peer_hint("seed.invalid:5"), Ok(named));
+    for text in ["seed", ":5", "seed:70000", "https://seed:5", "10.0.0.256:5"] {
+        assert!(layers::peer_hint(text).is_err(), "{text}");
+    }
 }
 
 #[test]

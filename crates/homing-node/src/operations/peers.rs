@@ -178,10 +178,12 @@ impl Node {
     /// # Errors
     /// `usage` if the text is neither a ticket nor an address.
     pub async fn add_peer(&self, request: AddPeerRequest) -> Result<Done, ApiError> {
-        let text = request.peer.trim().to_owned();
-        // Resolving a host name blocks.
-        let parsed = tokio::task::spawn_blocking(move || peer_hint(&text)).await;
-        let hint = parsed.map_err(|e| ApiError::new(Code::Internal, e.to_string()))?;
+        let mut hint = peer_hint(request.peer.trim());
+        // Unlike a start, this has a caller who can correct a misspelt name.
+        if let Ok(homing_core::io::PeerHint::Named { host, .. }) = &hint {
+            let found = homing_http::dial::look_up(host).await;
+            hint = found.map_err(|error| error.to_string()).and(hint);
+        }
         let hint = hint.map_err(|why| {
             ApiError::new(Code::Usage, "the peer is neither a ticket nor an address")
                 .why(why)

@@ -65,6 +65,7 @@ impl Mesh {
                 !relays.is_empty() || (!relay_only && !direct.is_empty())
             }
             DialTarget::Sockets { direct } => !direct.is_empty(),
+            DialTarget::Host { .. } => false,
             DialTarget::Relay(_) => true,
         }
     }
@@ -79,6 +80,7 @@ impl Mesh {
                 let paths = Paths { relay: None, direct: true };
                 Some(Route { to, door: Door::Main, from: Door::Main, paths })
             }
+            DialTarget::Host { .. } => None,
             DialTarget::Relay(reference) => {
                 let relay = self.relay_by_url(reference)?;
                 let to = self.relay_run(relay)?;

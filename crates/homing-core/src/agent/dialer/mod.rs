@@ -416,8 +416,10 @@ impl Context<'_, Dialer> {
         }
         let peer = match &hint {
             PeerHint::Ticket { record, .. } => Some(record.node_id()),
-            PeerHint::At { peer: Some(PeerRef::NodeId(id)), .. } => Some(*id),
-            PeerHint::At { .. } => None,
+            PeerHint::At { peer, .. } | PeerHint::Named { peer, .. } => match peer {
+                Some(PeerRef::NodeId(id)) => Some(*id),
+                _ => None,
+            },
         };
         self.own().push_seed(target, Purpose::Configured, peer);
         if let PeerHint::Ticket { record, .. } = hint
@@ -536,10 +538,11 @@ pub(super) fn is_expected(state: &State, dial: DialId, peer: NodeId) -> bool {
     };
     let Some(seed) = seed else { return true };
     let named = match &seed.target {
-        SeedTarget::Relay(_) | SeedTarget::Hint(PeerHint::At { peer: None, .. }) => return true,
+        SeedTarget::Relay(_) => return true,
         SeedTarget::Hint(PeerHint::Ticket { record, .. }) => return record.node_id() == peer,
-        SeedTarget::Hint(PeerHint::At { peer: Some(named), .. }) => named,
+        SeedTarget::Hint(PeerHint::At { peer, .. } | PeerHint::Named { peer, .. }) => peer,
     };
+    let Some(named) = named else { return true };
     match (named, naming::resolve(state, state.now, named, 0)) {
         (PeerRef::NodeId(id), _) => *id == peer,
         (PeerRef::Address(address), _) => address.matches(&peer),

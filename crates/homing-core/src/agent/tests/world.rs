@@ -332,6 +332,7 @@ impl World {
                     (*endpoint == s.instance).then_some(Door::Front)
                 }
                 DialTarget::Sockets { direct } => direct.contains(&addr(*m)).then_some(Door::Main),
+                DialTarget::Host { .. } => None,
                 DialTarget::Relay(url) => (*url == relay(*m)).then_some(Door::Front),
             };
             door.map(|door| (*m, door))
