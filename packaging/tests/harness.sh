@@ -3,6 +3,7 @@
 
 passed=0 failed=0 skipped=0
 unset "${!HOMING_@}"
+export HOMING_MULTICAST_DNS=false
 
 # Runs each named function until its first failing command.
 run() {

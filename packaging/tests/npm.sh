@@ -20,7 +20,8 @@ the_npm_package_runs_the_demo_without_an_install_script() {
 the_sdk_starts_the_packaged_program() {
   local node home
   node=$(node --print process.execPath)
-  home=$(env -i PATH="$work" HOME="$work" HOMING_GATEWAY_ENABLED=false "$node" --input-type=module --eval '
+  home=$(env -i PATH="$work" HOME="$work" HOMING_GATEWAY_ENABLED=false HOMING_MULTICAST_DNS=false \
+    "$node" --input-type=module --eval '
     import { start } from "homing";
     const me = await start({ ephemeral: true, listen: "127.0.0.1:0" });
     console.log((await me.api("info")).home);')

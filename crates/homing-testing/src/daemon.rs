@@ -20,7 +20,9 @@ use crate::namespace::Namespace;
 use crate::polling::{WAIT_LIMIT, within};
 
 /// The variables of every daemon and command in a Rust test or benchmark.
-pub const VARIABLES: &[(&str, &str)] = &[("NO_COLOR", "1")];
+pub const VARIABLES: &[(&str, &str)] = &[("NO_COLOR", "1"), (MULTICAST_DNS, "false")];
+/// Only a test in network namespaces of its own may turn this on.
+pub const MULTICAST_DNS: &str = "HOMING_MULTICAST_DNS";
 /// The flags of a relay on a free port of loopback.
 pub const LOOPBACK_RELAY: [&str; 6] =
     ["--listen", "127.0.0.1:0", "--quic-port", "0", "--hostname", "127.0.0.1"];

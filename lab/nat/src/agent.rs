@@ -12,7 +12,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use homing_testing::daemon::{Daemon, Signal};
+use homing_testing::daemon::{Daemon, MULTICAST_DNS, Signal};
 use homing_testing::{WAIT_LIMIT, logs};
 use serde_json::Value;
 
@@ -39,6 +39,7 @@ fn home_on(host: &Host, name: &str) -> Result<Daemon> {
     let mut daemon = Daemon::temporary(&binary().map_err(anyhow::Error::msg)?, name)?;
     // A daemon that `up` starts gets its level from that command.
     daemon.variables.push((logs::LEVEL_VARIABLE, logs::level()));
+    daemon.variables.push((MULTICAST_DNS, "true".into()));
     Ok(daemon.in_namespace(host.namespace()))
 }
 

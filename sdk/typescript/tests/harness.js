@@ -13,6 +13,7 @@ import { promisify } from "node:util";
 const VARIABLES = {
   HOMING_LISTEN: "127.0.0.1:0",
   HOMING_GATEWAY_LISTEN: "127.0.0.1:0",
+  HOMING_MULTICAST_DNS: "false",
   NO_PROXY: "127.0.0.1",
   no_proxy: "127.0.0.1",
 };

@@ -14,7 +14,11 @@ from pathlib import Path
 from typing import Any
 
 # The variables of every daemon and command.
-VARIABLES = {"NO_PROXY": "127.0.0.1,localhost", "no_proxy": "127.0.0.1,localhost"}
+VARIABLES = {
+    "NO_PROXY": "127.0.0.1,localhost",
+    "no_proxy": "127.0.0.1,localhost",
+    "HOMING_MULTICAST_DNS": "false",
+}
 LOOPBACK = {"HOMING_LISTEN": "127.0.0.1:0", "HOMING_GATEWAY_LISTEN": "127.0.0.1:0"}
 # These only detect a hang. One command may copy gigabytes.
 RETRY_SECONDS_MAX = 120
