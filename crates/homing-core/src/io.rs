@@ -54,7 +54,7 @@ pub use fleets::{
     FleetView, FleetWrite, NameObstacle, Presence, Roster, RosterEntry, TokenRelays,
 };
 pub use gossip::{GossipSettings, GossipStats, GossipView};
-pub use leads::LeadCommand;
+pub use leads::{LanRequest, LeadCommand};
 pub use links::{DialError, DialTarget, Door, EndpointFacts, LinkUp};
 pub use messages::{
     Addressee, Draft, Envelope, FileOffer, FileSource, InboxId, Incoming, MessageCommand,
@@ -227,6 +227,8 @@ pub enum Output {
         /// The key that its record names.
         key: PointerKey,
     },
+    /// An instruction for multicast DNS. What is heard comes back as [`LeadCommand::Note`].
+    Lan(LanRequest),
     /// Says that [`Command::Replicas`] may give another answer than before.
     ReplicasChanged,
     /// A grant, policy or membership has changed, so the permits of open streams may differ now.
@@ -390,6 +392,8 @@ pub struct Settings {
     pub references: ReferenceSettings,
     /// Whether to try port prediction with trusted peers when hole punching fails.
     pub port_prediction: bool,
+    /// Whether to ask and answer on the local network.
+    pub multicast_dns: bool,
     /// The relays that have no node, so that their users need pointers. This does not put them in use.
     pub public_relays: Vec<RelayRef>,
     /// Whether local programs may be confined to the mesh, so that they need a policy's permission

@@ -31,6 +31,7 @@ pub mod introductions;
 pub mod io;
 pub mod ip;
 pub mod key_checks;
+pub mod lan;
 pub mod limits;
 pub(crate) mod links;
 pub mod message;

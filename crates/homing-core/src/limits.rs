@@ -139,6 +139,16 @@ pub const TRUSTED_CONNECTED_MAX: usize = 256;
 pub const SEEDS_MAX: usize = 64;
 /// The unreached peers whose ticket or pointer is kept. A dropped pointer is fetched again.
 pub const LEADS_MAX: usize = 1_024;
+/// How long a peer is dialled before the local network is asked. The pause doubles from there.
+pub const LAN_SILENCE: Duration = Duration::from_millis(1_500);
+/// The longest pause between two questions for one peer.
+pub const LAN_PAUSE_MAX: Duration = Duration::from_secs(60);
+/// The questions that may go out at once, and likewise the answers. Further ones are left out.
+pub const LAN_NOTES_BURST: u64 = 64;
+/// Their lasting rate. Wi-Fi sends multicast at its lowest speed.
+pub const LAN_NOTES_PER_MINUTE: u64 = 120;
+/// The notes that are remembered against replays. The oldest gives way.
+pub const LAN_NOTES_SEEN_MAX: usize = 4_096;
 /// Other agents' relays that are asked for records at once. The rest wait for a later attempt.
 pub const INQUIRIES_MAX: usize = 32;
 /// The questions on one link with such a relay, which stay within its budget of messages.

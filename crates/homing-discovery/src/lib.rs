@@ -7,6 +7,7 @@
 pub mod dht;
 pub mod dns;
 pub mod gossip_restore;
+pub mod lan;
 pub mod pointers;
 #[cfg_attr(not(feature = "registry"), path = "absent/registry.rs")]
 pub mod registry;

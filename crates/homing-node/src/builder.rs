@@ -16,6 +16,7 @@ use homing_core::Agent;
 use homing_core::audit::history::Link;
 use homing_core::io::{GossipSettings, ReferenceSettings};
 use homing_core::restrictions::StartRestrictions;
+use homing_discovery::lan::Lan;
 use homing_discovery::pointers::Pointers;
 use homing_discovery::registry::BoundRegistry;
 use homing_discovery::{dns, gossip_restore};
@@ -413,6 +414,7 @@ impl Resources {
                 self.key.clone(),
                 health.clone(),
             ),
+            lan: Lan::start(&agent, self.key.clone(), config.listen.map(|it| it.ip())),
             first_join: OnceLock::new(),
             dht_lookups: AtomicU64::default(),
             relay: self.relay,
@@ -549,6 +551,7 @@ impl Resources {
                 ..ReferenceSettings::default()
             },
             port_prediction: self.config.port_prediction,
+            multicast_dns: self.config.multicast_dns,
             public_relays: self.config.public.relays.clone(),
             is_sandboxed: self.config.gateway.mesh_only,
             may_have_moved: !self.origin.is_first,

@@ -83,6 +83,7 @@ pub(crate) struct Driver {
     verifier: Arc<Verifier>,
     audit: Arc<AuditLog>,
     keepers: Arc<Exchange>,
+    lan: homing_discovery::lan::Lan,
     pointers: Arc<homing_discovery::pointers::Pointers>,
     pub(crate) relay: Option<Arc<RelayRole>>,
     pub(crate) monitoring: Arc<Monitoring>,
@@ -127,6 +128,7 @@ impl Driver {
             verifier: node.attester.verifier.clone(),
             audit,
             keepers: node.history.exchange.clone(),
+            lan: node.lan.clone(),
             pointers: node.pointers.clone(),
             relay: node.relay.clone(),
             monitoring: node.monitoring.clone(),
@@ -378,6 +380,7 @@ impl Driver {
                 self.transport.set_fleet_relays(relays);
             }
             Output::ConfiguredRelays(relays) => self.transport.set_configured_relays(relays),
+            Output::Lan(request) => self.lan.perform(request),
             Output::FetchPointer { peer, key } => self.pointers.request(peer, key),
             Output::ReplicasChanged => self.replicas_changed.send_replace(()),
             Output::PermitsChanged { peer } => {

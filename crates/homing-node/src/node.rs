@@ -78,6 +78,7 @@ pub(crate) struct Shared {
     pub(crate) tool_calls: homing_tools::Calls,
     pub(crate) tool_clients: homing_tools::RemoteClients,
     pub(crate) console: Option<Arc<crate::console::Console>>,
+    pub(crate) lan: homing_discovery::lan::Lan,
     pub(crate) pointers: Arc<homing_discovery::pointers::Pointers>,
     pub(crate) members: homing_fleet::member_cache::MemberCache,
     /// The members' cards that searches have fetched.

@@ -21,6 +21,7 @@ mod dialer;
 mod directory;
 mod inputs;
 mod instance;
+mod locality;
 mod lookups;
 mod naming;
 mod overload;

@@ -7,6 +7,7 @@ use homing_base::pointer::Pointer;
 use homing_base::{NodeId, Record};
 
 use super::dialer::{Seed, SeedTarget};
+use super::locality;
 use super::state::State;
 use crate::io::{DialTarget, Door, PeerHint};
 use crate::limits::{MAIN_DIAL_BY_CALLER, MAIN_DIAL_DELAY};
@@ -35,7 +36,7 @@ pub(super) fn to_peer(state: &State, peer: NodeId) -> Vec<Route> {
     with_leads(state, peer, routes)
 }
 
-/// Adds the routes that a ticket or a pointer suggests, unless they are among `routes`.
+/// Adds the routes that a ticket, a pointer or a note suggests, unless they are among `routes`.
 fn with_leads(state: &State, peer: NodeId, mut routes: Vec<Route>) -> Vec<Route> {
     let Some(lead) = state.dialer.leads.get(&peer) else { return routes };
     let record = state.directory.known.valid(state.now, peer);
@@ -45,7 +46,15 @@ fn with_leads(state: &State, peer: NodeId, mut routes: Vec<Route>) -> Vec<Route>
                 && pointer.relays.iter().all(|relay| record.relays.contains(relay))
         })
     });
-    for route in pointer.map(to_pointer).into_iter().chain(to_sockets(&lead.direct)) {
+    // This dial shows our addresses, and trust may have ended since the note.
+    let may_dial = || {
+        state.is_admitted(peer)
+            || state.dialer.is_seed(peer)
+            || state.access(state.now, peer).is_away()
+    };
+    let nearby = lead.nearby.clone().filter(|_| may_dial());
+    let nearby = nearby.map(|door| (door, "the address it gave on the local network".to_owned()));
+    for route in pointer.map(to_pointer).into_iter().chain(to_sockets(&lead.direct)).chain(nearby) {
         if !routes.contains(&route) {
             routes.push(route);
         }
@@ -103,9 +112,9 @@ pub(super) fn main_dial_delay(state: &State, peer: NodeId) -> Duration {
 }
 
 pub(super) fn to_seed(state: &State, seed: &Seed) -> Vec<Route> {
-    match &seed.target {
+    let routes: Vec<Route> = match &seed.target {
         SeedTarget::Relay(relay) => {
-            vec![(DialTarget::Relay(relay.clone()), format!("the relay {}", relay.url))]
+            return vec![(DialTarget::Relay(relay.clone()), format!("the relay {}", relay.url))];
         }
         SeedTarget::Hint(PeerHint::At { direct, .. }) => to_sockets(direct).into_iter().collect(),
         SeedTarget::Hint(PeerHint::Named { host, port, .. }) => {
@@ -114,9 +123,15 @@ pub(super) fn to_seed(state: &State, seed: &Seed) -> Vec<Route> {
         SeedTarget::Hint(PeerHint::Ticket { record, direct }) => {
             let newest = state.directory.known.valid(state.now, record.node_id());
             let route = newest.and_then(|record| to_instance(state, record));
-            let routes = route.into_iter().chain(to_sockets(direct)).collect();
-            with_leads(state, record.node_id(), routes)
+            let here = locality::loopback_of(state, record.node_id());
+            let here = here.filter(|_| !locality::are_own(state, direct));
+            let direct: Vec<_> = here.into_iter().chain(direct.iter().copied()).collect();
+            route.into_iter().chain(to_sockets(&direct)).collect()
         }
+    };
+    match seed.peer {
+        Some(peer) => with_leads(state, peer, routes),
+        None => routes,
     }
 }
 

@@ -79,6 +79,12 @@ impl Fleets {
         self.shared(now, self.me, self.me).map(|(_, own, _)| own)
     }
 
+    /// Lists this agent's memberships, valid or not, and those that it has applied for.
+    pub(crate) fn credentials(&self) -> impl Iterator<Item = &Membership> {
+        let applications = self.fleets.values().filter_map(|fleet| fleet.application.as_ref());
+        applications.map(|open| &open.membership).chain(self.claims_of(self.me))
+    }
+
     /// Lists the fleets in which both identities are valid members.
     fn shared(
         &self,

@@ -1,9 +1,9 @@
 //! Hints about where a peer is, which come from outside the mesh.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use homing_base::pointer::Pointer;
-use homing_base::{NodeId, Record};
+use homing_base::{NodeId, PublicKey, Record};
 
 /// Tells the agent where to look for a peer.
 #[derive(Clone, Debug)]
@@ -24,4 +24,29 @@ pub enum LeadCommand {
     },
     /// Dials a pointer once, and answers with [`super::Answer::Met`].
     Meet(Pointer),
+    /// Delivers a note from the local network.
+    Note {
+        /// The note, decrypted but not verified.
+        note: Vec<u8>,
+        /// The address that its packet came from.
+        source: IpAddr,
+    },
+}
+
+/// What the shell does on the local network.
+#[derive(Clone, Debug)]
+pub enum LanRequest {
+    /// Listens on the interfaces that the host has now.
+    Listen,
+    /// Does the same, and sends a note on them.
+    Send {
+        /// The key to encrypt it to.
+        to: PublicKey,
+        /// The random number of the question.
+        id: u64,
+        /// Whether it answers that question.
+        is_answer: bool,
+        /// The signed note.
+        note: Vec<u8>,
+    },
 }

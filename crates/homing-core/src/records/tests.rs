@@ -42,6 +42,7 @@ fn settings() -> Settings {
         gossip: None,
         references: Default::default(),
         port_prediction: false,
+        multicast_dns: false,
         public_relays: Vec::new(),
         is_sandboxed: false,
         may_have_moved: false,

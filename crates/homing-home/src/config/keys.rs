@@ -46,6 +46,7 @@ keys! {
     "peers" List "" "peers to join through: tickets or ADDRESS@HOST:PORT";
     "ephemeral" Bool "false" "join fleets as a member that disappears from lists soon after it stops";
     "publish_addresses" Bool "false" "include direct IP addresses in the public record";
+    "multicast_dns" Bool "true" "ask the local network for silent peers that no relay leads to, and answer peers there";
     "services" List "" "services to advertise, such as mcp or 8080";
     "expose" List "" "services to expose from the start, each as NAME=TARGET, such as web=8080";
     "card" Text "" "file with the agent card to sign and publish from the start";

@@ -50,6 +50,8 @@ pub struct Settings {
     /// Whether the record includes direct addresses. Default `false`, so an agent with a relay
     /// hides its IP address from untrusted peers.
     pub publish_addresses: bool,
+    /// Whether to ask for peers on the local network, and to answer them. Default `true`.
+    pub multicast_dns: bool,
     /// Services to advertise in the record. This grants no access. Default: none.
     pub services: Vec<Service>,
     /// The congestion controller. Default [`Congestion::Auto`].
@@ -129,6 +131,7 @@ impl Settings {
             relays: layers.relays(&public, &audit)?,
             peers: layers.list("peers", peer_hint)?,
             publish_addresses: layers.bool("publish_addresses"),
+            multicast_dns: layers.bool("multicast_dns"),
             services: layers.list("services", parsed)?,
             congestion: layers.one("transport.congestion", parsed)?,
             port_prediction: layers.bool("transport.port_prediction"),

@@ -236,6 +236,7 @@ impl Mesh {
             gossip: self.options.gossip,
             references: ReferenceSettings::default(),
             port_prediction: false,
+            multicast_dns: false,
             public_relays: Vec::new(),
             is_sandboxed: false,
             may_have_moved: false,

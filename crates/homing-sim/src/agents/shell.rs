@@ -105,6 +105,7 @@ impl Mesh {
             Output::Heard { .. }
             | Output::FleetRelays(_)
             | Output::ConfiguredRelays(_)
+            | Output::Lan(_)
             | Output::FetchPointer { .. } => {}
             Output::ReplicasChanged => self.on_replicas_changed(run),
             Output::PermitsChanged { peer } => self.refresh_permits(run, peer),
@@ -393,6 +394,7 @@ impl Mesh {
             | Output::Attestation(_)
             | Output::FleetRelays(_)
             | Output::ConfiguredRelays(_)
+            | Output::Lan(_)
             | Output::FetchPointer { .. }
             | Output::ReplicasChanged
             | Output::PermitsChanged { .. } => return,

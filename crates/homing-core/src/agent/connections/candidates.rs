@@ -9,6 +9,7 @@ use homing_base::{NodeId, RelayRef};
 use super::{Connections, MainDoor};
 use crate::agent::change::Change;
 use crate::agent::context::Context;
+use crate::agent::locality;
 use crate::agent::state::State;
 use crate::io::{LinkId, Write};
 use crate::links::Link;
@@ -137,11 +138,12 @@ impl Context<'_, Connections> {
         let port_prediction = candidates.port_prediction == Some(true);
         let Candidates { endpoint, direct, relays, network, .. } = candidates;
         self.note_endpoint(endpoint, peer);
-        if !direct.is_empty() && self.connections.last_addresses.get(&peer) != Some(&direct) {
+        let last = locality::to_remember(self, peer, endpoint, &direct);
+        if !last.is_empty() && self.connections.last_addresses.get(&peer) != Some(&last) {
             if !self.fleets.is_visitor(peer) {
-                self.persist(vec![Write::LastAddresses { peer, direct: direct.clone() }]);
+                self.persist(vec![Write::LastAddresses { peer, direct: last.clone() }]);
             }
-            self.own().last_addresses.insert(peer, direct.clone());
+            self.own().last_addresses.insert(peer, last);
         }
         let is_same = |old: &&MainDoor| old.endpoint == endpoint && old.direct == direct;
         let old = self.connections.doors.get(&peer).filter(is_same);

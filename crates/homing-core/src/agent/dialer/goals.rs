@@ -266,6 +266,7 @@ impl Context<'_, Dialer> {
             self.emit(Change::LookUp(LookupKey::NodeId(peer)));
             tried.push("a record lookup at neighbours".to_owned());
         }
+        self.plan_search(goal);
         if self.request_pointer(goal) {
             tried.push("the lookup server".to_owned());
         }

@@ -1,4 +1,4 @@
-//! Keeps what tickets and pointers say about where a peer is, and asks the shell for pointers.
+//! Keeps what tickets, pointers and notes say about where a peer is, and asks the shell for pointers.
 //!
 //! A lead only adds routes. Unlike a seed, its peer is not believed about anyone else.
 
@@ -12,7 +12,7 @@ use crate::agent::change::Change;
 use crate::agent::context::Context;
 use crate::agent::routes;
 use crate::agent::state::State;
-use crate::io::{Answer, DialId, Failure, LeadCommand, Output, PeerHint, RequestId};
+use crate::io::{Answer, DialId, DialTarget, Failure, LeadCommand, Output, PeerHint, RequestId};
 use crate::limits::LEADS_MAX;
 use crate::links::redial::Goal;
 
@@ -25,6 +25,8 @@ pub(crate) struct Lead {
     pub(super) relays: Option<Vec<RelayRef>>,
     pub pointer: Option<Pointer>,
     pub direct: Vec<SocketAddr>,
+    /// Its main door, from a note on the local network.
+    pub nearby: Option<DialTarget>,
 }
 
 /// Returns the key of a peer's pointer, if it has one and this agent may fetch it.
@@ -54,6 +56,7 @@ impl Context<'_, Dialer> {
                 self.own().meetings.insert(dial, request);
                 return;
             }
+            LeadCommand::Note { note, source } => self.on_note(&note, source),
             LeadCommand::Pointer { peer, pointer } => {
                 if self.lead(peer).pointer.replace(pointer.clone()) != Some(pointer) {
                     self.follow_lead(peer);
@@ -90,19 +93,14 @@ impl Context<'_, Dialer> {
 
     /// Asks for the pointer of a goal's peer, and returns whether it has one.
     pub(super) fn request_pointer(&mut self, goal: Goal) -> bool {
-        let peer = match goal {
-            Goal::Peer(peer) => Some(peer),
-            Goal::Seed(id) => self.dialer.seed(id).and_then(|seed| seed.peer),
-            Goal::Main(_) | Goal::Dht(_) | Goal::Inquiry => None,
-        };
-        let Some(peer) = peer else { return false };
+        let Some(peer) = self.dialer.peer_to_find(goal) else { return false };
         let Some(key) = pointer_key(self, peer) else { return false };
         self.output(Output::FetchPointer { peer, key });
         true
     }
 
     /// Skips the backoff of a peer, also where it is a seed.
-    fn follow_lead(&mut self, peer: NodeId) {
+    pub(super) fn follow_lead(&mut self, peer: NodeId) {
         let now = self.now.mono;
         let seeds = self.dialer.seeds.iter().filter(|seed| seed.peer == Some(peer));
         for goal in seeds.map(|seed| Goal::Seed(seed.id)).collect::<Vec<_>>() {
@@ -111,7 +109,7 @@ impl Context<'_, Dialer> {
         self.skip_backoff(peer);
     }
 
-    fn lead(&mut self, peer: NodeId) -> &mut Lead {
+    pub(super) fn lead(&mut self, peer: NodeId) -> &mut Lead {
         let leads = &mut self.own().leads;
         if leads.len() >= LEADS_MAX && !leads.contains_key(&peer) {
             leads.pop_first();

@@ -8,6 +8,7 @@
 
 mod goals;
 mod inquiries;
+mod lan;
 mod leads;
 mod queue;
 
@@ -40,6 +41,7 @@ pub(crate) struct Dialer {
     pub seeds: Vec<Seed>,
     next_seed: usize,
     pub leads: BTreeMap<NodeId, leads::Lead>,
+    lan: lan::Lan,
     inquiries: BTreeMap<DialId, inquiries::Inquiry>,
     /// When the relays of a peer that has been called are asked once more.
     second_inquiries: Deadlines<NodeId>,
@@ -97,7 +99,11 @@ pub(crate) enum SeedTarget {
 
 impl Dialer {
     pub(super) fn new(setup: &mut Setup<'_>) -> Self {
-        let mut dialer = Self { configured: setup.settings.relays.clone(), ..Self::default() };
+        let mut dialer = Self {
+            configured: setup.settings.relays.clone(),
+            lan: lan::Lan::new(setup),
+            ..Self::default()
+        };
         let public = &setup.settings.public_relays;
         for relay in setup.settings.relays.iter().filter(|relay| !relay.is_among(public)) {
             dialer.push_seed(SeedTarget::Relay(relay.clone()), Purpose::Configured, None);
@@ -113,6 +119,15 @@ impl Dialer {
     /// Returns a seed, unless it has been dropped since it was dialled.
     fn seed(&self, id: usize) -> Option<&Seed> {
         self.seeds.iter().find(|seed| seed.id == id)
+    }
+
+    /// Returns the peer whose place a goal needs to know.
+    fn peer_to_find(&self, goal: Goal) -> Option<NodeId> {
+        match goal {
+            Goal::Peer(peer) => Some(peer),
+            Goal::Seed(id) => self.seed(id)?.peer,
+            Goal::Main(_) | Goal::Dht(_) | Goal::Inquiry => None,
+        }
     }
 
     fn set_seed_peer(&mut self, id: usize, peer: NodeId) {
@@ -225,6 +240,7 @@ impl Part for Context<'_, Dialer> {
     fn on_change(&mut self, change: &Change) {
         let now = self.now.mono;
         self.note_change(change);
+        self.note_change_for_lan(change);
         match change {
             Change::Started => {
                 for hint in self.settings.peers.clone() {
@@ -249,7 +265,10 @@ impl Part for Context<'_, Dialer> {
             Change::DialFailed(dial) => self.on_dial_failed(*dial),
             Change::IntroductionEnded(dial) => self.on_introduction_ended(*dial),
             Change::DialledSelf(dial) => {
-                if let Some(&Goal::Seed(id)) = self.dialer.dials.get(dial) {
+                // This host may only have got the former address of a known seed.
+                if let Some(&Goal::Seed(id)) = self.dialer.dials.get(dial)
+                    && self.dialer.seed(id).is_some_and(|seed| seed.peer.is_none())
+                {
                     let me = self.me;
                     self.own().set_seed_peer(id, me);
                 }
@@ -294,16 +313,22 @@ impl Part for Context<'_, Dialer> {
 
     fn tick(&mut self) {
         self.review_inquiries();
+        self.review_lan();
         self.review_seeds();
         self.review_goals();
         self.emit(Change::GoalsReviewed);
     }
 
     fn next_wakeup(&self) -> Option<Mono> {
-        let Dialer { due, queue, handover, unaware, inquiries, second_inquiries, .. } =
+        let Dialer { due, queue, handover, unaware, inquiries, second_inquiries, lan, .. } =
             &self.dialer;
-        let deadlines =
-            [due.next(), queue.deadline(), handover.deadline(), second_inquiries.next()];
+        let deadlines = [
+            due.next(),
+            queue.deadline(),
+            handover.deadline(),
+            second_inquiries.next(),
+            lan.due.next(),
+        ];
         let answers = inquiries.values().map(|inquiry| inquiry.deadline);
         deadlines.into_iter().chain(answers).flatten().chain(unaware.values().copied()).min()
     }
@@ -571,6 +596,7 @@ pub(super) fn is_unroutable(state: &State, peer: NodeId) -> bool {
         && !state.dialer.is_seed(peer)
         && routes::to_peer(state, peer).is_empty()
         && !state.dialer.inquiries.values().any(|inquiry| inquiry.is_about(peer))
+        && !state.dialer.lan.searches.contains_key(&peer)
         && leads::pointer_key(state, peer).is_none()
         && !state.lookups.resolver.is_in_flight(&LookupKey::NodeId(peer))
         && !is_joining(state)

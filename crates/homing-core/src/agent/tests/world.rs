@@ -93,6 +93,7 @@ pub(super) fn settings(n: u8, run: u64) -> Settings {
         gossip: None,
         references: Default::default(),
         port_prediction: false,
+        multicast_dns: false,
         public_relays: Vec::new(),
         is_sandboxed: false,
         may_have_moved: false,
@@ -297,6 +298,7 @@ impl World {
             | Output::Attestation(_)
             | Output::FleetRelays(_)
             | Output::ConfiguredRelays(_)
+            | Output::Lan(_)
             | Output::FetchPointer { .. } => {}
             Output::Reply { request, answer } => {
                 let twice = self.replies.insert(request.0, answer);

@@ -9,6 +9,7 @@ mod handshakes;
 mod idle;
 mod joins;
 mod keys;
+mod lan;
 mod lifecycle;
 mod link_changes;
 mod messages;

@@ -1,0 +1,67 @@
+//! Tells by a peer's addresses whether it was last on this host, nearby or far away.
+//!
+//! Two hosts can swap their addresses, so having a peer's last address now proves nothing. A peer
+//! on this host is recognised while it is linked, and gets loopback among its last addresses.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
+use homing_base::limits::DIRECT_ADDRESSES_MAX;
+use homing_base::{InstanceId, NodeId, RelayRef};
+
+use super::state::State;
+use crate::ip::is_public;
+
+/// Lists the addresses of this agent's main door.
+pub(super) fn own_addresses(state: &State) -> &[SocketAddr] {
+    state.instance.facts.as_ref().map_or(&[], |facts| &facts.direct)
+}
+
+fn is_own(state: &State, ip: IpAddr) -> bool {
+    ip.is_loopback() || own_addresses(state).iter().any(|own| own.ip() == ip)
+}
+
+pub(super) fn are_own(state: &State, addresses: &[SocketAddr]) -> bool {
+    addresses.iter().all(|address| is_own(state, address.ip()))
+}
+
+pub(super) fn is_relay_here(state: &State, relay: &RelayRef) -> bool {
+    let authority = relay.authority();
+    let socket = authority.parse::<SocketAddr>().map(|socket| socket.ip());
+    let ip = socket.or_else(|_| authority.trim_matches(['[', ']']).parse::<IpAddr>());
+    ip.is_ok_and(|ip| is_own(state, ip)) || authority.split(':').next() == Some("localhost")
+}
+
+/// Returns the loopback address of a peer that was last on this host.
+pub(super) fn loopback_of(state: &State, peer: NodeId) -> Option<SocketAddr> {
+    state.connections.last_addresses.get(&peer)?.iter().copied().find(|it| it.ip().is_loopback())
+}
+
+/// Returns the last addresses to store for a peer's main door.
+pub(super) fn to_remember(
+    state: &State,
+    peer: NodeId,
+    endpoint: InstanceId,
+    direct: &[SocketAddr],
+) -> Vec<SocketAddr> {
+    // A run never changes its host, but may notice a new address before this agent does.
+    let is_here = match state.connections.doors.get(&peer) {
+        Some(door) if door.endpoint == endpoint => loopback_of(state, peer).is_some(),
+        _ => state.settings.multicast_dns && are_own(state, direct),
+    };
+    let mut addresses = direct.to_vec();
+    if let Some(first) = direct.first().filter(|it| is_here && !it.ip().is_loopback()) {
+        addresses.truncate(DIRECT_ADDRESSES_MAX - 1);
+        addresses.push((Ipv4Addr::LOCALHOST, first.port()).into());
+    }
+    addresses
+}
+
+/// Returns whether an address is private, or in a subnet of the usual size around `own`.
+pub(super) fn is_nearby(ip: IpAddr, own: IpAddr) -> bool {
+    let shares_subnet = match (ip, own) {
+        (IpAddr::V4(ip), IpAddr::V4(own)) => ip.octets()[..3] == own.octets()[..3],
+        (IpAddr::V6(ip), IpAddr::V6(own)) => ip.octets()[..8] == own.octets()[..8],
+        _ => false,
+    };
+    shares_subnet || !is_public(ip)
+}
