@@ -1,7 +1,7 @@
 //! Requests for more access between peers that already trust each other.
 //!
 //! The requester signs its own grant again and adds the services it asks for. Trust stays mutual and
-//! neither scope changes. The request is open until the other side signs any newer statement.
+//! neither scope changes. The request is open until the other side signs a higher sequence.
 
 use homing_base::statement::SignedStatement;
 use homing_base::{Now, Scope, Seq, Service, StatementKind};
@@ -78,6 +78,7 @@ impl Pair {
             reason: None,
             name: ours.name.clone(),
             above: Seq(0),
+            is_upkeep: false,
             requested: self.requested_by_us(now),
             require: None,
             deference: ours.deference(),

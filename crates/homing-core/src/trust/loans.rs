@@ -30,6 +30,8 @@ pub(crate) struct Loans {
     /// As in [`Terms::require`].
     pub require: Option<Option<Requirement>>,
     pub deference: Option<Deference>,
+    /// As in [`Terms::is_upkeep`].
+    pub is_upkeep: bool,
 }
 
 impl Pair {
@@ -58,7 +60,13 @@ impl Pair {
 impl Loans {
     pub(crate) fn none() -> Self {
         let deference = Some(Deference::OnJoin);
-        Self { services: BTreeMap::new(), needed_until: Wall(0), require: None, deference }
+        Self {
+            services: BTreeMap::new(),
+            needed_until: Wall(0),
+            require: None,
+            deference,
+            is_upkeep: false,
+        }
     }
 
     /// Takes our statement apart, whether or not it is in force.
@@ -76,6 +84,7 @@ impl Loans {
             needed_until: if is_needed { ours.expires.unwrap_or(NEVER) } else { Wall(0) },
             require: None,
             deference: ours.deference(),
+            is_upkeep: false,
         }
     }
 
@@ -108,6 +117,7 @@ impl Loans {
             expires: (last != NEVER).then_some(last.max(now.wall)),
             require: self.require,
             deference: self.deference,
+            is_upkeep: self.is_upkeep,
             limits: limited.map(|(name, loan)| (name.clone(), loan.limits.clone())).collect(),
             ..Terms::no(StatementKind::Grant)
         };

@@ -76,6 +76,8 @@ pub(crate) struct Terms {
     pub name: Option<Name>,
     /// An additional sequence number that the statement must exceed.
     pub above: Seq,
+    /// Whether nobody has decided anything about this peer, so that its request for more stays open.
+    pub is_upkeep: bool,
     /// Additional services that we ask to use.
     pub requested: Option<Scope>,
     /// Replaces the required evidence; `None` keeps that of our previous statement.
@@ -96,6 +98,7 @@ impl Terms {
             reason: None,
             name: None,
             above: Seq(0),
+            is_upkeep: false,
             requested: None,
             require: Some(None),
             deference: None,
@@ -202,6 +205,7 @@ impl Trust {
             reason,
             name,
             above,
+            is_upkeep,
             requested,
             require,
             deference,
@@ -209,11 +213,17 @@ impl Trust {
         } = terms;
         let require =
             require.map_or_else(|| pair.and_then(|p| p.required.clone()).transpose(), Ok)?;
+        // A sequence above that of a request would answer it.
+        let sequence = if is_upkeep && pair.is_some_and(|p| p.requested_by_peer(now).is_some()) {
+            Seq(ours.0 + 1)
+        } else {
+            ours.max(theirs).max(above).next(now.wall)
+        };
         let signed = Statement {
             kind,
             from: key.public(),
             to: peer,
-            sequence: ours.max(theirs).max(above).next(now.wall),
+            sequence,
             issued: now.wall,
             expires,
             services,

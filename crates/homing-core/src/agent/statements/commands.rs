@@ -181,6 +181,7 @@ impl Context<'_, Statements> {
             reason: None,
             name: self.settings.name.clone(),
             above: Seq(0),
+            is_upkeep: false,
             requested: pair.requested_by_us(now),
             require,
             deference,

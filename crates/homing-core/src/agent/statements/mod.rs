@@ -308,6 +308,7 @@ impl Context<'_, Statements> {
             reason: ours.reason.clone().filter(|_| !mutual),
             name: ours.name.clone(),
             above: Seq(0),
+            is_upkeep: true,
             requested: if mutual {
                 pair.requested_by_us(now)
             } else {

@@ -155,7 +155,8 @@ impl Context<'_, Statements> {
             if let Some(pair) = self.statements.trust.pair(peer)
                 && pair.in_force(now).is_some_and(has_ended)
                 && self.is_active()
-                && let Ok(grant) = self.sign_loans(peer, Loans::of(now, pair))
+                && let Ok(grant) =
+                    self.sign_loans(peer, Loans { is_upkeep: true, ..Loans::of(now, pair) })
             {
                 self.keep_loans(grant, Vec::new());
             }

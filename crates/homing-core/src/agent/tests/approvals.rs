@@ -139,3 +139,20 @@ fn every_way_to_renew_repeats_the_services_limits_and_length() {
         assert!(offered == Scope::All || offered_again == offered, "{first:?}, {way:?}");
     }
 }
+
+#[test]
+fn a_request_for_more_outlasts_the_revocation_of_other_agents() {
+    let mut world = World::fleet(&[1, 2, 3, 4]);
+    let first = ask(&mut world, request("mcp", None));
+    assert_grants(&mut world, &first);
+    let shown = ask(&mut world, request("web", None));
+    for other in [3, 4] {
+        world.shake_hands(other, 2);
+        world.command(2, revoke(other)).unwrap();
+        world.run_for(secs(2));
+    }
+    let held = |world: &World| world.view(1, 2).unwrap().trust.theirs.unwrap();
+    assert_eq!(Some(held(&world)), world.view(2, 1).unwrap().trust.ours);
+    answer(&mut world, Some(&shown)).unwrap();
+    assert!(held(&world).scope().covers(&"web".parse().unwrap()));
+}

@@ -156,3 +156,17 @@ fn each_share_keeps_its_own_end_in_any_order_of_commands() {
         }
     }
 }
+
+#[test]
+fn a_request_for_more_outlasts_the_expiry_of_another_share() {
+    let mut world = World::pair();
+    for (service, seconds) in [("docs", 600), ("llm", 20)] {
+        let secret = offer(&mut world, 2, service, seconds);
+        assert_eq!(claim(&mut world, 2, secret), None);
+    }
+    let (peer, services) = (PeerRef::NodeId(id(2)), Some(vec!["mcp".parse().unwrap()]));
+    world.command(1, Command::Handshake { peer, reason: None, services, lifetime: None }).unwrap();
+    world.run_for(secs(30));
+    assert_eq!(open_at(&world, 2), ["docs"]);
+    assert!(world.view(2, 1).unwrap().trust.request().is_some());
+}
