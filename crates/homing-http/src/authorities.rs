@@ -177,9 +177,17 @@ impl ServerCertVerifier for Authorities {
     }
 }
 
-/// Returns whether a certificate names itself as its issuer.
+/// Says whom a certificate is for, unless that includes `host`. Nothing is verified.
 #[must_use]
-pub fn is_self_signed(certificate: &CertificateDer<'_>) -> bool {
+pub fn foreign_name(certificate: &CertificateDer<'_>, host: &ServerName<'_>) -> Option<String> {
+    let leaf = webpki::EndEntityCert::try_from(certificate).ok()?;
+    leaf.verify_is_valid_for_subject_name(host).err()?;
+    let name = leaf.valid_dns_names().next();
+    Some(name.unwrap_or("another host").to_owned())
+}
+
+/// Returns whether a certificate names itself as its issuer.
+fn is_self_signed(certificate: &CertificateDer<'_>) -> bool {
     webpki::EndEntityCert::try_from(certificate).is_ok_and(|leaf| leaf.issuer() == leaf.subject())
 }
 

@@ -30,7 +30,7 @@ use std::sync::{Arc, LazyLock};
 use parking_lot::RwLock;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-pub use authorities::{Authorities, AuthorityError, UnknownAuthority, is_self_signed};
+pub use authorities::{Authorities, AuthorityError, UnknownAuthority, foreign_name};
 pub use no_proxy::NoProxy;
 pub use proxies::{Proxies, Scheme, UnusableProxy};
 pub use proxy::{ConnectError, Connection, Proxy, ProxyUrlError, connect};

@@ -154,7 +154,7 @@ fn certified_key(chain: &Path, key: &Path) -> Result<Arc<CertifiedKey>, RelayErr
 
 /// Generates a certificate and writes it atomically.
 fn make(path: &Path) -> Result<(), RelayError> {
-    let hosts = vec!["relay.homing.invalid".to_owned()];
+    let hosts = vec![homing_transport::SELF_MADE_NAME.to_owned()];
     let made = rcgen::generate_simple_self_signed(hosts).map_err(|e| refused(path, e))?;
     let text = made.cert.pem() + &made.signing_key.serialize_pem();
     let draft = path.with_extension("pem.new");

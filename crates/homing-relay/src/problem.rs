@@ -15,8 +15,9 @@ impl From<&RelayError> for ApiError {
                 format!("use an address of this machine: {HOMING} config set relay.listen IP:PORT"),
             ),
             RelayError::Pin => ApiError::new(Code::ConfigInvalid, error.to_string()).hint(
-                "remove sha256=… from --public-url (relay.public_url), or restore the certificate; \
-                 if a proxy ends TLS, add --plain-http",
+                "restore the certificate that agents have pinned; if a proxy ends TLS, add \
+                 --plain-http; to have the relay pin a new self-signed certificate instead, remove \
+                 sha256=… from --public-url (relay.public_url)",
             ),
             _ => ApiError::new(Code::ConfigInvalid, error.to_string())
                 .hint(format!("check relay.cert and relay.key: {HOMING} config list")),

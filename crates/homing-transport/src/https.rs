@@ -19,6 +19,7 @@ use minicbor::{Decode, Encode};
 use crate::choice::uplink::Segments;
 use crate::limits;
 use crate::relay_server::{RelayServer, Socket};
+use crate::relays::causes;
 
 /// The header that makes a request fill a packet. A Homing relay returns it, which tests both ways.
 pub const PADDING_HEADER: &str = "homing-padding";
@@ -43,7 +44,7 @@ pub(crate) struct Http {
 impl Http {
     /// Starts TLS, if the relay uses it, and HTTP.
     pub(crate) async fn start(server: &RelayServer, socket: Socket) -> Result<Self, String> {
-        let (socket, _) = server.secure(socket, &[]).await?;
+        let (socket, _) = server.secure(socket, &[]).await.map_err(|e| causes::of_tls(&e))?;
         Self::over(server, socket.stream).await
     }
 
@@ -115,7 +116,7 @@ pub(crate) async fn well_known(server: &RelayServer) -> Result<RelayNode, DialEr
         match http.send(request, Vec::new(), limits::WELL_KNOWN_BYTES_MAX).await? {
             (StatusCode::OK, body) => read_well_known(&body),
             (StatusCode::NOT_FOUND, _) => Err("no homing node behind it".into()),
-            (status, _) => Err(format!("it returned HTTP {status}")),
+            (status, _) => Err(causes::of_status(status)),
         }
     };
     let (record, direct) = tokio::time::timeout(allowed, fetched)

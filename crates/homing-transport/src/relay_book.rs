@@ -21,7 +21,7 @@ use std::sync::Arc;
 use data_encoding::HEXLOWER;
 use homing_base::RelayRef;
 use homing_http::dial::Dial;
-use homing_http::{Authorities, Outbound};
+use homing_http::{Authorities, Outbound, foreign_name};
 use homing_system::boxed;
 use iroh::RelayUrl;
 use iroh::dns::{BoxIter, DnsError, Resolver, TxtRecordData};
@@ -33,6 +33,7 @@ use sha2::{Digest, Sha256};
 use crate::error::TransportError;
 use crate::limits::LEARNT_RELAYS_MAX;
 use crate::proxy::Proxy;
+use crate::relays::causes;
 use crate::relays::pending::Pending;
 use crate::types::OwnRelay;
 
@@ -235,10 +236,7 @@ impl RelayBook {
         self: &Arc<Self>,
         pin: Option<[u8; 32]>,
     ) -> Arc<dyn ServerCertVerifier> {
-        match pin {
-            Some(_) => Arc::new(RelayVerifier { book: self.clone(), pin }),
-            None => self.roots.clone(),
-        }
+        Arc::new(RelayVerifier { book: self.clone(), pin })
     }
 
     fn remember(&self, table: &mut Table, relay: &RelayRef) {
@@ -361,21 +359,19 @@ impl ServerCertVerifier for RelayVerifier {
         let Some(pin) = self.pin.or_else(|| self.pin_of(server_name)) else {
             let real = ServerName::try_from(self.book.real_host(&server_name.to_str()));
             let name = real.as_ref().unwrap_or(server_name);
-            return self.book.roots.verify_server_cert(end_entity, intermediates, name, ocsp, now);
+            let verified =
+                self.book.roots.verify_server_cert(end_entity, intermediates, name, ocsp, now);
+            // The name is checked last, but trusting the authority would not mend a wrong one.
+            return verified.map_err(|error| match foreign_name(end_entity, name) {
+                Some(name) => rustls::Error::General(causes::of_name(&name)),
+                None => error,
+            });
         };
         if <[u8; 32]>::from(Sha256::digest(end_entity)) == pin {
             return Ok(rustls::client::danger::ServerCertVerified::assertion());
         }
-        let advice = if homing_http::is_self_signed(end_entity) {
-            "use the URL that `homing relay serve` currently prints; for a fleet, on the machine \
-             with the fleet key: homing fleet relay add URL"
-        } else {
-            "an authority issued it, as a proxy that inspects TLS does; exempt the relay from \
-             inspection, or use its URL without the pin and set SSL_CERT_FILE to that authority"
-        };
-        Err(rustls::Error::General(format!(
-            "its certificate does not match the #sha256=… pin in the URL; {advice}"
-        )))
+        let foreign = foreign_name(end_entity, server_name);
+        Err(rustls::Error::General(causes::of_pin(foreign.as_deref())))
     }
 
     fn verify_tls12_signature(

@@ -1,18 +1,20 @@
-//! Opens connections to a relay: TCP, a proxy's tunnel, and TLS. Errors are messages for the user.
+//! Opens connections to a relay: TCP, a proxy's tunnel, and TLS.
 
+use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Arc;
 use std::time::Duration;
 
 use homing_base::RelayRef;
 use homing_http::dial::{self, Dial, HostReport};
-use homing_http::{Proxy, Stream, UnknownAuthority, tls};
+use homing_http::{Proxy, Stream, tls};
 use homing_system::{boxed, clock};
 use tokio::time::timeout;
 
 use crate::limits::{PROXY_FIRST_TUNNEL, PROXY_TIMEOUT};
 use crate::proxy;
 use crate::relay_book::{RelayBook, alias_host, bare_host};
+use crate::relays::causes::NOT_REACHED;
 
 /// The label under which the relay protocol exports a secret from TLS (RFC 5705).
 const EXPORT_LABEL: &[u8] = b"iroh-relay handshake v1";
@@ -83,7 +85,7 @@ impl RelayServer {
             return format!("DNS has not answered for {} yet", self.first_hop());
         }
         let through = self.proxy().map(|proxy| format!(" through the proxy {proxy}"));
-        format!("no answer{}", through.unwrap_or_default())
+        format!("no answer{}; {NOT_REACHED}", through.unwrap_or_default())
     }
 
     /// Connects to the relay's port. A proxy is allowed more time by what it `took_before`.
@@ -97,7 +99,7 @@ impl RelayServer {
         let began = clock::since_boot();
         let stream = match self.proxy() {
             Some(proxy) => proxy.dial(dial).await.map_err(|e| e.to_string())?,
-            None => dial.tcp(&self.host, self.port).await.map_err(|e| e.to_string())?,
+            None => dial.tcp(&self.host, self.port).await.map_err(|e| describe_dial(&e))?,
         };
         let tcp = TcpHandle(stream.as_fd().try_clone_to_owned().map_err(|e| e.to_string())?);
         let stream: Box<dyn Stream> = match self.proxy() {
@@ -118,7 +120,7 @@ impl RelayServer {
         &self,
         socket: Socket,
         context: &[u8],
-    ) -> Result<(Socket, Option<[u8; 32]>), String> {
+    ) -> io::Result<(Socket, Option<[u8; 32]>)> {
         if !self.relay.url.starts_with("https:") {
             return Ok((socket, None));
         }
@@ -130,7 +132,6 @@ impl RelayServer {
         if is_about_certificate(&error) && self.book.in_use().contains(&self.relay) {
             self.book.mistrusted.add(std::slice::from_ref(&self.relay));
         }
-        let error = explain_tls(&error);
         // Earlier versions sent the alias, and a balancer may pass only that on to the relay.
         let Some(pin) = self.relay.pin else { return Err(error) };
         let Ok(socket) = self.connect(dial, Some(took)).await else { return Err(error) };
@@ -142,7 +143,7 @@ impl RelayServer {
         name: &str,
         mut socket: Socket,
         context: &[u8],
-    ) -> std::io::Result<(Socket, Option<[u8; 32]>)> {
+    ) -> io::Result<(Socket, Option<[u8; 32]>)> {
         let config = tls::client_config(self.book.verifier_for(self.relay.pin), &[]);
         let stream = tls::connect(Arc::new(config), name, socket.stream).await?;
         let session = stream.get_ref().1;
@@ -157,40 +158,19 @@ impl RelayServer {
 }
 
 /// Returns whether a verifier has ended the handshake.
-fn is_about_certificate(error: &std::io::Error) -> bool {
+pub(crate) fn is_about_certificate(error: &io::Error) -> bool {
     use rustls::Error::{General, InvalidCertificate, Other};
     let cause = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
     matches!(cause, Some(General(_) | InvalidCertificate(_) | Other(_)))
 }
 
-/// Explains a failed TLS handshake with a relay and how to fix it.
-fn explain_tls(error: &std::io::Error) -> String {
-    use rustls::CertificateError as Certificate;
-    use rustls::Error::{General, InvalidCertificate, InvalidMessage, Other};
-    const SELF_SIGNED: &str = "its certificate is self-signed and the URL has no pin; use the full \
-        URL that `homing relay serve` prints, including #sha256=…, or set SSL_CERT_FILE to the \
-        certificate; behind a proxy, the pin is the SHA-256 of the proxy's certificate in DER";
-    let text = match error.get_ref().and_then(|inner| inner.downcast_ref()) {
-        Some(Other(other)) => match other.0.downcast_ref() {
-            Some(UnknownAuthority { self_signed: true }) => SELF_SIGNED,
-            _ => return other.to_string(),
-        },
-        Some(InvalidCertificate(Certificate::Other(_))) => {
-            "its certificate cannot be verified, for example because it is an authority's own; give \
-             the relay one that an authority in SSL_CERT_FILE issued, or add its #sha256=… pin to the URL"
+fn describe_dial(error: &io::Error) -> String {
+    match error.kind() {
+        io::ErrorKind::TimedOut
+        | io::ErrorKind::ConnectionRefused
+        | io::ErrorKind::HostUnreachable => {
+            format!("{error}; {NOT_REACHED}")
         }
-        Some(InvalidCertificate(Certificate::Expired | Certificate::ExpiredContext { .. })) => {
-            "its certificate has expired; renew it, or check this machine's clock"
-        }
-        Some(InvalidCertificate(
-            Certificate::NotValidYet | Certificate::NotValidYetContext { .. },
-        )) => "its certificate is not valid yet; check this machine's clock",
-        Some(InvalidCertificate(
-            Certificate::NotValidForName | Certificate::NotValidForNameContext { .. },
-        )) => "its certificate is for a different host name; check the host in the relay URL",
-        Some(InvalidMessage(_)) => "the server does not use TLS; check the URL's scheme and port",
-        Some(General(reason)) => reason.as_str(),
-        _ => return format!("the TLS handshake failed: {error}"),
-    };
-    text.to_owned()
+        _ => error.to_string(),
+    }
 }

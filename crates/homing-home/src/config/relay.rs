@@ -91,7 +91,7 @@ impl Layers {
         let why = if !is_https && !plain_http {
             "the relay serves HTTPS; use an https:// URL, or add --plain-http (relay.plain_http)"
         } else if !is_https && url.pin.is_some() {
-            "an http:// URL has no certificate to pin; remove sha256=…"
+            "an http:// URL has no certificate to pin; use an https:// URL"
         } else if plain_http && !has_cert && url.quic_port.is_some() {
             "address discovery needs the proxy's certificate; give it with --cert and --key, or \
              remove quic=…"
@@ -148,7 +148,7 @@ mod tests {
             ("public_url=https://r.example hostname=r", "remove --hostname"),
             ("public_url=https://r/#quic=9 plain_http=true", "--cert and --key"),
             ("plain_http=true cert=/c key=/k", "with --public-url"),
-            (pinned.as_str(), "remove sha256"),
+            (pinned.as_str(), "no certificate to pin"),
         ] {
             let error = resolve(settings).unwrap_err();
             assert!(error.contains(advice), "{settings}: {error}");

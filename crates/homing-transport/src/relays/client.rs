@@ -15,20 +15,21 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use data_encoding::{BASE64, BASE64URL_NOPAD};
 use futures_util::{SinkExt, StreamExt};
 use homing_http::Stream;
-use hyper::{StatusCode, header};
+use hyper::{HeaderMap, StatusCode, header};
 use iroh::{EndpointId, SecretKey};
 use iroh_relay::KeyCache;
-use iroh_relay::http::{CLIENT_AUTH_HEADER, ProtocolVersion, RELAY_PATH};
+use iroh_relay::http::{CLIENT_AUTH_HEADER, RELAY_PATH};
 use iroh_relay::protos::common::FrameType;
 use iroh_relay::protos::relay::{
     ClientToRelayMsg, Datagrams, MAX_PACKET_SIZE, RelayToClientMsg, Status,
 };
 use tokio_websockets::{ClientBuilder, Config, Limits, Message, WebSocketStream};
 
+use super::causes;
 use crate::https::{self, Http};
-use crate::relay_server::{RelayServer, Socket, TcpHandle};
+use crate::relay_server::{RelayServer, Socket, TcpHandle, is_about_certificate};
 
-const PROTOCOLS: [ProtocolVersion; 2] = [ProtocolVersion::V2, ProtocolVersion::V1];
+const PROTOCOLS: [&str; 2] = ["iroh-relay-v2", "iroh-relay-v1"];
 const CHALLENGE_CONTEXT: &str = "iroh-relay handshake v1 challenge signature";
 
 const CHALLENGE: u8 = FrameType::ServerChallenge as u8;
@@ -61,7 +62,16 @@ pub(super) enum Failure {
     Handshake(String),
     /// The WebSocket upgrade did this instead of succeeding.
     Upgrade(String),
+    /// A wrong certificate, a web page or another protocol, which overload does not explain.
+    Unusable(String),
     Denied(String),
+}
+
+impl Failure {
+    fn of_tls(error: &std::io::Error) -> Self {
+        let cause = causes::of_tls(error);
+        if is_about_certificate(error) { Self::Unusable(cause) } else { Self::Handshake(cause) }
+    }
 }
 
 /// Takes a new connection through TLS, the upgrade and authentication.
@@ -73,13 +83,13 @@ pub(super) async fn handshake(
 ) -> Result<Box<Client>, Failure> {
     let id = key.public();
     let (socket, secret) =
-        server.secure(socket, id.as_bytes()).await.map_err(Failure::Handshake)?;
+        server.secure(socket, id.as_bytes()).await.map_err(|e| Failure::of_tls(&e))?;
     let mut request = https::padded(RELAY_PATH)
         .header(header::CONNECTION, "Upgrade")
         .header(header::UPGRADE, "websocket")
         .header(header::SEC_WEBSOCKET_VERSION, "13")
         .header(header::SEC_WEBSOCKET_KEY, BASE64.encode(&SecretKey::generate().to_bytes()[..16]))
-        .header(header::SEC_WEBSOCKET_PROTOCOL, PROTOCOLS.map(|it| it.to_str()).join(", "));
+        .header(header::SEC_WEBSOCKET_PROTOCOL, PROTOCOLS.join(", "));
     if let Some(pass) = pass {
         request = request.header(header::AUTHORIZATION, format!("Bearer {pass}"));
     }
@@ -91,13 +101,7 @@ pub(super) async fn handshake(
     let fails = |error: String| Failure::Upgrade(format!("fails ({error})"));
     let mut http = Http::over(server, socket.stream).await.map_err(fails)?;
     let response = http.request(request, Vec::new()).await.map_err(fails)?;
-    if response.status() != StatusCode::SWITCHING_PROTOCOLS {
-        return Err(Failure::Upgrade(format!("is refused with HTTP {}", response.status())));
-    }
-    let chosen = response.headers().get(header::SEC_WEBSOCKET_PROTOCOL);
-    if !chosen.is_some_and(|chosen| PROTOCOLS.iter().any(|known| chosen == known.to_str())) {
-        return Err(Failure::Upgrade("names no known relay protocol".to_owned()));
-    }
+    agreed_protocol(response.status(), response.headers())?;
     let stream = homing_http::client::upgraded(response).await.map_err(|e| fails(e.to_string()))?;
     let mut frames = ClientBuilder::new()
         .limits(Limits::default().max_payload_len(Some(1 + MAX_PACKET_SIZE)))
@@ -105,6 +109,17 @@ pub(super) async fn handshake(
         .take_over(stream);
     authenticate(&mut frames, key).await?;
     Ok(Box::new(Client { frames, tcp: socket.tcp }))
+}
+
+fn agreed_protocol(status: StatusCode, headers: &HeaderMap) -> Result<&'static str, Failure> {
+    let is_upgraded = status == StatusCode::SWITCHING_PROTOCOLS;
+    let chosen = headers.get(header::SEC_WEBSOCKET_PROTOCOL).filter(|_| is_upgraded);
+    let known = chosen.and_then(|chosen| PROTOCOLS.into_iter().find(|known| chosen == *known));
+    known.ok_or_else(|| match causes::of_upgrade(status, headers) {
+        Some(cause) => Failure::Unusable(cause),
+        None if is_upgraded => Failure::Upgrade("names no relay protocol".to_owned()),
+        None => Failure::Upgrade(format!("is refused with HTTP {status}")),
+    })
 }
 
 async fn authenticate(frames: &mut Frames, key: &SecretKey) -> Result<(), Failure> {

@@ -110,7 +110,9 @@ impl<'a> Connector<'a> {
             }
             let setback = self.setback(&failure, began);
             // An overloaded relay turns new connections away in order to serve the old ones.
-            if setback == Setback::Handshake && !self.time_to_catch_up().is_zero() {
+            let may_be_overload =
+                setback == Setback::Handshake && !matches!(failure, Failure::Unusable(_));
+            if may_be_overload && !self.time_to_catch_up().is_zero() {
                 sleep(UPLINK_SLOW).await;
                 continue;
             }

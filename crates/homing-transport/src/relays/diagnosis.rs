@@ -7,6 +7,7 @@ use homing_system::clock;
 use hyper::StatusCode;
 use tokio::time::{sleep, timeout};
 
+use super::causes;
 use super::client::Failure;
 use crate::choice::uplink::Segments;
 use crate::health::RelayFault;
@@ -23,7 +24,9 @@ const HEAD_START: Duration = Duration::from_millis(400);
 /// Describes a failure, asking the server further if that tells more.
 pub(super) async fn explain(server: &RelayServer, failure: &Failure) -> String {
     match failure {
-        Failure::Unreachable(error) | Failure::Handshake(error) => error.clone(),
+        Failure::Unreachable(error) | Failure::Handshake(error) | Failure::Unusable(error) => {
+            error.clone()
+        }
         Failure::Stalled => explain_upgrade(server, "gets no answer").await,
         Failure::Upgrade(outcome) => explain_upgrade(server, outcome).await,
         Failure::Denied(reason) => explain_denial(server, reason).await,
@@ -67,13 +70,11 @@ pub(super) async fn loses_full_packets(server: &RelayServer, small: Segments) ->
 async fn explain_upgrade(server: &RelayServer, outcome: &str) -> String {
     match timeout(WELL_KNOWN_TIMEOUT, ping(server, Segments::Smallest)).await {
         Ok(Ok(status)) if status.is_success() => format!(
-            "it answers plain requests, but the WebSocket upgrade {outcome}; every proxy or load \
-             balancer on the way must pass WebSockets to /relay"
+            "it answers plain requests, but the WebSocket upgrade {outcome}; a proxy or load \
+             balancer on the way may not pass WebSockets to /relay, or the relay may want another \
+             protocol version"
         ),
-        Ok(Ok(StatusCode::NOT_FOUND)) => {
-            "the server is not a relay (HTTP 404); check the URL's host and port".to_owned()
-        }
-        Ok(Ok(status)) => format!("it returned HTTP {status}"),
+        Ok(Ok(status)) => causes::of_status(status),
         Ok(Err(error)) => error,
         Err(_) => server.silence(),
     }

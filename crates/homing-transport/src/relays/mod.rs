@@ -11,6 +11,7 @@
 //! [`report`] tells the node about it. [`recovery`] has QUIC resend what a lost connection took with it.
 //! The reasons are in `docs/decisions/019-own-relay-connections.md`.
 
+pub(crate) mod causes;
 mod choice;
 pub(crate) mod client;
 mod connection;
@@ -55,7 +56,8 @@ use crate::relay_server::RelayServer;
 use crate::tasks::Tasks;
 use crate::types::Change;
 
-const OVERDUE: &str = "no answer, although its port is open; it may be overloaded or frozen";
+const OVERDUE: &str = "no answer, although its port is open; it may be overloaded or frozen, or a \
+    captive portal may be in the way";
 
 /// The relays of one node.
 pub(crate) struct Relays {

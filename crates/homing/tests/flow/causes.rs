@@ -1,7 +1,7 @@
 //! The causes that `status`, `doctor` and errors give are true, and end when the fault does.
 
 use std::io::{BufRead, BufReader, Write};
-use std::net::TcpListener;
+use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use homing_testing::until;
 use serde_json::Value;
 
-use crate::support::{Home, agent, establish_trust, relay};
+use crate::support::{Home, agent, establish_trust, relay, relay_in};
 
 fn has_condition(info: &Value, code: &str) -> bool {
     info["health"].as_array().unwrap().iter().any(|item| item["code"] == code)
@@ -49,6 +49,67 @@ fn a_front_that_refuses_websockets_is_named_until_it_fails_in_another_way() {
                 home.run(&[command]).stdout.contains(cause)
             });
         }
+    }
+}
+
+/// Starts an agent whose relay is a mock, which gets each request's first line after its head.
+fn agent_at_mock(answer: impl Fn(&str, &TcpStream) + Clone + Send + 'static) -> Home {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}/", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        for client in listener.incoming().flatten() {
+            let answer = answer.clone();
+            std::thread::spawn(move || {
+                let lines = BufReader::new(&client).lines().map_while(Result::ok);
+                let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
+                answer(head.first().map_or("", String::as_str), &client);
+            });
+        }
+    });
+    let mut home = Home::new();
+    home.spawn(&["daemon", "run", "--listen", "127.0.0.1:0", "--relay", &url]);
+    home
+}
+
+/// Waits until a command prints all of `words`, and returns what it has printed.
+fn says(home: &Home, args: &[&str], words: &[&str]) -> String {
+    until(&format!("{args:?} says {words:?}"), || {
+        let done = home.run(args);
+        let text = format!("{}{}", done.stdout, done.stderr);
+        if words.iter().all(|word| text.contains(word)) { Ok(text) } else { Err(text) }
+    })
+}
+
+#[test]
+fn a_portal_and_a_newer_protocol_are_named_by_their_answers() {
+    for (head, words) in [
+        ("302 x\r\nlocation: http://hotel.test/?s=1", ["to hotel.test (HTTP 302", "sign in"]),
+        ("200 x", ["HTTP 200", "sign in"]),
+        ("511 x", ["HTTP 511", "sign in"]),
+        ("426 x\r\nsec-websocket-protocol: iroh-relay-v9", ["iroh-relay-v9", "newer Homing"]),
+    ] {
+        let home = agent_at_mock(move |_, mut client| {
+            let _ = write!(client, "HTTP/1.1 {head}\r\ncontent-length: 0\r\n\r\n");
+        });
+        says(&home, &["doctor"], &words);
+    }
+}
+
+#[test]
+fn a_certificate_for_another_name_is_never_a_reason_to_trust_it() {
+    let made = rcgen::generate_simple_self_signed(["hotel.test".to_owned()]).unwrap();
+    let mut portal = Home::new();
+    let file = portal.path("portal.pem");
+    std::fs::write(&file, made.cert.pem() + &made.signing_key.serialize_pem()).unwrap();
+    for variable in ["HOMING_RELAY_CERT", "HOMING_RELAY_KEY"] {
+        portal.variables.push((variable, file.clone().into()));
+    }
+    let (_portal, url) = relay_in(portal);
+    for url in [format!("{url}&sha256={}", "0".repeat(64)), url] {
+        let mut home = Home::new();
+        home.spawn(&["daemon", "run", "--listen", "127.0.0.1:0", "--relay", &url]);
+        let text = says(&home, &["doctor"], &["is for hotel.test", "sign in"]);
+        assert!(!text.contains("SSL_CERT_FILE") && !text.contains("without the pin"), "{text}");
     }
 }
 
