@@ -60,6 +60,17 @@ impl RelayServer {
         self.relay.authority()
     }
 
+    /// Returns the URL as protocol 3 signs it: without a default port or the host's final dot.
+    pub(crate) fn canonical_url(&self) -> String {
+        let (scheme, default_port) =
+            if self.relay.url.starts_with("https:") { ("https", 443) } else { ("http", 80) };
+        let host = self.host.strip_suffix('.').unwrap_or(&self.host);
+        let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
+        let port =
+            if self.port == default_port { String::new() } else { format!(":{}", self.port) };
+        format!("{scheme}://{host}{port}/")
+    }
+
     /// Returns whether this node serves the relay.
     pub(crate) fn is_own(&self) -> bool {
         self.book.is_own_listener(&self.host, self.port)

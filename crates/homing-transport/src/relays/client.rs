@@ -1,4 +1,4 @@
-//! The client's side of iroh's relay protocol, versions 1 and 2.
+//! The client's side of iroh's relay protocol, versions 1 to 3.
 //!
 //! iroh's own client opens its socket itself, so it can neither share look-ups nor limit segments.
 //! Each frame is a binary WebSocket message:
@@ -29,8 +29,13 @@ use super::causes;
 use crate::https::{self, Http};
 use crate::relay_server::{RelayServer, Socket, TcpHandle, is_about_certificate};
 
-const PROTOCOLS: [&str; 2] = ["iroh-relay-v2", "iroh-relay-v1"];
+/// The version whose signed challenge covers the relay's URL. Nothing else differs from version 2.
+const V3: &str = "iroh-relay-v3";
+const PROTOCOLS: [&str; 3] = [V3, "iroh-relay-v2", "iroh-relay-v1"];
 const CHALLENGE_CONTEXT: &str = "iroh-relay handshake v1 challenge signature";
+const CHALLENGE_CONTEXT_V3: &str = "iroh-relay handshake v3 challenge signature";
+/// Only a fixed length keeps a challenge apart from the URL that follows it.
+const CHALLENGE_BYTES: usize = 16;
 
 const CHALLENGE: u8 = FrameType::ServerChallenge as u8;
 const CONFIRMED: u8 = FrameType::ServerConfirmsAuth as u8;
@@ -101,13 +106,14 @@ pub(super) async fn handshake(
     let fails = |error: String| Failure::Upgrade(format!("fails ({error})"));
     let mut http = Http::over(server, socket.stream).await.map_err(fails)?;
     let response = http.request(request, Vec::new()).await.map_err(fails)?;
-    agreed_protocol(response.status(), response.headers())?;
+    let protocol = agreed_protocol(response.status(), response.headers())?;
+    let url = (protocol == V3).then(|| server.canonical_url());
     let stream = homing_http::client::upgraded(response).await.map_err(|e| fails(e.to_string()))?;
     let mut frames = ClientBuilder::new()
         .limits(Limits::default().max_payload_len(Some(1 + MAX_PACKET_SIZE)))
         .config(Config::default().flush_threshold(usize::MAX))
         .take_over(stream);
-    authenticate(&mut frames, key).await?;
+    authenticate(&mut frames, key, url.as_deref()).await?;
     Ok(Box::new(Client { frames, tcp: socket.tcp }))
 }
 
@@ -122,7 +128,11 @@ fn agreed_protocol(status: StatusCode, headers: &HeaderMap) -> Result<&'static s
     })
 }
 
-async fn authenticate(frames: &mut Frames, key: &SecretKey) -> Result<(), Failure> {
+async fn authenticate(
+    frames: &mut Frames,
+    key: &SecretKey,
+    url: Option<&str>,
+) -> Result<(), Failure> {
     let broken = || Failure::Handshake("it broke off the relay handshake".to_owned());
     loop {
         let message = frames.next().await.and_then(Result::ok).ok_or_else(broken)?;
@@ -131,9 +141,9 @@ async fn authenticate(frames: &mut Frames, key: &SecretKey) -> Result<(), Failur
         }
         match &Bytes::from(message.into_payload())[..] {
             [CONFIRMED, ..] => return Ok(()),
-            [CHALLENGE, challenge @ ..] => {
+            [CHALLENGE, challenge @ ..] if challenge.len() == CHALLENGE_BYTES => {
                 let mut answer = vec![FrameType::ClientAuth as u8];
-                answer.extend(signed(key, &blake3::derive_key(CHALLENGE_CONTEXT, challenge)));
+                answer.extend(signed(key, &to_sign(challenge, url)));
                 frames.send(Message::binary(Bytes::from(answer))).await.map_err(|_| broken())?;
             }
             [DENIED, rest @ ..] => {
@@ -143,6 +153,15 @@ async fn authenticate(frames: &mut Frames, key: &SecretKey) -> Result<(), Failur
             }
             _ => return Err(broken()),
         }
+    }
+}
+
+fn to_sign(challenge: &[u8], url: Option<&str>) -> [u8; 32] {
+    match url {
+        Some(url) => {
+            blake3::derive_key(CHALLENGE_CONTEXT_V3, &[challenge, url.as_bytes()].concat())
+        }
+        None => blake3::derive_key(CHALLENGE_CONTEXT, challenge),
     }
 }
 
@@ -212,7 +231,72 @@ pub fn read_relay_frame(bytes: &[u8]) {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use data_encoding::HEXLOWER;
+    use homing_base::RelayRef;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+    use tokio_websockets::ServerBuilder;
+
     use super::*;
+    use crate::choice::uplink::Segments;
+    use crate::relay_book::RelayBook;
+
+    fn server(url: &str) -> RelayServer {
+        let relay = RelayRef { url: url.to_owned(), pin: None, quic_port: None };
+        RelayServer::new(&Arc::new(RelayBook::new(&[]).unwrap()), &relay).unwrap()
+    }
+
+    /// The digests come from `message_to_sign` in iroh-relay 1.6.0, and the URLs follow the test of
+    /// `signature_canonical` in iroh-base 1.6.0.
+    #[test]
+    fn a_challenge_is_signed_as_iroh_signs_it() {
+        let digest = |url| HEXLOWER.encode(&to_sign(&[7; 16], url));
+        assert_eq!(
+            digest(None),
+            "f767323def67a32a46e288838714814aaae784141c769b9ffe53b64ae417bd21"
+        );
+        assert_eq!(
+            digest(Some("https://relay.example.com/")),
+            "e3ab8821ef5f3e25be7e97008990bddee71261ce5c296fd6b94c176d3643e058"
+        );
+        for (url, canonical) in [
+            ("https://Relay.Example.COM.:443/", "https://relay.example.com/"),
+            ("http://relay.example.com:80", "http://relay.example.com/"),
+            ("https://relay.example.com:8443/", "https://relay.example.com:8443/"),
+            ("http://[0:0::1]:3340/", "http://[::1]:3340/"),
+        ] {
+            assert_eq!(server(url).canonical_url(), canonical);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_relay_that_chooses_version_3_gets_a_signature_for_its_url() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}/", listener.local_addr().unwrap());
+        let (server, key) = (server(&url), SecretKey::from_bytes(&[1; 32]));
+        let relay = async {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            let mut head = String::new();
+            while !head.ends_with("\r\n\r\n") {
+                head.push(char::from(stream.read_u8().await.unwrap()));
+            }
+            assert!(head.contains(V3), "{head}");
+            let response = format!("HTTP/1.1 101 x\r\nsec-websocket-protocol: {V3}\r\n\r\n");
+            stream.write_all(response.as_bytes()).await.unwrap();
+            let mut frames = ServerBuilder::new().serve(stream);
+            frames.send(Message::binary([&[CHALLENGE][..], &[7; 16]].concat())).await.unwrap();
+            let answer = Bytes::from(frames.next().await.unwrap().unwrap().into_payload());
+            assert_eq!(answer.slice(1..), signed(&key, &to_sign(&[7; 16], Some(url.as_str()))));
+            frames.send(Message::binary(vec![CONFIRMED])).await.unwrap();
+        };
+        let client = async {
+            let socket = https::connect(&server, Segments::Full).await.unwrap();
+            assert_eq!(handshake(&server, socket, &key, None).await.err(), None);
+        };
+        tokio::join!(relay, client);
+    }
 
     #[test]
     fn a_forwarded_batch_is_read_back_and_no_cut_or_other_type_panics() {
