@@ -36,6 +36,8 @@ const CHALLENGE_CONTEXT: &str = "iroh-relay handshake v1 challenge signature";
 const CHALLENGE_CONTEXT_V3: &str = "iroh-relay handshake v3 challenge signature";
 /// Only a fixed length keeps a challenge apart from the URL that follows it.
 const CHALLENGE_BYTES: usize = 16;
+/// A handshake takes two messages. The rest is for WebSocket pings, each of which queues an answer.
+const HANDSHAKE_MESSAGES_MAX: usize = 16;
 
 const CHALLENGE: u8 = FrameType::ServerChallenge as u8;
 const CONFIRMED: u8 = FrameType::ServerConfirmsAuth as u8;
@@ -134,7 +136,7 @@ async fn authenticate(
     url: Option<&str>,
 ) -> Result<(), Failure> {
     let broken = || Failure::Handshake("it broke off the relay handshake".to_owned());
-    loop {
+    for _ in 0..HANDSHAKE_MESSAGES_MAX {
         let message = frames.next().await.and_then(Result::ok).ok_or_else(broken)?;
         if !message.is_binary() {
             continue;
@@ -154,6 +156,7 @@ async fn authenticate(
             _ => return Err(broken()),
         }
     }
+    Err(broken())
 }
 
 fn to_sign(challenge: &[u8], url: Option<&str>) -> [u8; 32] {

@@ -5,6 +5,7 @@
 
 use std::future::pending;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures_util::stream::{SplitSink, SplitStream};
@@ -30,6 +31,10 @@ use crate::limits::{
 };
 use crate::relay_server::RelayServer;
 use crate::types::Change;
+
+/// The WebSocket pings that may arrive between two completed writes. The library queues an answer
+/// to each without limit, so a relay that sends more is disconnected.
+const PINGS_MAX: usize = 256;
 
 /// The task behind an [`Uplink`].
 pub(super) struct Connection {
@@ -98,9 +103,10 @@ impl Connection {
             Box::pin(self.check_segments(segments)).await;
             pending().await
         };
+        let pings = AtomicUsize::new(0);
         let end = tokio::select! {
-            () = self.read(stream) => End::Lost,
-            () = write(sink, queue) => End::Lost,
+            () = self.read(stream, &pings) => End::Lost,
+            () = write(sink, queue, &pings) => End::Lost,
             end = self.watch() => end,
             end = checking => end,
         };
@@ -111,11 +117,14 @@ impl Connection {
         end
     }
 
-    async fn read(&self, mut stream: SplitStream<Frames>) {
+    async fn read(&self, mut stream: SplitStream<Frames>, pings: &AtomicUsize) {
         let keys =
             KeyCache::new(if self.server.is_own() { KEYS_CACHED } else { KEYS_CACHED_REMOTE });
         let mut throttled = false;
         while let Some(Ok(message)) = stream.next().await {
+            if message.is_ping() && pings.fetch_add(1, Ordering::Relaxed) >= PINGS_MAX {
+                return;
+            }
             let Some(frame) = client::decode(message, &keys) else { continue };
             self.uplink.on_frame(clock::since_boot(), &frame);
             self.heard.notify_waiters();
@@ -248,12 +257,17 @@ impl Connection {
 }
 
 /// Writes the queued frames until the connection fails.
-async fn write(mut sink: SplitSink<Frames, Message>, queue: &mut mpsc::Receiver<ClientToRelayMsg>) {
+async fn write(
+    mut sink: SplitSink<Frames, Message>,
+    queue: &mut mpsc::Receiver<ClientToRelayMsg>,
+    pings: &AtomicUsize,
+) {
     let mut batch = Vec::new();
     while queue.recv_many(&mut batch, UPLINK_BATCH_MAX).await > 0 {
         let frames = batch.drain(..).filter_map(client::encode).map(Ok);
         if sink.send_all(&mut futures_util::stream::iter(frames)).await.is_err() {
             return;
         }
+        pings.store(0, Ordering::Relaxed);
     }
 }

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 
-use homing_testing::until;
+use homing_testing::{WAIT_LIMIT, until};
 use serde_json::Value;
 
 use crate::support::{Home, agent, establish_trust, relay, relay_in};
@@ -110,6 +110,24 @@ fn a_certificate_for_another_name_is_never_a_reason_to_trust_it() {
         home.spawn(&["daemon", "run", "--listen", "127.0.0.1:0", "--relay", &url]);
         let text = says(&home, &["doctor"], &["is for hotel.test", "sign in"]);
         assert!(!text.contains("SSL_CERT_FILE") && !text.contains("without the pin"), "{text}");
+    }
+}
+
+#[test]
+fn a_relay_that_pings_without_reading_is_disconnected() {
+    /// Far more than the sockets' buffers hold, in thousands.
+    const PINGS: usize = 500;
+    const UPGRADE: &[u8] = b"HTTP/1.1 101 x\r\nsec-websocket-protocol: iroh-relay-v2\r\n\r\n";
+    const CONFIRMATION: &[u8] = &[0x82, 1, 2];
+    for start in [UPGRADE.to_vec(), [UPGRADE, CONFIRMATION].concat()] {
+        let (outcomes, outcome) = std::sync::mpsc::channel();
+        let _home = agent_at_mock(move |request, mut client| {
+            if request.contains("/relay") && client.write_all(&start).is_ok() {
+                let pings = [&[0x89_u8, 125][..], &[0; 125]].concat().repeat(1_000);
+                let _ = outcomes.send((0..PINGS).any(|_| client.write_all(&pings).is_err()));
+            }
+        });
+        assert!(outcome.recv_timeout(WAIT_LIMIT).unwrap(), "every ping was answered in memory");
     }
 }
 
