@@ -21,12 +21,12 @@ use hyper::{Method, Request};
 use hyper_util::rt::TokioIo;
 use iroh_relay::KeyCache;
 use iroh_relay::http::{CLIENT_AUTH_HEADER, ProtocolVersion};
-use iroh_relay::protos::handshake;
+use iroh_relay::protos::handshake::{self, Mechanism};
 use iroh_relay::protos::relay::PER_CLIENT_SEND_QUEUE_DEPTH;
 use iroh_relay::server::client::Config;
 use iroh_relay::server::clients::Clients;
 use iroh_relay::server::streams::{MaybeTlsStream, RelayedStream};
-use iroh_relay::server::{ClientRequest, DynAccessControl, Metrics};
+use iroh_relay::server::{Access, ClientRequest, DynAccessControl, Metrics};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -51,6 +51,9 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 const OWN_WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The packets that may wait for that node.
 const OWN_QUEUE_PACKETS: usize = 2_048;
+/// The reason for denying a signed challenge.
+const TLS_ENDED: &str = "the client has not signed this TLS session, so a proxy may have ended it; \
+    let TLS pass through, or start the relay with --public-url";
 
 /// The connection limits of a relay.
 #[derive(Clone, Copy, Debug)]
@@ -81,6 +84,9 @@ impl Limits {
 #[derive(Clone)]
 pub(crate) struct Acceptor {
     pub(crate) tls: Option<TlsAcceptor>,
+    /// Whether a client must sign its TLS session. Another relay can pass on a signed challenge,
+    /// and a client that checks this relay's pin never needs one.
+    pub(crate) refuses_challenges: bool,
     pub(crate) well_known: watch::Receiver<Vec<u8>>,
     /// Bytes per second that one client may send.
     pub(crate) rate: Option<NonZeroU32>,
@@ -103,7 +109,15 @@ impl Acceptor {
             ..self.limits
         };
         let gate = self.gate.unlimited();
-        Self { tls: None, rate: None, load: None, gate, limits, ..self.clone() }
+        Self {
+            tls: None,
+            refuses_challenges: false,
+            rate: None,
+            load: None,
+            gate,
+            limits,
+            ..self.clone()
+        }
     }
 
     pub(crate) async fn run(self, listener: TcpListener) {
@@ -196,6 +210,10 @@ impl Acceptor {
         let mut socket = ClientSocket::new(stream, self.limits.write_timeout);
         let proof = request.headers.get(CLIENT_AUTH_HEADER).cloned();
         let client = handshake::serverside(&mut socket, proof).await?;
+        if self.refuses_challenges && client.mechanism == Mechanism::SignedChallenge {
+            let denial = Access::Deny { reason: Some(TLS_ENDED.to_owned()) };
+            return client.authorize_if(denial, &mut socket).await.map(drop);
+        }
         let request = ClientRequest::new(client.client_key, protocol, request);
         let access: Arc<dyn DynAccessControl> = Arc::new(self.gate.clone());
         let admission = client.authorize_with(&request, &access, &mut socket).await?;

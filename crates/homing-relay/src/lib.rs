@@ -80,6 +80,16 @@ pub struct RelayConfig {
     pub well_known: watch::Receiver<Vec<u8>>,
 }
 
+/// Where the clients' TLS ends.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum TlsEnd {
+    Relay,
+    /// A proxy may end it, and connect to the relay with TLS of its own.
+    Unknown,
+    /// The relay serves plain HTTP, and only address discovery uses the certificate.
+    Proxy,
+}
+
 /// The reason a relay failed to start.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -143,19 +153,18 @@ impl RelayServer {
     /// See [`RelayError`]; nothing is left bound.
     #[boxed]
     pub async fn start(config: RelayConfig) -> Result<Self, RelayError> {
-        Self::open(config, false)
+        Self::open(config, TlsEnd::Relay)
     }
 
-    /// Works like [`Self::start`]. With `plain_http`, only address discovery uses the certificate.
-    fn open(config: RelayConfig, plain_http: bool) -> Result<Self, RelayError> {
-        let mut server = Self::start_with(config, plain_http, Limits::DEFAULT)?;
+    fn open(config: RelayConfig, tls_end: TlsEnd) -> Result<Self, RelayError> {
+        let mut server = Self::start_with(config, tls_end, Limits::DEFAULT)?;
         server.tasks.spawn_boxed(server.load.clone().measure());
         Ok(server)
     }
 
     fn start_with(
         config: RelayConfig,
-        plain_http: bool,
+        tls_end: TlsEnd,
         limits: Limits,
     ) -> Result<Self, RelayError> {
         let (certificate, load) = (Certificate::load(&config.tls)?, Arc::new(Load::new()));
@@ -165,9 +174,11 @@ impl RelayServer {
                 .map_err(|e| bind_error(SocketAddr::new(addr.ip(), config.quic_port), &e))?,
             None => Discovery::default(),
         };
-        let certificate = certificate.filter(|_| !plain_http);
+        let certificate = certificate.filter(|_| tls_end != TlsEnd::Proxy);
+        let pin = certificate.as_ref().and_then(|c| c.pin);
         let acceptor = Acceptor {
             tls: certificate.as_ref().map(|c| c.config.clone().into()),
+            refuses_challenges: pin.is_some() && tls_end == TlsEnd::Relay,
             well_known: config.well_known,
             rate: config.rate_limit_bytes_per_second,
             gate: Gate::new(config.access, limits.clients),
@@ -180,7 +191,7 @@ impl RelayServer {
         };
         let mut tasks = JoinSet::new();
         tasks.spawn_boxed(acceptor.clone().run(listener));
-        Ok(Self { addr, pin: certificate.and_then(|c| c.pin), acceptor, load, tasks, discovery })
+        Ok(Self { addr, pin, acceptor, load, tasks, discovery })
     }
 
     /// Opens a listener on loopback for this process's own node, and returns its URL.

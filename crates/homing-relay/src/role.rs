@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use crate::fleet_access::FleetAccess;
 use crate::load::LoadReport;
 use crate::{
-    RelayAccess, RelayConfig, RelayCounts, RelayError, RelayServer, RelayTls, certificate,
+    RelayAccess, RelayConfig, RelayCounts, RelayError, RelayServer, RelayTls, TlsEnd, certificate,
 };
 
 /// A relay that this daemon serves.
@@ -53,7 +53,7 @@ impl RelayRole {
             rate_limit_bytes_per_second: NonZeroU32::new(settings.rate_limit_bytes_per_second),
             well_known: document,
         };
-        let mut server = RelayServer::open(config, settings.plain_http)?;
+        let mut server = RelayServer::open(config, tls_end(settings))?;
         let (listen, discovery_port) = (server.addr(), server.discovery.port());
         let reference = match &settings.public_url {
             Some(url) => RelayRef {
@@ -163,6 +163,14 @@ fn tls(settings: &RelaySettings, home: &Home) -> RelayTls {
         // Clients would expect the certificate of the proxy.
         _ if settings.plain_http => RelayTls::None,
         _ => RelayTls::SelfMade { dir: home.dir().to_owned() },
+    }
+}
+
+fn tls_end(settings: &RelaySettings) -> TlsEnd {
+    match &settings.public_url {
+        _ if settings.plain_http => TlsEnd::Proxy,
+        Some(url) if url.pin.is_none() => TlsEnd::Unknown,
+        _ => TlsEnd::Relay,
     }
 }
 

@@ -1,9 +1,11 @@
-//! Tests that one client cannot disconnect another or fill the relay's memory.
+//! Tests that one client cannot disconnect another, pose as it, or fill the relay's memory.
 
 use futures_util::FutureExt;
+use homing_transport::SELF_MADE_NAME;
 use iroh_relay::protos::relay::MAX_PACKET_SIZE;
 use iroh_relay::quic::ALPN_QUIC_ADDR_DISC;
 use noq::crypto::rustls::QuicClientConfig;
+use rustls::pki_types::pem::PemObject;
 use tokio_websockets::Message;
 
 use super::*;
@@ -117,5 +119,27 @@ async fn address_discovery_takes_neither_datagrams_nor_streams() {
         assert_eq!(connection.max_datagram_size(), None);
         assert!(connection.open_uni().now_or_never().is_none());
         assert!(connection.open_bi().now_or_never().is_none());
+    }
+}
+
+#[tokio::test]
+async fn a_challenge_that_was_passed_on_is_refused_unless_a_proxy_is_expected() {
+    for (tls_end, is_refused) in [(TlsEnd::Relay, true), (TlsEnd::Unknown, false)] {
+        let dir = tempfile::tempdir().unwrap();
+        let config = config(RelayTls::SelfMade { dir: dir.path().to_owned() });
+        let relay = RelayServer::start_with(config, tls_end, Limits::DEFAULT).unwrap();
+        let pem = std::fs::read(dir.path().join(certificate::CERTIFICATE_FILE)).unwrap();
+        let tls = Arc::new(trusting(Some(CertificateDer::from_pem_slice(&pem).unwrap())));
+        let far = TcpStream::connect(relay.addr()).await.unwrap();
+        let mut far = homing_http::tls::connect(tls, SELF_MADE_NAME, far).await.unwrap();
+        let other = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}/", other.local_addr().unwrap());
+        tokio::spawn(async move {
+            let (mut near, _) = other.accept().await.unwrap();
+            tokio::io::copy_bidirectional(&mut near, &mut far).await.ok();
+        });
+        let error = connect_as(SecretKey::generate(), &url, None).await.err();
+        assert_eq!(error.is_some(), is_refused, "{error:?}");
+        assert!(error.is_none_or(|error| error.contains("has not signed this TLS session")));
     }
 }

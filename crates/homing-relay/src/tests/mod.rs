@@ -124,7 +124,7 @@ fn config(tls: RelayTls) -> RelayConfig {
 }
 
 async fn start(tls: RelayTls, limits: Limits) -> RelayServer {
-    RelayServer::start_with(config(tls), false, limits).unwrap()
+    RelayServer::start_with(config(tls), TlsEnd::Relay, limits).unwrap()
 }
 
 async fn until_connected(relay: &RelayServer, clients: usize) {
