@@ -18,6 +18,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::decisions::{Caller, Decisions, Holder, Question, read_caller};
 use crate::problem;
+use crate::problem::silence::Silence;
 
 pub use homing_system::spelling::tag_ref;
 
@@ -96,9 +97,22 @@ impl AgentHandle {
         }
     }
 
-    /// Describes a failure. For an unknown name, a member is sent to its fleets and not to a ticket.
+    /// Describes a failure, and names whoever has not answered.
     #[boxed]
     pub async fn plain_error(&self, subject: &str, failure: &Failure) -> ApiError {
+        let error = self.describe_failure(subject, failure).await;
+        if !Silence::may_explain(failure) {
+            return error;
+        }
+        let (now, failure) = (self.now(), failure.clone());
+        match self.query(move |agent| Silence::behind(agent, now, &failure)).await {
+            Ok(Some(silence)) => silence.explain(subject, error),
+            _ => error,
+        }
+    }
+
+    /// For an unknown name, a member is sent to its fleets and not to a ticket.
+    async fn describe_failure(&self, subject: &str, failure: &Failure) -> ApiError {
         let error = problem::of_failure(self.node_id, subject, failure, self.now().wall);
         if !matches!(failure, Failure::NotFound { what, .. } if what.parse::<Name>().is_ok()) {
             return error;

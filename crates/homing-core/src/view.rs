@@ -31,6 +31,8 @@ pub struct PeerView {
     pub record: Option<Record>,
     /// Live, authenticated links.
     pub links: Vec<LinkView>,
+    /// Each `HOST:PORT` at which it is dialled, while it has no link and no relay leads to it.
+    pub dialled_at: Vec<String>,
     /// When it was last heard from, by our wall clock.
     pub last_seen: Option<Wall>,
     /// Its reported network properties.

@@ -126,7 +126,7 @@ items! {
         "the network's MTU is too small for direct connections",
         "raise the MTU of the interface or VPN to 1280; until then, traffic uses the relay";
     "udp_blocked" Warning after 5, Some("mtu_too_small"),
-        "UDP is blocked between this agent and its relay",
+        "UDP is blocked between this agent and its relay, or the relay ignores it",
         "for direct connections, allow outbound UDP and open the relay's UDP ports (default: 7842, 7843)";
     "relay_udp_silent" Info after 5, None,
         "UDP reaches a peer but not the relay, so peers behind a NAT may stay relayed",
@@ -186,7 +186,7 @@ items! {
         "start them; if none is missing, on the machine with the fleet key: homing fleet relay complete";
     "fleet_unreachable" Warning after 30, Some("relay_unreachable"),
         "no member or relay of the fleet is connected",
-        "connect with any member's ticket: " HOMING " up --peer TICKET";
+        "they may be stopped or behind a firewall; to connect with any member's ticket: " HOMING " up --peer TICKET";
     "fleet_confirmation_failed" Warning after 5, None,
         "this agent cannot confirm new members of its fleet",
         "check that the fleet's key directory is readable and writable: " HOMING " fleet show";

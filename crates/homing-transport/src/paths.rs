@@ -221,7 +221,7 @@ fn blocked(peer: &str, ours: Network, theirs: Network) -> Option<Reason> {
         (false, false) => return None,
     };
     let hint = "allow outbound UDP and open the relay's UDP ports (default: 7842, 7843); the MTU must be 1280 or more";
-    Some(Reason::new(code, text, Some(hint)))
+    Some(Reason::new(code, text + ", or the relay ignores it", Some(hint)))
 }
 
 fn no_common_family(peer: &str, ours: Network, theirs: Network) -> Option<Reason> {

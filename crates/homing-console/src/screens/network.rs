@@ -20,15 +20,19 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
     let mut relayed = visit.fetch::<Status>(op::STATUS).await?.peers;
     relayed.retain(|peer| peer.path.kind == PathKind::Relay && is_obstacle(peer));
     let (nat, summary) = match check.nat.as_str() {
-        "none" => ("None", "This node is not behind a NAT, so direct paths should work."),
+        "none" => (
+            "None",
+            "This node is not behind a NAT, so paths can be direct unless a firewall stops them.",
+        ),
         "cone" => ("Cone", "This network keeps its port mappings, so most paths can be direct."),
         "symmetric" => (
             "Symmetric",
             "This NAT changes ports for each destination, so some paths stay relayed.",
         ),
-        "udp blocked" => {
-            ("Unknown", "UDP to the relay is blocked, so paths to other networks are relayed.")
-        }
+        "udp blocked" => (
+            "Unknown",
+            "The relay does not answer over UDP, so paths to other networks are relayed.",
+        ),
         _ => ("Unknown", "The NAT has not been measured. That requires a reachable relay."),
     };
     let udp = |works: Option<bool>| {

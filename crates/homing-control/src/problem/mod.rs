@@ -4,6 +4,7 @@
 
 pub mod fleet;
 pub mod keys;
+pub mod silence;
 
 use std::cmp::Reverse;
 

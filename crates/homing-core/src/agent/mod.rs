@@ -35,6 +35,7 @@ mod statements;
 mod tests;
 mod touched;
 mod trust_view;
+mod unanswered;
 mod views;
 pub mod writes;
 
@@ -116,6 +117,12 @@ impl Agent {
     #[must_use]
     pub fn share_offers(&self) -> &[crate::io::ShareOffer] {
         &self.state.statements.offers
+    }
+
+    /// Lists the addresses of the unlinked peers to join through, unless a relay leads to them.
+    #[must_use]
+    pub fn silent_seeds(&self) -> Vec<String> {
+        unanswered::of_seeds(&self.state)
     }
 
     /// Returns whether the gateway may lead only to agents.

@@ -13,7 +13,7 @@ use homing_base::{
 use super::access::{Access, Relation};
 use super::dialer::SeedTarget;
 use super::protocols::{availability, dht, fleets, gossip, mail};
-use super::{Agent, authorization, naming, statements};
+use super::{Agent, authorization, naming, statements, unanswered};
 use crate::audit::NoteKey;
 use crate::audit::history::LogEvidence;
 use crate::fleets::limits::{CARRIED_MAX, CONTACTS_MAX, MEMBERS_MAX};
@@ -322,6 +322,7 @@ impl Agent {
             name: name.cloned(),
             record: state.directory.known.record(peer).cloned(),
             links: connections.links.of(peer).filter_map(link_view).collect(),
+            dialled_at: unanswered::of_peer(state, peer),
             last_seen: connections.last_seen.get(&peer).copied(),
             network: door.map(|door| door.network),
             software: connections.links.of(peer).find_map(|link| link.software.clone()),

@@ -5,6 +5,8 @@ use homing_api::network::{Check, Doctor, Outcome};
 use homing_api::trust::exceptions;
 use homing_api::{ApiError, HOMING, Schema, words};
 use homing_control::events::summary_of;
+use homing_control::problem::silence::Addresses;
+use homing_core::Agent;
 use homing_core::view::PeerView;
 use homing_home::health::{ITEMS, advice};
 use homing_transport::paths;
@@ -46,6 +48,7 @@ impl Node {
         let peers = self.views().await?;
         self.shared.content.find_full_keepers().await;
         let mut doctor = self.health_checks(Some(&peers));
+        doctor.checks.extend(silence_check(&self.query(Agent::silent_seeds).await?, &peers));
         let left = peers.iter().filter_map(|peer| self.left_path_check(peer));
         doctor.checks.extend(left.take(PEERS_NAMED_MAX));
         doctor.checks.push(self.lanes_check(&peers));
@@ -75,10 +78,24 @@ impl Node {
             // Only a warning, because every new connection begins this way.
             Check::new("reachable", Outcome::Warn, format!("not yet: {NO_RELAY_LINK}"))
                 .hint(format!("if that lasts, check the relay's log and: {HOMING} netcheck"))
+        } else if let Some(own) = Addresses::new(facts.direct).filter(|_| facts.relays.is_empty()) {
+            self.direct_reachability(&own)
         } else {
-            let way = if facts.relays.is_empty() { "at its addresses" } else { "through a relay" };
-            Check::new("reachable", Outcome::Ok, way)
+            Check::new("reachable", Outcome::Ok, "through a relay")
         }
+    }
+
+    /// Without a relay, only a peer can show that packets arrive. Even then a firewall may keep
+    /// others out, because it lets in the answers to this agent's own packets.
+    fn direct_reachability(&self, own: &Addresses) -> Check {
+        let network = self.shared.transport.network();
+        let (outcome, seen) = if [network.udp_v4, network.udp_v6].contains(&Some(true)) {
+            (Outcome::Ok, "a peer is connected")
+        } else {
+            (Outcome::Warn, "untested: no peer is connected directly")
+        };
+        Check::new("reachable", outcome, format!("{seen}; this agent is at {}", own.list()))
+            .hint(own.firewall_rule("this machine"))
     }
 
     /// Reports a direct path that has failed. Many peers never have one.
@@ -106,6 +123,17 @@ impl Node {
             "streams work without lanes; for more speed, allow TCP to either agent's `listen` port",
         )
     }
+}
+
+/// Names the addresses that an agent without any peer dials in vain.
+fn silence_check(seeds: &[String], peers: &[PeerView]) -> Option<Check> {
+    if peers.iter().any(|peer| peer.relay.is_none() && !peer.links.is_empty()) {
+        return None;
+    }
+    let dialled = peers.iter().filter(|peer| peer.undelivered || peer.trust.is_mutual);
+    let others = dialled.flat_map(|peer| &peer.dialled_at);
+    let silent = Addresses::new(seeds.iter().chain(others))?;
+    Some(Check::new("peers", Outcome::Warn, silent.silence()).hint(silent.hint(None)))
 }
 
 fn outcome(severity: Severity) -> Outcome {

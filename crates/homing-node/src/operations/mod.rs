@@ -48,6 +48,7 @@ use homing_base::statement::SignedStatement;
 use homing_base::{NodeId, Now, Service, StatementKind, Wall};
 use homing_control::events::{state_of, summary_of};
 use homing_control::problem;
+use homing_control::problem::silence::Addresses;
 use homing_core::access::Relation;
 use homing_core::io::TrustState;
 use homing_core::view::{PeerView, TrustView};
@@ -200,8 +201,15 @@ fn why_offline(peer: &PeerView, label: &str, now: Wall) -> Reason {
         }
         Some(_) => "it does not respond at the addresses in its record".to_owned(),
     };
-    let hint = Some(format!("{HOMING} wait online {label}"));
-    Reason { code: OFFLINE, text: record, hint }
+    let wait = format!("{HOMING} wait online {label}");
+    let is_awaited = peer.trust.state != TrustState::Pending
+        && !peer.record.as_ref().is_some_and(|record| record.is_withdrawn());
+    let Some(at) = Addresses::new(&peer.dialled_at).filter(|_| is_awaited) else {
+        return Reason { code: OFFLINE, text: record, hint: Some(wait) };
+    };
+    // A member is dialled only on demand, so it may not have been asked.
+    let text = if peer.trust.relation == Relation::Member { record } else { at.silence() };
+    Reason { code: OFFLINE, text, hint: Some(at.hint(Some(&wait))) }
 }
 
 fn network_of(shared: &Shared) -> NetworkFacts {

@@ -13,6 +13,7 @@ use homing_api::fleets::{Fleet, Membership};
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::Service;
 use homing_base::fleet::{Notice, Token};
+use homing_control::problem::silence::Addresses;
 use homing_node::fleet::oidc::Application;
 use homing_node::fleet::startup::{self, Credential};
 use homing_node::fleet::{token_files, update};
@@ -231,9 +232,9 @@ impl JoinFlags {
         }
         if is_unanswered(&fleet) {
             output::inform(&format!(
-                "warning: nobody of fleet {} has answered yet; the agent keeps trying. Unless the \
-                 fleet has a relay of its own, the agent that made the token must be running",
-                fleet.name
+                "warning: nobody of fleet {} has answered yet; the agent keeps trying\n{}",
+                fleet.name,
+                why_unanswered(token)
             ));
         }
         Ok(Some(fleet))
@@ -312,6 +313,34 @@ async fn is_obsolete(session: &Session, token: &Token) -> Result<bool, ApiError>
 /// Returns whether nobody has seen the join who could know that its token was revoked.
 fn is_unanswered(fleet: &Fleet) -> bool {
     !fleet.connected && !fleet.can_sign
+}
+
+/// Says where a token leads, and what may be in the way.
+fn why_unanswered(token: &Token) -> String {
+    let relays = format!("see what the relays answer: {HOMING} netcheck");
+    let (why, hint) =
+        match (direct_addresses(token), token.relays.is_empty(), token.peers.is_empty()) {
+            (Some(at), ..) => (at.silence(), at.hint(None)),
+            (None, true, true) => (
+                "the token names no relay or member".to_owned(),
+                format!("{HOMING} up --peer TICKET"),
+            ),
+            (None, false, true) => {
+                ("the fleet's relay may be down or out of reach".to_owned(), relays)
+            }
+            (None, _, false) => (
+                "the agent that made the token may be stopped, or its relay out of reach"
+                    .to_owned(),
+                relays,
+            ),
+        };
+    format!("  why: {why}\n  try: {hint}")
+}
+
+/// Returns where a token without a relay leads.
+pub(super) fn direct_addresses(token: &Token) -> Option<Addresses> {
+    let all = token.peers.iter().flat_map(|ticket| ticket.direct.iter().copied());
+    Addresses::new(all).filter(|_| token.relays.is_empty())
 }
 
 /// Formats the lines that confirm a join and say what it opens.

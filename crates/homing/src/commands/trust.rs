@@ -14,11 +14,12 @@ use homing_api::documents::{
     ApproveRequest, HandshakeRequest, Opening, Standing, TrustChange, TrustEntry, TrustList,
     TrustShow,
 };
-use homing_api::peers::PeerSummary;
+use homing_api::peers::{PathKind, PeerSummary};
 use homing_api::trust::{GrantEffect, StatementFacts, TrustState};
 use homing_api::{ApiError, Code, HOMING, Stamp};
 use homing_base::Service;
 use homing_home::flags::RequireArgs;
+use homing_system::spelling::TICKET_PREFIX;
 use tokio::time::Instant;
 
 use super::attest::require::report_verdict;
@@ -186,6 +187,9 @@ pub(crate) async fn handshake(session: &Session, args: &HandshakeArgs) -> Outcom
             if change.state == TrustState::Mutual { "--allow" } else { "--offer" }
         ));
     }
+    if !change.delivered {
+        explain_undelivered(session, args, &name, &id).await;
+    }
     if args.wait && (needs_more || change.state != TrustState::Mutual) {
         // The user has to know this while there is still time to withdraw it.
         for line in Opening::lines(change.opens.as_deref(), &name) {
@@ -222,6 +226,22 @@ pub(crate) async fn handshake(session: &Session, args: &HandshakeArgs) -> Outcom
         ));
     }
     Ok(OK)
+}
+
+/// Says why a request waits, so that the user does not wait for an owner who has seen nothing.
+async fn explain_undelivered(session: &Session, args: &HandshakeArgs, name: &str, id: &str) {
+    let Ok(client) = session.client() else { return };
+    // A peer that a relay has just found has had no time to answer. One with a ticket has.
+    let has_relay = client.info().await.is_ok_and(|info| !info.relays.is_empty());
+    if has_relay && !args.peer.starts_with(TICKET_PREFIX) {
+        return;
+    }
+    let Ok(status) = client.peer_status(Some(id)).await else { return };
+    for peer in status.peers.iter().filter(|peer| peer.path.kind == PathKind::Offline) {
+        if let (Some(why), Some(hint)) = (&peer.why, &peer.hint) {
+            session.out.advise(&format!("note: {name} is not connected yet: {why}\n  try: {hint}"));
+        }
+    }
 }
 
 /// Tells how to take back the services that a handshake has offered along with its request.

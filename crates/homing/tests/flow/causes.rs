@@ -1,7 +1,7 @@
 //! The causes that `status`, `doctor` and errors give are true, and end when the fault does.
 
 use std::io::{BufRead, BufReader, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
@@ -220,6 +220,35 @@ fn agents_without_a_relay_are_told_how_to_find_each_other_again() {
         let done = a.run(&["ping", "b", "-c", "1", "--timeout", "1s"]);
         if done.stderr.contains("homing up --peer TICKET") { Ok(()) } else { Err(done) }
     });
+}
+
+#[test]
+fn a_silent_first_machine_is_named_with_the_port_to_open() {
+    let (mut a, b) = (Home::new(), Home::new());
+    a.start(&["--hostname", "a", "--listen", "127.0.0.1:0"]);
+    a.json(&["fleet", "create", "lab"]);
+    let address = a.json(&["netcheck"])["direct"][0].as_str().unwrap().to_owned();
+    let rule = format!("firewall, allow inbound UDP port {}", address.rsplit(':').next().unwrap());
+    let invited = a.run(&["fleet", "invite"]);
+    assert!(invited.stderr.contains(&rule), "{invited:?}");
+    says(&a, &["doctor"], &["untested", &rule]);
+    let ticket = a.json(&["info"])["ticket"].as_str().unwrap().to_owned();
+    a.kill();
+    let _firewall = UdpSocket::bind(&address);
+
+    for command in [
+        &["up", "--listen", "127.0.0.1:0", "--join", invited.stdout.trim()][..],
+        &["ping", "a", "-c", "1"],
+        &["ping", "a.lab", "-c", "1"],
+        &["explain", "self", "a", "ping"],
+        &["status"],
+        &["doctor"],
+        &["handshake", &ticket],
+        &["ping", "a", "-c", "1"],
+    ] {
+        let text = says(&b, command, &[&address, &rule]);
+        assert!(!text.contains("handshake a"), "{text}");
+    }
 }
 
 /// Starts an agent that logs its libraries too, and returns it once the log has these words twice:

@@ -14,7 +14,7 @@ use homing_node::fleet::startup;
 use super::args::InviteArgs;
 use super::periods::terms;
 use super::{Context, report};
-use crate::commands::{OK, Outcome};
+use crate::commands::{OK, Outcome, join_flags};
 use crate::output;
 
 pub(super) async fn run(context: &Context<'_>, args: InviteArgs) -> Outcome {
@@ -59,6 +59,10 @@ pub(super) async fn run(context: &Context<'_>, args: InviteArgs) -> Outcome {
         who_confirms(context, &ledger, &token, is_confirming_here).filter(|_| invited.lasting)
     {
         context.advise(&note);
+    }
+    if let Some(at) = join_flags::direct_addresses(&token) {
+        let rule = at.firewall_rule("that host");
+        context.advise(&format!("note: without a relay, agents join at {}; {rule}", at.list()));
     }
     report::unheard(context);
     if token.relays.is_empty() && token.peers.is_empty() {

@@ -1,0 +1,138 @@
+//! Describes peers that do not answer where no relay leads to them.
+//!
+//! A stopped agent, a new address and a firewall all look the same from here, so each is offered.
+
+use homing_api::{ApiError, HOMING, words};
+use homing_base::fleet::MemberName;
+use homing_base::{Name, Now};
+use homing_core::io::TrustState;
+use homing_core::{Agent, Failure};
+
+/// A host with containers has dozens of addresses, and the best come first.
+const NAMED_MAX: usize = 3;
+
+/// The UDP addresses at which an agent is dialled. There is at least one.
+pub struct Addresses(Vec<String>);
+
+impl Addresses {
+    /// Takes each as `HOST:PORT`. Returns `None` if there is none.
+    pub fn new<T: ToString>(all: impl IntoIterator<Item = T>) -> Option<Self> {
+        let all: Vec<_> = all.into_iter().map(|address| address.to_string()).collect();
+        (!all.is_empty()).then_some(Self(all))
+    }
+
+    /// Lists the addresses, as in `UDP 192.0.2.1:4000`.
+    pub fn list(&self) -> String {
+        format!("UDP {}", distinct(self.0.iter().map(String::as_str)))
+    }
+
+    /// Says that nothing answers at them, and why that may be.
+    pub fn silence(&self) -> String {
+        format!(
+            "no answer at {}; the agent there may be stopped, have another address, or be behind \
+             a firewall or NAT",
+            self.list()
+        )
+    }
+
+    /// Says which port to open on `host`.
+    pub fn firewall_rule(&self, host: &str) -> String {
+        let ports = distinct(self.0.iter().filter_map(|address| address.rsplit(':').next()));
+        format!("if {host} has a firewall, allow inbound UDP port {ports}")
+    }
+
+    /// Returns the next step for a silent peer, followed by another.
+    pub fn hint(&self, then: Option<&str>) -> String {
+        let then = then.map(|hint| format!("; {hint}")).unwrap_or_default();
+        self.firewall_rule("its host") + &then
+    }
+}
+
+fn distinct<'a>(items: impl Iterator<Item = &'a str>) -> String {
+    let mut found = Vec::new();
+    for item in items {
+        if !found.contains(&item) {
+            found.push(item);
+        }
+    }
+    words::abridged(found.into_iter().map(str::to_owned), NAMED_MAX).join(", ")
+}
+
+/// Who would have had to answer for a command to succeed.
+pub(crate) enum Silence {
+    /// The peer, or those that could find it.
+    Peer(Vec<String>),
+    /// The peer, which has not received a request for trust.
+    Request(Vec<String>),
+    /// A fleet, which alone knows whether the peer is a member.
+    Fleet(Name, Vec<String>),
+}
+
+impl Silence {
+    /// Returns whether [`Silence::behind`] is worth a query.
+    pub(crate) fn may_explain(failure: &Failure) -> bool {
+        matches!(
+            failure,
+            Failure::Offline { .. } | Failure::NotTrusted { .. } | Failure::NotFound { .. }
+        )
+    }
+
+    pub(crate) fn behind(agent: &Agent, now: Now, failure: &Failure) -> Option<Self> {
+        match failure {
+            Failure::Offline { peer, .. } => Some(Self::Peer(agent.peer(now, *peer).dialled_at)),
+            Failure::NotTrusted { peer, state } => {
+                let view = agent.peer(now, *peer);
+                match state {
+                    TrustState::Requested if view.undelivered => {
+                        Some(Self::Request(view.dialled_at))
+                    }
+                    TrustState::None if view.links.is_empty() => Self::of_fleet(agent, now, None),
+                    _ => None,
+                }
+            }
+            Failure::NotFound { what, asked } => {
+                if let Ok(name) = what.parse::<MemberName>() {
+                    return Self::of_fleet(agent, now, Some(&name.fleet));
+                }
+                what.parse::<Name>().ok()?;
+                Self::of_fleet(agent, now, None)
+                    .or_else(|| (*asked == 0).then(|| Self::Peer(agent.silent_seeds())))
+            }
+            _ => None,
+        }
+    }
+
+    /// Finds a fleet of which nobody is connected. Its administrator needs nobody to ask.
+    fn of_fleet(agent: &Agent, now: Now, name: Option<&Name>) -> Option<Self> {
+        let fleet = agent.fleets(now).into_iter().find(|fleet| {
+            fleet.peers == 0
+                && !fleet.administered
+                && matches!(fleet.validity, Some(Ok(())))
+                && name.is_none_or(|name| name == fleet.ledger.name())
+        })?;
+        Some(Self::Fleet(fleet.ledger.name().clone(), agent.silent_seeds()))
+    }
+
+    /// Corrects the words of an error about `what`. Its code stays.
+    pub(crate) fn explain(self, what: &str, mut error: ApiError) -> ApiError {
+        let addresses = match self {
+            Self::Peer(addresses) => addresses,
+            Self::Request(addresses) if addresses.is_empty() => return error,
+            Self::Request(addresses) => {
+                error = error.why("the request has not reached it");
+                addresses
+            }
+            Self::Fleet(fleet, addresses) => {
+                let message = format!("cannot tell whether {what} is a member of fleet {fleet}");
+                error = ApiError { message, ..error }
+                    .why("no member or relay of the fleet is connected")
+                    .hint(format!("check the connection: {HOMING} doctor"));
+                addresses
+            }
+        };
+        let Some(addresses) = Addresses::new(addresses) else { return error };
+        let before = error.why.as_ref().map(|why| format!("{why}; ")).unwrap_or_default();
+        let hint = addresses.hint(error.hint.as_deref());
+        error.why(before + &addresses.silence()).hint(hint)
+    }
+}
