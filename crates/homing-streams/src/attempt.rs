@@ -252,15 +252,15 @@ impl Dialer {
         if waited < SILENCE_MIN {
             return problem::timeout_too_short(label).into();
         }
-        let now = self.agent.now();
-        let is_busy = self.agent.query(move |agent| agent.is_busy(now, peer, began));
-        if peer == self.agent.node_id
-            || is_busy.await.unwrap_or(false)
-            || self.streams.has_opened(peer, first_id)
-        {
+        if peer == self.agent.node_id || self.streams.has_opened(peer, first_id) {
             let message = format!("{label} is too busy to accept a stream");
             let hint = "try again, with fewer connections at once";
             return busy(ApiError::new(Code::Timeout, message).hint(hint));
+        }
+        let now = self.agent.now();
+        if self.agent.query(move |agent| agent.is_busy(now, peer, began)).await.unwrap_or(false) {
+            let why = "it, its relay or this agent may be overloaded, or the path may have changed";
+            return busy(problem::timeout_too_short(label).why(why));
         }
         self.with_own_fault(problem::silent(label, waited)).into()
     }
