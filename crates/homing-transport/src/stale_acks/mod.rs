@@ -4,7 +4,7 @@
 //! lost, the peer takes the whole outage for a round trip, and waits three times as long before it
 //! sends that path's lost data again. Neither noq nor iroh has a setting for this, so [`keys`] turns
 //! such a frame into padding before the packet is encrypted. To QUIC it is simply lost again.
-//! [`backlog`] prevents the same after a pause of this process. See `docs/design/paths.md`.
+//! [`backlog`] prevents the same after a pause of this process. See `docs/design/workarounds.md`.
 
 mod backlog;
 pub(crate) mod exemptions;
