@@ -61,16 +61,22 @@ async fn connect(
             reach(shared, *endpoint, *from, relays, direct, alpn).await
         }
         DialTarget::Sockets { direct } => reach_anyone(shared, direct).await,
-        DialTarget::Host { host, port } => {
-            let found = homing_http::dial::Dial::keeping_addresses().look_up(host).await;
-            let mut direct = found.map_err(|e| DialError::Unreachable(format!("{host}: {e}")))?;
-            for address in &mut direct {
-                address.set_port(*port);
-            }
-            reach_anyone(shared, &direct).await
-        }
+        DialTarget::Host { host, port } => reach_anyone(shared, &resolve(host, *port).await?).await,
         DialTarget::Relay(relay) => Box::pin(behind(shared, relay)).await,
     }
+}
+
+async fn resolve(host: &str, port: u16) -> Result<Vec<SocketAddr>, DialError> {
+    let was_failing = homing_http::dial::report(host).is_some_and(|report| report.is_failing);
+    let found = homing_http::dial::Dial::keeping_addresses().look_up(host).await;
+    if found.is_err() && !was_failing {
+        tracing::warn!(peer = host, "a peer's host name does not resolve; retrying");
+    }
+    let mut direct = found.map_err(|error| DialError::Unreachable(error.to_string()))?;
+    for address in &mut direct {
+        address.set_port(port);
+    }
+    Ok(direct)
 }
 
 async fn reach_anyone(

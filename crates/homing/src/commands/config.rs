@@ -118,6 +118,20 @@ pub(super) fn warn_about_saved_flags(session: &Session) -> Result<(), ApiError> 
     Ok(())
 }
 
+/// Warns about a peer whose host name does not resolve. It may be misspelt, or not exist yet.
+pub(super) async fn warn_about_host_names(session: &Session) {
+    let settings = layers(session).ok().and_then(|layers| Settings::parse(&layers).ok());
+    for peer in settings.map(|settings| settings.peers).unwrap_or_default() {
+        if let homing_core::io::PeerHint::Named { host, port, .. } = peer
+            && let Err(error) = homing_http::dial::look_up(&host).await
+        {
+            output::inform(&format!(
+                "warning: cannot reach the peer {host}:{port}: {error}; the agent will keep trying"
+            ));
+        }
+    }
+}
+
 /// Warns about environment variables that look like misspelt Homing variables.
 pub(crate) fn warn_about_typos() {
     for name in variable_names() {
@@ -289,6 +303,7 @@ async fn validate(session: &Session) -> Outcome {
         return Err(defect.into());
     }
     warn_about_saved_flags(session)?;
+    warn_about_host_names(session).await;
     // Likely typos have already been reported, as they are for every command.
     for name in variable_names()
         .filter(|name| variables::is_unknown(name) && variables::suggestion(name).is_none())

@@ -335,6 +335,7 @@ async fn report(session: &Session, fleet: Option<JoinedFleet>, changed: bool) ->
     let names = || state.info.iter().map(|i| i.node_id.to_string()).collect();
     session.out.result(&Started { state: &state, fleet: fleet.as_ref(), code }, names, || text);
     config::warn_about_saved_flags(session)?;
+    config::warn_about_host_names(session).await;
     for service in &services {
         expose::warn_of_missing_script(session, service);
     }
