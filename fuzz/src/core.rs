@@ -30,6 +30,7 @@ pub const TARGETS: &[Target] = &[
     ("consistency_proof", consistency_proof),
     ("keeper_message", keeper_message),
     ("key_message", key_message),
+    ("lan_note", lan_note),
     ("audit_mark", audit_mark),
     ("session_frames", session_frames),
 ];
@@ -38,6 +39,20 @@ pub const TARGETS: &[Target] = &[
 pub fn fleet_message(data: &[u8]) {
     if let Ok(message) = FleetMessage::decode(data) {
         assert_eq!(FleetMessage::decode(&message.encode()), Ok(message));
+    }
+}
+
+/// Checks that a note for the local network is valid only for its receiver, and within its limits.
+pub fn lan_note(data: &[u8]) {
+    use homing_core::lan::{ADDRESSES_MAX, Note};
+    let key = homing_base::IdentityKey::from_seed([1; 32]);
+    let [receiver, other] = [2, 3].map(|n| homing_base::NodeId([n; 32]));
+    assert!(Note::verify(data, receiver).is_none());
+    if let Ok(note) = homing_base::cbor::decode::<Note>(data, 2_000) {
+        let note = Note { from: key.public(), ..note };
+        let signed = note.sign(&key, receiver);
+        assert_eq!(Note::verify(&signed, receiver).is_some(), note.direct.len() <= ADDRESSES_MAX);
+        assert!(Note::verify(&signed, other).is_none());
     }
 }
 

@@ -15,6 +15,7 @@ mod harness;
 mod lane_faults;
 mod lanes;
 mod laptop;
+mod leases;
 mod matrix;
 mod members;
 mod moves;
@@ -63,6 +64,7 @@ fn main() -> ExitCode {
         random::SCENARIOS,
         fleets::SCENARIOS,
         public::SCENARIOS,
+        leases::SCENARIOS,
         names::SCENARIOS,
         strangers::SCENARIOS,
         tun::SCENARIOS,
