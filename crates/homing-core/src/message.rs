@@ -180,6 +180,17 @@ pub struct EndpointProof {
     pub endpoint: InstanceId,
 }
 
+/// Who should answer a search.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
+pub enum Sought {
+    /// The member with this ID or address, or those that claim this name.
+    #[n(1)]
+    Member(#[n(0)] LookupKey),
+    /// The members with this tag.
+    #[n(2)]
+    Tag(#[n(0)] Name),
+}
+
 /// The key to look up.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub enum LookupKey {

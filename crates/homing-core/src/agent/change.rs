@@ -1,5 +1,7 @@
 //! The only way in which one part of the agent affects another.
 
+use std::net::SocketAddr;
+
 use homing_base::fleet::{FleetId, Membership};
 use homing_base::{Generation, InstanceId, Mono, Name, NodeId, Record, RelayRef, Service, Wall};
 
@@ -10,7 +12,7 @@ use crate::dht::{self, DhtCommand, Item, Reach, Report};
 use crate::io::{Command, DialId, DialTarget, LinkId, PeerRef, RequestId, TrustState};
 use crate::links::PeerIdentity;
 use crate::links::redial::Goal;
-use crate::message::{ByeReason, Candidates, LookupKey, Message};
+use crate::message::{ByeReason, Candidates, LookupKey, Message, Sought};
 use crate::records::own::PendingRecord;
 use crate::resolve::RunningLookup;
 
@@ -96,6 +98,12 @@ pub(crate) enum Change {
     IntroductionRequested(NodeId),
     /// A caller has proven the key of its main door.
     CallerIntroduced { peer: NodeId, endpoint: InstanceId },
+    /// Search for members, in those of the fleets that have no relay.
+    Search { fleet: Option<Name>, sought: Sought, until: Mono },
+    /// A search depends on the links between members.
+    FellowsNeeded,
+    /// A relay or a search has brought a member's addresses.
+    AddressesFound { peer: NodeId, direct: Vec<SocketAddr> },
 
     // Working keys.
     /// A working key's `Hello` was valid. `HelloVerified` follows unless that key has been replaced.
@@ -150,6 +158,8 @@ pub(crate) enum Change {
     RecordAccepted { record: Box<Record>, from: Option<LinkId> },
     /// Another part's batch has persisted a peer's record.
     RecordSaved(NodeId),
+    /// Expired records were dropped, and all that was stored about these peers.
+    RecordsSwept(Vec<NodeId>),
     /// A record, which may have memberships, passed through gossip.
     MembershipsSeen(Box<Record>),
     /// This agent became a gossip leaf, or stopped being one.
@@ -172,6 +182,8 @@ pub(crate) enum Change {
     GrantNarrowed(NodeId),
     /// A peer's membership changed. Without a peer, anyone's access may have changed.
     AccessChanged(Option<NodeId>),
+    /// This run has stopped waiting for the removals that it has missed.
+    CaughtUp,
     /// A fellow member was admitted to the main door.
     ContactAdded(NodeId),
     /// A member that is not trusted pairwise lost its admission, and its streams have been closed.

@@ -66,7 +66,8 @@ impl Part for Context<'_, Directory> {
             let related = self.related();
             self.own().swept_at = now.mono;
             let gone = self.own().known.sweep(now, |peer| related.contains(&peer));
-            self.persist(gone.into_iter().map(Write::ForgetRecord).collect());
+            self.persist(gone.iter().copied().map(Write::ForgetRecord).collect());
+            self.emit(Change::RecordsSwept(gone));
         }
     }
 

@@ -40,12 +40,12 @@ pub(super) fn loopback_of(state: &State, peer: NodeId) -> Option<SocketAddr> {
 pub(super) fn to_remember(
     state: &State,
     peer: NodeId,
-    endpoint: InstanceId,
+    endpoint: Option<InstanceId>,
     direct: &[SocketAddr],
 ) -> Vec<SocketAddr> {
     // A run never changes its host, but may notice a new address before this agent does.
     let is_here = match state.connections.doors.get(&peer) {
-        Some(door) if door.endpoint == endpoint => loopback_of(state, peer).is_some(),
+        Some(door) if Some(door.endpoint) == endpoint => loopback_of(state, peer).is_some(),
         _ => state.settings.multicast_dns && are_own(state, direct),
     };
     let mut addresses = direct.to_vec();

@@ -8,6 +8,7 @@ use homing_base::{NodeId, Record};
 
 use super::dialer::{Seed, SeedTarget};
 use super::locality;
+use super::protocols::fleets;
 use super::state::State;
 use crate::io::{DialTarget, Door, PeerHint};
 use crate::limits::{MAIN_DIAL_BY_CALLER, MAIN_DIAL_DELAY};
@@ -28,9 +29,16 @@ pub(super) fn to_peer(state: &State, peer: NodeId) -> Vec<Route> {
     routes.extend(record.and_then(|record| to_instance(state, record)));
     // A peer that restarted without its store has a new endpoint key and will not dial us.
     // Without a relay, the only way to learn that key is to ask at the old addresses.
-    let restarted = door.is_some_and(|door| door.relays.is_empty())
-        && state.dialer.goals.get(&Goal::Peer(peer)).is_some_and(|goal| goal.failures() > 0);
-    if admitted && (!has_main || restarted) {
+    let has_failed = state.dialer.goals.get(&Goal::Peer(peer)).is_some_and(|it| it.failures() > 0);
+    let restarted = has_failed && door.is_some_and(|door| door.relays.is_empty());
+    // The addresses of a member that was never met are only for when its relay does not help.
+    let is_reserve = state.has_relay_node()
+        && !has_failed
+        && !state.connections.last_seen.contains_key(&peer)
+        && !state.is_pairwise(peer);
+    let is_stranded = fleets::without_relay(state).next().is_some()
+        && state.access(state.now, peer).on_return().is_member();
+    if is_stranded || (admitted && !is_reserve && (!has_main || restarted)) {
         routes.extend(state.connections.last_addresses.get(&peer).and_then(|all| to_sockets(all)));
     }
     with_leads(state, peer, routes)

@@ -8,7 +8,7 @@ use super::directory::{Directory, Member};
 use super::queries::is_long_offline;
 use super::{Fleet, Fleets, failure};
 use crate::io::{ExposedPorts, Failure, FleetCause, FleetView, NameObstacle, RosterEntry};
-use crate::message::LookupKey;
+use crate::message::{LookupKey, Sought};
 
 impl Fleets {
     /// Returns whether this node knows no fleet at all.
@@ -306,12 +306,20 @@ impl Fleets {
         }
     }
 
+    /// Lists the known members that a search is for.
+    pub(crate) fn matching(&self, now: Now, id: FleetId, sought: &Sought) -> Vec<NodeId> {
+        let Some(fleet) = self.fleets.get(&id) else { return Vec::new() };
+        let node = |member: &Member| member.membership.node_id();
+        match sought {
+            Sought::Member(key) => Vec::from_iter(fleet.directory.find(now.wall, key).map(node)),
+            Sought::Tag(tag) => fleet.directory.tagged(tag, NodeId([0; 32])).map(node).collect(),
+        }
+    }
+
     /// Lists the other known members in ring order, starting after this agent.
     pub fn successors(&self, now: Now, id: FleetId) -> impl Iterator<Item = NodeId> {
         self.fleets.get(&id).into_iter().flat_map(move |fleet| {
-            let before =
-                fleet.directory.iter().take_while(|member| member.membership.node_id() < self.me);
-            let ring = fleet.directory.after(self.me).chain(before);
+            let ring = fleet.directory.around(self.me);
             ring.filter(move |member| fleet.directory.check(now.wall, member).is_ok())
                 .map(|member| member.membership.node_id())
         })

@@ -107,6 +107,11 @@ impl Directory {
         self.members.range((Bound::Excluded(id), Bound::Unbounded)).map(|(_, member)| member)
     }
 
+    /// Lists the other members, going forwards on the ring of node IDs.
+    pub(super) fn around(&self, id: NodeId) -> impl Iterator<Item = &Member> {
+        self.after(id).chain(self.members.range(..id).map(|(_, member)| member))
+    }
+
     /// Lists the other members, going backwards on the ring of node IDs.
     pub(super) fn before(&self, id: NodeId) -> impl Iterator<Item = &Member> {
         let greater = self.members.range((Bound::Excluded(id), Bound::Unbounded));

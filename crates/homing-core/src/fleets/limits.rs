@@ -143,6 +143,22 @@ pub const CONTACT_SERVICES_MAX: usize = 1_024;
 pub const RING_LINKS: usize = 3;
 /// Members that are tried for those links.
 pub const RING_CANDIDATES_MAX: usize = 12;
+/// Members that are tried at their last addresses, which may be months old.
+pub const RING_FELLOWS_MAX: usize = 32;
+/// How long a search keeps those links wanted, although the relay may be about to return.
+pub const FELLOWS_NEEDED: Duration = Duration::from_secs(30);
+/// How long a relay collects the addresses that a new member is told.
+pub const FELLOWS_BATCH: Duration = Duration::from_millis(200);
+/// The same for a member that has settled.
+pub const FELLOWS_REFRESH: Duration = Duration::from_secs(600);
+/// The time after which a member has settled, if it knows [`FELLOWS_MIN`] others.
+pub const FELLOWS_SETTLED: Duration = Duration::from_secs(120);
+/// With fewer fellows, the loss of one would leave a member alone.
+pub const FELLOWS_MIN: usize = 2;
+/// How long after a start the calls of members wait for news of removals.
+pub const CATCH_UP: Duration = Duration::from_secs(6);
+/// Members whose ledgers end that wait in a relay's place. The first may be the removed caller.
+pub const CATCH_UP_SOURCES: usize = 2;
 /// Members to stay connected to for topics; the same number applies to undelivered messages.
 pub const MAIL_LINKS_MAX: usize = 64;
 /// How long a subscriber dials a silent member before that member gives up its place.

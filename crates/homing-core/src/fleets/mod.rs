@@ -9,6 +9,7 @@
 //! | `confirmations` | the way of unconfirmed members to a signer, and of its confirmations back |
 //! | `custody` | a relay that looks after a fleet |
 //! | `copies` | the memberships that members keep for a relay |
+//! | `fellows` | the addresses that members keep for the time without a relay |
 //! | `census` | whether a relay's list of members is complete |
 //! | `members`, `directory` | the known memberships and their names |
 //! | `lookups`, `queries`, `listings`, `watches` | lookups and the roster, and the later changes of a name |
@@ -31,6 +32,7 @@ mod counters;
 mod custody;
 mod departures;
 mod directory;
+mod fellows;
 pub mod limits;
 mod listings;
 mod lookups;
@@ -55,6 +57,7 @@ mod watches;
 pub mod wire;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::net::{IpAddr, SocketAddr};
 
 use homing_base::fleet::{FleetId, Ledger, Membership, NoticeId, confirmer_keys};
 use homing_base::{
@@ -126,6 +129,8 @@ pub struct Fleets {
     queries: BTreeMap<RequestId, queries::Query>,
     lookups: lookups::Lookups,
     suspects: suspects::Suspects,
+    /// When a carrier tells each member what has changed about its fellows.
+    fellows_due: Deadlines<(FleetId, NodeId)>,
     /// When the store was created or copied back.
     stored_since: Wall,
     started: Mono,
@@ -216,6 +221,10 @@ struct Peer {
     is_silent: bool,
     /// Bytes of notices and memberships that it has requested in this round.
     synced_bytes: usize,
+    /// The addresses that it has left with this carrier.
+    deposits: BTreeMap<FleetId, fellows::Deposit>,
+    /// The addresses that this member has left with it on the current link.
+    deposited: BTreeMap<FleetId, BTreeSet<IpAddr>>,
 }
 
 /// An action for the caller to perform, in order.
@@ -229,6 +238,8 @@ pub enum FleetsOutput {
     Notify(FleetEvent),
     /// Delivers the verified record of a member that was looked up.
     Record(Box<Record>),
+    /// Delivers the addresses of a fellow member.
+    Addresses(NodeId, Vec<SocketAddr>),
     /// Asks whether a connected peer still answers; [`Fleets::set_silent`] takes the result.
     Doubt(NodeId),
     /// Reports the epoch of an earlier key's membership that a peer has returned.
@@ -306,6 +317,7 @@ impl Fleets {
             queries: BTreeMap::new(),
             lookups: lookups::Lookups::new(now.mono),
             suspects: suspects::Suspects::new(now.mono),
+            fellows_due: Deadlines::default(),
             stored_since: Wall(0),
             started: now.mono,
             next_round: now.mono.after(ROUND),
@@ -377,6 +389,8 @@ impl Fleets {
                 self.on_recollection(from, id, is_live, census)
             }
             Exchange::Transfer(proof) => self.on_transfer(now, from, id, &proof),
+            Exchange::Addresses(theirs) => self.on_addresses(now, from, id, theirs),
+            Exchange::Fellows(fellows) => self.on_fellows(now, from, id, fellows),
         }
     }
 
@@ -403,6 +417,7 @@ impl Fleets {
         }
         self.send_reports(now);
         self.send_changes(now);
+        self.send_due_fellows(now);
     }
 
     /// Returns when [`Fleets::handle_wakeup`] is next needed.
@@ -418,8 +433,12 @@ impl Fleets {
         let round = (!self.fleets.is_empty()).then_some(self.next_round);
         let queries = self.queries.values().map(|query| query.next_wakeup(now));
         let queries = queries.chain(self.lookups.deadline(now.mono));
-        let carried =
-            [self.report_deadline(), self.stranded_deadline(), self.tag_watchers.deadline()];
+        let carried = [
+            self.report_deadline(),
+            self.stranded_deadline(),
+            self.tag_watchers.deadline(),
+            self.fellows_due.next(),
+        ];
         own.chain(round).chain(queries).chain(carried.into_iter().flatten()).min()
     }
 

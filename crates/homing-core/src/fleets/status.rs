@@ -102,6 +102,13 @@ impl Fleets {
         }
     }
 
+    /// Takes that back, because the member has answered a search.
+    pub(crate) fn presume_running(&mut self, now: Now, node: NodeId) {
+        for id in self.ids(None).filter(|id| !self.has_informed_seed(*id)).collect::<Vec<_>>() {
+            self.set_reported(now, id, node, None);
+        }
+    }
+
     pub(super) fn believed_running_in(&self, node: NodeId) -> Vec<FleetId> {
         let fleets = self.involved().filter(|(_, fleet)| {
             fleet.directory.member(node).is_some_and(|member| member.status.running)
@@ -111,7 +118,7 @@ impl Fleets {
 
     /// Returns whether no relay says who runs. While one relay replaces another, a failed dial says
     /// nothing about the member.
-    pub(super) fn judges_alone(&self, now: Now, id: FleetId) -> bool {
+    pub(crate) fn judges_alone(&self, now: Now, id: FleetId) -> bool {
         !self.has_informed_seed(id) && (self.has_seed(id) || !self.expects_seed(now, id))
     }
 

@@ -33,6 +33,7 @@ impl Fleets {
         let peer = self.peers.entry(node).or_default();
         (peer.info, peer.hello_sent, peer.hello_answered) = (info, false, false);
         peer.synced.clear();
+        peer.deposited.clear();
         self.update_hub(node);
         self.unwatch(node);
         self.send_hello(node, HelloKind::Open);
@@ -50,6 +51,7 @@ impl Fleets {
         self.watchers.forget(node);
         self.tag_watchers.watchers.forget(node);
         self.on_link_lost(now, node, &peer);
+        self.on_depositor_gone(now, node, &peer.deposits);
         for member in self.fleets.values_mut().filter_map(|fleet| fleet.directory.member_mut(node))
         {
             member.presence.last_seen = Some(now.wall);
@@ -191,6 +193,9 @@ impl Fleets {
         let Some(peer) = self.peers.get_mut(&from) else { return };
         let has_changed_link = peer.hello_received && hello.reply;
         peer.hello_received = true;
+        if has_changed_link {
+            peer.deposited.clear();
+        }
         let is_first = !std::mem::replace(&mut peer.hello_answered, true);
         peer.follows = hello.fleets.iter().map(|summary| (summary.fleet, summary.digest)).collect();
         peer.revision = hello.revision.unwrap_or(0);
@@ -199,6 +204,7 @@ impl Fleets {
         let wards = hello.fleets.iter().filter(|summary| summary.looks_after == Some(true));
         peer.looks_after = wards.map(|summary| summary.fleet).collect();
         peer.synced.retain(|id| peer.follows.contains_key(id));
+        peer.deposits.retain(|id, _| peer.follows.contains_key(id));
         peer.incomplete.retain(|id| peer.follows.contains_key(id));
         peer.censuses.retain(|id, _| peer.follows.contains_key(id));
         peer.member_counts.retain(|id, _| peer.follows.contains_key(id));

@@ -1,8 +1,10 @@
 //! The messages of the fleet protocol, carried in `Message::Fleet`. See `spec/20-fleets.md`.
 
+use std::net::SocketAddr;
+
 use homing_base::cbor::{self, CborError};
 use homing_base::fleet::{FleetId, NoticeId};
-use homing_base::limits::MESSAGE_BYTES_MAX;
+use homing_base::limits::{DIRECT_ADDRESSES_MAX, MESSAGE_BYTES_MAX};
 use homing_base::{Name, NodeId, Wall};
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
@@ -15,8 +17,8 @@ use crate::message::LookupKey;
 /// Revision 2 added reports between carriers, and signed departures. Revision 3 added watches of
 /// tags, and names that follow running members. Revision 4 added checks of any suspected member,
 /// and more watches. Revision 5 added copies, transfers, and absent members in the lists of tags.
-/// Revision 6 added the census.
-pub const REVISION: u8 = 6;
+/// Revision 6 added the census. Revision 7 added the addresses of fellows, and searches.
+pub const REVISION: u8 = 7;
 
 /// A message of the fleet protocol.
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
@@ -167,6 +169,40 @@ pub enum Exchange {
     /// Returns the last census to such a carrier, and says whether the sender has run ever since.
     #[n(26)]
     Recollection(#[n(0)] bool, #[n(1)] Option<Census>),
+    /// Leaves the sender's addresses with its relay, and asks for those of a few fellows.
+    #[n(27)]
+    Addresses(#[n(0)] Addresses),
+    /// Tells a member where the members beside it on the ring are.
+    #[n(28)]
+    Fellows(#[n(0)] Vec<Fellow>),
+}
+
+/// Where a member's main door listens.
+#[derive(Clone, Debug, PartialEq, Encode, Decode)]
+#[cbor(map)]
+pub struct Addresses {
+    /// Its UDP addresses; none if other members are not to be told.
+    #[cbor(
+        n(1),
+        encode_with = "homing_base::record::encode_direct",
+        decode_with = "homing_base::record::decode_direct"
+    )]
+    pub direct: Vec<SocketAddr>,
+}
+
+/// A member to dial if the relay fails.
+#[derive(Clone, Debug, PartialEq, Encode, Decode)]
+#[cbor(map)]
+pub struct Fellow {
+    /// The member's node ID.
+    #[n(1)]
+    pub member: NodeId,
+    /// Its signed membership.
+    #[n(2)]
+    pub membership: ByteVec,
+    /// What it has left with the relay.
+    #[n(3)]
+    pub addresses: Addresses,
 }
 
 /// The size of a complete list of members. The greatest is the latest.
@@ -263,6 +299,11 @@ impl FleetMessage {
             Self::About(_, Exchange::Want(members, _)) => members.len() <= OFFER_MEMBERS_MAX,
             Self::About(_, Exchange::Unconfirmed(page) | Exchange::Confirm(page)) => {
                 page.len() <= PAGE_MEMBERS_MAX
+            }
+            Self::About(_, Exchange::Addresses(own)) => own.direct.len() <= DIRECT_ADDRESSES_MAX,
+            Self::About(_, Exchange::Fellows(fellows)) => {
+                fellows.len() <= PAGE_MEMBERS_MAX
+                    && fellows.iter().all(|it| it.addresses.direct.len() <= DIRECT_ADDRESSES_MAX)
             }
             Self::About(..) => true,
         };

@@ -7,11 +7,11 @@ use homing_base::limits::{MESSAGE_BYTES_MAX, RECORD_BYTES_MAX, RECORDS_PER_MESSA
 use homing_base::sign1::{self, Domain};
 use homing_base::{AgentRecord, IdentityKey, InstanceId, NodeId, Seq, Wall};
 use homing_core::Message;
-use homing_core::introductions::{IntroductionMessage, Request, Step, Welcome};
+use homing_core::introductions::{Found, IntroductionMessage, Request, Search, Step, Welcome};
 use homing_core::key_checks::KeyMessage;
 use homing_core::message::{
     ByeReason, Candidates, EchoReply, EndpointProof, Hello, LookupKey, LookupRequest,
-    LookupResponse, MESH_VERSION, Network, Refusal, TrustSync,
+    LookupResponse, MESH_VERSION, Network, Refusal, Sought, TrustSync,
 };
 use homing_core::ports::wire::{ForwarderReady, Ipv4Endpoint, Offer, PortMessage, Ready};
 use proptest::prelude::*;
@@ -102,6 +102,19 @@ fn messages() -> Vec<(&'static str, Message)> {
         candidates: Candidates { proof: None, ..candidates.clone() },
     };
     let member = NodeId([0x33; 32]);
+    let search = Search {
+        id: 7,
+        fleet: request.fleet,
+        sought: Sought::Tag("db".parse().expect("a tag")),
+        endpoint: request.endpoint,
+        path: vec![member],
+    };
+    let found = Found {
+        fleet: request.fleet,
+        path: vec![member],
+        record: vec![0xaa].into(),
+        welcome: vec![0xbb].into(),
+    };
     let to = |step| Message::Introduction(IntroductionMessage::To(member, step).encode());
     let from = |step| Message::Introduction(IntroductionMessage::From(member, step).encode());
     let refused = Some(Refusal::ScopeDenied);
@@ -172,6 +185,11 @@ fn messages() -> Vec<(&'static str, Message)> {
         ("introduction: welcome", from(welcome.sign(&key()))),
         ("introduction: declined", from(Step::Declined)),
         ("introduction: withdrawn", from(Step::Withdrawn)),
+        (
+            "introduction: search",
+            Message::Introduction(IntroductionMessage::Search(search).encode()),
+        ),
+        ("introduction: found", Message::Introduction(IntroductionMessage::Found(found).encode())),
     ]
 }
 
@@ -263,7 +281,7 @@ proptest! {
 fn fleet_messages_match_their_vectors() {
     use homing_base::fleet::{FleetId, NoticeId};
     use homing_core::fleets::wire::{
-        Census, Edition, Exchange, FleetHello, FleetMessage, Listing, Summary,
+        Addresses, Census, Edition, Exchange, Fellow, FleetHello, FleetMessage, Listing, Summary,
     };
 
     let (fleet, digest, member) = (FleetId(key().public()), NoticeId([7; 16]), key().node_id());
@@ -297,6 +315,7 @@ fn fleet_messages_match_their_vectors() {
     let copy = Listing { confirmation: Some(opaque()), ..listing.clone() };
     let edition =
         Edition { member, from: homing_base::Wall(2), signed: homing_base::Wall(1), left: false };
+    let addresses = Addresses { direct: vec![([192, 0, 2, 1], 4433).into()] };
     let census = Census { at: homing_base::Wall(2), members: 3 };
     let about = |exchange| FleetMessage::About(fleet, exchange);
     let valid = [
@@ -335,6 +354,11 @@ fn fleet_messages_match_their_vectors() {
         ("transfer", about(Exchange::Transfer(opaque()))),
         ("census", about(Exchange::Census(Some(census)))),
         ("recollection", about(Exchange::Recollection(true, Some(census)))),
+        ("addresses", about(Exchange::Addresses(addresses.clone()))),
+        (
+            "fellows",
+            about(Exchange::Fellows(vec![Fellow { member, membership: opaque(), addresses }])),
+        ),
     ]
     .map(|(name, message)| {
         let bytes = message.encode();

@@ -211,7 +211,8 @@ impl Access<'_> {
         self.peer != self.me && self.shares_fleet() && !self.is_excluded()
     }
 
-    fn is_excluded(&self) -> bool {
+    /// Returns whether a statement shuts the peer out, whatever a fleet says.
+    pub(crate) fn is_excluded(&self) -> bool {
         // The state is not enough: a revoked peer can change it to `Pending` with a new request.
         let excludes = |pair: &Pair| match (&pair.ours, &pair.theirs) {
             (Some(ours), Some(theirs)) => !ours.consents(self.now) || !theirs.consents(self.now),

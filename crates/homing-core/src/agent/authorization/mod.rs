@@ -168,6 +168,11 @@ impl Part for Context<'_, Authorization> {
             Change::KeyChecked(peer) | Change::LinkDown { peer, .. } => {
                 self.resume_unchecked(*peer)
             }
+            Change::CaughtUp => {
+                for (peer, calls) in std::mem::take(&mut self.own().unchecked) {
+                    self.resume(peer, calls);
+                }
+            }
             Change::HoldCall(peer, call) => self.hold(*peer, call.clone()),
             _ => {}
         }

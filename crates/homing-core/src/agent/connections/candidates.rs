@@ -9,9 +9,8 @@ use homing_base::{NodeId, RelayRef};
 use super::{Connections, MainDoor};
 use crate::agent::change::Change;
 use crate::agent::context::Context;
-use crate::agent::locality;
 use crate::agent::state::State;
-use crate::io::{LinkId, Write};
+use crate::io::LinkId;
 use crate::links::Link;
 use crate::links::hello::{self, PROOF_BYTES_MAX};
 use crate::message::{Candidates, Message};
@@ -138,13 +137,7 @@ impl Context<'_, Connections> {
         let port_prediction = candidates.port_prediction == Some(true);
         let Candidates { endpoint, direct, relays, network, .. } = candidates;
         self.note_endpoint(endpoint, peer);
-        let last = locality::to_remember(self, peer, endpoint, &direct);
-        if !last.is_empty() && self.connections.last_addresses.get(&peer) != Some(&last) {
-            if !self.fleets.is_visitor(peer) {
-                self.persist(vec![Write::LastAddresses { peer, direct: last.clone() }]);
-            }
-            self.own().last_addresses.insert(peer, last);
-        }
+        self.remember_addresses(peer, Some(endpoint), &direct);
         let is_same = |old: &&MainDoor| old.endpoint == endpoint && old.direct == direct;
         let old = self.connections.doors.get(&peer).filter(is_same);
         let since = old.map_or(self.now.mono, |old| old.since);

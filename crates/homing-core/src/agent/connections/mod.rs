@@ -3,8 +3,10 @@
 //! `hello` authenticates a link, `messages` takes what arrives on it, `announcements` keeps the peer
 //! up to date, `usage` decides whether it is in use, `schedule` says when it needs attention, and
 //! `upkeep` probes it. `watches` follows the moves of peers. `candidates` introduces the main
-//! doors, and `lags` knows who is slow. This file has the state and closes links.
+//! doors, `addresses` remembers where they were, and `lags` knows who is slow. This file has the
+//! state and closes links.
 
+mod addresses;
 mod announcements;
 mod candidates;
 mod clock_skew;
@@ -24,6 +26,7 @@ use homing_base::{InstanceId, Mono, NodeId, Record, RelayRef, Wall};
 
 use super::change::Change;
 use super::context::{Context, Part};
+use super::protocols::fleets;
 use super::state::Setup;
 use crate::deadlines::Deadlines;
 use crate::io::{DialTarget, Door, Event, LinkId, Output, Reach, TrustState, Write};
@@ -185,6 +188,8 @@ impl Part for Context<'_, Connections> {
                 self.set_door(*peer, *candidates.clone())
             }
             Change::CallerIntroduced { peer, endpoint } => self.note_endpoint(*endpoint, *peer),
+            Change::AddressesFound { peer, direct } => self.on_addresses_found(*peer, direct),
+            Change::RecordsSwept(deleted) => self.sweep_addresses(deleted),
             Change::PeerMoved(record) => self.on_moved(record),
             Change::KeyReplaced { record, was_stolen } => self.on_key_replaced(record, *was_stolen),
             Change::RecordAccepted { record, from } => self.on_record(record, *from),
@@ -336,7 +341,9 @@ impl Context<'_, Connections> {
         self.expel(peer);
         self.own().admission.forget(peer);
         if !self.is_related(peer) {
-            self.own().last_addresses.remove(&peer);
+            if !fleets::is_fellow(self, peer) {
+                self.own().last_addresses.remove(&peer);
+            }
             self.own().last_seen.remove(&peer);
         }
     }

@@ -21,7 +21,7 @@ use crate::limits::{
 use crate::links::rate::Bucket;
 use crate::links::redial::{Goal, Redial};
 use crate::links::set_member;
-use crate::message::LookupKey;
+use crate::message::{LookupKey, Sought};
 use crate::trust::is_undelivered;
 
 /// What the next tick has to look at, and what the earlier ones have found.
@@ -267,6 +267,13 @@ impl Context<'_, Dialer> {
             tried.push("a record lookup at neighbours".to_owned());
         }
         self.plan_search(goal);
+        if let Goal::Peer(peer) = goal
+            && fleets::is_worth_a_search(self, peer)
+        {
+            let sought = Sought::Member(LookupKey::NodeId(peer));
+            self.emit(Change::Search { fleet: None, sought, until: now });
+            tried.push("an introduction by other members".to_owned());
+        }
         if self.request_pointer(goal) {
             tried.push("the lookup server".to_owned());
         }

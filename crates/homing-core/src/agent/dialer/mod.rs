@@ -21,6 +21,7 @@ use tracing::debug;
 
 use super::change::Change;
 use super::context::{Context, Outcome, Part};
+use super::protocols::introductions;
 use super::seeds::Handover;
 use super::state::{Setup, State};
 use super::{naming, routes, seeds};
@@ -32,7 +33,7 @@ use crate::io::{
 use crate::limits::{PEERING_REDIAL_MAX, RELAY_BRIEFING, SEEDS_MAX};
 use crate::links::rate::Bucket;
 use crate::links::redial::{Goal, Redial, backoff};
-use crate::message::LookupKey;
+use crate::message::{LookupKey, Sought};
 
 /// The links that should exist, and the dials in progress.
 #[derive(Default)]
@@ -282,6 +283,7 @@ impl Part for Context<'_, Dialer> {
             }
             Change::RecordAccepted { record, .. } => self.skip_backoff(record.node_id()),
             Change::ContactAdded(peer)
+            | Change::AddressesFound { peer, .. }
             | Change::TrustChanged { peer, to: TrustState::Mutual, .. } => self.skip_backoff(*peer),
             Change::PeerNeeded(peer) => {
                 self.inquire_for_call(*peer);
@@ -599,6 +601,7 @@ pub(super) fn is_unroutable(state: &State, peer: NodeId) -> bool {
         && !state.dialer.lan.searches.contains_key(&peer)
         && leads::pointer_key(state, peer).is_none()
         && !state.lookups.resolver.is_in_flight(&LookupKey::NodeId(peer))
+        && !introductions::is_searching(state, &Sought::Member(LookupKey::NodeId(peer)))
         && !is_joining(state)
         && state.instance.own.record().is_some()
 }

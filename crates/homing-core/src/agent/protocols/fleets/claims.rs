@@ -23,11 +23,13 @@ pub(super) struct Claims {
     open: BTreeMap<NodeId, usize>,
 }
 
-/// Returns whether a member's calls have to wait for its admission, because a rule mentions its name.
+/// Returns whether a member's calls have to wait: for its admission, because a rule mentions its
+/// name, or because it may have been removed while this agent was off.
 pub(crate) fn has_unchecked_claim(state: &State, peer: NodeId) -> bool {
+    let may_be_removed = state.fleets.is_catching_up() && !state.is_pairwise(peer);
     !state.settings.public
-        && !state.is_admitted(peer)
-        && state.fleets.machine.is_named_as_caller(peer)
+        && (may_be_removed
+            || (!state.is_admitted(peer) && state.fleets.machine.is_named_as_caller(peer)))
         && state.access(state.now, peer).is_member()
 }
 

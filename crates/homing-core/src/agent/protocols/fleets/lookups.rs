@@ -11,6 +11,7 @@ use super::FleetState;
 use crate::agent::change::Change;
 use crate::agent::context::Context;
 use crate::agent::naming::{self, fleet_of, lookup_key};
+use crate::agent::protocols::introductions;
 use crate::agent::state::State;
 use crate::agent::{dialer, overload};
 use crate::deadlines::Deadlines;
@@ -19,7 +20,7 @@ use crate::fleets::limits::{MEMBERSHIP_RETURN, REPEATS_MAX, STARTUP_SLOW, WATCHE
 use crate::io::{Command, Failure, PeerRef, RequestId};
 use crate::limits::BUSY_MAX;
 use crate::links::Link;
-use crate::message::LookupKey;
+use crate::message::{LookupKey, Sought};
 
 /// The commands whose peer may be a member.
 #[derive(Default)]
@@ -168,6 +169,8 @@ impl Context<'_, FleetState> {
             // No command waits for the answer. The IDs of commands count up and never get this high.
             let request = RequestId(self.rng().token() | (1 << 63));
             self.own().machine.find(now, request, None, key, Need::Answer);
+            let sought = Sought::Member(key.clone());
+            self.emit(Change::Search { fleet: None, sought, until: now.mono });
         }
     }
 
@@ -232,6 +235,9 @@ impl Context<'_, FleetState> {
             }
         }
         let is_located = is_located(self, reference);
+        if !is_located && introductions::awaits_answers(self, &Sought::Member(key.clone())) {
+            return self.own().commands.deadlines.set(request, Some(ends));
+        }
         if is_located
             && (machine.is_settled(now, fleet.as_ref(), &key)
                 || is_waiting_in_crowd(self, reference))

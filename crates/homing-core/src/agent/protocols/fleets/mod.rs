@@ -2,11 +2,14 @@
 //!
 //! `contacts` admits and disconnects members, and `lookups` resolves them for commands.
 //! `replicas` lists the members that can stand for a tag, `silence` has those checked that do not
-//! answer, `successors` finds members for the time without a relay, and `wanted` says which to dial.
+//! answer, `successors` and `fellows` find members for the time without a relay, and `wanted` says
+//! which to dial. `events` reports changes to the user and the audit log.
 //! `claims` checks a caller's name before it is admitted, and `publishers` serves a subscriber.
 
 mod claims;
 mod contacts;
+mod events;
+mod fellows;
 pub(in crate::agent) mod lookups;
 mod publishers;
 mod replicas;
@@ -21,22 +24,21 @@ use homing_base::fleet::{Ledger, Membership, Notice};
 use homing_base::limits::MESSAGE_BYTES_MAX;
 use homing_base::{Mono, NodeId, Record, Service};
 
-use super::{Budget, Protocol, gossip};
+use super::{Budget, Protocol};
 use crate::agent::change::Change;
 use crate::agent::context::{Context, Part};
 use crate::agent::state::Setup;
 use crate::audit::entry::{Fact, FleetFact};
-use crate::fleets::limits::{MEMBERS_CACHED_MAX, STARTUP};
+use crate::fleets::limits::{CATCH_UP, STARTUP};
 use crate::fleets::wire::{Exchange, FleetMessage, Listing};
 use crate::fleets::{Fleets, FleetsOutput, Interest, PeerInfo};
-use crate::io::{
-    Answer, Batch, Event, Failure, FleetChange, FleetCommand, FleetEvent, LinkId, RequestId, Write,
-};
+use crate::io::{Answer, Batch, Failure, FleetCommand, LinkId, RequestId, Write};
 use crate::message::Message;
 pub(crate) use claims::has_unchecked_claim;
+pub(crate) use fellows::{is_fellow, without_relay};
 pub(crate) use replicas::{is_listing, replica_changes};
 pub(crate) use silence::{has_just_restarted, is_vouched_for};
-pub(crate) use wanted::wants_member;
+pub(crate) use wanted::{is_worth_a_search, wants_member};
 
 /// Room for the encoding of [`Message::Fleet`] around its payload.
 const ENVELOPE_BYTES: usize = 16;
@@ -67,6 +69,10 @@ pub(crate) struct FleetState {
     /// The time until which a relay or seed is expected to connect.
     startup_ends: Mono,
     successors_due: Mono,
+    /// When to stop waiting for the removals from before this run; `None` once that is over.
+    catch_up_ends: Option<Mono>,
+    /// The members that a statement shuts out.
+    excluded: BTreeSet<NodeId>,
     /// Admissions that are audited only if this agent comes to work with the member.
     unaudited: BTreeMap<NodeId, Vec<FleetFact>>,
 }
@@ -81,6 +87,7 @@ impl FleetState {
         machine.take_over_stored(*now);
         machine.handle_wakeup(*now);
         machine.set_configured_name(*now, settings.name.clone());
+        let catch_up_ends = machine.ids(None).next().map(|_| now.mono.after(CATCH_UP));
         Self {
             machine,
             up: BTreeMap::new(),
@@ -99,6 +106,8 @@ impl FleetState {
             silence: silence::Silence::default(),
             startup_ends: now.mono.after(STARTUP),
             successors_due: now.mono,
+            catch_up_ends,
+            excluded: BTreeSet::new(),
             unaudited: BTreeMap::new(),
         }
     }
@@ -106,6 +115,11 @@ impl FleetState {
     /// Returns whether the shell has reported open streams with the peer.
     pub(crate) fn has_streams(&self, peer: NodeId) -> bool {
         self.in_use.contains(&peer)
+    }
+
+    /// Returns whether this run may not have heard yet who was removed before it began.
+    pub(crate) fn is_catching_up(&self) -> bool {
+        self.catch_up_ends.is_some()
     }
 
     /// Returns whether this agent has joined or administers any fleet.
@@ -187,6 +201,8 @@ impl Part for Context<'_, FleetState> {
             Change::NetworkChanged | Change::Resumed | Change::EndpointChanged { .. } => {
                 self.note_interruption()
             }
+            Change::FellowsNeeded => self.need_fellows(),
+            Change::AddressesFound { peer, .. } => self.own().machine.presume_running(now, *peer),
             Change::GrantNarrowed(peer) => self.apply_policy(*peer),
             Change::ContactAdded(peer) => {
                 for fact in self.own().unaudited.remove(peer).unwrap_or_default() {
@@ -208,6 +224,7 @@ impl Part for Context<'_, FleetState> {
         }
         self.follow_publishers(change);
         self.follow_restart(change);
+        self.follow_exclusions(change);
         if let Some(peer) = change.peer() {
             self.update_wait(peer);
         }
@@ -224,10 +241,12 @@ impl Part for Context<'_, FleetState> {
         // A membership of this agent can begin or end by the clock alone.
         let concerns_everyone = self.have_own_memberships_changed();
         self.review_contacts(concerns_everyone);
+        self.review_catch_up();
         self.review_wanted();
         self.advance_commands();
         self.answer_replica_commands();
         self.request_successors();
+        self.deposit_addresses();
         self.pump();
         self.update_own_memberships();
     }
@@ -242,6 +261,7 @@ impl Part for Context<'_, FleetState> {
             (state.needs_tick || has_work).then_some(now.mono),
             state.machine.next_wakeup(now),
             Some(state.startup_ends).filter(|at| is_waiting && *at > now.mono),
+            state.catch_up_ends,
             state.commands.deadlines.next(),
             state.replica_commands.values().map(|command| command.deadline).min(),
             state.silence.deadline(),
@@ -451,6 +471,9 @@ impl Context<'_, FleetState> {
                 FleetsOutput::Record(record) => {
                     self.emit(Change::RecordFound { record, from: None })
                 }
+                FleetsOutput::Addresses(peer, direct) => {
+                    self.emit(Change::AddressesFound { peer, direct })
+                }
                 FleetsOutput::Doubt(peer) => self.doubt(peer),
                 FleetsOutput::EpochReturned(epoch) => self.emit(Change::EpochReturned(epoch)),
                 FleetsOutput::Found(request) => self.on_found(request),
@@ -529,52 +552,6 @@ impl Context<'_, FleetState> {
             self.send(link, Message::Fleet(bytes));
         }
     }
-
-    /// Keeps a member's latest admission to each fleet. At the limit, another member's is dropped.
-    fn defer_audit(&mut self, member: NodeId, fact: FleetFact) {
-        let unaudited = &mut self.own().unaudited;
-        if unaudited.len() >= MEMBERS_CACHED_MAX && !unaudited.contains_key(&member) {
-            unaudited.pop_first();
-        }
-        let facts = unaudited.entry(member).or_default();
-        facts.retain(|other| other.fleet != fact.fleet);
-        facts.push(fact);
-    }
-
-    fn on_event(&mut self, event: FleetEvent) {
-        let FleetEvent { fleet, name, change } = &event;
-        let fact = FleetFact {
-            fleet: fleet.0,
-            name: name.to_string(),
-            event: change.label().into(),
-            subject: change.subject(),
-            detail: change.to_string(),
-        };
-        match change {
-            FleetChange::Admitted { member, .. }
-                if *member != self.me
-                    && !self.fleets.is_contact(*member)
-                    && !self.fleets.machine.administers(*fleet) =>
-            {
-                self.defer_audit(*member, fact)
-            }
-            _ => self.audit(Fact::Fleet(fact)),
-        }
-        let joined = matches!(change, FleetChange::Admitted { member, .. } if *member == self.me);
-        if joined || matches!(change, FleetChange::Delegated { .. } | FleetChange::Rotated { .. }) {
-            // The memberships in records that arrived earlier could not be checked then.
-            let (now, known) = (self.now, &self.directory.known);
-            let stored = known.ids().filter_map(|id| known.record(id)).take(MEMBERS_CACHED_MAX);
-            let gossiped = gossip::records_after(self, None).take(MEMBERS_CACHED_MAX);
-            for record in stored.chain(gossiped).cloned().collect::<Vec<_>>() {
-                self.own().machine.handle_record(now, &record, Interest::Incidental);
-            }
-        }
-        if joined || matches!(change, FleetChange::Policy { .. }) {
-            self.review_grants();
-        }
-        self.notify(Event::Fleet(event));
-    }
 }
 
 /// Returns whether a carrier can handle a message without a tick.
@@ -590,6 +567,7 @@ fn is_routine(message: &FleetMessage) -> bool {
                     | Exchange::List(..)
                     | Exchange::Received(_)
                     | Exchange::Offer(_)
+                    | Exchange::Addresses(_)
                     | Exchange::Want(..)
                     | Exchange::Tagged(..)
                     | Exchange::Unwatch(_)

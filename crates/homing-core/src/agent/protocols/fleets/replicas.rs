@@ -9,15 +9,18 @@ use homing_base::{Mono, NodeId, Now, Service};
 
 use super::FleetState;
 use super::lookups::{awaits_seed, is_joining};
+use crate::agent::change::Change;
 use crate::agent::context::{Context, Outcome};
 use crate::agent::overload;
+use crate::agent::protocols::introductions;
 use crate::agent::state::State;
 use crate::fleets::Status;
 use crate::fleets::limits::HANDOVER;
 use crate::io::{
     Answer, Failure, FleetCause, FleetFailure, Output, Replica, ReplicaHealth, RequestId,
 };
-use crate::limits::COMMANDS_MAX;
+use crate::limits::{COMMANDS_MAX, SEARCH_PAUSE_TAG_MAX};
+use crate::message::Sought;
 use crate::replicas::Changes;
 
 /// A request for the replicas of a tag.
@@ -41,6 +44,9 @@ impl Context<'_, FleetState> {
             let limit = Failure::Limit { what: "commands in progress", max: COMMANDS_MAX };
             return self.finish(request, Err(limit));
         }
+        let sought = Sought::Tag(tag.tag.clone());
+        let until = self.now.mono.after(SEARCH_PAUSE_TAG_MAX);
+        self.emit(Change::Search { fleet: tag.fleet.clone(), sought, until });
         let deadline = self.now.mono.after(HANDOVER.min(timeout / 2));
         self.own().replica_commands.insert(request, ReplicaCommand { tag, service, deadline });
     }
@@ -73,6 +79,7 @@ impl Context<'_, FleetState> {
         let mut knows_member = offering_self(self, now, tag, service.as_ref()).is_some();
         let awaits_seed = awaits_seed(self) || is_joining(self);
         let is_cut_off = overload::is_cut_off(self, tag.fleet.as_ref());
+        let awaits_answers = introductions::awaits_answers(self, &Sought::Tag(tag.tag.clone()));
         let machine = &mut self.own().machine;
         let fleets: Vec<FleetId> = machine.ids(tag.fleet.as_ref()).collect();
         // After a start with only the key, a seed may yet return the membership.
@@ -84,7 +91,7 @@ impl Context<'_, FleetState> {
             knows_member |= is_cut_off
                 && machine.replicas(now, id, &tag.tag).any(|(it, _)| it.until > now.wall);
         }
-        Ok(is_ready && (knows_member || !is_cut_off))
+        Ok(is_ready && !awaits_answers && (knows_member || !is_cut_off))
     }
 
     /// Answers with the whole list. An agent that is alone with a tag stands for it even if the

@@ -1,7 +1,7 @@
 //! Tells a gossip leaf about a few members, which it dials if its relays fail.
 //!
-//! Only an agent that publishes its addresses asks, because the members of other fleets cannot be
-//! reached without a relay.
+//! Only an agent that publishes its addresses asks, because the records of other fleets lead
+//! nowhere without a relay. Their members rely on `fellows`.
 
 use std::time::Duration;
 

@@ -2,14 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use homing_base::NodeId;
+use homing_base::fleet::FleetId;
+use homing_base::{Mono, NodeId};
 
 use super::FleetState;
+use super::fellows::without_relay;
 use super::lookups::awaits_seed;
 use crate::agent::change::Change;
 use crate::agent::context::Context;
+use crate::agent::overload;
 use crate::agent::state::State;
-use crate::fleets::limits::{RING_CANDIDATES_MAX, RING_LINKS};
+use crate::fleets::limits::{FELLOWS_NEEDED, RING_CANDIDATES_MAX, RING_FELLOWS_MAX, RING_LINKS};
 use crate::links::redial::Goal;
 
 /// The members that are wanted although this agent has no call or message for them.
@@ -19,6 +22,8 @@ pub(super) struct Wanted {
     standing: BTreeSet<NodeId>,
     /// The callers whose streams were open when this host last moved, slept or changed its relays.
     interrupted: BTreeSet<NodeId>,
+    /// The time until which a search depends on the links between members.
+    fellows_until: Mono,
 }
 
 /// Returns whether to stay connected to a member.
@@ -36,7 +41,23 @@ pub(crate) fn wants_member(state: &State, peer: NodeId) -> bool {
         || fleets.publishers.is_chosen(peer)
 }
 
+/// Returns whether to ask the other members for a peer. A search reaches them all, so it is not for
+/// the ring, whose stopped members would keep an idle fleet busy.
+pub(crate) fn is_worth_a_search(state: &State, peer: NodeId) -> bool {
+    let is_new = || state.dialer.goals.get(&Goal::Peer(peer)).is_some_and(|goal| !goal.attempted);
+    without_relay(state).next().is_some()
+        && state.access(state.now, peer).on_return().is_member()
+        && (state.requests.needs_link(peer)
+            || state.fleets.has_streams(peer)
+            || state.mail.wants_link(peer)
+            || (state.fleets.publishers.is_chosen(peer) && is_new()))
+}
+
 impl Context<'_, FleetState> {
+    pub(super) fn need_fellows(&mut self) {
+        self.own().wanted.fellows_until = self.now.mono.after(FELLOWS_NEEDED);
+    }
+
     pub(super) fn review_wanted(&mut self) {
         let standing = standing(self);
         let mut changed = &standing ^ &self.fleets.wanted.standing;
@@ -75,7 +96,43 @@ fn standing(state: &State) -> BTreeSet<NodeId> {
             wanted.extend(ring(state, machine.successors(state.now, id)));
         }
     }
+    for id in without_relay(state).filter(|id| is_time_for_fellows(state, *id)) {
+        wanted.extend(fellows(state, id));
+    }
     wanted
+}
+
+fn is_time_for_fellows(state: &State, id: FleetId) -> bool {
+    if awaits_seed(state) {
+        // A relay that has refused is not waited for.
+        return overload::is_cut_off(state, None) && !overload::awaits_first_seed(state);
+    }
+    state.fleets.machine.judges_alone(state.now, id)
+        || state.now.mono < state.fleets.wanted.fellows_until
+}
+
+/// Takes the successors whose addresses are known, until enough of them pass on searches. Each one
+/// that fails has three more tried, because most addresses may have changed together.
+fn fellows(state: &State, id: FleetId) -> Vec<NodeId> {
+    let (machine, connections) = (&state.fleets.machine, &state.connections);
+    let known =
+        machine.lasting(state.now, id).filter(|it| connections.last_addresses.contains_key(it));
+    let (mut chosen, mut linked, mut failed) = (Vec::new(), 0, 0);
+    for peer in known.take(RING_FELLOWS_MAX) {
+        if linked >= RING_LINKS || chosen.len() >= RING_LINKS * (1 + failed) {
+            break;
+        }
+        chosen.push(peer);
+        let goal = state.dialer.goals.get(&Goal::Peer(peer));
+        let is_silent =
+            !connections.links.is_connected(peer) && goal.is_some_and(|it| it.attempted);
+        if machine.knows_searches(peer) {
+            linked += 1;
+        } else if is_silent || machine.has_hello_from(peer) {
+            failed += 1;
+        }
+    }
+    chosen
 }
 
 /// Takes successors until enough of them are reachable, so that notices spread without a relay.

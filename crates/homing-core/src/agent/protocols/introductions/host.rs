@@ -126,7 +126,7 @@ impl Context<'_, IntroductionState> {
             && record.is_some_and(|it| hello::binds(it, request.endpoint, request.proof.as_deref()))
     }
 
-    fn welcome(&self, caller: InstanceId) -> Option<Step> {
+    pub(super) fn welcome(&self, caller: InstanceId) -> Option<Step> {
         let hello = Hello { record: Vec::new(), ..own_hello(self)? };
         let candidates = Candidates { proof: None, ..own_candidates(self)? };
         let welcome = Welcome { caller, instance: self.settings.instance, hello, candidates };

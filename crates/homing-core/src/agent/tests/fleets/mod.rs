@@ -14,6 +14,7 @@ mod lifecycle;
 mod link_changes;
 mod messages;
 mod names;
+mod outages;
 mod own_name;
 mod peering;
 mod permits;

@@ -8,7 +8,12 @@ use crate::fleets::wire::{Exchange, FleetMessage};
 use crate::message::Message;
 
 impl Fleet {
-    fn replicas(&mut self, n: u8, tag: &str, service: &str) -> Result<Vec<Replica>, Failure> {
+    pub(super) fn replicas(
+        &mut self,
+        n: u8,
+        tag: &str,
+        service: &str,
+    ) -> Result<Vec<Replica>, Failure> {
         let (tag, service) = (tag.parse().unwrap(), service.parse().ok());
         match self.world.command(n, Command::Replicas { tag, service, timeout: secs(4) })? {
             Answer::Replicas(replicas) => Ok(replicas),

@@ -1,0 +1,91 @@
+//! Prepares a member for the time without a relay, and has it catch up if it starts in that time.
+
+use std::net::SocketAddr;
+
+use homing_base::NodeId;
+use homing_base::fleet::FleetId;
+
+use super::FleetState;
+use crate::agent::change::Change;
+use crate::agent::connections::own_candidates;
+use crate::agent::context::Context;
+use crate::agent::state::State;
+use crate::fleets::limits::CATCH_UP_SOURCES;
+
+/// Lists the fleets that this member would reach through a relay, if one were linked.
+pub(crate) fn without_relay(state: &State) -> impl Iterator<Item = FleetId> {
+    let machine = &state.fleets.machine;
+    let relies_on_relay = state.has_relay_node() && !state.settings.public;
+    machine.ids(None).filter(move |id| relies_on_relay && machine.carriers(*id).next().is_none())
+}
+
+/// Returns whether a peer's addresses are worth keeping although it is not a contact.
+pub(crate) fn is_fellow(state: &State, peer: NodeId) -> bool {
+    state.access(state.now, peer).on_return().is_member()
+        && !state.fleets.machine.is_ephemeral(peer)
+}
+
+impl Context<'_, FleetState> {
+    /// Leaves this member's addresses with the relays that it is connected to.
+    pub(super) fn deposit_addresses(&mut self) {
+        let (now, machine) = (self.now, &self.fleets.machine);
+        let all = machine.ids(None).flat_map(|id| machine.carriers(id).map(move |it| (id, it)));
+        let relays: Vec<_> = all.filter(|(_, it)| self.dialer.is_connected_relay(*it)).collect();
+        for (id, relay) in relays {
+            if let Some(direct) = self.shown_addresses() {
+                self.own().machine.deposit(now, relay, id, &direct);
+            }
+        }
+    }
+
+    /// An ephemeral member is not worth remembering. One that has shut out a peer shows nothing
+    /// either, because its relay cannot know that. Both still learn where others are.
+    fn shown_addresses(&self) -> Option<Vec<SocketAddr>> {
+        let direct = own_candidates(self).filter(|_| !self.settings.public)?.direct;
+        let is_hidden =
+            self.fleets.machine.is_ephemeral(self.me) || !self.fleets.excluded.is_empty();
+        Some(if is_hidden { Vec::new() } else { direct })
+    }
+
+    /// Keeps track of the members that a statement shuts out.
+    pub(super) fn follow_exclusions(&mut self, change: &Change) {
+        let peers: Vec<NodeId> = match change {
+            Change::Started | Change::AccessChanged(None) => {
+                self.statements.trust.iter().map(|(peer, _)| peer).collect()
+            }
+            Change::StatementsChanged(peer)
+            | Change::AccessChanged(Some(peer))
+            | Change::TrustChanged { peer, .. } => vec![*peer],
+            _ => return,
+        };
+        for peer in peers {
+            let is_excluded = self.statements.trust.pair(peer).is_some()
+                && self.access(self.now, peer).is_excluded()
+                && self.fleets.machine.place_of(self.now, peer).is_some();
+            crate::links::set_member(&mut self.own().excluded, peer, is_excluded);
+        }
+    }
+
+    /// Lets calls in once this run has heard who was removed before it began, or has tried to.
+    pub(super) fn review_catch_up(&mut self) {
+        let Some(ends) = self.fleets.catch_up_ends else { return };
+        if ends <= self.now.mono
+            || !self.has_relay_node()
+            || self.settings.public
+            || self.fleets.machine.ids(None).all(|id| self.has_caught_up(id))
+        {
+            self.own().catch_up_ends = None;
+            self.emit(Change::CaughtUp);
+        }
+    }
+
+    fn has_caught_up(&self, id: FleetId) -> bool {
+        let machine = &self.fleets.machine;
+        let agrees = |peer: &NodeId| machine.is_in_sync(*peer, id);
+        let known = machine.lasting(self.now, id).take(CATCH_UP_SOURCES).count();
+        let members =
+            self.fleets.up.keys().copied().filter(|it| machine.is_valid_member(self.now, id, *it));
+        machine.carriers(id).any(|relay| agrees(&relay))
+            || members.filter(agrees).take(known).count() == known
+    }
+}
