@@ -9,6 +9,7 @@ mod detours;
 mod diagnosis;
 mod families;
 mod faults;
+mod fellows;
 mod flavours;
 mod fleets;
 mod harness;
@@ -63,6 +64,7 @@ fn main() -> ExitCode {
         detours::SCENARIOS,
         random::SCENARIOS,
         fleets::SCENARIOS,
+        fellows::SCENARIOS,
         public::SCENARIOS,
         leases::SCENARIOS,
         names::SCENARIOS,

@@ -28,6 +28,11 @@ impl Caller {
     /// Starts the member and waits until it is online.
     pub(crate) fn start(mut machine: Machine, token: &str) -> Result<Self> {
         machine.agent.start(&[], &["--join", token])?;
+        Self::on(machine)
+    }
+
+    /// Takes a member that the scenario starts itself.
+    pub(crate) fn on(machine: Machine) -> Result<Self> {
         Ok(Self { sockets: Arc::new(sockets(&machine)?), machine })
     }
 

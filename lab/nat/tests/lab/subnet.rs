@@ -81,7 +81,7 @@ fn query(agent: &Agent, arguments: &[&str]) -> Result<serde_json::Value> {
     Ok(serde_json::from_str(&exec::must(command, "")?)?)
 }
 
-fn in_parallel<T: Send>(
+pub(crate) fn in_parallel<T: Send>(
     items: impl Iterator<Item = T>,
     job: impl Fn(T) -> Result<()> + Sync,
 ) -> Result<()> {

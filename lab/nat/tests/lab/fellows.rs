@@ -1,0 +1,161 @@
+//! Ten members on one network lose their only relay, reboot, and go on calling each other.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use homing_lab::agent::Agent;
+use homing_lab::nat::Nat::PortRestricted;
+use homing_lab::topology::Router;
+use homing_testing::daemon::MULTICAST_DNS;
+use homing_testing::web::{Client, Server};
+
+use crate::harness::{Notes, Scenario};
+use crate::members::{Caller, EXPOSE_WEB, invite, serve, wait};
+use crate::subnet::in_parallel;
+use crate::world::{Machine, World, ms};
+
+pub(crate) const SCENARIOS: &[Scenario] = &[
+    Scenario {
+        name: "timed::ten_members_lose_their_relay_and_all_get_new_addresses",
+        needs_binary: true,
+        run: with_multicast,
+    },
+    Scenario {
+        name: "timed::ten_members_lose_their_relay_and_have_no_multicast",
+        needs_binary: true,
+        run: without_multicast,
+    },
+];
+
+const MEMBERS: usize = 10;
+/// From the reboot until every member has called every other.
+const LIMIT: Duration = Duration::from_secs(15);
+
+/// A member with a web server and a tag of its own.
+struct Member {
+    caller: Caller,
+    _server: Server,
+}
+
+impl Member {
+    /// Starts a member. Without an administrator, it creates the fleet.
+    fn start(
+        world: &World,
+        router: &Router,
+        name: &str,
+        admin: Option<&Agent>,
+        multicast: bool,
+    ) -> Result<Self> {
+        let host = world.lab.host(router.lan())?;
+        let mut agent = Agent::new(&host, name)?;
+        agent.variables.push((MULTICAST_DNS, multicast.to_string().into()));
+        if let Some(admin) = admin {
+            let token = invite(admin, &format!("role-{name}"))?;
+            agent.start(&[], &[EXPOSE_WEB, ["--join", token.as_str()]].concat())?;
+        } else {
+            agent.start(&world.all_relays(), &EXPOSE_WEB)?;
+            agent.json(&["fleet", "create", "lab"])?;
+        }
+        let machine = Machine { agent, host, routers: Vec::new() };
+        Ok(Self { _server: serve(&machine, name)?, caller: Caller::on(machine)? })
+    }
+
+    fn agent(&self) -> &Agent {
+        self.caller.agent()
+    }
+
+    fn switch_off(&mut self) -> Result<()> {
+        self.caller.machine.agent.kill()
+    }
+
+    fn boot(&mut self) -> Result<()> {
+        self.caller.machine.agent.spawn(&[], &EXPOSE_WEB)
+    }
+}
+
+fn get(client: &mut Client, target: &str) -> Result<String, String> {
+    client.get(&format!("/@{target}/web/work"))
+}
+
+fn reach(client: &mut Client, target: &str) -> Result<()> {
+    wait(&format!("a call reaches {target}"), || get(client, target)).map(drop)
+}
+
+fn with_multicast(notes: &mut Notes) -> Result<()> {
+    story(notes, true, MEMBERS)
+}
+
+/// Some addresses have to stay, because nothing else can bring the first two members together.
+fn without_multicast(notes: &mut Notes) -> Result<()> {
+    story(notes, false, 3)
+}
+
+fn story(notes: &mut Notes, multicast: bool, readdressed: usize) -> Result<()> {
+    let mut world = World::with_relays(1)?;
+    let router = world.lab.router(PortRestricted, world.lab.public())?;
+    let admin = Member::start(&world, &router, "m0", None, multicast)?;
+    let join = |name: &str| Member::start(&world, &router, name, Some(admin.agent()), multicast);
+    let mut members: Vec<_> =
+        (1..MEMBERS).map(|n| join(&format!("m{n}"))).collect::<Result<_>>()?;
+    let mut removed = [join("early")?, join("late")?];
+    for member in &removed {
+        reach(&mut member.caller.client(), "m9")?;
+    }
+    removed[0].switch_off()?;
+    admin.agent().json(&["fleet", "remove", "early"])?;
+    world.relays[0].kill();
+    reach(&mut admin.caller.client(), "m1")?;
+
+    // Neither side of this pair hears of the second removal before the reboot.
+    removed[1].switch_off()?;
+    members.insert(0, admin);
+    members[MEMBERS - 1].switch_off()?;
+    members[0].agent().json(&["fleet", "remove", "late"])?;
+    for member in &members[1..MEMBERS - 1] {
+        wait("the removal spreads", || {
+            let said = member.agent().run(&["ping", "late.lab", "-c", "1"]);
+            said.is_ok_and(|said| said.stderr.contains("removed"))
+        })?;
+    }
+    members[..MEMBERS - 1].iter_mut().try_for_each(Member::switch_off)?;
+    for member in &mut members[..readdressed] {
+        member.caller.machine.host.readdress()?;
+    }
+    removed.iter_mut().chain(&mut members).try_for_each(Member::boot)?;
+
+    let took = call_all(&members, &removed)?;
+    notes.add(format!("every pair had called, by name and by tag, after {}", ms(took)));
+    ensure!(took < LIMIT, "the calls took {}", ms(took));
+    Ok(())
+}
+
+/// Has every member call every other, while the removed ones keep trying. Returns the time taken.
+fn call_all(members: &[Member], removed: &[Member]) -> Result<Duration> {
+    let booted = Instant::now();
+    let pairs = (0..MEMBERS).flat_map(|from| (0..MEMBERS).map(move |to| (from, to)));
+    let calls = pairs
+        .filter(|(from, to)| from != to)
+        .map(|(from, to)| (members[from].caller.client(), from, to));
+    let outsiders: Vec<_> = removed.iter().map(|member| member.caller.client()).collect();
+    let call = |(mut client, from, to): (Client, usize, usize)| {
+        let mut targets = vec![format!("m{to}")];
+        // The administrator has no tag. Half of the others are called by theirs first.
+        if to > 0 {
+            targets.insert((from + to) % 2, format!("tag:role-m{to}"));
+        }
+        targets.iter().try_for_each(|target| reach(&mut client, target))
+    };
+    let stay_out = |mut client: Client| -> Result<()> {
+        while booted.elapsed() < LIMIT {
+            ensure!(get(&mut client, "m9").is_err(), "a removed member was let in");
+            std::thread::sleep(Duration::from_millis(200));
+        }
+        Ok(())
+    };
+    std::thread::scope(|scope| {
+        let refused = scope.spawn(|| in_parallel(outsiders.into_iter(), stay_out));
+        in_parallel(calls, call)?;
+        let took = booted.elapsed();
+        refused.join().unwrap().map(|()| took)
+    })
+}
