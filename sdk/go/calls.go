@@ -27,12 +27,14 @@ type CallQuery struct {
 	Before uint64
 	// The maximum number of calls, at most 10,000.
 	Limit int
+	// Selects the calls that failed. With Denied, it selects both kinds.
+	Failed bool
 }
 
 func (q CallQuery) on(path string) string {
 	parameters := query{
 		"peer": q.Peer, "service": q.Service, "tool": q.Tool, "denied": q.Denied,
-		"before": q.Before, "limit": q.Limit,
+		"failed": q.Failed, "before": q.Before, "limit": q.Limit,
 	}
 	if !q.Since.IsZero() {
 		parameters["since"] = q.Since.UTC().Format(time.RFC3339Nano)

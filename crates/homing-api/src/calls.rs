@@ -1,5 +1,7 @@
 //! The call log: who called what, and what came of it.
 
+use std::collections::BTreeSet;
+
 use homing_base::NodeId;
 use serde::{Deserialize, Serialize};
 
@@ -151,6 +153,25 @@ impl Call {
     }
 }
 
+/// Leaves out the streams whose requests have rows, and the handshakes and lists that go with tool
+/// calls. A caller can add MCP's headers to any request, so that mark hides a row only where the same
+/// two agents have used a tool.
+#[must_use]
+#[doc(hidden)]
+pub fn one_row_each(calls: &[Call]) -> Vec<Call> {
+    let is_served = |call: &Call, kind| call.kind == kind && call.outcome == CallOutcome::Ok;
+    let tools = calls.iter().filter(|call| is_served(call, CallKind::Tool));
+    let endpoints: BTreeSet<_> = tools.map(|call| (call.peer, &call.service, &call.path)).collect();
+    let is_of_session = |call: &Call| {
+        call.mcp
+            && is_served(call, CallKind::Http)
+            // A session is gone after a restart of its server. The client then opens another.
+            && matches!(call.status, Some(200..300 | 404))
+            && endpoints.contains(&(call.peer, &call.service, &call.path))
+    };
+    calls.iter().filter(|call| !is_of_session(call) && !call.is_carrier()).cloned().collect()
+}
+
 /// Declares an enum whose variants have one name in JSON, metrics and tables.
 macro_rules! labels {
     ($(#[$doc:meta])* $name:ident { $($(#[$about:meta])* $variant:ident = $label:literal,)* }) => {
@@ -237,6 +258,9 @@ pub struct CallQuery {
     pub tool: Option<String>,
     /// Selects the calls that were denied or limited.
     pub denied: bool,
+    /// Selects the calls that failed. With `denied`, it selects both kinds.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub failed: bool,
     /// Selects calls from this time on.
     pub since: Option<Stamp>,
     /// Selects calls with a lower ID, such as the first of the previous page.
@@ -287,4 +311,36 @@ described! {
     Call => "homing.call/v1",
     CallProof => "homing.call_proof/v1",
     CallList => "homing.calls/v1",
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_served_mcp_requests_to_the_endpoint_of_a_tool_are_left_out() {
+        let calls = [
+            (CallKind::Http, "mcp", "/", 202, true),
+            (CallKind::Tool, "mcp", "/", 200, false),
+            (CallKind::Http, "mcp", "/", 200, false),
+            (CallKind::Http, "mcp", "/", 401, true),
+            (CallKind::Http, "mcp", "/admin", 200, true),
+            (CallKind::Http, "web", "/", 200, true),
+        ]
+        .map(|(kind, service, path, status, mcp)| {
+            let mut call = Call::new(Stamp::now(), Direction::In, kind, service);
+            call.path = Some(path.into());
+            call.status = Some(status);
+            call.mcp = mcp;
+            call
+        });
+        assert_eq!(one_row_each(&calls), calls[1..]);
+        assert_eq!(one_row_each(&calls[..1]), calls[..1]);
+
+        let mut restarted = calls[..2].to_vec();
+        restarted[0].status = Some(404);
+        assert_eq!(one_row_each(&restarted), restarted[1..]);
+        restarted[0].outcome = CallOutcome::Failed;
+        assert_eq!(one_row_each(&restarted), restarted);
+    }
 }

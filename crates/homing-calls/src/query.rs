@@ -46,8 +46,10 @@ impl Filter {
             return Err(ApiError::new(Code::Usage, message));
         }
         let (mut groups, mut tag) = (Vec::new(), None);
-        if query.denied {
-            groups.push(vec![member("outcome", "denied"), member("outcome", "limited")]);
+        let mut outcomes = if query.denied { vec!["denied", "limited"] } else { Vec::new() };
+        outcomes.extend(query.failed.then_some("failed"));
+        if !outcomes.is_empty() {
+            groups.push(outcomes.iter().map(|outcome| member("outcome", outcome)).collect());
         }
         groups.extend(query.tool.iter().map(|tool| match tool.strip_suffix('*') {
             Some(start) => {

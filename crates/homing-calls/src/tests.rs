@@ -32,6 +32,7 @@ fn filters_select_exactly_the_calls_that_they_name() {
     (other.outcome, other.at) = (CallOutcome::Limited, Stamp(Wall(2_000)));
     let mut forged = call("web");
     forged.path = Some(r#"/","outcome":"denied","tool":"delete"#.into());
+    forged.outcome = CallOutcome::Failed;
     append(&mut store, [call("web"), other, forged]);
     let address = homing_base::Address::of(&NodeId([0xab; 32])).to_string();
     for (query, expected) in [
@@ -39,6 +40,8 @@ fn filters_select_exactly_the_calls_that_they_name() {
         (json!({"limit": 1}), vec![3]),
         (json!({"before": 3, "limit": 1}), vec![2]),
         (json!({"denied": true}), vec![2]),
+        (json!({"failed": true}), vec![3]),
+        (json!({"denied": true, "failed": true}), vec![2, 3]),
         (json!({"tool": "delete"}), vec![2]),
         (json!({"service": "web"}), vec![1, 3]),
         (json!({"service": "we"}), vec![]),

@@ -2,13 +2,12 @@
 
 mod follow;
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
-use homing_api::calls::{Call, CallKind, CallList, CallOutcome, CallQuery, Direction};
+use homing_api::calls::{Call, CallList, CallQuery, Direction, one_row_each};
 use homing_api::hint::shell_path;
 use homing_api::{Code, HOMING, Stamp};
 use homing_node::call_query::Filter;
@@ -42,6 +41,9 @@ pub(crate) struct CallsArgs {
     /// Show only calls that were denied or over a limit
     #[arg(long)]
     denied: bool,
+    /// Show only calls that failed; with --denied, show both kinds
+    #[arg(long)]
+    failed: bool,
     /// Show only calls newer than this, such as 30m, 7d or 2026-11-21 (UTC)
     #[arg(long, value_name = "TIME", value_parser = Stamp::parse_since)]
     since: Option<Stamp>,
@@ -82,6 +84,7 @@ pub(crate) async fn run(session: &Session, args: CallsArgs) -> Outcome {
     let mut query = CallQuery::default();
     (query.peer, query.service, query.tool) = (args.peer, args.service, args.tool);
     (query.denied, query.since, query.before) = (args.denied, args.since, args.before);
+    query.failed = args.failed;
     query.limit = args.limit.or(Some(if args.follow { LIMIT_FOLLOW } else { LIMIT_DEFAULT }));
     if args.follow {
         follow::run(session, &query).await
@@ -120,23 +123,6 @@ async fn list(session: &Session, query: &CallQuery, all: bool) -> Outcome {
     }
     warn_of_dropped(session, &list);
     Ok(OK)
-}
-
-/// Leaves out the streams whose requests have rows, and the handshakes and lists that go with tool
-/// calls. A caller can add MCP's headers to any request, so that mark hides a row only where the same
-/// two agents have used a tool.
-fn one_row_each(calls: &[Call]) -> Vec<Call> {
-    let is_served = |call: &Call, kind| call.kind == kind && call.outcome == CallOutcome::Ok;
-    let tools = calls.iter().filter(|call| is_served(call, CallKind::Tool));
-    let endpoints: BTreeSet<_> = tools.map(|call| (call.peer, &call.service, &call.path)).collect();
-    let is_of_session = |call: &Call| {
-        call.mcp
-            && is_served(call, CallKind::Http)
-            // A session is gone after a restart of its server. The client then opens another.
-            && matches!(call.status, Some(200..300 | 404))
-            && endpoints.contains(&(call.peer, &call.service, &call.path))
-    };
-    calls.iter().filter(|call| !is_of_session(call) && !call.is_carrier()).cloned().collect()
 }
 
 async fn prove(session: &Session, id: u64, to: Option<&Path>) -> Outcome {
@@ -275,36 +261,4 @@ fn took(call: &Call) -> String {
 /// Escapes a peer's text before it is measured, and keeps it from starting a row of its own.
 fn one_line(text: &str) -> String {
     output::escape(text).replace('\r', "\\r").replace('\n', "\\n").replace('\t', "\\t")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_served_mcp_requests_to_the_endpoint_of_a_tool_are_left_out() {
-        let calls = [
-            (CallKind::Http, "mcp", "/", 202, true),
-            (CallKind::Tool, "mcp", "/", 200, false),
-            (CallKind::Http, "mcp", "/", 200, false),
-            (CallKind::Http, "mcp", "/", 401, true),
-            (CallKind::Http, "mcp", "/admin", 200, true),
-            (CallKind::Http, "web", "/", 200, true),
-        ]
-        .map(|(kind, service, path, status, mcp)| {
-            let mut call = Call::new(Stamp::now(), Direction::In, kind, service);
-            call.path = Some(path.into());
-            call.status = Some(status);
-            call.mcp = mcp;
-            call
-        });
-        assert_eq!(one_row_each(&calls), calls[1..]);
-        assert_eq!(one_row_each(&calls[..1]), calls[..1]);
-
-        let mut restarted = calls[..2].to_vec();
-        restarted[0].status = Some(404);
-        assert_eq!(one_row_each(&restarted), restarted[1..]);
-        restarted[0].outcome = CallOutcome::Failed;
-        assert_eq!(one_row_each(&restarted), restarted);
-    }
 }

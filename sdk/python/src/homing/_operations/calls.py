@@ -29,13 +29,14 @@ class CallOperations(Operations):
         since: datetime | None = None,
         before: int | None = None,
         limit: int | None = None,
+        failed: bool = False,
     ) -> models.CallList:
         """Lists the latest calls that this agent made or received, oldest first.
 
-        `peer` can be `tag:NAME`, and `denied` includes calls over a rate. For the previous page,
-        pass the first call's `id` as `before`.
+        `peer` can be `tag:NAME`, and `denied` includes calls over a rate. With `failed` too, both
+        kinds are listed. For the previous page, pass the first call's `id` as `before`.
         """
-        query = _selection(peer, service, tool, denied, since)
+        query = _selection(peer, service, tool, denied, failed, since)
         request = get("/v1/calls", **query, before=before, limit=limit)
         return await self._call(models.CallList, request)
 
@@ -47,14 +48,22 @@ class CallOperations(Operations):
         tool: str | None = None,
         denied: bool = False,
         since: datetime | None = None,
+        failed: bool = False,
     ) -> Subscription[models.Call]:
         """Follows the calls that end from now on, with the filters of `calls`.
 
         What it misses during a restart or by reading slowly, it takes from the call log.
         """
-        request = get("/v1/calls/events", **_selection(peer, service, tool, denied, since))
+        query = _selection(peer, service, tool, denied, failed, since)
+        request = get("/v1/calls/events", **query)
         page = functools.partial(
-            self.calls, peer=peer, service=service, tool=tool, denied=denied, since=since
+            self.calls,
+            peer=peer,
+            service=service,
+            tool=tool,
+            denied=denied,
+            failed=failed,
+            since=since,
         )
 
         async def start(put: Sink[models.Call]) -> asyncio.Task[None]:
@@ -105,6 +114,7 @@ def _selection(
     service: str | int | None,
     tool: str | None,
     denied: bool,
+    failed: bool,
     since: datetime | None,
 ) -> dict[str, object]:
     return {
@@ -112,6 +122,8 @@ def _selection(
         "service": service,
         "tool": tool,
         "denied": json.dumps(denied),
+        # Older daemons refuse this parameter.
+        "failed": "true" if failed else None,
         "since": encode(since),
     }
 
