@@ -88,7 +88,10 @@ pub fn key_file(data: &[u8]) {
 
 /// Checks that normalising a peer never panics and that an accepted name is already normal.
 pub fn peer_spelling(data: &[u8]) {
-    let peer = spelling::peer(&String::from_utf8_lossy(data));
+    let text = String::from_utf8_lossy(data);
+    // Unlike a signed value, a number is within the fuzzer's reach.
+    let _ = homing_system::pasted::parse::<u16>(&text, "1");
+    let peer = spelling::peer(&text);
     if let Ok(name) = spelling::hostname(&peer) {
         assert_eq!(spelling::peer(name.as_str()), name.as_str());
     }

@@ -16,7 +16,7 @@ use homing_base::limits::RELAYS_MAX;
 use homing_base::{Name, NodeId, PublicKey, Ticket, Wall};
 use homing_control::problem::fleet as problem;
 use homing_home::identity_file;
-use homing_system::{boxed, spelling};
+use homing_system::{boxed, pasted, spelling};
 
 use crate::admin::{Admin, expect_fleet, is_prefix, only};
 use crate::relays::for_token;
@@ -380,7 +380,7 @@ pub(crate) fn tag(text: &str) -> Result<Name, ApiError> {
 }
 
 fn ticket(text: &str) -> Result<Ticket, ApiError> {
-    text.parse().map_err(|error| {
+    pasted::parse::<Ticket>(text, spelling::TICKET_PREFIX).map_err(|error| {
         ApiError::new(Code::Usage, format!("the peer is not a valid ticket: {error}"))
             .hint("on a member: homing info --ticket")
     })

@@ -16,7 +16,7 @@ use homing_core::{Answer, Command};
 use homing_home::config::{Settings, peer_hint};
 use homing_home::home::Home;
 use homing_home::machine;
-use homing_system::{boxed, text_file};
+use homing_system::{boxed, pasted, text_file};
 use tracing::{info, warn};
 use zeroize::Zeroizing;
 
@@ -40,12 +40,16 @@ const TOKEN_FILE_BYTES_MAX: u64 = 256 * 1_024;
 /// What the error of a join is about.
 const SUBJECT: &str = "the invitation";
 
-/// Parses a token. Errors never repeat it.
+/// Parses a token, which may stand in a pasted text. Errors never repeat it.
 ///
 /// # Errors
 /// `usage` if it is malformed or its signatures are invalid.
 pub fn parse_token(text: &str) -> Result<Token, ApiError> {
-    text.trim().trim_matches(['"', '\'']).parse().map_err(|error| {
+    pasted::parse::<Token>(text, Token::PREFIX).map_err(|error| {
+        if pasted::all::<Token>(text, Token::PREFIX).len() > 1 {
+            return ApiError::new(Code::Usage, "there are several invitation tokens in this text")
+                .hint("keep only the one to use");
+        }
         ApiError::new(Code::Usage, "the invitation token is invalid").why(format!("{error}")).hint(
             "copy the whole token again; on the machine with the fleet key, you can create \
                  another: homing fleet invite",

@@ -12,6 +12,8 @@ use homing_base::limits::NAME_BYTES_MAX;
 use homing_base::pointer::CODE_PREFIX;
 use homing_base::ticket::ShareTicket;
 
+use crate::pasted;
+
 /// The text with which every ticket begins.
 pub const TICKET_PREFIX: &str = "homing1";
 
@@ -66,7 +68,7 @@ pub fn name(text: &str) -> Result<Name, String> {
 /// Splits a list of peers, and rejoins tickets that a mail program has folded or quoted.
 pub fn peer_list(text: &str) -> Vec<String> {
     // `=` is the soft line break of quoted-printable (RFC 2045 §6.7).
-    let is_separator = |c: char| is_blank(c) || "<>=\"'`\\".contains(c);
+    let is_separator = |c: char| is_blank(c) || "<>=“”„‘’«»\"'`\\".contains(c);
     let mut peers = Vec::new();
     for entry in text.split(',') {
         let mut found: Vec<String> = Vec::new();
@@ -85,18 +87,17 @@ pub fn peer_list(text: &str) -> Vec<String> {
     peers
 }
 
-/// Parses the line that `share` prints, or its last word, even if a mail program has folded it.
+/// Parses the line that `share` prints, or its last word, wherever it stands in a pasted text.
 pub fn share_ticket(text: &str) -> Result<ShareTicket, ApiError> {
-    let text = peer_list(text).concat();
-    let Some(start) = text.find(ShareTicket::PREFIX) else {
+    if !peer_list(text).concat().contains(ShareTicket::PREFIX) {
         return Err(ApiError::new(Code::Usage, "this is not the line of a share")
             .why(format!("its last word must start with {}", ShareTicket::PREFIX))
             .hint("ask the service's owner for the output of: homing share SERVICE"));
-    };
-    text[start..].parse::<ShareTicket>().map_err(|error| {
+    }
+    pasted::parse::<ShareTicket>(text, ShareTicket::PREFIX).map_err(|error| {
         ApiError::new(Code::Usage, "the line is damaged")
             .why(error.to_string())
-            .hint("copy all of it again")
+            .hint("copy all of it again, and only one line")
     })
 }
 
@@ -157,7 +158,7 @@ mod tests {
         for width in TICKET_PREFIX.len()..100 {
             for fold in ["\n", "\r\n ", "\n> > ", "=\r\n", " \\\n"] {
                 let lines: Vec<_> = chars.chunks(width).map(String::from_iter).collect();
-                let text = format!("<{0}> {0}. 127.0.0.1:5,[::1]:5", lines.join(fold));
+                let text = format!("<{0}> “{0}”. 127.0.0.1:5,[::1]:5", lines.join(fold));
                 assert_eq!(peer_list(&text), [&*ticket, &*ticket, "127.0.0.1:5", "[::1]:5"]);
             }
         }

@@ -4,7 +4,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 use homing_api::{ApiError, Code};
-use homing_system::text_file;
+use homing_system::{pasted, text_file};
 use zeroize::Zeroizing;
 
 use super::code::{JoinCode, audience};
@@ -29,9 +29,15 @@ impl Application {
     pub(crate) fn parse(text: &str) -> Result<Self, ApiError> {
         let words = text.trim_start_matches('\u{feff}').split_whitespace();
         let words = words.map(|word| word.trim_matches(['"', '\'']));
-        let (token, code): (Vec<_>, Vec<_>) = words.partition(|word| word.contains('.'));
+        // The full stop of a sentence does not make its last word an OIDC token.
+        let (token, code): (Vec<_>, Vec<_>) =
+            words.partition(|word| word.trim_end_matches('.').contains('.'));
         let token = token.first().map(|token| Zeroizing::new((*token).to_owned()));
-        Ok(Self { code: code.concat().parse()?, token, file: None })
+        Ok(Self {
+            code: pasted::parse::<JoinCode>(&code.join(" "), JoinCode::PREFIX)?,
+            token,
+            file: None,
+        })
     }
 
     /// Adds the token that this process's variables give.

@@ -4,9 +4,11 @@ use homing_api::{ApiError, Code, HOMING};
 use homing_base::NodeId;
 use homing_base::limits::NAME_BYTES_MAX;
 use homing_base::pointer::{CODE_PREFIX, PointerKey};
+use homing_base::ticket::Ticket;
 use homing_core::io::{LeadCommand, PeerHint};
 use homing_core::{Agent, Command};
 use homing_home::config::peer_hint;
+use homing_system::pasted;
 use homing_system::spelling::{self, TICKET_PREFIX};
 
 use crate::node::Node;
@@ -14,7 +16,9 @@ use crate::node::Node;
 impl Node {
     /// Returns the identity behind a ticket or a code, or `None` if the text is neither.
     pub(super) async fn first_contact(&self, text: &str) -> Result<Option<NodeId>, ApiError> {
-        let text = spelling::peer_list(text).concat();
+        let text = pasted::only::<Ticket>(text, TICKET_PREFIX)
+            .or_else(|| pasted::only::<PointerKey>(text, CODE_PREFIX))
+            .unwrap_or_else(|| spelling::peer_list(text).concat());
         // A code that has lost its end must not pass for a name, which anyone can claim.
         if text.starts_with(CODE_PREFIX) {
             let key = text.parse::<PointerKey>().map_err(|error| {

@@ -145,7 +145,7 @@ async fn list(session: &Session) -> Outcome {
 }
 
 pub(crate) async fn borrow(session: &Session, args: &BorrowArgs) -> Outcome {
-    let line = spelling::share_ticket(&args.line.concat())?.to_string();
+    let line = spelling::share_ticket(&args.line.join(" "))?.to_string();
     start_if_new(session).await?;
     let timeout_ms = session.timeout.and_then(|it| u64::try_from(it.as_millis()).ok());
     let shares = session.client()?.borrow_service(&BorrowRequest { line, timeout_ms }).await?;

@@ -125,6 +125,7 @@ fn a_handshake_takes_a_ticket_that_is_folded_and_outdated() {
     b.json(&["approve", "planner"]);
     a.until_ok(PING);
     assert_eq!(a.json(&["handshake", &ticket])["changed"], false);
+    assert_eq!(a.json(&["handshake", &format!("Mine: “{ticket}”, thanks")])["changed"], false);
 }
 
 #[test]

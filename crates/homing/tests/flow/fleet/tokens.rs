@@ -17,7 +17,13 @@ fn a_token_works_from_every_source_and_leaves_no_trace() {
     let token = invite(&admin, &["--tag", "worker"]);
     let file = write(&admin, "join", &format!("\u{feff}{token}\r\n"));
     let credentials = admin.dir().to_str().unwrap();
-    let sources: [(&[&str], _); 4] = [
+    let chat = format!(
+        "Here it is:\n> ```text\n> “{}\n> {}”\n> ```\nhave fun",
+        &token[..70],
+        &token[70..]
+    );
+    let sources: [(&[&str], _); 5] = [
+        (&["--join", &chat], None),
         (&["--join", &token], None),
         (&["--join", &file], None),
         (&[], Some(("HOMING_JOIN", token.as_str()))),
@@ -48,7 +54,8 @@ fn a_token_works_from_every_source_and_leaves_no_trace() {
         }
     }
 
-    for damaged in [&token[..token.len() - 9], &token[3..]] {
+    let two = format!("{token}\n{}", invite(&admin, &[]));
+    for damaged in [&token[..token.len() - 9], &token[3..], two.as_str()] {
         let error = Home::new().failure(&["up", "--join", damaged]);
         assert!(error["code"] == "usage" && !error.to_string().contains(&token[20..60]), "{error}");
     }
