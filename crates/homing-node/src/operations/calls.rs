@@ -9,7 +9,7 @@ use homing_base::Wall;
 use homing_calls::proof::Inclusion;
 use homing_calls::query::Filter;
 use homing_control::agent::{blocking, peer_ref};
-use homing_core::audit::limits::TILE_WIDTH;
+use homing_core::audit::limits::{FANOUT, TILE_WIDTH};
 use homing_core::audit::{Fact, UnverifiedEntry};
 use homing_proof::audit::error::{io_code, read_error};
 
@@ -18,6 +18,11 @@ use crate::node::Node;
 /// How often, and how many times, a proof looks for the audit entry that it has asked for.
 const ENTRY_POLL: Duration = Duration::from_millis(50);
 const ENTRY_POLLS_MAX: u32 = 400;
+/// The same for its cosignatures. A busy agent asks its witnesses only after five seconds.
+const COSIGNATURE_POLL: Duration = Duration::from_millis(200);
+const COSIGNATURE_POLLS_MAX: u32 = 40;
+/// A witness that has not cosigned a batch of this age is not about to.
+const BATCH_RECENT: Duration = Duration::from_secs(30);
 
 impl Node {
     /// Lists the latest calls that match.
@@ -33,7 +38,8 @@ impl Node {
         Ok(list)
     }
 
-    /// Creates a proof of one call that reveals no other. It seals the call's batch if need be.
+    /// Creates a proof of one call that reveals no other. It seals the call's batch if need be,
+    /// and gives the witnesses a few seconds to cosign it.
     ///
     /// # Errors
     /// `not_found` if the call is not kept or there is no audit log, `audit_chain_broken` if the
@@ -62,6 +68,9 @@ impl Node {
                 find_entry(reader, sealed, &fact).map_err(|error| read_error(&error))
             };
             if let Some(index) = self.read_audit(search).await? {
+                if self.now().wall.since(sealed) < BATCH_RECENT {
+                    self.await_cosignatures(index).await?;
+                }
                 return Ok(inclusion.into_proof(self.audit_proof(index).await?));
             }
             if poll == 0 && was_sealed {
@@ -72,6 +81,27 @@ impl Node {
         Err(ApiError::new(Code::Timeout, format!("the audit log has not recorded call {id} yet"))
             .why("it is switched off, cannot be written or is waiting for its witnesses")
             .hint(format!("{HOMING} doctor")))
+    }
+
+    /// Waits for the witnesses that are asked at once. A proof is valid without those that are slow.
+    async fn await_cosignatures(&self, index: u64) -> Result<(), ApiError> {
+        let audit = &self.shared.config.audit;
+        // A named member is linked only once the log has grown.
+        let least = usize::from(!audit.witnesses.is_empty());
+        for _ in 0..COSIGNATURE_POLLS_MAX {
+            let linked = self.query(|agent| agent.witnesses().len()).await?;
+            let expected = linked.clamp(least, FANOUT) + audit.external_witnesses.len();
+            let read = move |reader: &mut Reader| {
+                reader.checkpoint_with(index).map_err(|error| read_error(&error))
+            };
+            let (note, ..) = self.read_audit(read).await?;
+            // One signature is the log's own.
+            if note.signatures.len() > expected {
+                break;
+            }
+            tokio::time::sleep(COSIGNATURE_POLL).await;
+        }
+        Ok(())
     }
 
     /// Prepares a query. It asks nobody, because the peer may be long gone.

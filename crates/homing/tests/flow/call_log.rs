@@ -36,7 +36,8 @@ fn a_served_call_is_listed_followed_and_provable_even_after_a_crash() {
     let mut ids = rows.map(|row| row.split(' ').next().unwrap().to_owned());
     assert_eq!(ids.next(), Some(first["id"].to_string()));
     let file = a.path("proof.json").to_str().unwrap().to_owned();
-    b.json(&["calls", "prove", &first["id"].to_string(), "--to", &file]);
+    let proven = b.json(&["calls", "prove", &first["id"].to_string(), "--to", &file]);
+    assert_eq!(proven["witnesses"], 1);
     assert_eq!(a.json(&["verify", &file])["call"], first);
     let shown = a.run(&["verify", &file]).stdout;
     assert!(shown.contains("in the batch of audit entry") && !shown.contains("key:"), "{shown}");
