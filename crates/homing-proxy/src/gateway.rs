@@ -30,6 +30,10 @@ use tokio::net::TcpListener;
 
 use crate::hosts::Hosts;
 
+/// The ports for further agents on a host, below those that systems and Kubernetes hand out.
+const SPARE_PORT_FIRST: u16 = 20_000;
+const SPARE_PORTS: u16 = 10_000;
+
 /// The gateway that this daemon serves.
 #[derive(Clone, Copy, Debug)]
 pub struct GatewayRole {
@@ -51,10 +55,7 @@ impl GatewayRole {
         }
         let bound = match wanted.listen {
             Some(addr) => bind(addr).await,
-            None => match bind(GatewayConfig::LISTEN).await {
-                Err(_) => bind((Ipv4Addr::LOCALHOST, 0).into()).await,
-                bound => bound,
-            },
+            None => bind_default(GatewayConfig::LISTEN, dialer.agent.node_id).await,
         };
         let (listen, listener) = match bound {
             Err(error) if !wanted.mesh_only => {
@@ -78,6 +79,18 @@ impl GatewayRole {
         let Self { listen, mesh_only } = self;
         ServedGateway { url: format!("http://{listen}"), listen, mesh_only }
     }
+}
+
+/// Binds the `usual` address, or else a port that follows from the identity, so that URLs outlast a
+/// restart. Any free port is the last resort.
+async fn bind_default(usual: SocketAddr, me: NodeId) -> io::Result<(SocketAddr, TcpListener)> {
+    let spare = SPARE_PORT_FIRST + u16::from_be_bytes([me.0[0], me.0[1]]) % SPARE_PORTS;
+    for addr in [usual, (Ipv4Addr::LOCALHOST, spare).into()] {
+        if let Ok(bound) = bind(addr).await {
+            return Ok(bound);
+        }
+    }
+    bind((Ipv4Addr::LOCALHOST, 0).into()).await
 }
 
 async fn bind(addr: SocketAddr) -> io::Result<(SocketAddr, TcpListener)> {
@@ -324,5 +337,19 @@ impl AsyncWrite for TrustedStream {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_second_agent_has_the_same_port_at_every_start() {
+        let (taken, _first) = bind((Ipv4Addr::LOCALHOST, 0).into()).await.unwrap();
+        let me = NodeId([7; 32]);
+        let (own, _second) = bind_default(taken, me).await.unwrap();
+        assert_eq!(own.port(), 21_799, "users have saved URLs with it");
+        assert_ne!(bind_default(taken, me).await.unwrap().0, own);
     }
 }

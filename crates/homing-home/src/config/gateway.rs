@@ -10,7 +10,7 @@ use super::layers::Layers;
 pub struct GatewayConfig {
     /// Whether to run the gateway, which admits only the daemon's own user. Default `true`.
     pub enabled: bool,
-    /// The loopback TCP address. Default `127.0.0.1:7420`, or any free port if that is taken.
+    /// The loopback TCP address. Default `127.0.0.1:7420`, or a port of its own if that is taken.
     pub listen: Option<SocketAddr>,
     /// Whether the proxies refuse hosts that are not agents. Default `false`.
     pub mesh_only: bool,

@@ -127,7 +127,7 @@ keys! {
     "calls.max_age" Text "30d" "how long calls are kept, 1s to 3650d";
     "gossip.enabled" Bool "true" "exchange records with trusted peers and public neighbours";
     "gateway.enabled" Bool "true" "serve programs on this machine: paths, HTTP proxy and SOCKS5 on one loopback port";
-    "gateway.listen" Text "" "loopback TCP address; unset: 127.0.0.1:7420, or any free port when that one is taken";
+    "gateway.listen" Text "" "loopback TCP address; unset: 127.0.0.1:7420, or a port of its own if that is taken";
     "gateway.mesh_only" Bool "false" "restrict the gateway's proxies to agents and refuse other hosts";
     "console.listen" Text ""
         "loopback TCP address of the web console, such as 127.0.0.1:7421; unset: a free port on demand";
