@@ -18,7 +18,7 @@ const DAY: Duration = Duration::from_secs(86_400);
 const MEMBER_NOTICE: Duration = DAY.saturating_mul(14);
 /// How long before members end the key holder is warned. It may be online only once a month.
 const KEY_HOLDER_NOTICE: Duration = DAY.saturating_mul(45);
-/// The extension to suggest; it must exceed [`KEY_HOLDER_NOTICE`], because extensions never shorten.
+/// The usual extension to suggest; it must exceed [`KEY_HOLDER_NOTICE`], because extensions never shorten.
 const SUGGESTED_PERIOD: &str = "60d";
 /// The usage from which a ledger is reported.
 const LEDGER_PERCENT_MIN: usize = 80;
@@ -74,9 +74,10 @@ fn of_own_membership(now: Wall, fleet: &FleetView) -> Option<Warning> {
     let (name, own) = (fleet.ledger.name(), fleet.membership.as_ref()?);
     let invitation = own.invitation().key;
     let lasting = is_lasting(fleet, own);
+    let life = own.invitation().expires.since(own.notice().issued());
     let extend = match fleet.ledger.invite_limits(&own.notice().signer()) {
         Some(_) => format!("get a new token from its inviter: {HOMING} fleet join TOKEN"),
-        None => extension(name, invitation, lasting, false) + alternative(lasting),
+        None => extension(name, invitation, lasting, life, false) + alternative(lasting),
     };
     let (code, text) = match fleet.validity.as_ref()? {
         Ok(()) => {
@@ -135,21 +136,24 @@ fn is_lasting(fleet: &FleetView, own: &Membership) -> bool {
 }
 
 fn of_members(now: Wall, fleet: &Name, ending: &Ending, can_extend: bool) -> Option<Warning> {
-    let &Ending { invitation, at, members, lasting, .. } = ending;
-    if members == 0 || at.since(now) >= KEY_HOLDER_NOTICE {
+    let &Ending { invitation, issued, at, members, lasting } = ending;
+    let life = at.since(issued);
+    let notice = if is_short_stay(lasting, life) { life / 4 } else { KEY_HOLDER_NOTICE };
+    if members == 0 || (at > now && at.since(now) >= notice) {
         return None;
     }
     let (id, count) = (short_key(&invitation), words::count(members, "member"));
-    let (time, extend) = (to_the_minute(at), extension(fleet, invitation, lasting, can_extend));
+    let (time, extend) =
+        (to_the_minute(at), extension(fleet, invitation, lasting, life, can_extend));
     let (code, text) = if at <= now {
-        let what = format!("{count} dropped out when invitation {id} expired at {time}");
+        let what = format!("{count} expired with invitation {id} at {time}");
         (MEMBERS_ENDED, format!("{what}; to keep them, {extend}{}", alternative(lasting)))
     } else if lasting {
         let what = format!("the join window of invitation {id} ends at {time}");
         let what = format!("{what}, with {count} still unconfirmed");
         (MEMBERS_UNCONFIRMED, format!("{what}; for more time, {extend}"))
     } else {
-        let what = format!("{count} will drop out when invitation {id} expires at {time}");
+        let what = format!("{count} will expire with invitation {id} at {time}");
         (MEMBERS_ENDING, format!("{what}. To extend it, {extend}"))
     };
     let warning = Warning::new(code, fleet, &text);
@@ -161,6 +165,11 @@ fn of_members(now: Wall, fleet: &Name, ending: &Ending, can_extend: bool) -> Opt
     })
 }
 
+/// Returns whether an invitation is for guests, and the usual notice would cover its whole `life`.
+fn is_short_stay(lasting: bool, life: Duration) -> bool {
+    !lasting && life <= KEY_HOLDER_NOTICE
+}
+
 fn of_ledger(fleet: &FleetView) -> Option<Warning> {
     let percent = fleet.ledger.usage().percent;
     let text = format!("{percent}% is in use");
@@ -169,7 +178,13 @@ fn of_ledger(fleet: &FleetView) -> Option<Warning> {
 }
 
 /// Says how to extend an invitation without changing its kind, so that guests stay guests.
-fn extension(fleet: &Name, invitation: PublicKey, lasting: bool, is_here: bool) -> String {
+fn extension(
+    fleet: &Name,
+    invitation: PublicKey,
+    lasting: bool,
+    life: Duration,
+    is_here: bool,
+) -> String {
     let program = if is_here {
         format!("run: {HOMING}")
     } else {
@@ -177,7 +192,12 @@ fn extension(fleet: &Name, invitation: PublicKey, lasting: bool, is_here: bool) 
     };
     let flag = if lasting { "--window" } else { "--expires" };
     let id = short_key(&invitation);
-    format!("{program} fleet extend {id} {flag} {SUGGESTED_PERIOD} --fleet {fleet}")
+    let period = if is_short_stay(lasting, life) {
+        format!("{}d", life.as_secs().div_ceil(DAY.as_secs()).max(1))
+    } else {
+        SUGGESTED_PERIOD.to_owned()
+    };
+    format!("{program} fleet extend {id} {flag} {period} --fleet {fleet}")
 }
 
 /// Says how guests become lasting members.
@@ -249,9 +269,18 @@ mod tests {
         assert_eq!(code(100 - 32, true), Some(MEMBERS_UNCONFIRMED));
         assert_eq!(code(100, true), Some(MEMBERS_ENDED));
         let text = warning_on(99, false).unwrap().text;
-        assert!(text.starts_with("research: 20 members will drop out when invitation "), "{text}");
-        assert!(text.contains(" expires at 1970-04-11 00:00 UTC. To extend it, run: "), "{text}");
+        assert!(text.starts_with("research: 20 members will expire with invitation "), "{text}");
+        assert!(text.contains(" at 1970-04-11 00:00 UTC. To extend it, run: "), "{text}");
         assert!(text.ends_with(" --expires 60d --fleet research"), "{text}");
+    }
+
+    #[test]
+    fn an_invitation_for_a_week_warns_near_its_end_and_suggests_another_week() {
+        let invitation = IdentityKey::from_seed([1; 32]).public();
+        let ending = Ending { invitation, issued: day(0), at: day(7), members: 1, lasting: false };
+        let on = |today| of_members(day(today), &"research".parse().unwrap(), &ending, true);
+        assert_eq!((on(0), on(5)), (None, None));
+        assert!(on(6).unwrap().text.contains(" --expires 7d "));
     }
 
     #[test]
