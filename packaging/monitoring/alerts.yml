@@ -70,7 +70,7 @@ groups:
         expr: 0 < homing_fleet_members_end_timestamp_seconds - time() < 3 * 86400
         labels: {severity: warning}
         annotations:
-          summary: "Members of {{ $labels.fleet }} drop out within three days"
+          summary: "Members of {{ $labels.fleet }} expire within three days"
           description: "If they should stay, run homing fleet extend {{ $labels.invitation }}."
       - alert: HomingGrantEnding
         expr: 0 < homing_grant_end_timestamp_seconds - time() < 86400

@@ -156,7 +156,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: a, fleet: research, invitation: 1f, severity: warning}
             exp_annotations:
-              summary: Members of research drop out within three days
+              summary: Members of research expire within three days
               description: If they should stay, run homing fleet extend 1f.
   - interval: 1m
     input_series:

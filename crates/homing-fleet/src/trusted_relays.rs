@@ -162,7 +162,7 @@ impl Admin<'_> {
             let refusal = |code| {
                 ApiError::new(
                     code,
-                    format!("relay {} cannot look after the fleet", relay.authority()),
+                    format!("relay {} cannot confirm the fleet's members", relay.authority()),
                 )
             };
             if relay.is_among(&self.public_relays) {

@@ -149,14 +149,14 @@ items! {
         "this agent's fleet membership is waiting for a confirmation",
         "before then, on a member or relay that has the fleet key or a delegate key: homing up";
     "fleet_members_ending" Warning after 0, None,
-        "fleet members will drop out when their invitation expires",
+        "fleet members will expire with their invitation",
         "see the members: " HOMING " fleet members";
     "fleet_members_unconfirmed" Warning after 10, None,
-        "unconfirmed fleet members will drop out when their join window ends",
+        "unconfirmed fleet members will expire when their join window ends",
         "run a member or relay whose key may confirm their tags, and upgrade older members and relays: "
         HOMING " fleet members";
     "fleet_members_ended" Warning after 0, None,
-        "fleet members have dropped out because their invitation expired",
+        "fleet members have expired with their invitation",
         "if they should stay out: " HOMING " fleet revoke INVITATION";
     "fleet_ledger_filling" Warning after 0, None,
         "a fleet's ledger is nearly full",

@@ -268,7 +268,7 @@ pub(super) enum RelayCommand {
         #[arg(long)]
         no_check: bool,
     },
-    /// Let relays look after the fleet: confirm its members and keep their audit logs
+    /// Trust relays to confirm the fleet's members and keep their audit logs
     #[command(after_help = help_text!("fleet-relay-trust"))]
     Trust {
         /// Its URL, or its host and port [default: every listed relay]
@@ -368,7 +368,7 @@ pub(super) struct CreateArgs {
     /// Keep this agent out of the fleet
     #[arg(long)]
     pub(super) no_join: bool,
-    /// Let this agent's relay look after the fleet, so that this machine need not stay online
+    /// Trust this agent's relay to confirm members, so that this machine need not stay online
     #[arg(long)]
     pub(super) trust_relay: bool,
 }

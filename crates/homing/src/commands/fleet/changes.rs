@@ -40,7 +40,7 @@ pub(super) async fn create(context: &Context<'_>, args: CreateArgs) -> Outcome {
         ("policy", policy),
     ];
     let relays = context.admin.ledger(Some(&fleet.id)).await?.relays();
-    let role = if args.trust_relay { ", which looks after the fleet" } else { "" };
+    let role = if args.trust_relay { ", which confirms new members" } else { "" };
     pairs.extend(relays.iter().map(|relay| ("relay", format!("{}{role}", relay.authority()))));
     pairs.extend(fleet.membership.iter().map(|own| ("this agent", join_flags::describe(own))));
     let joined = super::offer::with_openings(context.session, fleet.clone()).await;

@@ -131,10 +131,10 @@ fn text(list: &FleetMembers) -> String {
         .list("STATE", |m| once(state(m)).chain(m.membership.ephemeral.then_some("ephemeral")))
         .list("WHERE", whereabouts)
         .column("JOINED", |m| words::ago(m.membership.since))
-        .list("MOVED", |m| m.moved.map(words::ago))
+        .list("RESTARTED", |m| m.moved.map(words::ago))
         .column("STAYS", stays)
         .list("VERSION", |m| m.software.as_deref().map(words::version))
-        .optional(&["JOINED", "MOVED", "WHERE", "STAYS", "VERSION"]);
+        .optional(&["JOINED", "RESTARTED", "WHERE", "STAYS", "VERSION"]);
     let (ended, present): (Vec<_>, Vec<_>) =
         list.members.iter().partition(|it| it.has_dropped_out());
     let members = words::count(present.len(), "member");
@@ -142,7 +142,7 @@ fn text(list: &FleetMembers) -> String {
     let moves = list.members.iter().filter_map(|member| Some((member.moved?, member)));
     let last_move = moves.max_by_key(|(at, _)| *at).map(|(at, member)| {
         let name = member.membership.full_name().unwrap_or_else(|| member.node_id.fmt_short());
-        format!("; last move: {name}, {}", words::ago(at))
+        format!("; last restart: {name}, {}", words::ago(at))
     });
     let last_move = last_move.unwrap_or_default();
     let unconfirmed = match present.iter().filter(|m| m.confirmed == Some(false)).count() {
@@ -151,7 +151,7 @@ fn text(list: &FleetMembers) -> String {
     };
     let ended = match ended.len() {
         0 => String::new(),
-        count => format!("; {count} dropped out"),
+        count => format!("; {count} expired"),
     };
     let (table, fleet) = (table.render(), &list.fleet);
     format!("{table}fleet {fleet}: {members}, {online} online{unconfirmed}{ended}{last_move}\n")
@@ -186,7 +186,7 @@ pub(super) fn duration(membership: &Membership, confirmed: Option<bool>) -> Stri
 
 fn state(member: &FleetMember) -> &'static str {
     if member.has_dropped_out() {
-        return "dropped out";
+        return "expired";
     }
     if member.retired {
         return "retired";

@@ -139,7 +139,7 @@ fn delegate(delegate: &FleetDelegate, ledger: &Ledger) -> String {
             )
         }
         (true, []) => format!("{name} (only confirms members without tags)"),
-        (true, [all]) if all == "*" => format!("{name} (looks after the fleet)"),
+        (true, [all]) if all == "*" => format!("{name} (trusted relay)"),
         (true, tags) => format!("{name} (only confirms tag:{})", tags.join(", tag:")),
     }
 }

@@ -79,9 +79,9 @@ async fn advise_after_adding(
     let ledger = context.admin.ledger(Some(fleet.as_str())).await?;
     if ledger.trusted_relays().next().is_some() {
         let purpose = if is_replacement {
-            "If it has a new key too, let it look after the fleet"
+            "If it has a new key too, trust it again"
         } else {
-            "To let it look after the fleet too"
+            "To let it confirm members too"
         };
         context.advise(&format!("{purpose}: {HOMING} fleet relay trust {label}"));
     }

@@ -165,7 +165,7 @@ fn a_host_that_has_dropped_out_is_listed_and_boots_after_an_extension() {
     host.json(&["down"]);
     clock.step_to(31);
     wake(&relay);
-    assert!(admin.run(&["fleet", "members"]).stdout.contains("dropped out"));
+    assert!(admin.run(&["fleet", "members"]).stdout.contains(" expired"));
     admin.json(&["fleet", "extend", &token, "--window", "30d"]);
     boot(&host, "worker", &token);
 }
