@@ -348,8 +348,7 @@ async fn report(session: &Session, fleet: Option<JoinedFleet>, changed: bool) ->
         }
     }
     for item in state.info.iter().flat_map(|info| &info.health) {
-        let notable = item.severity != Severity::Info
-            || ["no_relay", "key_group_readable"].contains(&item.code.as_str());
+        let notable = item.severity != Severity::Info || item.code == "key_group_readable";
         let is_due = changed
             || fleet.is_some()
             || ["services_missing", "restrictions_lost", "key_not_in_use"]

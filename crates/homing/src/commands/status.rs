@@ -160,7 +160,9 @@ fn table(overview: &Overview) -> String {
     if let Some(tun) = &status.tun {
         text.push_str(&interface(tun));
     }
-    for item in &status.health {
+    // One network needs no relay, so its absence is news only when a peer has a problem.
+    let has_problem = status.peers.iter().any(|peer| problem(peer).is_some());
+    for item in status.health.iter().filter(|item| has_problem || item.code != "no_relay") {
         text.push_str(&health_item("health", item));
     }
     text

@@ -280,3 +280,14 @@ fn the_log_of_libraries_omits_the_password_of_the_loopback_port() {
     let (_home, log) = agent_with_full_log(&url, "connect done");
     assert!(!log.contains("@127.0.0.1") && !log.contains("proxy-authorization"), "{log}");
 }
+
+#[test]
+fn an_agent_without_a_relay_says_so_only_when_asked() {
+    let home = Home::new();
+    let mentions = |args: &[&str]| {
+        let done = home.run(args);
+        (done.stdout + &done.stderr).contains("no relay is configured")
+    };
+    assert!(!mentions(&["up", "--listen", "127.0.0.1:0"]) && !mentions(&["status"]));
+    assert!(mentions(&["info"]) && mentions(&["status", "--json"]));
+}
