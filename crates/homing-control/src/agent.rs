@@ -111,7 +111,7 @@ impl AgentHandle {
         }
     }
 
-    /// For an unknown name, a member is sent to its fleets and not to a ticket.
+    /// For an unknown name, a member is sent to its fleets first.
     async fn describe_failure(&self, subject: &str, failure: &Failure) -> ApiError {
         let error = problem::of_failure(self.node_id, subject, failure, self.now().wall);
         if !matches!(failure, Failure::NotFound { what, .. } if what.parse::<Name>().is_ok()) {
@@ -128,7 +128,11 @@ impl AgentHandle {
             names.iter().map(|name| format!("{HOMING} fleet members {name}")).collect();
         match listings.as_slice() {
             [] => error,
-            listings => error.hint(format!("check the name: {}", listings.join("; or: "))),
+            listings => error.hint(format!(
+                "check the name: {}; for an agent outside the fleet: {HOMING} borrow LINE, or \
+                 {HOMING} handshake TICKET",
+                listings.join("; or: ")
+            )),
         }
     }
 

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use homing_api::hint::shell_quote;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::Service;
 use homing_control::agent::AgentHandle;
@@ -93,23 +94,31 @@ impl Link {
         };
         let code = facts["code"].as_str().and_then(Code::from_text).filter(is_remote);
         let name = self.name();
-        let explain = format!("{HOMING} explain self {} {}", self.peer, self.service);
         let hint = match code {
             Some(Code::StreamBroken) => return self.broken(&cut(why)),
             Some(Code::TargetDown) => log_hint(&self.service),
             Some(Code::RateLimited) => "try again later".to_owned(),
             Some(Code::NotFound | Code::NoSuchService) => format!("{HOMING} mcp tools"),
-            // If the whole server is denied, asking it for its tools would fail too.
-            Some(Code::PolicyDenied) => {
-                format!("see what you may use: {HOMING} mcp tools; for the rule: {explain}")
-            }
-            Some(_) => explain,
+            Some(Code::PolicyDenied) => self.denial_hint(None),
+            Some(_) => self.explain(),
             None => format!("{HOMING} mcp tools {name}"),
         };
         let message = format!("the request to {name} failed");
         let mut error = ApiError::new(code.unwrap_or(Code::AgentFailed), message);
         error.retry_after_ms = facts["retry_after_ms"].as_u64();
         error.why(cut(why)).hint(hint)
+    }
+
+    /// Says how to find the rule. Without the tool, `explain` would judge only the service.
+    pub(super) fn denial_hint(&self, tool: Option<&str>) -> String {
+        let explain = self.explain();
+        let flag = tool.map(|tool| format!(" --tool {}", shell_quote(tool))).unwrap_or_default();
+        // If the whole server is denied, asking it for its tools would fail too.
+        format!("see what you may use: {HOMING} mcp tools; for the rule: {explain}{flag}")
+    }
+
+    fn explain(&self) -> String {
+        format!("{HOMING} explain self {} {}", self.peer, self.service)
     }
 }
 

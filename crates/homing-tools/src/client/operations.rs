@@ -67,8 +67,17 @@ impl Session {
             }
             news => self.board.tell_owner(news),
         };
-        let (response, headers) = self.exchange(CALL_TOOL, params, &on_news).await?;
-        let result = self.result(&response)?;
+        let name_tool = |mut failure: Failure| {
+            if let Failure::Refused(_, error) | Failure::Other(error) = &mut failure
+                && error.code == Code::PolicyDenied
+            {
+                error.hint = Some(self.board.link.denial_hint(Some(call.tool.as_str())));
+            }
+            failure
+        };
+        let (response, headers) =
+            self.exchange(CALL_TOOL, params, &on_news).await.map_err(name_tool)?;
+        let result = self.result(&response).map_err(name_tool)?;
         let members: RawObject = serde_json::from_str(result.get()).unwrap_or_default();
         if members.get("resultType").is_some_and(|it| it.get() != r#""complete""#) {
             let why = "the tool needs a client that can answer its questions";

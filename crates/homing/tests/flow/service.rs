@@ -115,7 +115,11 @@ fn hints_name_the_home_only_for_this_agent_and_for_a_caller_that_needs_it() {
     let hint = |error: serde_json::Value| error["hint"].as_str().unwrap().to_owned();
 
     let unnamed = hint(home.failure(&["ping", "nobody"]));
-    assert_eq!(unnamed, "check the name: homing fleet members research");
+    assert_eq!(
+        unnamed,
+        "check the name: homing fleet members research; for an agent outside the fleet: homing \
+         borrow LINE, or homing handshake TICKET"
+    );
     std::fs::remove_file(home.path("fleets/research/key.json")).unwrap();
     let elsewhere = hint(other.failure(&["fleet", "invite", "research", "--home", dir]));
     assert!(elsewhere.ends_with("there: homing fleet delegate NAME"), "{elsewhere}");

@@ -100,7 +100,11 @@ fn exit_code(list: &ToolList) -> u8 {
 
 fn text(list: &ToolList, is_explained: bool) -> String {
     let none = if list.complete && list.servers.is_empty() && !is_explained {
-        format!("no peer offers an MCP server to this agent; see: {HOMING} mcp expose --help\n")
+        format!(
+            "there is no MCP server that this agent may use\n\
+             to see whether a rule denies one: {HOMING} explain self PEER SERVICE\n\
+             to offer one: {HOMING} mcp expose --help\n"
+        )
     } else if list.is_pending() {
         "some servers have not answered yet; try again, or wait longer with --timeout 1m\n"
             .to_owned()

@@ -126,8 +126,12 @@ fn a_member_sees_and_finds_the_tools_that_it_may_call() {
     let denied = admin.failure(&["mcp", "call", "one", "erase"]);
     assert_eq!(denied["code"], "policy_denied");
     assert!(denied["hint"].to_string().contains("explain self"), "{denied}");
+    assert!(denied["hint"].to_string().contains(" mcp --tool erase"), "{denied}");
     admin.json(&["fleet", "remove", "one", "--yes"]);
     until_tools(admin, &[]);
+    set_policy(admin, "default = 'deny'");
+    admin.until_json(&["mcp", "tools"], |list| list["servers"] == json!([]));
+    assert!(admin.run(&["mcp", "tools"]).stdout.contains("whether a rule denies"));
 }
 
 #[test]
@@ -222,7 +226,7 @@ fn an_empty_list_names_the_log_of_a_failed_server_or_the_removal() {
     let until_said = |home: &Home, args: &[&str], wanted: &str| {
         until(wanted, || {
             let done = home.run(args);
-            let is_said = done.stderr.contains(wanted) && !done.stdout.contains("no peer offers");
+            let is_said = done.stderr.contains(wanted) && !done.stdout.contains("no MCP server");
             if is_said { Ok(()) } else { Err(format!("{done:?}")) }
         });
     };
