@@ -45,6 +45,7 @@ export async function connect({ home, socket, signal, ...others }: ConnectOption
 /** Starts the daemon, or has the running one apply or refuse the options, and returns a client for it. */
 export async function start({ home, socket, signal, ...options }: StartOptions = {}): Promise<Client> {
   const flags = flagsOf(options);
+  warnOfUnsetToken(options);
   const isPlaced = home || socket || process.env.HOMING_HOME || process.env.HOMING_SOCKET;
   const temporary = options.ephemeral && !isPlaced ? await mkdtemp(join(tmpdir(), "homing-")) : undefined;
   const place = locate(temporary ?? home, socket);
@@ -63,6 +64,14 @@ export async function start({ home, socket, signal, ...options }: StartOptions =
     throw error;
   }
   return connect({ socket: place.HOMING_SOCKET, signal });
+}
+
+/** `join: process.env.TOKEN` without that variable is usually a slip, but a member needs no token. */
+function warnOfUnsetToken(options: StartOptions): void {
+  const hasDefault = process.env.HOMING_JOIN || process.env.HOMING_JOIN_FILE;
+  if ("join" in options && options.join === undefined && !hasDefault) {
+    process.emitWarning("homing: `join` is undefined, so no fleet is joined; set the token, or omit `join`");
+  }
 }
 
 function locate(home: string | undefined, socket: string | undefined) {

@@ -96,6 +96,8 @@ test("a script starts its own agent, exits by itself and leaves nothing", async 
   const run = (more: object) =>
     promisify(execFile)(process.execPath, [script], { env: { ...process.env, TOKEN: token, ...more } });
   await assert.rejects(run({ HOMING_BIN: join(mesh.folder, "absent") }), /cannot run .*absent/);
+  const unset = { HOMING_BIN: join(mesh.folder, "absent"), TOKEN: undefined };
+  await assert.rejects(run(unset), /no fleet is joined/);
   const { stdout, stderr } = await run({ HOMING_GATEWAY_LISTEN: "127.0.0.1:0" });
   const { home, answers } = JSON.parse(stdout);
   assert.deepEqual([answers, stderr], [["hello", "bytes"], ""]);
