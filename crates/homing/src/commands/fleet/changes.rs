@@ -51,9 +51,11 @@ pub(super) async fn create(context: &Context<'_>, args: CreateArgs) -> Outcome {
         context
             .advise("warning: TAG.tag.agent.internal now names a member of this fleet, not a tag");
     }
-    context.advise(&format!(
-        "Back up its key: {HOMING} key backup ~/keys.json\nAdd agents: {HOMING} fleet invite {name} --tag worker"
-    ));
+    context.advise(&format!("Back up its key: {HOMING} key backup ~/keys.json"));
+    if context.daemon.is_none() && relays.is_empty() && !args.no_join {
+        context.advise(&format!("Start this agent, so that tokens can lead to it: {HOMING} up"));
+    }
+    context.advise(&format!("Add agents: {HOMING} fleet invite {name} --tag worker"));
     Ok(OK)
 }
 

@@ -12,7 +12,8 @@ use crate::support::{Home, Running, finished};
 #[test]
 fn a_token_works_from_every_source_and_leaves_no_trace() {
     let mut admin = Home::new();
-    admin.json(&["fleet", "create", "research"]);
+    let created = admin.run(&["fleet", "create", "research"]);
+    assert!(created.code == 0 && created.stderr.contains("Start this agent"), "{created:?}");
     admin.start(&[&["--hostname", "laptop"], &LOOPBACK[..]].concat());
     let token = invite(&admin, &["--tag", "worker"]);
     let file = write(&admin, "join", &format!("\u{feff}{token}\r\n"));
