@@ -20,6 +20,10 @@ pub(crate) const BODY_BYTES_MAX: usize = 256 * 1_024;
 pub(crate) const NOTICES_MAX: usize = 32;
 /// Rows per page of a table.
 pub(crate) const PAGE_ROWS: usize = 100;
+/// The most agents that the daemon lists at once. Further members lack their path and services.
+pub(crate) const AGENTS_MAX: usize = 10_000;
+/// Records of the call log that are read to fill a page, because most get no row.
+pub(crate) const CALLS_READ_MAX: usize = 1_000;
 /// Absent members that one confirmation removes. Each takes a signature; the rest need another.
 pub(crate) const REMOVALS_MAX: usize = 100;
 /// Characters shown of a text that another agent wrote.

@@ -53,7 +53,7 @@ async fn review(visit: &Visit, fleet: &Fleet) -> Result<Markup, ApiError> {
     let rest = plan.removed.len() - listed.len();
     let rows = html! { @for member in &listed { tr { (row(visit, member)) } } };
     let columns = ["Member", "State", "Tags", "Joined", "Last seen"];
-    let next = source("/fleet", fleet);
+    let next = source("/agents", fleet);
     let controls = html! { div.stack {
         @for member in &listed { (forms::hidden("member", &member.node_id.to_string())) }
         p { "These members lose access to the fleet, and their keys cannot join again." }

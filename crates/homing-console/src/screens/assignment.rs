@@ -3,7 +3,6 @@
 use homing_api::documents::FleetMember;
 use maud::{Markup, html};
 
-use super::fleets;
 use crate::ui::{self, forms};
 
 pub(super) fn renaming(member: &FleetMember) -> Markup {
@@ -31,5 +30,5 @@ pub(super) fn retagging(member: &FleetMember) -> Markup {
 }
 
 fn timing(member: &FleetMember) -> Markup {
-    html! { @if !fleets::is_online(member) { p { "It is away, and takes the change when it returns." } } }
+    html! { @if !member.online && !member.is_self { p { "It is away, and takes the change when it returns." } } }
 }

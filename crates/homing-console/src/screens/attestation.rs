@@ -1,32 +1,13 @@
-//! Attestation verdicts, for the trust screen and for one agent.
+//! Attestation verdicts, for the list of agents and for one agent.
 
 use homing_api::attestation::{PeerAttestation, VerdictState, used_measurements};
 use homing_base::NodeId;
 use homing_base::attestation::EvidenceKind;
 use maud::{Markup, html};
 
-use crate::limits::PAGE_ROWS;
 use crate::ui::format::{NONE, time_or, untrusted};
-use crate::ui::state::failed_attestation;
-use crate::ui::{self, Tone, card, cells, peers};
+use crate::ui::{self, Tone, card, cells};
 use crate::visit::Visit;
-
-/// Lists the verdicts on all peers, if there are any.
-pub(super) fn of_all(visit: &Visit) -> Markup {
-    let mut verdicts: Vec<_> = visit.attestation.peers.iter().collect();
-    verdicts.sort_by_key(|peer| failed_attestation(visit, peer.peer.node_id).is_none());
-    let rows = html! { @for peer in verdicts.iter().skip(visit.offset("verdicts")).take(PAGE_ROWS) {
-        tr {
-            (cells(&[
-                &peers::link(&peer.peer), &verdict(peer), &untrusted(&peer.reason), &time_or(peer.checked, NONE)
-            ]))
-        }
-    } };
-    html! { @if !verdicts.is_empty() { (card("Attestation", html! {
-        (ui::table("Verdicts", &["Agent", "Verdict", "Reason", "Checked"], rows, html! {}))
-        (ui::pager(visit, "verdicts", verdicts.len()))
-    })) } }
-}
 
 /// Shows the verdict on one peer with its measurements, if there is one.
 pub(super) fn of_peer(visit: &Visit, id: NodeId) -> Markup {
@@ -44,6 +25,7 @@ pub(super) fn of_peer(visit: &Visit, id: NodeId) -> Markup {
                     @if peer.required.is_empty() { "nothing" }
                     @for required in &peer.required { p { (ui::code(&required.to_string())) } }
                 }),
+                ("Checked", &time_or(peer.checked, NONE)),
                 ("Expires", &time_or(peer.expires, NONE)),
             ]))
             (ui::table("Measurements", &["Evidence", "Measurement", "Value"], rows, html! {}))
@@ -51,7 +33,7 @@ pub(super) fn of_peer(visit: &Visit, id: NodeId) -> Markup {
     )
 }
 
-fn verdict(peer: &PeerAttestation) -> Markup {
+pub(super) fn verdict(peer: &PeerAttestation) -> Markup {
     let hardware = || peer.claims.iter().filter(|claims| claims.kind != EvidenceKind::Software);
     // A TPM's key is pinned only by a requirement.
     let is_proven = hardware().any(|claims| {

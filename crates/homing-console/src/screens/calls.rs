@@ -1,13 +1,13 @@
 //! This agent's call log, newest first.
 
-use homing_api::calls::{Call, CallList, CallOutcome, Direction};
+use homing_api::calls::{Call, CallList, CallOutcome, Direction, one_row_each};
 use homing_api::client::with_query;
 use homing_api::words::{self, count};
 use homing_api::{ApiError, Code, operations as op};
 use maud::{Markup, html};
 
 use super::explain;
-use crate::limits::PAGE_ROWS;
+use crate::limits::{CALLS_READ_MAX, PAGE_ROWS};
 use crate::ui::format::{NONE, argument, capitalize, time, untrusted};
 use crate::ui::{self, Tone, forms};
 use crate::visit::{Screen, Visit};
@@ -20,42 +20,46 @@ const FILTERS: [(&str, &str, &str); 3] = [
 ];
 
 pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
-    let is_denied = !matches!(visit.query.text("denied"), "" | "false" | "0");
-    let mut query = FILTERS.map(|(_, name, _)| (name, visit.query.optional(name))).to_vec();
-    let flags = query.iter().filter_map(|(name, value)| Some((name, (*value)?)));
-    let flags: Vec<_> =
-        flags.map(|(name, value)| format!(" --{name} {}", argument(value))).collect();
-    let command =
-        format!("homing calls{}{}", flags.concat(), if is_denied { " --denied" } else { "" });
-    query.push(("denied", is_denied.then_some("true")));
+    let is_set = |name: &&str| !matches!(visit.query.text(name), "" | "false" | "0");
+    let outcomes: Vec<_> = ["denied", "failed"].into_iter().filter(is_set).collect();
+    let texts = FILTERS.map(|(_, name, _)| (name, visit.query.optional(name)));
+    let flags =
+        texts.iter().filter_map(|(name, value)| Some(format!(" --{name} {}", argument((*value)?))));
+    let flags: String = flags.chain(outcomes.iter().map(|name| format!(" --{name}"))).collect();
+    let limit = CALLS_READ_MAX.to_string();
+    let mut query = [&texts[..], &[("limit", Some(limit.as_str()))]].concat();
+    query.extend(outcomes.iter().map(|name| (*name, Some("true"))));
     let path = with_query(op::CALLS, &query);
     // A name that is half typed is an error, which must not replace the form.
     let list = visit.fetch::<CallList>(&path).await;
     let body = html! { section.card aria-label="Call log" {
         form.toolbar role="search" data-instant {
             @for (label, name, example) in FILTERS { (forms::field(label, name, visit.query.text(name), example)) }
-            (forms::hidden("denied", visit.query.text("denied")))
+            @for name in &outcomes { (forms::hidden(name, "true")) }
             button.unscripted { "Search" }
-            div.chips {
-                (forms::chip(visit, "denied", "", html! { "All" }))
-                (forms::chip(visit, "denied", "true", html! { "Denied" }))
-            }
+            div.chips { @for (label, name) in [("All", ""), ("Failed", "failed"), ("Denied", "denied")] {
+                @let query = [&texts[..], &[(name, (!name.is_empty()).then_some("true"))]].concat();
+                @let current = (outcomes.concat() == name).then_some("true");
+                a.chip href=(with_query("/calls", &query)) aria-current=[current] { (label) }
+            } }
         }
         @match &list {
-            Ok(list) => (table(visit, list, path != op::CALLS)),
+            Ok(list) => (table(visit, list, !flags.is_empty())),
             Err(error) => (ui::problem(error)),
         }
         p.muted {
-            "The " a href="/map" { "map" } " counts the calls of the whole fleet."
+            "The " a href="/map" { "map" } " counts the calls of the whole fleet. "
+            (ui::code("homing calls --all")) " also lists the requests that set up MCP sessions."
         }
     } };
     let summary =
         format!("The latest calls to and from {}, without their contents.", visit.label());
-    Ok(Screen::new("Calls", &summary, body).source(&command, &path))
+    Ok(Screen::new("Calls", &summary, body).source(&format!("homing calls{flags}"), &path))
 }
 
 fn table(visit: &Visit, list: &CallList, is_filtered: bool) -> Markup {
-    let calls = list.calls.iter().rev().filter(|it| !it.is_carrier());
+    let shown = one_row_each(&list.calls);
+    let calls = shown.iter().rev().take(PAGE_ROWS);
     let rows = html! { @for call in calls { tr id={ "call-" (call.id) } { (row(visit, call)) } } };
     let columns = ["When", "Peer", "Service", "Request", "Outcome", "Rule", "Size", "Took"];
     let nothing = if is_filtered { "No call matches." } else { "No call has been recorded yet." };
@@ -64,7 +68,7 @@ fn table(visit: &Visit, list: &CallList, is_filtered: bool) -> Markup {
             (ui::callout(Tone::Warn, &format!("{} could not be recorded", count(list.dropped, "call")), html! {}))
         }
         div.calls { (ui::table("Calls", &columns, rows, ui::empty(nothing, ""))) }
-        @if list.calls.len() >= PAGE_ROWS {
+        @if shown.len() > PAGE_ROWS || list.calls.len() >= CALLS_READ_MAX {
             p.muted { "For earlier calls, narrow the filters or run " (ui::code("homing calls --since 1d")) }
         }
     }

@@ -37,7 +37,7 @@ pub(super) async fn render(visit: &Visit, verb: &str) -> Result<Screen, ApiError
         _ => extension(&invitation(visit, &fleet, id).await?),
     };
     let (title, next) =
-        (format!("{} {label}", ui::format::capitalize(verb)), source("/fleet", &fleet));
+        (format!("{} {label}", ui::format::capitalize(verb)), source("/agents", &fleet));
     let values = [
         ("fleet", fleet.id.as_str()),
         ("id", id),

@@ -1,22 +1,59 @@
-//! A fleet's invitations, and the form that creates one.
+//! A fleet's invitations, the form that creates one, and the upkeep of its members.
 
 use std::cmp::Reverse;
 
-use homing_api::Stamp;
 use homing_api::client::with_query;
-use homing_api::documents::{FleetMember, InvitationStatus};
-use homing_api::fleets::Fleet;
+use homing_api::documents::{FleetDelegate, FleetDetails, FleetMember, InvitationStatus};
+use homing_api::fleets::{Fleet, Invitation};
 use homing_api::words::number;
+use homing_api::{Stamp, operations as op};
 use homing_base::fleet::limits::NEVER;
 use maud::{Markup, html};
 
-use super::fleets::{change_link, check_signer, summary};
+use super::fleets::{change_link, check_signer, for_signer, summary};
+use super::rosters::{Roster, source};
+use super::{absent, history};
 use crate::limits::PAGE_ROWS;
-use crate::ui::format::{NONE, time, untrusted};
+use crate::ui::format::{NONE, tagged, time, untrusted};
 use crate::ui::{self, Tone, forms};
 use crate::visit::Visit;
 
-pub(super) fn form(visit: &Visit, fleet: &Fleet) -> Markup {
+pub(super) async fn render(visit: &Visit, roster: Option<&Roster>, switcher: Markup) -> Markup {
+    let Some(Roster { fleet, members, .. }) = roster else {
+        return ui::card("Invitations", first_steps());
+    };
+    let details = visit.fetch::<FleetDetails>(&source(op::FLEET_DETAILS, fleet)).await;
+    let delegates = details.as_ref().map_or(&[][..], |details| &details.delegates[..]);
+    html! {
+        (ui::card("Invitations", html! {
+            (switcher)
+            (for_signer(visit, fleet, "invite", form(visit, fleet)))
+            @match &details {
+                Ok(details) => (table(visit, fleet, &details.invitations, members)),
+                Err(error) => (ui::problem(error)),
+            }
+        }))
+        (ui::card(&format!("Fleet {}", fleet.name), upkeep(visit, fleet, delegates)))
+    }
+}
+
+pub(super) fn first_steps() -> Markup {
+    let text =
+        "Lend a service to another owner with homing share, or invite your own agents to a fleet:";
+    ui::empty(text, "homing fleet create NAME")
+}
+
+/// Names an invitation by whom it admits.
+pub(super) fn label(invitation: &Invitation) -> String {
+    match (&invitation.name, &invitation.tags[..]) {
+        (None, []) => "Any agent".to_owned(),
+        (None, tags) => tagged(tags),
+        (Some(name), []) => name.clone(),
+        (Some(name), tags) => format!("{name}, {}", tagged(tags)),
+    }
+}
+
+fn form(visit: &Visit, fleet: &Fleet) -> Markup {
     let controls = html! { div.stack {
         div.toolbar {
             (forms::field("Tags", "tags", "", "worker, gpu"))
@@ -34,7 +71,7 @@ pub(super) fn form(visit: &Visit, fleet: &Fleet) -> Markup {
 pub(super) fn period(members_end: bool) -> Markup {
     html! {
         (forms::field("Valid for", "validity", "30d", "12h, 30d or never"))
-        label.check { input type="checkbox" name="members_end" checked[members_end]; "Members end with it" }
+        label.check { input type="checkbox" name="members_end" checked[members_end]; "Members expire with it" }
     }
 }
 
@@ -58,7 +95,7 @@ fn state(status: &InvitationStatus) -> (Tone, &'static str) {
     }
 }
 
-pub(super) fn table(
+fn table(
     visit: &Visit,
     fleet: &Fleet,
     invitations: &[InvitationStatus],
@@ -77,8 +114,7 @@ pub(super) fn table(
             @if may_sign { td { (changes(fleet, status)) } }
         }
     } };
-    let mut columns =
-        vec!["Invitation", "State", "Tags", "Name", "Uses", "Expires", "Members", "They stay"];
+    let mut columns = vec!["For", "State", "Uses", "Expires", "Members", "Membership"];
     columns.extend(may_sign.then_some("Actions"));
     html! {
         div.long { (ui::table("Invitations", &columns, rows, ui::empty("Nobody is invited yet.", ""))) }
@@ -100,15 +136,13 @@ fn row(fleet: &Fleet, status: &InvitationStatus) -> Markup {
     let query = [("fleet", Some(fleet.id.as_str())), ("q", Some(invitation.id.as_str()))];
     let is_endless = invitation.expires.0 >= NEVER;
     ui::cells(&[
-        &ui::code(&format!("{:.10}", invitation.id)),
+        &html! { p.name { (untrusted(&label(invitation))) } (ui::code(&format!("{:.10}", invitation.id))) },
         &ui::badge(tone, word),
-        &ui::tags(&invitation.tags),
-        &html! { span { (untrusted(invitation.name.as_deref().unwrap_or(NONE))) } },
         &uses,
         &html! { @if is_endless { "never" } @else { (time(invitation.expires)) } },
         &html! {
             @if let Some(members) = status.members {
-                a.button href=(with_query("/fleet", &query)) { (number(members)) }
+                a.button href=(with_query("/agents", &query)) { (number(members)) }
             } @else { (NONE) }
             @if let Some(waiting) = status.unconfirmed.filter(|waiting| *waiting > 0) {
                 " " (ui::badge(Tone::Warn, &format!("{waiting} unconfirmed")))
@@ -131,4 +165,18 @@ fn changes(fleet: &Fleet, status: &InvitationStatus) -> Markup {
         @if admits(status) { (link("Close")) }
         (link("Revoke"))
     } } }
+}
+
+fn upkeep(visit: &Visit, fleet: &Fleet, delegates: &[FleetDelegate]) -> Markup {
+    html! {
+        @if check_signer(visit, fleet).is_ok() {
+            p { "Remove the members that have been away for a long time. You see who they are first." }
+            (absent::form(fleet, "30"))
+            @for relay in delegates.iter().filter(|it| it.is_relay()) { p {
+                "Trusted relay " (ui::code(relay.name.as_str())) " confirms new members. "
+                (change_link(fleet, "Revoke", relay.name.as_str(), &format!("relay {}", relay.name)))
+            } }
+        }
+        div.buttons { a.button href=(source(history::PATH, fleet)) { "See who signed what" } }
+    }
 }

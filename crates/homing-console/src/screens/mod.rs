@@ -10,6 +10,7 @@ mod calls;
 mod confirmation;
 mod denials;
 mod dht;
+mod directory;
 mod explain;
 mod fleets;
 mod history;
@@ -28,7 +29,6 @@ mod rosters;
 mod services;
 mod settings;
 mod tools;
-mod trust;
 
 use homing_api::{ApiError, Code};
 
@@ -43,13 +43,11 @@ pub(crate) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
         ["agents", peer] => agent::render(visit, peer).await,
         ["services"] => services::render(visit).await,
         ["services", name] => output::render(visit, name).await,
-        ["trust"] => trust::render(visit).await,
         ["references"] => references::render(visit).await,
         ["references", ref name @ ..] => references::render_one(visit, &name.join("/")).await,
         ["audit"] => audit::render(visit).await,
         ["audit", "verify"] => Ok(proof::render_blank()),
         ["audit", index] => proof::render(visit, index.parse().map_err(|_| missing())?).await,
-        ["fleet"] => fleets::render(visit).await,
         ["fleet", "away"] => absent::render(visit).await,
         ["fleet", "history"] => history::render(visit).await,
         ["fleet", verb @ ("rename" | "retag" | "remove" | "revoke" | "close" | "extend")] => {

@@ -13,11 +13,7 @@ const TITLE: &str = "Waiting for approval";
 
 pub(super) fn render(visit: &Visit) -> Markup {
     if visit.pending.is_empty() {
-        let command = format!("homing handshake {}", visit.info.address);
-        return card(
-            TITLE,
-            ui::empty("No requests. Another agent can ask for access with:", &command),
-        );
+        return html! {};
     }
     let list = html! { ul.requests { @for request in &visit.pending { (item(request, visit.is_admin())) } } };
     if !visit.is_admin() {

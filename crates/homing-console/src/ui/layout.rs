@@ -10,8 +10,8 @@ use crate::visit::{Screen, Visit};
 /// The path, label and icon of a section. Icons are SVG paths on a 16 × 16 grid.
 type Section = (&'static str, &'static str, &'static str);
 
-/// The sections for watching a fleet, for governing it, and for this agent alone.
-const GROUPS: [&[Section]; 3] = [
+/// The sections for a fleet, and those for this agent alone.
+const GROUPS: [&[Section]; 2] = [
     &[
         ("/", "Overview", "M2 2h5v6H2zM10 2h4v3h-4zM2 11h5v3H2zM10 8h4v6h-4z"),
         ("/agents", "Agents", "M2 2.5h12v4H2zM2 9.5h12v4H2zM4.5 4.5h.1M4.5 11.5h.1"),
@@ -19,15 +19,7 @@ const GROUPS: [&[Section]; 3] = [
         ("/tools", "Tools", "M1.5 5.5h13v8h-13zM5.5 5.5v-3h5v3M1.5 9h13M8 8v2.5"),
         ("/calls", "Calls", "M2 5h12l-3-3M14 11H2l3 3"),
         ("/map", "Map", "M1.5 6.5h3v3h-3zM11.5 2h3v3h-3zM11.5 11h3v3h-3zM4.5 7l7-3M4.5 9l7 3"),
-    ],
-    &[
-        (
-            "/fleet",
-            "Fleet",
-            "M6 2.5a2.5 2.5 0 1 0 .01 0M1.5 14q0-4 4.5-4t4.5 4M11 3q3 2 0 4M13 10.5l1.5 3.5",
-        ),
         ("/policy", "Policy", "M2 4l1.5 1.5L6 2.5M9 4h5M2 10l3.5 3.5M5.5 10L2 13.5M9 12h5"),
-        ("/trust", "Trust", "M8 1.5l5.5 2v4Q13.5 12 8 14.5 2.5 12 2.5 7.5v-4zM6 8l1.5 1.5L10 6"),
     ],
     &[
         ("/references", "References", "M4 2h8v12l-4-3-4 3z"),
@@ -109,11 +101,12 @@ fn brand() -> Markup {
 
 fn navigation(visit: &Visit) -> Markup {
     let section = visit.path.split('/').nth(1).unwrap_or_default();
+    let section = if section == "fleet" { "agents" } else { section };
     let link = |&(path, label, icon): &Section| {
         html! { a href=(path) aria-current=[(path[1..] == *section).then_some("page")] {
             svg viewBox="0 0 16 16" aria-hidden="true" { path d=(icon) {} }
             (label)
-            @if path == "/trust" && !visit.pending.is_empty() {
+            @if path == "/agents" && !visit.pending.is_empty() {
                 span.count { (visit.pending.len()) span.unseen { " pending" } }
             }
         } }

@@ -4,10 +4,11 @@
 use std::collections::BTreeSet;
 
 use homing_api::call_map::MapAgent;
+use homing_api::documents::TrustEntry;
 use homing_api::events::Event;
 use homing_api::network::NetworkFacts;
 use homing_api::peers::{PeerSummary, Presence};
-use homing_api::trust::{ServiceLimits, TrustState};
+use homing_api::trust::{GrantEffect, ServiceLimits, TrustState};
 use homing_api::words;
 use homing_base::permit::describe_limits;
 use homing_base::{NodeId, Service};
@@ -89,6 +90,40 @@ pub(crate) fn trust(state: TrustState) -> Markup {
         TrustState::Expired | TrustState::RejectedByPeer | TrustState::RevokedByPeer => Tone::Bad,
     };
     badge(tone, &capitalize(words::trust_state(state)))
+}
+
+pub(crate) fn may_use_here(entry: &TrustEntry) -> Markup {
+    access(
+        entry,
+        entry.trust.allowed.as_deref(),
+        entry.standing.our_effect(),
+        &entry.standing.limits,
+    )
+}
+
+pub(crate) fn may_use_there(entry: &TrustEntry) -> Markup {
+    let services = entry.trust.allowed_by_peer.as_deref();
+    access(entry, services, entry.standing.their_effect(), &entry.standing.limits_by_peer)
+}
+
+/// Shows what one side may use, and how that relates to a fleet's policy.
+fn access(
+    entry: &TrustEntry,
+    services: Option<&[Service]>,
+    effect: Option<GrantEffect>,
+    limits: &[ServiceLimits],
+) -> Markup {
+    let is_trusted = entry.trust.state == TrustState::Mutual;
+    let services = if is_trusted { services } else { Some(&[][..]) };
+    let is_by_policy = entry.is_left_to_policy(effect) && services.is_some_and(<[_]>::is_empty);
+    let tone = if effect == Some(GrantEffect::BeyondPolicy) { Tone::Warn } else { Tone::Quiet };
+    html! {
+        @if is_by_policy { "as the policy allows" } @else {
+            (scope(services))
+            @if let Some(effect) = effect { " " (badge(tone, words::grant_effect(effect))) }
+        }
+        @if is_by_policy || is_trusted { (self::limits(limits)) }
+    }
 }
 
 /// Lists services, where `None` means all.

@@ -25,13 +25,15 @@ pub(crate) enum State {
     Degraded,
     /// A replica that keeps failing this agent's calls.
     Paused,
-    /// A member that was not confirmed before its invitation expired.
-    DroppedOut,
+    /// A member that was not confirmed before its invitation expired, or a peer whose grant has.
+    Expired,
     Offline,
     Draining,
     /// One side has asked for trust, and the other has not decided.
     Pending,
-    Untrusted,
+    NoAccess,
+    /// A relay of this agent, which needs no access to its services.
+    Relay,
     Online,
 }
 
@@ -43,7 +45,7 @@ impl State {
 
     pub(crate) fn of_member(visit: &Visit, member: &FleetMember) -> Self {
         if member.has_dropped_out() {
-            return Self::DroppedOut;
+            return Self::Expired;
         }
         Self::of(TrustState::Mutual, true, member.online).attested(visit, member.node_id)
     }
@@ -54,6 +56,9 @@ impl State {
         status: &PeerStatus,
         member: Option<&FleetMember>,
     ) -> Self {
+        if status.relay.is_some() && status.trust.state == TrustState::None && member.is_none() {
+            return Self::Relay;
+        }
         let online = matches!(status.path.kind, PathKind::Direct | PathKind::Relay)
             || status.presence == Some(Presence::Idle)
             || member.is_some_and(|member| member.online);
@@ -84,7 +89,8 @@ impl State {
             (true, _) if online => Self::Online,
             (true, _) => Self::Offline,
             (false, TrustState::Pending | TrustState::Requested) => Self::Pending,
-            (false, _) => Self::Untrusted,
+            (false, TrustState::Expired) if !is_member => Self::Expired,
+            (false, _) => Self::NoAccess,
         }
     }
 
@@ -98,11 +104,12 @@ impl State {
             Self::Down => "Down",
             Self::Degraded => "Degraded",
             Self::Paused => "Paused",
-            Self::DroppedOut => "Dropped out",
+            Self::Expired => "Expired",
             Self::Offline => "Offline",
             Self::Draining => "Draining",
             Self::Pending => "Pending",
-            Self::Untrusted => "Untrusted",
+            Self::NoAccess => "No access",
+            Self::Relay => "Relay",
             Self::Online => "Online",
         }
     }
@@ -110,9 +117,9 @@ impl State {
     pub(crate) fn tone(self) -> Tone {
         match self {
             Self::FailedAttestation | Self::Down => Tone::Bad,
-            Self::Degraded | Self::Paused | Self::DroppedOut | Self::Offline => Tone::Warn,
-            Self::Draining | Self::Pending => Tone::Info,
-            Self::Untrusted => Tone::Quiet,
+            Self::Degraded | Self::Paused | Self::Expired | Self::Offline => Tone::Warn,
+            Self::Draining | Self::Pending | Self::Relay => Tone::Info,
+            Self::NoAccess => Tone::Quiet,
             Self::Online => Tone::Good,
         }
     }
@@ -139,10 +146,11 @@ mod tests {
     fn only_a_trusted_agent_is_online_or_offline() {
         assert_eq!(State::of(TrustState::Mutual, false, true), State::Online);
         assert_eq!(State::of(TrustState::Mutual, true, false), State::Offline);
-        assert_eq!(State::of(TrustState::None, false, true), State::Untrusted);
+        assert_eq!(State::of(TrustState::None, false, true), State::NoAccess);
         assert_eq!(State::of(TrustState::Pending, false, true), State::Pending);
         assert_eq!(State::of(TrustState::Pending, true, true), State::Online);
-        assert_eq!(State::of(TrustState::RevokedByUs, true, true), State::Untrusted);
+        assert_eq!(State::of(TrustState::Expired, false, true), State::Expired);
+        assert_eq!(State::of(TrustState::RevokedByUs, true, true), State::NoAccess);
     }
 
     #[test]

@@ -61,7 +61,7 @@ export class VirtualTable {
 
   /** Matches the row height in the style sheet. */
   #rowHeight() {
-    return 2.5 * Number.parseFloat(getComputedStyle(document.documentElement).fontSize);
+    return 3.5 * Number.parseFloat(getComputedStyle(document.documentElement).fontSize);
   }
 
   #render() {

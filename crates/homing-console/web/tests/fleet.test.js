@@ -22,7 +22,7 @@ const follow = (scope, name) => scope.getByRole("link", { name }).first().click(
 
 /** Invites in the browser, and returns the token from the command that the page shows. */
 async function invite(page, tag) {
-  await page.goto("/fleet");
+  await page.goto("/agents");
   await page.getByLabel("Tags", { exact: true }).fill(tag);
   await press(page, "Invite");
   return /^homing up --join (\w+)$/.exec(await page.locator("#token").innerText())[1];
@@ -32,11 +32,11 @@ test("an invited member arrives while its token stays on the page, and nowhere e
   const page = await browser.sharedPage(admin);
   const token = await invite(page, "worker");
   await worker.run("fleet", "join", mesh.file("worker.token", token));
-  await sees(page.locator(`#member-${worker.id}`), /^Online$/);
+  await sees(page.locator(`#agent-${worker.id}`), /^Online$/);
   assert((await page.locator("#token").innerText()).endsWith(token));
   assert(!page.url().includes(token));
   await page.getByLabel("Search", { exact: true }).fill("tag:admin");
-  await page.locator(`#member-${worker.id}`).waitFor({ state: "detached" });
+  await page.locator(`#agent-${worker.id}`).waitFor({ state: "detached" });
   await page.reload();
   assert(!(await page.content()).includes(token));
 
@@ -53,6 +53,10 @@ test("a denied call is in the log and on the map, whose edge leads to the explan
   await page.goto("/calls?denied=true&service=greet");
   await eventually(() => assert.rejects(greet(), /policy_denied/));
   await sees(rowOf(page, "Calls", "worker"), /^Denied$/);
+
+  await follow(page, "Failed");
+  await sees(page, "homing calls --service greet --failed");
+  assert.equal(await rowOf(page, "Calls", "Denied").count(), 0);
 
   await page.goto("/map");
   await sees(rowOf(page, "Edges", "greet"), /\d denied/);
@@ -125,10 +129,34 @@ test("the editor shows the diff and the tests, refuses a stale draft, and signs"
   await sees(rowOf(page, "Calls", "worker"), /^Served$/);
 });
 
+test("the log shows only the failed calls, also while a filter is typed", async () => {
+  await worker.run("expose", "rm", "greet");
+  await worker.run("expose", `unix:${mesh.dir}/down.sock`, "--name", "greet", "--tcp");
+  await assert.rejects(greet());
+  const page = await browser.signIn(worker);
+  await page.goto("/calls?failed=true");
+  await page.getByLabel("Service", { exact: true }).fill("greet");
+  await sees(page, "homing calls --service greet --failed");
+  await sees(rowOf(page, "Calls", "admin"), /^Failed$/);
+  assert.equal(await rowOf(page, "Calls", /Served|Denied/).count(), 0);
+  const { calls } = await worker.json("calls", "--failed");
+  assert.deepEqual(new Set(calls.map(({ outcome }) => outcome)), new Set(["failed"]));
+
+  await worker.run("expose", "rm", "greet");
+  await worker.run("expose", "--name", "greet", "--", "echo", "hello");
+  await eventually(greet);
+});
+
 test("the fleet's screens are accessible, and fit a phone", async () => {
   const page = await browser.sharedPage(admin);
   await page.setViewportSize(NARROW);
-  for (const path of ["/fleet", "/policy", "/calls", "/map", "/explain?from=admin&to=worker&service=greet"]) {
+  for (const path of [
+    "/agents",
+    "/policy",
+    "/calls",
+    "/map",
+    "/explain?from=admin&to=worker&service=greet",
+  ]) {
     assert.equal((await visit(page, path)).status(), 200, path);
     await assertAccessible(page);
     assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), NARROW.width, path);
@@ -139,7 +167,7 @@ test("the fleet's screens are accessible, and fit a phone", async () => {
 
 test("nobody else can invite or sign, and no peer reads the calls", async () => {
   const keyless = await browser.signIn(worker);
-  await keyless.goto("/fleet");
+  await keyless.goto("/agents");
   await sees(keyless, "this agent has no signing key for fleet research");
   assert.equal(await keyless.getByRole("button", { name: "Invite" }).count(), 0);
   const viewer = await browser.signIn(admin, { args: ["--read-only"] });
@@ -148,7 +176,7 @@ test("nobody else can invite or sign, and no peer reads the calls", async () => 
   await other.befriend(admin, "--allow", "console-admin");
   await eventually(async () => assert(!(await other.json("console", admin.id)).read_only));
   const remote = await browser.signIn(other, { args: [admin.id] });
-  await remote.goto("/fleet");
+  await remote.goto("/agents");
   await sees(remote, "You cannot invite here");
   await remote.getByRole("link", { name: "Remove worker" }).waitFor();
 
@@ -174,8 +202,10 @@ test("an invitation is extended, and revoking it removes the members that it nam
   const page = await browser.sharedPage(admin);
   // A member watches its token file, so the worker's must not be reused.
   await other.run("fleet", "join", mesh.file("guest.token", await invite(page, "guest")));
-  await page.locator(`#member-${other.id}`).waitFor();
-  const row = rowOf(page, "Invitations", "guest");
+  // Its grant keeps it in the list without a membership.
+  const membership = page.locator(`#agent-${other.id}`).getByRole("link", { name: "research" });
+  await membership.waitFor();
+  const row = rowOf(page, "Invitations", "tag:guest");
   await follow(row, "Extend invitation");
   await sees(page, "What will happen");
   await page.getByLabel("Valid for").fill("never");
@@ -189,12 +219,12 @@ test("an invitation is extended, and revoking it removes the members that it nam
   await page.getByRole("button", { name: "Revoke invitation" }).click();
   await sees(page, "which removed 1 known member");
   await sees(row, /^Revoked$/);
-  await page.locator(`#member-${other.id}`).waitFor({ state: "detached" });
+  await membership.waitFor({ state: "detached" });
 });
 
 test("removing a member warns of its token, and can close its invitation", async () => {
   const page = await browser.sharedPage(admin);
-  await page.goto("/fleet");
+  await page.goto("/agents");
   await follow(page, "Remove worker");
   await sees(page, "Its token can still admit new keys");
   await page.getByLabel("Also close invitation").check();
@@ -207,7 +237,8 @@ test("removing a member warns of its token, and can close its invitation", async
 test("a trusted relay is revoked as stolen", async () => {
   await admin.run("fleet", "relay", "trust");
   const page = await browser.sharedPage(admin);
-  await page.goto("/fleet");
+  await page.goto("/agents?filter=untrusted");
+  await sees(page.locator(`#agent-${mesh.relay.id}`), /^Relay$/);
   await follow(page, "Revoke relay");
   await page.getByLabel("Its key was stolen").check();
   await assertAccessible(page);

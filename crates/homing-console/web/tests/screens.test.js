@@ -21,7 +21,7 @@ const FACTS = {
   agents: "indexer",
   agent: MARKUP,
   services: "No service is exposed",
-  trust: MARKUP,
+  others: MARKUP,
   references: "200.0 kB",
   reference: "/ipfs/",
   audit: "pending → mutual",
@@ -51,7 +51,7 @@ test("an agent's screen shows its attestation verdict and a URL for each service
 test("a peer that failed attestation is marked on every screen, and never green", async () => {
   const page = await browser.sharedPage(planner);
   await challenge(planner, indexer);
-  for (const path of ["/", "/agents", "/trust", "/network", SCREENS.agent]) {
+  for (const path of ["/", "/agents", "/network", SCREENS.agent]) {
     await page.goto(path);
     await sees(page, "Failed attestation");
     const mentions = page.locator("tr, .pills li, g").filter({ hasText: "indexer" });
@@ -59,25 +59,46 @@ test("a peer that failed attestation is marked on every screen, and never green"
   }
 });
 
-test("the overview counts members and not relays or strangers, and the list filters them", async () => {
+test("the overview and the list count the same agents, without relays or strangers", async () => {
   const page = await browser.sharedPage(planner);
   await page.goto("/");
-  await sees(page.locator(".heading"), "2 of 2 members online in research");
+  await sees(page.locator(".heading"), "3 of 3 agents online");
+  await sees(page.locator("#card-fleet-research"), "2 of 2 members online");
   await sees(page.locator("#card-ending-soon"), "indexer");
+  await page.goto("/agents");
+  for (const text of ["3 of 3 agents online", "All 3", "Online 3"]) await sees(page, text);
+  await sees(page.locator(`#agent-${indexer.id}`), "It may use");
   const filters = {
-    "fleet=research": ["worker-1"],
+    "": ["indexer", "planner", "worker-1"],
+    "fleet=research": ["planner", "worker-1"],
+    "fleet=res": [],
+    "filter=away": [],
+    "filter=untrusted": ["reporter", "relay"],
     "tag=worker": ["worker-1"],
     "tag=work": [],
-    "filter=online&sort=name": ["indexer", "worker-1"],
+    "filter=online&sort=name": ["indexer", "planner", "worker-1"],
   };
   for (const [query, names] of Object.entries(filters)) {
     await eventually(async () => {
       await page.goto(`/agents?${query}`);
-      assert.deepEqual(await page.locator("#agent-table a.name").allInnerTexts(), names);
+      assert.deepEqual(await page.locator("#agent-table .name").allInnerTexts(), names);
     });
   }
   await page.setViewportSize({ width: 1360, height: 900 });
   assert(await page.locator("#agent-table").evaluate((box) => box.scrollWidth <= box.clientWidth));
+});
+
+test("the lists of earlier releases redirect, with their parameters", async () => {
+  const page = await browser.sharedPage(planner);
+  const [{ id }] = (await planner.json("fleet", "list")).fleets;
+  for (const [path, query, text] of [
+    ["/trust/", "", "Waiting for approval"],
+    ["/fleet", `?fleet=${id}&q=tag:worker`, "All 1"],
+  ]) {
+    await page.goto(path + query);
+    assert(page.url().endsWith(`/agents${query}`), page.url());
+    await sees(page, text);
+  }
 });
 
 test("a member's services are listed with their state, and its screen says who may use them", async () => {
@@ -157,6 +178,9 @@ test("a long table scrolls with few rows in the document, and has pages without 
   const hub = await startCrowd(mesh, 450);
   const page = await browser.signIn(hub);
   await page.goto("/agents");
+  await sees(page, "1 of 1 agent online");
+  await page.getByRole("link", { name: "Others 450" }).click();
+  await page.waitForURL(/untrusted/);
   await page.getByRole("link", { name: crowdName(1) }).press("ArrowDown");
   await sees(page.locator(":focus"), crowdName(2));
   await page.locator("#agent-table").evaluate((box) => box.scrollTo(0, box.scrollHeight));
@@ -165,10 +189,10 @@ test("a long table scrolls with few rows in the document, and has pages without 
   await page.keyboard.press("Control+k");
   await page.keyboard.insertText("agent-0033");
   await sees(page.locator('[aria-rowindex="2"]'), crowdName(330));
-  assert.equal(await page.evaluate(() => location.search), "?q=agent-0033");
+  assert.equal(await page.evaluate(() => location.search), "?q=agent-0033&filter=untrusted");
 
   const plain = await browser.signIn(hub, { javaScriptEnabled: false });
-  await plain.goto("/agents");
+  await plain.goto("/agents?filter=untrusted");
   await plain.getByRole("link", { name: "Next" }).click();
   await sees(plain, crowdName(200));
   await sees(plain, "<b>spot");

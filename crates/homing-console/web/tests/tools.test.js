@@ -58,6 +58,13 @@ test("each tool is listed once with its replicas, and the arrow keys lead to it"
   });
 });
 
+test("the log has a row for each tool call, and none for its session", async () => {
+  const page = await browser.signIn(members["worker-3"]);
+  await page.goto("/calls?service=mcp");
+  await sees(page, "tool cite");
+  assert.equal(await rowOf(page, "Calls", "search-1").count(), 2);
+});
+
 test("these screens are accessible, and a phone shows both sides of the map", async () => {
   const page = await browser.sharedPage(planner);
   await page.setViewportSize(NARROW);
@@ -85,7 +92,7 @@ test("a preview names an unknown service and the callers that it cuts off", asyn
 });
 
 test("the creator's own invitation is not offered for revoking", async () => {
-  const page = await open("/fleet");
+  const page = await open("/agents");
   await sees(page, "planner created the fleet");
   assert.equal(await rowOf(page, "Invitations", "admin").count(), 0);
 });

@@ -1,4 +1,4 @@
-// Looking after a fleet from the browser: names, tags, absent members and earlier policies.
+// Maintaining a fleet from the browser: names, tags, absent members and earlier policies.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -25,7 +25,7 @@ cleanUpAfterTests();
 const follow = (page, name) => page.getByRole("link", { name, exact: true }).click();
 
 async function assign(page, action, field, value) {
-  await page.goto("/fleet");
+  await page.goto("/agents");
   await follow(page, action);
   await page.getByLabel(field, { exact: true }).fill(value);
   await press(page, action);
@@ -62,14 +62,14 @@ test("a member that is away has its new name at once, and keeps it when it retur
   await sees(page.locator("#notice .good"), "Member spare now has the name gpu-2");
   assert.equal((await admin.json("resolve", "gpu-2")).node_id, spare.id);
   await spare.start();
-  await sees(page.locator(`#member-${spare.id}`), "gpu-2");
+  await sees(page.locator(`#agent-${spare.id}`), "gpu-2");
 });
 
 test("absent members are listed first, and only those still away are removed", async (t) => {
   const page = await browser.sharedPage(admin);
   // The spare is away too, because its daemon ended with the test that started it.
   for (const agent of old) await stop(agent);
-  await page.goto("/fleet");
+  await page.goto("/agents");
   await press(page, "Find absent members");
   await sees(page, "No member has been away for 30 days");
   await page.getByLabel("Days away").fill("0");
@@ -100,7 +100,7 @@ test("the history says who signed what, and leads back to an earlier policy", as
   const policy = () => admin.json("api", "GET", "/v1/fleets/policy");
   const first = await policy();
   await admin.run("fleet", "policy", "set", mesh.file("deny.toml", DENY));
-  await page.goto("/fleet");
+  await page.goto("/agents");
   await follow(page, "See who signed what");
   const latest = page.getByRole("table", { name: "Signed changes" }).getByRole("row").nth(1);
   for (const text of ["fleet key", `Set policy ${first.version + 1}`, "In force"]) await sees(latest, text);
@@ -115,16 +115,18 @@ test("the history says who signed what, and leads back to an earlier policy", as
   assert.equal((await page.goto("/policy/edit?earlier=unknown")).status(), 404);
 });
 
-test("a member that dropped out is shown as such, and not counted", async (t) => {
+test("an expired member is shown as such, and not counted", async (t) => {
   const drop = (member) =>
     member.node_id === old[1].id ? { ...member, confirmed: false, renewable_until: member.since } : member;
   const edit = (list) => ({ ...list, members: list.members.map(drop) });
   t.after(await editAnswers(admin, { "/v1/fleets/members": edit }));
   const page = await browser.sharedPage(admin);
   await page.goto("/fleet?filter=dropped");
-  await sees(page, "of 3 members online. 1 dropped out.");
-  await sees(page.locator(`#member-${old[1].id}`), /^Dropped out$/);
-  assert.equal(await page.locator("[id^=member-]").count(), 1);
+  await sees(page, "of 3 agents online. 1 expired.");
+  await sees(page.locator(`#agent-${old[1].id}`), /^Expired$/);
+  assert.equal(await page.locator("tr[id^=agent-]").count(), 1);
+  await page.goto("/");
+  await sees(page.locator(".heading"), "of 3 agents online. 1 expired.");
 });
 
 test("these screens are accessible, and fit a phone", async () => {
@@ -156,4 +158,17 @@ test("a viewer, a member without the key and a peer read the history and change 
   const posted = await fetch(`${url}fleet/retag`, { method: "POST", body, redirect: "manual" });
   assert.match(posted.headers.get("location"), /notice=/);
   assert.deepEqual((await listed(spare)).tags, ["worker"]);
+});
+
+test("a member of two fleets has one row, and is changed in the fleet that is chosen", async () => {
+  await admin.run("fleet", "create", "staging");
+  const page = await browser.sharedPage(admin);
+  await page.goto("/agents?q=admin");
+  const row = page.locator(`#agent-${admin.id}`);
+  await sees(row, "choose one of its fleets");
+  await sees(page, "All 1");
+  await follow(row, "staging");
+  await sees(page, "1 of 1 member online");
+  await follow(row, "Retag admin");
+  await sees(page, "Nothing changes in fleet staging");
 });

@@ -21,11 +21,9 @@ const FLEET_SCREENS = {
   calls: "/calls",
   map: "/map",
   "map-tag": "/map?q=tag:gpu",
-  fleet: "/fleet",
   history: "/fleet/history",
   policy: "/policy",
   explain: "/explain?from=worker-1.research&to=db-1.research&service=5432",
-  trust: "/trust",
   audit: "/audit",
   network: "/network",
 };

@@ -12,7 +12,6 @@ use serde_json::json;
 use crate::actions::access_id;
 use crate::backend::parse;
 use crate::screens::requests;
-use crate::screens::trust::{may_use_here, may_use_there};
 use crate::ui::format::{self, untrusted};
 use crate::ui::{self, Tone, empty, forms, peers};
 use crate::visit::Visit;
@@ -142,7 +141,15 @@ pub(super) fn grants(
     html! {
         p.inline {
             @if agent.fleets.is_empty() || trust.state != TrustState::None { (peers::trust(trust.state)) }
-            @if trust.state == TrustState::Pending { a href="/trust" { "Review its request" } }
+            @if trust.state == TrustState::Pending {
+                a href="/agents#card-waiting-for-approval" { "Review its request" }
+            }
+        }
+        @if let Some(entry) = entry {
+            @for warning in entry.standing.warnings() { p { "Warning: " (warning) "." } }
+            @if let Some(reason) = entry.theirs.iter().chain(&entry.ours).find_map(|it| it.reason.as_deref()) {
+                p.muted { "Reason given: " (untrusted(reason)) }
+            }
         }
         @if !agent.fleets.is_empty() && trust.state != TrustState::None && !trust.is_by_fleet() {
             (forms::action(visit, "/reset", &bound, html! { button { "Return to the fleet's policy" } }))
@@ -152,8 +159,8 @@ pub(super) fn grants(
             p { "The " a href="/policy" { "fleet's policy" } " decides what it may use." }
         } @else if let Some(entry) = entry.filter(|_| trust.state == TrustState::Mutual) {
             (ui::facts(&[
-                ("It may use", &may_use_here(entry)),
-                ("We may use", &may_use_there(entry)),
+                ("It may use", &peers::may_use_here(entry)),
+                ("We may use", &peers::may_use_there(entry)),
                 ("Expires", &format::time_or(trust.expires, "never")),
             ]))
             (forms::action(visit, "/grant", &bound, html! { div.toolbar {

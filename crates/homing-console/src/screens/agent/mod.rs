@@ -2,8 +2,6 @@
 
 mod access;
 
-use std::time::Duration;
-
 use homing_api::documents::{AgentDetails, FleetMember, PeerStatus};
 use homing_api::events::Event;
 use homing_api::peers::{PathKind, Presence};
@@ -11,7 +9,7 @@ use homing_api::{ApiError, Stamp, operations as op, words};
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
-use super::{attestation, rosters};
+use super::{attestation, fleets, rosters};
 use crate::drawings::timeline::Mark;
 use crate::drawings::{path, timeline};
 use crate::limits::PAGE_ROWS;
@@ -19,9 +17,6 @@ use crate::ui::format::{self, NONE, untrusted};
 use crate::ui::state::{State, failed_attestation};
 use crate::ui::{self, Tone, card, cells, empty, peers, proofs};
 use crate::visit::{Screen, Visit};
-
-/// A membership that can be renewed for longer than this has no end worth showing.
-const LASTING: Duration = Duration::from_secs(100 * 365 * 86_400);
 
 pub(super) async fn render(visit: &Visit, peer: &str) -> Result<Screen, ApiError> {
     let source = op::AGENT.replace("{peer}", peer);
@@ -34,7 +29,7 @@ pub(super) async fn render(visit: &Visit, peer: &str) -> Result<Screen, ApiError
     let member = memberships.first().copied();
     let mut state = State::of_peer(visit, &agent.status, member);
     if member.is_some() && memberships.iter().all(|member| member.has_dropped_out()) {
-        state = state.min(State::DroppedOut);
+        state = state.min(State::Expired);
     }
     let presence = agent.status.presence.unwrap_or_else(|| {
         let online = member.is_some_and(|member| member.online);
@@ -98,8 +93,6 @@ fn summary(status: &PeerStatus, state: State, presence: Presence) -> String {
 
 fn membership(member: &FleetMember) -> Markup {
     let terms = &member.membership;
-    let is_lasting =
-        member.confirmed == Some(true) || terms.renewable_until.0 > Stamp::now().0.after(LASTING);
     let facts = ui::facts(&[
         ("Name", &ui::code(terms.full_name().as_deref().unwrap_or(NONE))),
         ("Tags", &html! { (ui::tags(&terms.tags)) @if terms.tags.is_empty() { (NONE) } }),
@@ -111,7 +104,7 @@ fn membership(member: &FleetMember) -> Markup {
         (
             "Ends",
             &html! {
-                @if is_lasting { "when it is removed" } @else { (format::time(terms.renewable_until)) }
+                (format::time_or(fleets::expiry(member), "when it is removed"))
                 @if member.confirmed == Some(false) && !member.has_dropped_out() { ", unless it is confirmed" }
                 @if terms.ephemeral { "; it is ephemeral" }
             },
@@ -123,7 +116,7 @@ fn membership(member: &FleetMember) -> Markup {
             (facts)
             @if let Some(limit) = &terms.may_use { p { "It may use only " (peers::scope(Some(limit.as_slice()))) } }
             @if let Some(limit) = &terms.may_offer { p { "It may offer only " (peers::scope(Some(limit.as_slice()))) } }
-            @if member.has_dropped_out() { p { (State::DroppedOut) " Extend its invitation to bring it back." } }
+            @if member.has_dropped_out() { p { (State::Expired) " Extend its invitation to bring it back." } }
             @if member.draining { p { (State::Draining) " It takes no new calls." } }
         },
     )

@@ -4,14 +4,16 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use homing_api::client::with_query;
-use homing_api::documents::{FleetDetails, FleetMember, TrustList};
+use homing_api::documents::{FleetDetails, FleetMember};
 use homing_api::references::{ReferenceList, ReferenceState};
 use homing_api::trust::TrustState;
 use homing_api::words::count;
-use homing_api::{ApiError, Stamp, operations as op};
+use homing_api::{Stamp, operations as op};
 use maud::{Markup, html};
 
 use super::{ROWS, rest};
+use crate::screens::directory::Directory;
+use crate::screens::invitations::label;
 use crate::screens::references;
 use crate::screens::rosters::{self, Roster};
 use crate::ui::{self, cells, empty, format, peers};
@@ -26,9 +28,9 @@ pub(super) struct Ending {
     name: Markup,
 }
 
-pub(super) async fn load(visit: &Visit, rosters: &[Roster]) -> Result<Vec<Ending>, ApiError> {
+pub(super) async fn load(visit: &Visit, directory: &Directory) -> Vec<Ending> {
     let mut items = Vec::new();
-    for entry in visit.fetch::<TrustList>(op::TRUST).await?.entries {
+    for entry in directory.grants.values() {
         let end = entry.trust.expires.filter(|_| entry.trust.state == TrustState::Mutual);
         items.extend(end.map(|at| Ending { at, kind: "Grant", name: peers::link(&entry.peer) }));
     }
@@ -40,7 +42,7 @@ pub(super) async fn load(visit: &Visit, rosters: &[Roster]) -> Result<Vec<Ending
             items.push(Ending { at, kind: "Reference", name: references::link(&reference) });
         }
     }
-    for roster in rosters {
+    for roster in &directory.rosters {
         items.extend(memberships(roster));
         if roster.fleet.can_sign {
             items.extend(invitations(visit, roster).await);
@@ -48,7 +50,7 @@ pub(super) async fn load(visit: &Visit, rosters: &[Roster]) -> Result<Vec<Ending
     }
     items.retain(|item| item.at.0 < Stamp::now().0.after(SOON));
     items.sort_by_key(|item| item.at);
-    Ok(items)
+    items
 }
 
 /// Lists the ends of memberships. Members that end together share a row.
@@ -76,8 +78,7 @@ async fn invitations(visit: &Visit, roster: &Roster) -> Vec<Ending> {
         let invitation = &status.invitation;
         let is_used_up = invitation.uses.zip(status.used).is_some_and(|(uses, used)| used >= uses);
         if !(status.revoked || status.closed || is_used_up) && invitation.expires > Stamp::now() {
-            let name = link(roster, &format!("{:.10} to {}", invitation.id, invitation.fleet));
-            let name = html! { (name) " " (ui::tags(&invitation.tags)) };
+            let name = link(roster, &format!("{} in {}", label(invitation), invitation.fleet));
             items.push(Ending { at: invitation.expires, kind: "Invitation", name });
         }
     }
@@ -85,7 +86,7 @@ async fn invitations(visit: &Visit, roster: &Roster) -> Vec<Ending> {
 }
 
 fn link(roster: &Roster, text: &str) -> Markup {
-    let path = with_query("/fleet", &[("fleet", Some(roster.fleet.name.as_str()))]);
+    let path = with_query("/agents", &[("fleet", Some(roster.fleet.name.as_str()))]);
     html! { a.name href=(path) { (format::untrusted(text)) } }
 }
 

@@ -4,17 +4,15 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use homing_api::client::with_query;
-use homing_api::documents::PeerStatus;
-use homing_api::peers::PathKind;
-use homing_api::words;
 use maud::{Markup, html};
 
 use super::{ROWS, rest};
+use crate::screens::directory::{Directory, Row, summary};
+use crate::screens::invitations::first_steps;
 use crate::screens::rosters::Roster;
-use crate::ui::format::{capitalize, share};
+use crate::ui::format::share;
 use crate::ui::peers::{Pill, pills};
-use crate::ui::state::State;
-use crate::ui::{self, Tone, card, cells, empty};
+use crate::ui::{self, Tone, card, cells};
 use crate::visit::Visit;
 
 /// The number of agents that a card names.
@@ -22,57 +20,38 @@ const NAMED_MAX: usize = 20;
 /// The number that it names of a larger fleet, where the tags say more.
 const SAMPLE_MAX: usize = 8;
 
-/// Counts the members that are online, and all members. An agent in two fleets counts once.
-pub(super) fn online(rosters: &[Roster]) -> (usize, usize) {
-    let mut members = BTreeMap::new();
-    for member in rosters.iter().flat_map(Roster::present) {
-        *members.entry(member.node_id).or_insert(false) |= member.online;
-    }
-    (members.values().filter(|online| **online).count(), members.len())
-}
-
-/// Counts the peers that have a link, and all peers.
-pub(super) fn linked(peers: &[PeerStatus]) -> (usize, usize) {
-    let linked = peers.iter().filter(|p| matches!(p.path.kind, PathKind::Direct | PathKind::Relay));
-    (linked.count(), peers.len())
-}
-
-pub(super) fn fleet(visit: &Visit, roster: &Roster) -> Markup {
+pub(super) fn fleet(visit: &Visit, directory: &Directory, roster: &Roster) -> Markup {
     let name = roster.fleet.name.as_str();
     let list = with_query("/agents", &[("fleet", Some(name))]);
-    let (online, all) = online(std::slice::from_ref(roster));
-    let named = roster.members.iter().map(|member| {
-        let name = member.membership.name.as_ref().map(ToString::to_string);
-        Pill::new(State::of_member(visit, member), name, member.node_id)
-    });
-    let limit = if all > NAMED_MAX { SAMPLE_MAX } else { NAMED_MAX };
+    let members = directory.rows(visit, Some(&roster.fleet.id));
+    let limit = if members.len() > NAMED_MAX { SAMPLE_MAX } else { NAMED_MAX };
     let body = html! {
         p.inline {
-            @if roster.fleet.state != "member" {
-                (ui::badge(Tone::Warn, &capitalize(words::membership(&roster.fleet.state))))
-            }
-            @if all > 0 { span { (words::number(online)) " of " (words::count(all, "member")) " online" } }
-            a href=(with_query("/fleet", &[("fleet", Some(name))])) { "Manage" span.unseen { " " (name) } }
+            @if !members.is_empty() { span { (summary(&members, "member")) } }
+            a href=(list) { "Manage" span.unseen { " " (name) } }
         }
-        @if let Some(error) = &roster.error { (ui::problem(error)) }
-        (pills(visit, named.collect(), limit, &list))
-        (by_tag(roster))
+        (roster.caveats())
+        (pills(visit, members.iter().map(pill).collect(), limit, &list))
+        (by_tag(name, &members))
     };
     card(&format!("Fleet {name}"), body)
 }
 
-fn by_tag(roster: &Roster) -> Markup {
+fn pill(row: &Row<'_>) -> Pill {
+    Pill::new(row.state, Some(row.agent.peer.label()), row.agent.peer.node_id)
+}
+
+fn by_tag(fleet: &str, members: &[Row<'_>]) -> Markup {
     let mut tags = BTreeMap::<&str, (usize, usize)>::new();
-    for member in roster.present() {
-        for tag in &member.membership.tags {
+    for member in members.iter().filter(|member| member.online().is_some()) {
+        for tag in &member.agent.tags {
             let (online, all) = tags.entry(tag).or_default();
-            *online += usize::from(member.online);
+            *online += usize::from(member.agent.online);
             *all += 1;
         }
     }
     let mut tags: Vec<_> = tags.into_iter().collect();
     tags.sort_by_key(|(_, (online, all))| Reverse(all - online));
-    let fleet = roster.fleet.name.as_str();
     let rows = html! { @for (tag, (online, all)) in tags.iter().copied().take(ROWS) {
         @let list = with_query("/agents", &[("fleet", Some(fleet)), ("tag", Some(tag))]);
         @let tone = if online == all { Tone::Info } else { Tone::Warn };
@@ -84,15 +63,11 @@ fn by_tag(roster: &Roster) -> Markup {
     html! { (ui::table(&format!("Tags of {fleet}"), &["Tag", "Online"], rows, html! {})) (rest(tags.len())) }
 }
 
-pub(super) fn peers(visit: &Visit, trusted: &[PeerStatus]) -> Markup {
-    if trusted.is_empty() {
-        let text =
-            "No trusted agents yet. Ask one with homing handshake, or invite many to a fleet:";
-        return card("Peers", empty(text, "homing fleet create NAME"));
+pub(super) fn peers(visit: &Visit, agents: &[Row<'_>], has_fleet: bool) -> Markup {
+    let others = agents.iter().filter(|row| row.agent.peer.node_id != visit.node_id());
+    let named: Vec<_> = others.filter(|row| row.memberships.is_empty()).map(pill).collect();
+    html! {
+        @if !named.is_empty() { (card("Peers", pills(visit, named, NAMED_MAX, "/agents"))) }
+        @else if !has_fleet { (card("No trusted agents yet", first_steps())) }
     }
-    let named = trusted.iter().map(|status| {
-        let state = State::of_peer(visit, status, None);
-        Pill::new(state, Some(status.peer.label()), status.peer.node_id)
-    });
-    card("Peers", pills(visit, named.collect(), NAMED_MAX, "/agents"))
 }

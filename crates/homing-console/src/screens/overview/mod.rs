@@ -7,12 +7,11 @@ mod failing;
 mod members;
 
 use homing_api::agent::{HealthItem, Severity};
-use homing_api::documents::Status;
-use homing_api::trust::TrustState;
 use homing_api::words::{count_as, number};
 use homing_api::{ApiError, operations as op};
 use maud::{Markup, html};
 
+use super::directory::{self, Directory};
 use super::services::Offers;
 use super::{requests, rosters};
 use crate::ui::state::State;
@@ -23,38 +22,28 @@ use crate::visit::{Screen, Visit};
 const ROWS: usize = 8;
 
 pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
-    let rosters = rosters::load(visit).await?;
+    let directory = Directory::load(visit).await?;
+    let (rosters, agents) = (&directory.rosters, directory.rows(visit, None));
     let has_fleet = rosters.iter().any(rosters::Roster::is_current);
     let offers = Offers::load(visit).await;
-    let mut trusted = visit.fetch::<Status>(op::STATUS).await?.peers;
-    trusted.retain(|status| {
-        let mut members = rosters.iter().flat_map(|roster| &roster.members);
-        status.trust.state == TrustState::Mutual
-            && !status.trust.is_by_fleet()
-            && !members.any(|member| member.node_id == status.peer.node_id)
-    });
-    let changes = changes::load(visit, &rosters).await?;
-    let denied = denied::Denied::load(visit, &rosters).await;
-    let ending = ending::load(visit, &rosters).await?;
+    let changes = changes::load(visit, rosters).await?;
+    let denied = denied::Denied::load(visit, rosters).await;
+    let ending = ending::load(visit, &directory).await;
 
     let failures = failing::list(visit, &offers);
     let (notes, warnings): (Vec<_>, Vec<_>) =
         visit.info.health.iter().partition(|item| item.severity == Severity::Info);
     let problems = warnings.len() + failures.len();
-    let (label, (online, all)) = if has_fleet {
-        ("Members online", members::online(&rosters))
-    } else {
-        ("Peers online", members::linked(&trusted))
-    };
+    let (online, all) = directory::online(&agents);
     let services = offers.states(visit);
     let working = services.iter().filter(|state| **state != State::Down).count();
     let link = |path: &str, text: &str| html! { a href=(path) { (text) } };
     // Members need no approval, so a stranger's request must not push the fleet off the screen.
-    let waiting = html! { @if !visit.pending.is_empty() { (requests::render(visit)) } };
+    let waiting = requests::render(visit);
     let body = html! {
         div #health .stack { @for item in &warnings { (health(item)) } }
         (ui::tiles(&[
-            (label, &ui::format::share(online, all), &link("/agents", "show the agents")),
+            ("Agents online", &ui::format::share(online, all), &link("/agents", "show the agents")),
             ("Services up", &ui::format::share(working, services.len()), &link("/services", "show the services")),
             ("Denied calls", &denied.count(), &link("/map?only=denied", &denied.scope())),
             ("Ending soon", &number(ending.len()), &"within seven days"),
@@ -63,8 +52,8 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
         @if !has_fleet { (waiting) }
         div #activity .columns {
             div.stack {
-                @for roster in &rosters { (members::fleet(visit, roster)) }
-                @if !has_fleet || !trusted.is_empty() { (members::peers(visit, &trusted)) }
+                @for roster in rosters { (members::fleet(visit, &directory, roster)) }
+                (members::peers(visit, &agents, has_fleet))
                 (card("Recent changes", changes::table(&changes)))
             }
             div.stack {
@@ -76,25 +65,15 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
         @if has_fleet { (waiting) }
         div #notes .stack { @for item in &notes { (health(item)) } }
     };
-    let summary = format!("{} {}", headline(visit, &rosters), attention(visit, problems));
-    let mut screen = Screen::new("Overview", &summary, body).source("homing status", op::STATUS);
-    for roster in rosters.iter().filter(|roster| roster.is_current()) {
-        let command = format!("homing fleet members {}", roster.fleet.name);
-        screen = screen.source(&command, &rosters::source(op::FLEET_MEMBERS, &roster.fleet));
-    }
+    let headline = if visit.info.online {
+        directory::summary(&agents, "agent")
+    } else {
+        format!("{} is not reachable.", visit.label())
+    };
+    let summary = format!("{headline} {}", attention(visit, problems));
+    let screen = Screen::new("Overview", &summary, body).source("homing status", op::STATUS);
+    let screen = rosters::with_sources(screen, rosters);
     Ok(screen.source("homing pending", op::PENDING).source("homing events", op::HISTORY))
-}
-
-fn headline(visit: &Visit, rosters: &[rosters::Roster]) -> String {
-    let (online, all) = members::online(rosters);
-    let members = format!("{} of {} online", number(online), count_as(all, "member", "members"));
-    let listed: Vec<_> = rosters.iter().filter(|roster| !roster.members.is_empty()).collect();
-    match listed[..] {
-        _ if !visit.info.online => format!("{} is not reachable.", visit.label()),
-        [] => format!("{} is online.", visit.label()),
-        [only] => format!("{members} in {}.", only.fleet.name),
-        _ => format!("{members} in {} fleets.", listed.len()),
-    }
 }
 
 fn attention(visit: &Visit, problems: usize) -> String {

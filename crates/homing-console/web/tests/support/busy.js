@@ -95,11 +95,7 @@ export async function animate(admin) {
     .map((one) => ({ ...one, tool: one.denied ? "add_note" : "find_papers" }));
   await editAnswers(admin, {
     "/v1/fleets/members": (list) => ({ ...list, members: wake(list.members, online) }),
-    "/v1/agents": (list) => ({
-      ...list,
-      agents: wake(list.agents, online),
-      counts: { ...list.counts, away: Math.max(0, list.counts.away - ids.size) },
-    }),
+    "/v1/agents": (list) => ({ ...list, agents: wake(list.agents, online) }),
     "/v1/fleets/services": (list) => ({
       ...list,
       services: list.services.map((one) => ({ ...one, replicas: wake(one.replicas, { health: "ready" }) })),

@@ -12,7 +12,7 @@ export const SCREENS = {
   agents: "/agents",
   agent: "/agents/indexer",
   services: "/services",
-  trust: "/trust",
+  others: "/agents?filter=untrusted",
   references: "/references",
   reference: "/references/models/current",
   audit: "/audit",
