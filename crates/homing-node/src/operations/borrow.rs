@@ -7,6 +7,7 @@ use homing_api::{ApiError, Code, HOMING};
 use homing_base::ticket::ShareTicket;
 use homing_base::{NodeId, Now, Service};
 use homing_control::agent::expect_answer;
+use homing_control::problem::silence::Addresses;
 use homing_core::io::{PeerRef, ShareCommand};
 use homing_core::message::ClaimRefusal;
 use homing_core::{Agent, Answer, Command};
@@ -25,9 +26,13 @@ impl Node {
         let peer = self.first_contact(&ticket.to_string()).await?.expect("it is a ticket");
         let timeout = request.timeout_ms.map_or(WAIT_DEFAULT, Duration::from_millis);
         let lender = self.summary(peer).await?.label();
+        let now = self.now();
+        let direct = Addresses::new(self.query(move |it| it.peer(now, peer).dialled_at).await?);
         let claim = Command::Share(ShareCommand::Borrow { peer, secret, timeout });
-        let answer =
-            self.command(&lender, claim).await.map_err(|it| unreached(it, self.node_id()))?;
+        let answer = self
+            .command(&lender, claim)
+            .await
+            .map_err(|it| unreached(it, self.node_id(), direct))?;
         expect_answer!(Answer::Borrowed(answer) = answer);
         let service = answer.map_err(|refusal| refused(&lender, self.node_id(), refusal))?;
         if let Some(name) = self.summary(peer).await?.name {
@@ -67,14 +72,15 @@ fn usable(agent: &Agent, now: Now, peer: NodeId, service: &Service) -> Option<Sh
     Some(super::shares::of_grant(agent, now, &view, grant, service))
 }
 
-fn unreached(error: ApiError, me: NodeId) -> ApiError {
+fn unreached(error: ApiError, me: NodeId, direct: Option<Addresses>) -> ApiError {
     if !matches!(error.code, Code::PeerOffline | Code::NoRoute | Code::Timeout) {
         return error;
     }
-    error.hint(format!(
-        "run the same line again once the lender is online; if its relay admits only members, \
-         that needs --allow {me}"
-    ))
+    let again = "run the same line again once the lender is online";
+    error.hint(match direct {
+        Some(addresses) => addresses.hint(Some(again)),
+        None => format!("{again}; if its relay admits only members, that needs --allow {me}"),
+    })
 }
 
 fn refused(lender: &str, me: NodeId, refusal: ClaimRefusal) -> ApiError {
