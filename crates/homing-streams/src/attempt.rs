@@ -205,6 +205,7 @@ impl Dialer {
         command: Command,
         attempt: &Attempt,
     ) -> Result<Answer, Failed> {
+        self.transport.on_call();
         let limit = attempt.left(self.agent.clock.mono()) + CORE_LATENESS_MAX;
         let Ok(outcome) = timeout(limit, self.agent.raw_command(command)).await else {
             let message = format!("this agent is too busy to call {}", callee.label);

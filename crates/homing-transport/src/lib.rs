@@ -370,6 +370,14 @@ impl Transport {
         opening::open(&self.shared, target, &header, first, patience).await
     }
 
+    /// Has the relays tried soon if all are down. Nothing else tells of a sign-in at a portal.
+    #[doc(hidden)]
+    pub fn on_call(&self) {
+        if !self.shared.facts.borrow().online {
+            self.shared.relays.called.send_replace(());
+        }
+    }
+
     /// Sends no more bytes early to a host that owes an acknowledgement, until it promises again.
     #[doc(hidden)]
     pub fn forget_promise(&self, endpoint: InstanceId) {

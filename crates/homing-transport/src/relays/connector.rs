@@ -7,7 +7,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join};
 use homing_base::Mono;
 use homing_http::dial::Dial;
 use homing_system::clock;
@@ -23,7 +23,10 @@ use crate::limits::{
     CUT_OFF_AFTER, PROBE_TIMEOUT, RELAY_TCP_TIMEOUT, RELAY_TCP_TIMEOUT_BRIEF, UPLINK_BUSY_MAX,
     UPLINK_SLOW,
 };
+use crate::relay_server::Socket;
 
+/// The shortest time between the further attempts that calls cause.
+const CALL_PAUSE: Duration = Duration::from_millis(500);
 /// How often the same failure is repeated before its cause is looked for again.
 const DIAGNOSE_EVERY: u32 = 6;
 
@@ -92,6 +95,7 @@ impl<'a> Connector<'a> {
         let mut last = None;
         loop {
             let began = clock::since_boot();
+            let mut calls = relays.called.subscribe();
             let pass = self.pass();
             let allowed = if turn.is_some() { RELAY_TCP_TIMEOUT } else { RELAY_TCP_TIMEOUT_BRIEF };
             let failure = match self.attempt(segments, failures, allowed, pass.as_deref()).await {
@@ -110,8 +114,8 @@ impl<'a> Connector<'a> {
             }
             let setback = self.setback(&failure, began);
             // An overloaded relay turns new connections away in order to serve the old ones.
-            let may_be_overload =
-                setback == Setback::Handshake && !matches!(failure, Failure::Unusable(_));
+            let is_unusable = matches!(failure, Failure::Unusable(_));
+            let may_be_overload = setback == Setback::Handshake && !is_unusable;
             if may_be_overload && !self.time_to_catch_up().is_zero() {
                 sleep(UPLINK_SLOW).await;
                 continue;
@@ -127,6 +131,7 @@ impl<'a> Connector<'a> {
                 () = sleep(setback.pause(failures, has_other, jitter)) => {}
                 () = self.better_pass(&failure, pass.as_deref()) => {}
                 Ok(()) = lost.changed(), if has_other => {}
+                _ = join(calls.changed(), sleep(CALL_PAUSE)), if is_unusable => {}
             }
             last = Some(failure);
             if switch.release(uplink) {
@@ -150,13 +155,28 @@ impl<'a> Connector<'a> {
             round: Some(round),
         };
         let took_before = attempts.accepted.lock().map(|(_, took)| took);
-        let socket = server.connect(dial, took_before).await;
+        let socket = tokio::select! {
+            socket = server.connect(dial, took_before) => socket,
+            socket = self.connect_for_calls(dial, took_before), if round > 0 => Ok(socket),
+        };
         self.task.uplink.set_unreachable(socket.is_err() && self.has_outlasted_restart());
         let socket = socket.map_err(Failure::Unreachable)?;
         *attempts.accepted.lock() = Some((clock::since_boot(), socket.took));
         let allowed = segments.handshake_timeout(socket.took);
         let handshake = client::handshake(server, socket, &switch.key.secret, pass);
         timeout(allowed, handshake).await.unwrap_or(Err(Failure::Stalled))
+    }
+
+    /// Dials beside a silent attempt, whose next SYN may come later than a call waits.
+    async fn connect_for_calls(&self, dial: Dial, took_before: Option<Duration>) -> Socket {
+        let dial = Dial { timeout: Some(RELAY_TCP_TIMEOUT_BRIEF), ..dial };
+        let mut calls = self.task.relays.called.subscribe();
+        loop {
+            let _ = join(calls.changed(), sleep(CALL_PAUSE)).await;
+            if let Ok(socket) = self.task.server.connect(dial, took_before).await {
+                return socket;
+            }
+        }
     }
 
     /// Returns whether the port has accepted nothing for longer than a restart explains. One that

@@ -70,6 +70,8 @@ pub(crate) struct Relays {
     pub(crate) changed: watch::Sender<()>,
     /// Fires when a relay in use is lost, so that those that are down are tried again at once.
     lost: watch::Sender<()>,
+    /// Fires when a call begins while no relay is connected.
+    pub(crate) called: watch::Sender<()>,
     /// The endpoints whose links may have broken.
     doubted: Pending<EndpointId>,
     /// The endpoints whose packets may have been lost with their route.
@@ -94,6 +96,7 @@ impl Relays {
             passes,
             changed: watch::Sender::default(),
             lost: watch::Sender::default(),
+            called: watch::Sender::default(),
             doubted: Pending::default(),
             rerouted: Pending::default(),
             new_uplinks: Mutex::new(Some(new_uplinks)),
