@@ -156,15 +156,21 @@ impl Session {
     }
 }
 
-/// Rewords a daemon's refusal of an operation that this program knows. Released daemons mark it by
-/// nothing but its text, and the code stays because scripts may test for it.
+/// Rewords a daemon's refusal of an operation or parameter that this program knows. Released daemons
+/// mark it by nothing but its text, and the code stays because scripts may test for it.
 pub(crate) fn outdated_daemon(error: &ApiError) -> Option<ApiError> {
-    let (method, path) = error.message.strip_prefix("unknown operation ")?.split_once(' ')?;
-    OPERATIONS.iter().any(|known| known.method == method && known.path == path).then(|| {
-        ApiError::new(error.code, "the running daemon is too old for this command")
-            .why(format!("it lacks the operation {method} {path}"))
-            .hint(format!("{HOMING} restart"))
-    })
+    let lacking = OPERATIONS.iter().find_map(|known| {
+        let operation = format!("{} {}", known.method, known.path);
+        if error.message == format!("unknown operation {operation}") {
+            return Some(format!("the operation {operation}"));
+        }
+        let name = error.message.strip_prefix(&format!("{operation} has no query parameter "))?;
+        let is_known =
+            known.query.iter().any(|it| it.trim_matches(['[', ']']) == name.trim_matches('"'));
+        is_known.then(|| format!("the parameter {name} of {operation}"))
+    })?;
+    let reworded = ApiError::new(error.code, "the running daemon is too old for this command");
+    Some(reworded.why(format!("it lacks {lacking}")).hint(format!("{HOMING} restart")))
 }
 
 /// Builds a single-threaded runtime for a client, or a multi-threaded one for a node.
@@ -207,6 +213,8 @@ mod tests {
     #[test]
     fn only_an_operation_of_this_version_calls_for_a_restart() {
         let hint = |text: &str| outdated_daemon(&ApiError::new(Code::Usage, text))?.hint;
+        assert!(hint(r#"GET /v1/calls has no query parameter "failed""#).is_some());
+        assert!(hint(r#"GET /v1/calls has no query parameter "colour""#).is_none());
         assert_eq!(hint("unknown operation POST /v1/tools").as_deref(), Some("homing restart"));
         assert_eq!(hint("unknown operation POST /v1/tolls"), None);
     }
