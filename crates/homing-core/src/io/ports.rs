@@ -40,6 +40,8 @@ pub enum PortRequest {
     /// Briefly advertises the peer's forwarder address as ours, so that the peer's QUIC stack opens
     /// a path through the forwarder.
     Show {
+        /// The attempt that found the path.
+        attempt: u64,
         /// A loopback address of the peer's machine.
         entry: SocketAddrV4,
     },
@@ -58,7 +60,7 @@ impl std::fmt::Debug for PortRequest {
             PortRequest::Measure { attempt } => write!(out, "Measure({attempt:x})"),
             PortRequest::Knock { attempt, ip, .. } => write!(out, "Knock({attempt:x} at {ip})"),
             PortRequest::Fan { attempt, at, .. } => write!(out, "Fan({attempt:x} at {at})"),
-            PortRequest::Show { entry } => write!(out, "Show({entry})"),
+            PortRequest::Show { entry, .. } => write!(out, "Show({entry})"),
             PortRequest::Drop { attempt } => write!(out, "Drop({attempt:x})"),
             PortRequest::EndAll => out.write_str("EndAll"),
         }

@@ -386,7 +386,7 @@ impl Ports {
             let through = ForwarderReady { attempt: id, entry: entry.into() };
             self.out.push_back(PortsOutput::Send(peer, PortMessage::Through(through)));
         } else if let Some(entry) = attempt.entry {
-            self.show(entry);
+            self.show(id, entry);
         }
     }
 
@@ -405,12 +405,12 @@ impl Ports {
             && std::mem::take(&mut open.awaits_entry)
         {
             // Only once per attempt: iroh advertises few addresses, and to every peer.
-            self.show(entry);
+            self.show(through.attempt, entry);
         }
     }
 
-    fn show(&mut self, entry: SocketAddrV4) {
-        self.out.push_back(PortsOutput::Request(PortRequest::Show { entry }));
+    fn show(&mut self, attempt: u64, entry: SocketAddrV4) {
+        self.out.push_back(PortsOutput::Request(PortRequest::Show { attempt, entry }));
     }
 
     /// Starts an attempt if the hourly limits allow it.

@@ -186,7 +186,10 @@ fn an_entry_is_shown_when_both_are_through() {
             assert!(outputs(&mut ports).is_empty(), "of somebody else");
             ports.on_message(secs(61), id(1), through(entry));
         }
-        assert_eq!(outputs(&mut ports), [PortsOutput::Request(PortRequest::Show { entry })]);
+        assert_eq!(
+            outputs(&mut ports),
+            [PortsOutput::Request(PortRequest::Show { attempt: 7, entry })]
+        );
         for port in 2_000..2_100 {
             let another = SocketAddrV4::new(Ipv4Addr::LOCALHOST, port);
             ports.on_message(secs(61), id(1), through(another));

@@ -30,6 +30,7 @@ use crate::choice::direct::{Action, Route};
 use crate::choice::headroom::PADDING_BYTES;
 use crate::doors::instance_of;
 use crate::pool::alive;
+use crate::ports;
 use crate::shared::Shared;
 use crate::tasks::Tasks;
 
@@ -291,6 +292,9 @@ impl Watcher {
         if action == Action::Move {
             // QUIC learns from the punch's probes what was lost before them, but not after.
             open.iter().filter_map(meter_of).for_each(|(meter, _)| meter.hold());
+        }
+        if action == Action::Search && self.route == Route::Detour {
+            ports::show_again(&self.shared, &self.shared.detours.tasks, instance_of(self.endpoint));
         }
         match action {
             Action::Ask => signal(Signal::Ask(now.0)),

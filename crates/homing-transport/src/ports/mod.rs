@@ -54,6 +54,8 @@ struct PunchedPath {
     endpoint: InstanceId,
     entry: SocketAddr,
     peer: SocketAddr,
+    /// The entry of the peer's forwarder, if the peer is the dialler.
+    peers_entry: Option<SocketAddr>,
     _stop: oneshot::Sender<()>,
 }
 
@@ -107,13 +109,28 @@ pub(crate) fn perform(shared: &Arc<Shared>, tasks: &Tasks, request: PortRequest)
                 None => tasks.spawn(job.run(fan(shared.clone(), attempt, probes, at))),
             }
         }
-        PortRequest::Show { entry } => tasks.spawn(show(shared.clone(), entry.into())),
+        PortRequest::Show { attempt, entry } => {
+            if let Some(path) = shared.ports.inner().paths.get_mut(&attempt) {
+                path.peers_entry = Some(entry.into());
+            }
+            tasks.spawn(show(shared.clone(), entry.into()));
+        }
         PortRequest::Drop { attempt } => {
             let mut inner = shared.ports.inner();
             inner.measured.remove(&attempt);
             inner.running.take_if(|(id, _)| *id == attempt);
         }
         PortRequest::EndAll => shared.ports.inner().paths.clear(),
+    }
+}
+
+/// Lets an endpoint return to a path that it has left. Otherwise the pair would stay relayed until
+/// the forwarder has ended, and spend another of its few attempts.
+pub(crate) fn show_again(shared: &Arc<Shared>, tasks: &Tasks, endpoint: InstanceId) {
+    let inner = shared.ports.inner();
+    let path = inner.paths.values().find(|path| path.endpoint == endpoint);
+    if let Some(entry) = path.and_then(|path| path.peers_entry) {
+        tasks.spawn(show(shared.clone(), entry));
     }
 }
 
@@ -179,7 +196,13 @@ impl Job {
         };
         let entry = forwarder.at();
         let (stop, stopped) = oneshot::channel();
-        let path = PunchedPath { endpoint: self.endpoint, entry: entry.into(), peer, _stop: stop };
+        let path = PunchedPath {
+            endpoint: self.endpoint,
+            entry: entry.into(),
+            peer,
+            peers_entry: None,
+            _stop: stop,
+        };
         {
             // A new path replaces any older one to the same endpoint.
             let mut inner = shared.ports.inner();
@@ -199,10 +222,16 @@ impl Job {
 /// Makes iroh briefly advertise a peer's entry on accepted connections.
 async fn show(shared: Arc<Shared>, entry: SocketAddr) {
     let Some(pair) = shared.doors.pair() else { return };
-    shared.ports.inner().shown.insert(entry);
+    if !shared.ports.inner().shown.insert(entry) {
+        return;
+    }
     pair.main.add_external_addr(entry).await;
+    // A handle would keep the port bound if the doors closed meanwhile.
+    drop(pair);
     tokio::time::sleep(SHOWN_FOR).await;
-    pair.main.remove_external_addr(&entry).await;
+    if let Some(pair) = shared.doors.pair() {
+        pair.main.remove_external_addr(&entry).await;
+    }
     // Wait for iroh's address list to catch up.
     tokio::time::sleep(SHOWN_FOR).await;
     shared.ports.inner().shown.remove(&entry);

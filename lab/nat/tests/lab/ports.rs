@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use homing_lab::agent::Lines;
+use homing_lab::impair::{Effect, Impairments, Packets};
 use homing_lab::nat::Nat::{PortRestricted, Symmetric};
 use homing_lab::topology::Host;
 use homing_lab::topology::Place::{self, Behind, Carrier};
@@ -14,7 +15,7 @@ use homing_testing::{WAIT_LIMIT, exec};
 use crate::harness::{Notes, Scenario};
 use crate::matrix::{both_say, explained, goes_direct};
 use crate::workload::Workload;
-use crate::world::{Machine, Pings, World, introduce, metric, ms, status};
+use crate::world::{Machine, Pings, World, introduce, metric, ms, path_kind, status, until};
 
 pub(crate) const SCENARIOS: &[Scenario] = &[
     Scenario {
@@ -26,6 +27,11 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         name: "port_prediction_off_at_one_end_is_off",
         needs_binary: true,
         run: switched_off,
+    },
+    Scenario {
+        name: "a_predicted_path_is_taken_again_after_a_detour",
+        needs_binary: true,
+        run: taken_again,
     },
     Scenario {
         name: "timed::a_predicted_path_that_dies_falls_back_and_comes_again",
@@ -141,6 +147,24 @@ fn switched_off(notes: &mut Notes) -> Result<()> {
     Ok(())
 }
 
+fn taken_again(notes: &mut Notes) -> Result<()> {
+    let world = World::with_relays(1)?;
+    let (a, b) = world.strangers(Behind(PortRestricted), Behind(Symmetric))?;
+    goes_direct(&a, &b, CODE)?;
+    let work = Workload::start(&a, &b)?;
+    let attempts = metric(&a.agent, "port_predictions_total")?;
+    let mut impairments = Impairments::new(&world.lab, env!("CARGO_BIN_EXE_lab-probe"));
+    let route = [&a.routers[0].site(), &b.routers[0].site()];
+    let cut = impairments.add(&[route], Packets::Udp, Effect::Drop)?;
+    until("the path is left", || Ok(path_kind(&a.agent, "agent-b")? == "relay"))?;
+    impairments.remove(cut)?;
+    let healed = Instant::now();
+    until_predicted(&a, &b)?;
+    notes.add(format!("direct again {} after the repair", ms(healed.elapsed())));
+    ensure!(metric(&a.agent, "port_predictions_total")? == attempts, "it took a new prediction");
+    work.finish(notes)
+}
+
 fn falls_back(notes: &mut Notes) -> Result<()> {
     let world = World::with_relays(1)?;
     let (a, mut b) = world.strangers(Behind(PortRestricted), Behind(Symmetric))?;
@@ -167,5 +191,5 @@ fn falls_back(notes: &mut Notes) -> Result<()> {
 
 fn until_predicted(a: &Machine, b: &Machine) -> Result<()> {
     let said = || Ok(both_say(a, b, "direct", [CODE; 2]).is_ok());
-    crate::world::until("direct again", said).map(drop)
+    until("direct again", said).map(drop)
 }

@@ -84,7 +84,7 @@ fn an_easy_and_a_symmetric_side_find_each_other() {
         .flat_map(|n| orders(&world, n).into_iter().map(move |order| (n, order)))
         .filter(|(_, order)| matches!(order, PortRequest::Show { .. }))
         .collect();
-    let [(n, PortRequest::Show { entry })] = &shown[..] else { panic!("{shown:?}") };
+    let [(n, PortRequest::Show { entry, .. })] = &shown[..] else { panic!("{shown:?}") };
     assert_eq!(entry.ip().octets()[1], 3 - n, "the other's entry, on the accepting side alone");
     for n in [1, 2] {
         set_relayed(&mut world, n, false);
