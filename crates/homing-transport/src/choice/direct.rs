@@ -240,7 +240,8 @@ impl Choice {
 
     fn review_direct(&mut self, now: Mono, fault: Option<PathFault>, direct_rtt: Duration) {
         let rate = self.gauge.limit().unwrap_or_default();
-        let may_compare = now >= self.next_trial && self.headroom.is_due(now, rate);
+        let may_compare =
+            now >= self.next_trial && !self.gauge.is_erratic() && self.headroom.is_due(now, rate);
         let is_known =
             |it: &PathFault| now < self.moving_until || (*it == PathFault::Slow && !may_compare);
         let Some(fault) = fault.filter(|it| !is_known(it)) else {

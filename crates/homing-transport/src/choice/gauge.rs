@@ -33,6 +33,7 @@ pub(crate) struct Gauge {
     span: Option<(Mono, Traffic)>,
     /// The bytes per second of the last span, if the path is what limited them.
     limit: Option<u64>,
+    is_erratic: bool,
     /// The fault that the last span showed.
     fault: Option<PathFault>,
 }
@@ -89,6 +90,12 @@ impl Gauge {
         self.limit.filter(|_| !self.loses_full_packets || self.fault.is_some())
     }
 
+    /// Returns whether that rate has changed although hardly anything was lost. A throttle drops
+    /// packets or keeps an even rate, so this is rather a host that lacks processor time.
+    pub(crate) fn is_erratic(&self) -> bool {
+        self.is_erratic
+    }
+
     /// Returns when the next sample is due, unless the path is at rest.
     pub(crate) fn due(&self) -> Option<Mono> {
         match self.silent_since {
@@ -126,6 +133,8 @@ impl Gauge {
         } else {
             (is_full && is_steady && rate < FAST_ENOUGH).then_some(PathFault::Slow)
         };
+        let is_even = self.limit.is_some_and(|before| rate.abs_diff(before) <= before / 8);
+        self.is_erratic = !is_even && sum.lost <= sum.delivered / 50;
         self.limit = (is_lossy || is_full).then_some(rate);
         self.span = next(sum);
     }

@@ -189,8 +189,18 @@ fn a_full_uplink_moves_nothing_and_does_not_hide_a_later_throttle() {
     let mut world = World::new();
     world.run(600, Path::Full, Path::Full);
     assert_eq!(world.actions, [Action::Ask, Action::Burst(128)].repeat(5));
-    world.run(3, Path::Throttled, Path::Good);
+    world.run(4, Path::Throttled, Path::Good);
     assert_eq!(world.route, Route::Detour);
+}
+
+#[test]
+fn a_host_whose_rate_swings_without_loss_keeps_its_path() {
+    let World { mut choice, mut now, .. } = World::new();
+    for sample in 0..100 {
+        now = now.after(SAMPLE_PERIOD);
+        let path = if sample / 5 % 2 == 0 { Path::Full } else { Path::Throttled };
+        assert_eq!(choice.sample(now, DIRECT, path.traffic(), RTT), []);
+    }
 }
 
 #[test]
