@@ -23,6 +23,7 @@ pub const TARGETS: &[Target] = &[
     ("key_file", key_file),
     ("detour_frame", detour_frame),
     ("stale_acks", stale_acks),
+    ("lan_packet", lan_packet),
     ("lane_frames", lane_frames),
     ("no_proxy", no_proxy),
     ("peer_spelling", peer_spelling),
@@ -134,6 +135,11 @@ pub fn detour_frame(data: &[u8]) {
 /// Fuzzes the removal of stale acknowledgements from QUIC packets.
 pub fn stale_acks(data: &[u8]) {
     homing_node::fuzzing::blank_stale_acks(data);
+}
+
+/// Fuzzes the packets of multicast DNS.
+pub fn lan_packet(data: &[u8]) {
+    homing_node::fuzzing::fuzz_packet(data);
 }
 
 /// Fuzzes the offers, frames and records of TCP lanes.

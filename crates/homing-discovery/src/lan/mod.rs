@@ -64,6 +64,19 @@ impl Lan {
     }
 }
 
+/// Checks that whatever a packet carries can be sent again unchanged, and opens for no new key.
+///
+/// # Panics
+/// If not.
+pub fn fuzz_packet(data: &[u8]) {
+    let Some(sealed) = packet::decode(data).filter(|it| (1..PACKET_BYTES_MAX).contains(&it.len()))
+    else {
+        return;
+    };
+    assert_eq!(seal::open(&IdentityKey::from_seed([1; 32]), &sealed), None);
+    assert_eq!(packet::encode(0, true, &sealed).and_then(|it| packet::decode(&it)), Some(sealed));
+}
+
 struct Task {
     agent: AgentHandle,
     key: IdentityKey,
