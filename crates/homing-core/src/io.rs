@@ -283,7 +283,7 @@ pub enum Write {
         /// The peer the name is pinned to.
         peer: NodeId,
     },
-    /// The last known direct addresses of a trusted peer.
+    /// The last known direct addresses of a trusted peer, or those that this agent has had.
     LastAddresses {
         /// The peer's node ID.
         peer: NodeId,

@@ -36,6 +36,12 @@ pub(super) fn loopback_of(state: &State, peer: NodeId) -> Option<SocketAddr> {
     state.connections.last_addresses.get(&peer)?.iter().copied().find(|it| it.ip().is_loopback())
 }
 
+/// Returns whether a peer was last on another host.
+pub(super) fn is_elsewhere(state: &State, peer: NodeId) -> bool {
+    state.connections.last_addresses.get(&peer).is_some_and(|last| !last.is_empty())
+        && loopback_of(state, peer).is_none()
+}
+
 /// Returns the last addresses to store for a peer's main door.
 pub(super) fn to_remember(
     state: &State,

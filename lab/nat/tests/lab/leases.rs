@@ -24,7 +24,9 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
 const FIXED_PORT: [&str; 2] = ["--listen", "0.0.0.0:4000"];
 const COUNT_MULTICAST: &str = "add table ip watch
     add counter ip watch mdns
+    add counter ip watch joins
     add chain ip watch out { type filter hook output priority 0; }
+    add rule ip watch out ip protocol igmp counter name joins
     add rule ip watch out udp dport 5353 counter name mdns\n";
 
 fn running(host: &Host, name: &str, flags: &[&str]) -> Result<Agent> {
@@ -115,6 +117,7 @@ fn one_host(notes: &mut Notes) -> Result<()> {
     reach(&b, &a)?;
     a.stop()?;
     b.stop()?;
+    ensure!(host.namespace().counted("joins")? == 0, "agents on one host have joined a group");
     host.readdress()?;
     b.start(&[], &[])?;
     // Long enough for a question about the silent writer.
@@ -123,7 +126,9 @@ fn one_host(notes: &mut Notes) -> Result<()> {
     notes.add(format!("met again after {}", reach(&b, &a)?));
     ensure!(host.namespace().counted("mdns")? == 0, "agents on one host have sent multicast");
 
-    // Both share the port, and a member on another host finds each.
+    // Both share the port, and the writer remembers that its token's address is stale.
+    a.stop()?;
+    a.start(&[], &[])?;
     let other = lab.host(lab.public())?;
     let c = running(&other, "third", &["--join", &token])?;
     reach(&c, &a)?;

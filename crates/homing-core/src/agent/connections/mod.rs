@@ -87,9 +87,10 @@ impl MainDoor {
 }
 
 impl Connections {
-    pub(super) fn new(Setup { stored, .. }: &mut Setup<'_>) -> Self {
+    pub(super) fn new(Setup { stored, me, .. }: &mut Setup<'_>) -> Self {
+        let of_peers = stored.last_addresses.extract_if(.., |(peer, _)| *peer != *me);
         Self {
-            last_addresses: stored.last_addresses.drain(..).collect(),
+            last_addresses: of_peers.collect(),
             last_seen: stored.last_seen.drain(..).collect(),
             ..Self::default()
         }

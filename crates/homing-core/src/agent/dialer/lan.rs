@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 use homing_base::fleet::{FleetError, Membership};
-use homing_base::limits::CLOCK_SKEW_MAX;
+use homing_base::limits::{CLOCK_SKEW_MAX, DIRECT_ADDRESSES_MAX};
 use homing_base::rate::Bucket;
 use homing_base::{Certificate, Generation, Mono, NodeId, PublicKey, Record};
 use tracing::debug;
@@ -17,7 +17,7 @@ use crate::agent::context::Context;
 use crate::agent::locality::{self, own_addresses};
 use crate::agent::state::Setup;
 use crate::deadlines::Deadlines;
-use crate::io::{DialTarget, Door, LanRequest, Output, PeerHint};
+use crate::io::{DialTarget, Door, LanRequest, Output, PeerHint, Write};
 use crate::lan::{ADDRESSES_MAX, Note};
 use crate::limits::{
     LAN_NOTES_BURST, LAN_NOTES_PER_MINUTE, LAN_NOTES_SEEN_MAX, LAN_PAUSE_MAX, LAN_SILENCE,
@@ -35,20 +35,28 @@ pub(super) struct Lan {
     seen: Deadlines<(NodeId, u64)>,
     /// The budgets for questions and for answers, created on first use.
     budgets: [Option<Bucket>; 2],
-    /// The addresses of the previous run, because a new router can bring a new prefix.
-    former: Vec<SocketAddr>,
+    /// The addresses that this agent has had, newest first. Its tokens may name any of them.
+    history: Vec<SocketAddr>,
+    has_lost_address: bool,
+    has_peer_elsewhere: bool,
     is_listening: bool,
 }
 
 impl Lan {
     pub(super) fn new(setup: &Setup<'_>) -> Self {
-        let former = setup.stored.own_record.as_ref().map(|record| record.direct.clone());
-        Self { former: former.unwrap_or_default(), ..Self::default() }
+        let Setup { stored, me, .. } = setup;
+        let saved = stored.last_addresses.iter().find(|(node, _)| node == me).map(|(_, all)| all);
+        let published = stored.own_record.as_ref().map(|record| &record.direct);
+        Self { history: saved.or(published).cloned().unwrap_or_default(), ..Self::default() }
     }
 }
 
 impl Context<'_, Dialer> {
     pub(super) fn note_change_for_lan(&mut self, change: &Change) {
+        if !self.settings.multicast_dns {
+            return;
+        }
+        self.note_places(change);
         let soon = self.now.mono.after(LAN_SILENCE);
         let Dialer { lan, leads, .. } = self.own();
         match change {
@@ -72,6 +80,33 @@ impl Context<'_, Dialer> {
         }
     }
 
+    fn note_places(&mut self, change: &Change) {
+        let is_elsewhere = |peer: &NodeId| locality::is_elsewhere(self, *peer);
+        let is_found = match change {
+            Change::Started => self.connections.last_addresses.keys().any(is_elsewhere),
+            Change::PeerChanged(peer) | Change::AddressesFound { peer, .. } => is_elsewhere(peer),
+            Change::EndpointChanged { .. } => return self.extend_history(),
+            _ => false,
+        };
+        self.own().lan.has_peer_elsewhere |= is_found;
+    }
+
+    fn extend_history(&mut self) {
+        let mut direct = own_addresses(self).to_vec();
+        direct.retain(|own| !own.ip().is_loopback());
+        let mut lost = self.dialer.lan.history.clone();
+        lost.retain(|old| !old.ip().is_loopback() && !direct.contains(old));
+        self.own().lan.has_lost_address = !lost.is_empty();
+        // One lost address always has room, so that the next run knows of the loss.
+        direct.truncate(DIRECT_ADDRESSES_MAX - 1);
+        direct.extend(lost);
+        direct.truncate(DIRECT_ADDRESSES_MAX);
+        if direct != self.dialer.lan.history {
+            self.own().lan.history.clone_from(&direct);
+            self.persist(vec![Write::LastAddresses { peer: self.me, direct }]);
+        }
+    }
+
     /// Plans to ask for the peer of a goal that is being attempted, in case it stays silent.
     pub(super) fn plan_search(&mut self, goal: Goal) {
         let Some(peer) = self.dialer.peer_to_find(goal) else { return };
@@ -91,11 +126,7 @@ impl Context<'_, Dialer> {
     }
 
     pub(super) fn review_lan(&mut self) {
-        // A member cannot know where the holders of its fleet's tokens are.
-        if !self.dialer.lan.is_listening
-            && self.may_use_lan()
-            && (self.fleets.machine.ids(None).next().is_some() || self.knows_other_host())
-        {
+        if !self.dialer.lan.is_listening && self.may_use_lan() && self.may_be_sought() {
             self.own().lan.is_listening = true;
             self.output(Output::Lan(LanRequest::Listen));
         }
@@ -114,9 +145,15 @@ impl Context<'_, Dialer> {
             && own_addresses(self).iter().any(|own| !own.ip().is_loopback())
     }
 
+    /// Joining a group is itself multicast, so an agent listens only if another host may look for
+    /// it. Nobody knows where the holders of a token are, but they ask only once its address is stale.
+    fn may_be_sought(&self) -> bool {
+        let has_moved = self.dialer.lan.has_lost_address || self.settings.may_have_moved;
+        self.knows_other_host() || (has_moved && self.fleets.machine.ids(None).next().is_some())
+    }
+
     fn knows_other_host(&self) -> bool {
-        let mut peers = self.connections.last_addresses.iter();
-        peers.any(|(peer, last)| !last.is_empty() && locality::loopback_of(self, *peer).is_none())
+        self.dialer.lan.has_peer_elsewhere
             || self.instance.relays().iter().any(|relay| !locality::is_relay_here(self, relay))
     }
 
@@ -168,7 +205,8 @@ impl Context<'_, Dialer> {
             // Only the relay that is gone has known where it is.
             (None, None) => return self.knows_other_host(),
         };
-        let mut own = own_addresses(self).iter().chain(&self.dialer.lan.former);
+        // A new router can bring a new prefix.
+        let mut own = own_addresses(self).iter().chain(&self.dialer.lan.history);
         !is_here && own.any(|own| addresses.iter().any(|it| locality::is_nearby(it.ip(), own.ip())))
     }
 

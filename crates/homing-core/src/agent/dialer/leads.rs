@@ -47,6 +47,17 @@ pub(super) fn pointer_key(state: &State, peer: NodeId) -> Option<PointerKey> {
     in_seed.or_else(|| state.dialer.leads.get(&peer)?.key)
 }
 
+impl Dialer {
+    /// Returns the peer whose place a goal needs to know.
+    pub(super) fn peer_to_find(&self, goal: Goal) -> Option<NodeId> {
+        match goal {
+            Goal::Peer(peer) => Some(peer),
+            Goal::Seed(id) => self.seed(id)?.peer,
+            Goal::Main(_) | Goal::Dht(_) | Goal::Inquiry => None,
+        }
+    }
+}
+
 impl Context<'_, Dialer> {
     pub(crate) fn on_lead(&mut self, request: RequestId, command: LeadCommand) {
         match command {

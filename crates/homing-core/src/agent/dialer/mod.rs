@@ -122,15 +122,6 @@ impl Dialer {
         self.seeds.iter().find(|seed| seed.id == id)
     }
 
-    /// Returns the peer whose place a goal needs to know.
-    fn peer_to_find(&self, goal: Goal) -> Option<NodeId> {
-        match goal {
-            Goal::Peer(peer) => Some(peer),
-            Goal::Seed(id) => self.seed(id)?.peer,
-            Goal::Main(_) | Goal::Dht(_) | Goal::Inquiry => None,
-        }
-    }
-
     fn set_seed_peer(&mut self, id: usize, peer: NodeId) {
         if let Some(seed) = self.seeds.iter_mut().find(|seed| seed.id == id) {
             seed.peer = Some(peer);
