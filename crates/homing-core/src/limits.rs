@@ -138,8 +138,8 @@ pub const SEARCH_MIN: Duration = Duration::from_secs(1);
 pub const SEARCH_PAUSE_MIN: Duration = Duration::from_millis(500);
 /// The longest pause of a search that has not led to a link.
 pub const SEARCH_PAUSE_MAX: Duration = Duration::from_secs(2);
-/// The longest pause of a search for further members with a tag.
-pub const SEARCH_PAUSE_TAG_MAX: Duration = Duration::from_secs(10);
+/// The longest pause of a search for further members with a tag, or on an overloaded host.
+pub const SEARCH_PAUSE_SLOW_MAX: Duration = Duration::from_secs(10);
 /// The searches that a node sends or passes on; it drops the rest.
 pub const SEARCH_RATE: Rate = Rate::new(128, 512);
 /// How long a search is recognised when it arrives by another way.

@@ -38,8 +38,12 @@ pub(super) fn to_peer(state: &State, peer: NodeId) -> Vec<Route> {
         && !state.is_pairwise(peer);
     let is_stranded = fleets::without_relay(state).next().is_some()
         && state.access(state.now, peer).on_return().is_member();
-    if is_stranded || (admitted && !is_reserve && (!has_main || restarted)) {
-        routes.extend(state.connections.last_addresses.get(&peer).and_then(|all| to_sockets(all)));
+    let last = state.connections.last_addresses.get(&peer);
+    let has_moved = door.zip(last).is_some_and(|(door, last)| !last.starts_with(&door.direct));
+    if (is_stranded && (!has_main || has_failed || has_moved))
+        || (admitted && !is_reserve && (!has_main || restarted))
+    {
+        routes.extend(last.and_then(|all| to_sockets(all)));
     }
     with_leads(state, peer, routes)
 }

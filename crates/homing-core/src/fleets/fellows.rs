@@ -6,8 +6,8 @@
 //! The relay holds a member's addresses for as long as its link, and sends only what has changed.
 //! A fleet at rest therefore pays nothing, and a move concerns the same few members at any size.
 
-use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
 use std::ops::Bound;
 
 use homing_base::fleet::FleetId;
@@ -70,18 +70,30 @@ impl Fleets {
         nearest
     }
 
-    /// Tells a relay this member's addresses, unless it has them. A relay with another ledger may
+    /// Returns whether a relay should be told this member's addresses. One with another ledger may
     /// not know who has been removed.
-    pub(crate) fn deposit(&mut self, now: Now, relay: NodeId, id: FleetId, direct: &[SocketAddr]) {
+    pub(crate) fn needs_deposit(
+        &self,
+        now: Now,
+        relay: NodeId,
+        id: FleetId,
+        direct: &[SocketAddr],
+    ) -> bool {
         // The ports that a NAT assigns can change all day, and lead nowhere without a relay.
-        let hosts = direct.iter().map(SocketAddr::ip).collect();
-        let is_due = self.knows_searches(relay)
-            && self.peers[&relay].deposited.get(&id) != Some(&hosts)
+        let is_current = |hosts: &BTreeSet<IpAddr>| {
+            direct.iter().all(|it| hosts.contains(&it.ip()))
+                && hosts.iter().all(|host| direct.iter().any(|it| it.ip() == *host))
+        };
+        self.knows_searches(relay)
+            && !self.peers[&relay].deposited.get(&id).is_some_and(is_current)
             && self.is_in_sync(relay, id)
-            && self.is_valid_member(now, id, self.me);
-        if let Some(peer) = self.peers.get_mut(&relay).filter(|_| is_due) {
-            peer.deposited.insert(id, hosts);
-            self.send(relay, id, Exchange::Addresses(Addresses { direct: direct.to_vec() }));
+            && self.is_valid_member(now, id, self.me)
+    }
+
+    pub(crate) fn deposit(&mut self, relay: NodeId, id: FleetId, direct: Vec<SocketAddr>) {
+        if let Some(peer) = self.peers.get_mut(&relay) {
+            peer.deposited.insert(id, direct.iter().map(SocketAddr::ip).collect());
+            self.send(relay, id, Exchange::Addresses(Addresses { direct }));
         }
     }
 

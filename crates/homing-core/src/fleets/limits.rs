@@ -157,6 +157,8 @@ pub const FELLOWS_SETTLED: Duration = Duration::from_secs(120);
 pub const FELLOWS_MIN: usize = 2;
 /// How long after a start the calls of members wait for news of removals.
 pub const CATCH_UP: Duration = Duration::from_secs(6);
+/// The sleep after which they wait too, if no relay is linked.
+pub const CATCH_UP_SLEEP: Duration = Duration::from_secs(10);
 /// Members whose ledgers end that wait in a relay's place. The first may be the removed caller.
 pub const CATCH_UP_SOURCES: usize = 2;
 /// Members to stay connected to for topics; the same number applies to undelivered messages.

@@ -132,18 +132,18 @@ fn story(notes: &mut Notes, multicast: bool, readdressed: usize) -> Result<()> {
 /// Has every member call every other, while the removed ones keep trying. Returns the time taken.
 fn call_all(members: &[Member], removed: &[Member]) -> Result<Duration> {
     let booted = Instant::now();
-    let pairs = (0..MEMBERS).flat_map(|from| (0..MEMBERS).map(move |to| (from, to)));
-    let calls = pairs
-        .filter(|(from, to)| from != to)
-        .map(|(from, to)| (members[from].caller.client(), from, to));
+    let callers = members.iter().map(|member| member.caller.client()).enumerate();
     let outsiders: Vec<_> = removed.iter().map(|member| member.caller.client()).collect();
-    let call = |(mut client, from, to): (Client, usize, usize)| {
-        let mut targets = vec![format!("m{to}")];
-        // The administrator has no tag. Half of the others are called by theirs first.
-        if to > 0 {
-            targets.insert((from + to) % 2, format!("tag:role-m{to}"));
+    let call = |(from, mut client): (usize, Client)| -> Result<()> {
+        for to in (1..MEMBERS).map(|step| (from + step) % MEMBERS) {
+            let mut targets = vec![format!("m{to}")];
+            // The administrator has no tag. Half of the others are called by theirs first.
+            if to > 0 {
+                targets.insert((from + to) % 2, format!("tag:role-m{to}"));
+            }
+            targets.iter().try_for_each(|target| reach(&mut client, target))?;
         }
-        targets.iter().try_for_each(|target| reach(&mut client, target))
+        Ok(())
     };
     let stay_out = |mut client: Client| -> Result<()> {
         while booted.elapsed() < LIMIT {
@@ -154,7 +154,7 @@ fn call_all(members: &[Member], removed: &[Member]) -> Result<Duration> {
     };
     std::thread::scope(|scope| {
         let refused = scope.spawn(|| in_parallel(outsiders.into_iter(), stay_out));
-        in_parallel(calls, call)?;
+        in_parallel(callers, call)?;
         let took = booted.elapsed();
         refused.join().unwrap().map(|()| took)
     })

@@ -270,8 +270,10 @@ impl Context<'_, Dialer> {
         if let Goal::Peer(peer) = goal
             && fleets::is_worth_a_search(self, peer)
         {
-            let sought = Sought::Member(LookupKey::NodeId(peer));
-            self.emit(Change::Search { fleet: None, sought, until: now });
+            if !introductions::is_searching(self, peer) {
+                let sought = Sought::Member(LookupKey::NodeId(peer));
+                self.emit(Change::Search { fleet: None, sought, until: now });
+            }
             tried.push("an introduction by other members".to_owned());
         }
         if self.request_pointer(goal) {

@@ -33,7 +33,7 @@ use crate::io::{
 use crate::limits::{PEERING_REDIAL_MAX, RELAY_BRIEFING, SEEDS_MAX};
 use crate::links::rate::Bucket;
 use crate::links::redial::{Goal, Redial, backoff};
-use crate::message::{LookupKey, Sought};
+use crate::message::LookupKey;
 
 /// The links that should exist, and the dials in progress.
 #[derive(Default)]
@@ -592,7 +592,7 @@ pub(super) fn is_unroutable(state: &State, peer: NodeId) -> bool {
         && !state.dialer.lan.searches.contains_key(&peer)
         && leads::pointer_key(state, peer).is_none()
         && !state.lookups.resolver.is_in_flight(&LookupKey::NodeId(peer))
-        && !introductions::is_searching(state, &Sought::Member(LookupKey::NodeId(peer)))
+        && !introductions::is_searching(state, peer)
         && !is_joining(state)
         && state.instance.own.record().is_some()
 }

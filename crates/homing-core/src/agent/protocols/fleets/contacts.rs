@@ -47,7 +47,7 @@ pub(super) struct Contact {
 pub(super) struct Review {
     peers: BTreeSet<NodeId>,
     /// The time of the last review.
-    at: Wall,
+    pub at: Wall,
     expiries: BTreeSet<(Wall, NodeId)>,
     /// When to drop each contact without a link. That needs no wakeup, because the parts tick in
     /// every round of the protocol.

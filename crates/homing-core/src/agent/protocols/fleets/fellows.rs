@@ -2,15 +2,16 @@
 
 use std::net::SocketAddr;
 
-use homing_base::NodeId;
 use homing_base::fleet::FleetId;
+use homing_base::limits::DIRECT_ADDRESSES_MAX;
+use homing_base::{Mono, NodeId};
 
 use super::FleetState;
 use crate::agent::change::Change;
-use crate::agent::connections::own_candidates;
 use crate::agent::context::Context;
+use crate::agent::locality::own_addresses;
 use crate::agent::state::State;
-use crate::fleets::limits::CATCH_UP_SOURCES;
+use crate::fleets::limits::{CATCH_UP, CATCH_UP_SLEEP, CATCH_UP_SOURCES, DOUBT_POLL};
 
 /// Lists the fleets that this member would reach through a relay, if one were linked.
 pub(crate) fn without_relay(state: &State) -> impl Iterator<Item = FleetId> {
@@ -30,21 +31,26 @@ impl Context<'_, FleetState> {
     pub(super) fn deposit_addresses(&mut self) {
         let (now, machine) = (self.now, &self.fleets.machine);
         let all = machine.ids(None).flat_map(|id| machine.carriers(id).map(move |it| (id, it)));
-        let relays: Vec<_> = all.filter(|(_, it)| self.dialer.is_connected_relay(*it)).collect();
-        for (id, relay) in relays {
-            if let Some(direct) = self.shown_addresses() {
-                self.own().machine.deposit(now, relay, id, &direct);
-            }
+        let direct = self.shown_addresses();
+        let due = all.filter(|(id, relay)| {
+            machine.needs_deposit(now, *relay, *id, direct)
+                && self.dialer.is_connected_relay(*relay)
+                && self.is_active()
+                && !self.settings.public
+        });
+        let due: Vec<_> = due.map(|(id, relay)| (id, relay, direct.to_vec())).collect();
+        for (id, relay, direct) in due {
+            self.own().machine.deposit(relay, id, direct);
         }
     }
 
     /// An ephemeral member is not worth remembering. One that has shut out a peer shows nothing
     /// either, because its relay cannot know that. Both still learn where others are.
-    fn shown_addresses(&self) -> Option<Vec<SocketAddr>> {
-        let direct = own_candidates(self).filter(|_| !self.settings.public)?.direct;
+    fn shown_addresses(&self) -> &[SocketAddr] {
+        let direct = own_addresses(self);
         let is_hidden =
             self.fleets.machine.is_ephemeral(self.me) || !self.fleets.excluded.is_empty();
-        Some(if is_hidden { Vec::new() } else { direct })
+        if is_hidden { &[] } else { &direct[..direct.len().min(DIRECT_ADDRESSES_MAX)] }
     }
 
     /// Keeps track of the members that a statement shuts out.
@@ -66,7 +72,24 @@ impl Context<'_, FleetState> {
         }
     }
 
-    /// Lets calls in once this run has heard who was removed before it began, or has tried to.
+    /// Treats a sleep without a relay like a start.
+    pub(super) fn catch_up_after_sleep(&mut self) {
+        let now = self.now;
+        if now.wall.since(self.fleets.review.at) >= CATCH_UP_SLEEP
+            && without_relay(self).next().is_some()
+        {
+            self.own().woke_at = Some(now.mono);
+            self.own().catch_up_ends = Some(now.mono.after(CATCH_UP));
+        }
+    }
+
+    pub(super) fn catch_up_deadline(&self) -> Option<Mono> {
+        let ends = self.fleets.catch_up_ends?;
+        // The answer to a probe does not make the parts tick.
+        Some(if self.fleets.woke_at.is_some() { self.now.mono.after(DOUBT_POLL) } else { ends })
+    }
+
+    /// Lets calls in once this agent has heard who was removed in its absence, or has tried to.
     pub(super) fn review_catch_up(&mut self) {
         let Some(ends) = self.fleets.catch_up_ends else { return };
         if ends <= self.now.mono
@@ -81,7 +104,10 @@ impl Context<'_, FleetState> {
 
     fn has_caught_up(&self, id: FleetId) -> bool {
         let machine = &self.fleets.machine;
-        let agrees = |peer: &NodeId| machine.is_in_sync(*peer, id);
+        let agrees = |peer: &NodeId| {
+            let heard = self.connections.links.of(*peer).map(|link| link.liveness.heard).max();
+            heard > self.fleets.woke_at && machine.is_in_sync(*peer, id)
+        };
         let known = machine.lasting(self.now, id).take(CATCH_UP_SOURCES).count();
         let members =
             self.fleets.up.keys().copied().filter(|it| machine.is_valid_member(self.now, id, *it));

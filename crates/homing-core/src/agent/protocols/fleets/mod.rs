@@ -38,7 +38,7 @@ pub(crate) use claims::has_unchecked_claim;
 pub(crate) use fellows::{is_fellow, without_relay};
 pub(crate) use replicas::{is_listing, replica_changes};
 pub(crate) use silence::{has_just_restarted, is_vouched_for};
-pub(crate) use wanted::{is_worth_a_search, wants_member};
+pub(crate) use wanted::{is_seeking_fellows, is_worth_a_search, wants_member};
 
 /// Room for the encoding of [`Message::Fleet`] around its payload.
 const ENVELOPE_BYTES: usize = 16;
@@ -71,6 +71,8 @@ pub(crate) struct FleetState {
     successors_due: Mono,
     /// When to stop waiting for the removals from before this run; `None` once that is over.
     catch_up_ends: Option<Mono>,
+    /// When a sleep began that wait again. What a link said before then is outdated.
+    woke_at: Option<Mono>,
     /// The members that a statement shuts out.
     excluded: BTreeSet<NodeId>,
     /// Admissions that are audited only if this agent comes to work with the member.
@@ -107,6 +109,7 @@ impl FleetState {
             startup_ends: now.mono.after(STARTUP),
             successors_due: now.mono,
             catch_up_ends,
+            woke_at: None,
             excluded: BTreeSet::new(),
             unaudited: BTreeMap::new(),
         }
@@ -198,9 +201,11 @@ impl Part for Context<'_, FleetState> {
                 self.look_up_grantee(*peer);
                 self.own().pairwise_streams.remove(peer);
             }
-            Change::NetworkChanged | Change::Resumed | Change::EndpointChanged { .. } => {
-                self.note_interruption()
+            Change::Resumed => {
+                self.catch_up_after_sleep();
+                self.note_interruption();
             }
+            Change::NetworkChanged | Change::EndpointChanged { .. } => self.note_interruption(),
             Change::FellowsNeeded => self.need_fellows(),
             Change::AddressesFound { peer, .. } => self.own().machine.presume_running(now, *peer),
             Change::GrantNarrowed(peer) => self.apply_policy(*peer),
@@ -261,7 +266,7 @@ impl Part for Context<'_, FleetState> {
             (state.needs_tick || has_work).then_some(now.mono),
             state.machine.next_wakeup(now),
             Some(state.startup_ends).filter(|at| is_waiting && *at > now.mono),
-            state.catch_up_ends,
+            self.catch_up_deadline(),
             state.commands.deadlines.next(),
             state.replica_commands.values().map(|command| command.deadline).min(),
             state.silence.deadline(),

@@ -19,7 +19,7 @@ use crate::fleets::limits::HANDOVER;
 use crate::io::{
     Answer, Failure, FleetCause, FleetFailure, Output, Replica, ReplicaHealth, RequestId,
 };
-use crate::limits::{COMMANDS_MAX, SEARCH_PAUSE_TAG_MAX};
+use crate::limits::{COMMANDS_MAX, SEARCH_PAUSE_SLOW_MAX};
 use crate::message::Sought;
 use crate::replicas::Changes;
 
@@ -45,7 +45,7 @@ impl Context<'_, FleetState> {
             return self.finish(request, Err(limit));
         }
         let sought = Sought::Tag(tag.tag.clone());
-        let until = self.now.mono.after(SEARCH_PAUSE_TAG_MAX);
+        let until = self.now.mono.after(SEARCH_PAUSE_SLOW_MAX);
         self.emit(Change::Search { fleet: tag.fleet.clone(), sought, until });
         let deadline = self.now.mono.after(HANDOVER.min(timeout / 2));
         self.own().replica_commands.insert(request, ReplicaCommand { tag, service, deadline });

@@ -53,6 +53,11 @@ pub(crate) fn is_worth_a_search(state: &State, peer: NodeId) -> bool {
             || (state.fleets.publishers.is_chosen(peer) && is_new()))
 }
 
+/// Returns whether a further search would change nothing about the links that are wanted.
+pub(crate) fn is_seeking_fellows(state: &State) -> bool {
+    state.now.mono.after(FELLOWS_NEEDED / 2) < state.fleets.wanted.fellows_until
+}
+
 impl Context<'_, FleetState> {
     pub(super) fn need_fellows(&mut self) {
         self.own().wanted.fellows_until = self.now.mono.after(FELLOWS_NEEDED);

@@ -10,6 +10,7 @@ use homing_base::{Address, NodeId};
 use super::{IntroductionState, link_to};
 use crate::agent::change::Change;
 use crate::agent::context::Context;
+use crate::agent::protocols::fleets;
 use crate::deadlines::Deadlines;
 use crate::introductions::{Found, IntroductionMessage, Search, Step};
 use crate::limits::{
@@ -34,7 +35,9 @@ impl Context<'_, IntroductionState> {
         if !is_acceptable || !self.is_new_search(search.id) {
             return;
         }
-        self.emit(Change::FellowsNeeded);
+        if !fleets::is_seeking_fellows(self) {
+            self.emit(Change::FellowsNeeded);
+        }
         if let Some(found) = self.own_answer(&search) {
             self.pass_back(found);
         }

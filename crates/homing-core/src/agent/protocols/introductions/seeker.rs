@@ -3,19 +3,20 @@
 use std::collections::BTreeMap;
 
 use homing_base::fleet::FleetId;
-use homing_base::{Mono, Name, UnverifiedRecord};
+use homing_base::{Mono, Name, NodeId, UnverifiedRecord};
 
 use super::IntroductionState;
 use crate::agent::change::Change;
 use crate::agent::context::Context;
+use crate::agent::overload;
 use crate::agent::protocols::fleets;
 use crate::agent::state::State;
 use crate::deadlines::Deadlines;
 use crate::introductions::{Found, Search, Welcome};
 use crate::limits::{
-    SEARCH_MIN, SEARCH_PAUSE_MAX, SEARCH_PAUSE_MIN, SEARCH_PAUSE_TAG_MAX, SEARCHES_MAX,
+    SEARCH_MIN, SEARCH_PAUSE_MAX, SEARCH_PAUSE_MIN, SEARCH_PAUSE_SLOW_MAX, SEARCHES_MAX,
 };
-use crate::message::Sought;
+use crate::message::{LookupKey, Sought};
 use crate::records::cache::Freshness;
 
 type Key = (FleetId, Sought);
@@ -37,9 +38,13 @@ struct OpenSearch {
 }
 
 /// Returns whether a search may still bring a way to a member.
-pub(crate) fn is_searching(state: &State, sought: &Sought) -> bool {
+pub(crate) fn is_searching(state: &State, peer: NodeId) -> bool {
     let open = &state.introductions.searches.open;
-    fleets::without_relay(state).any(|id| open.contains_key(&(id, sought.clone())))
+    state.fleets.machine.claims_of(peer).any(|claim| {
+        let mut keys =
+            claim.name.clone().map(LookupKey::Name).into_iter().chain([LookupKey::NodeId(peer)]);
+        keys.any(|key| open.contains_key(&(claim.fleet(), Sought::Member(key))))
+    })
 }
 
 /// Returns whether the first answers to a search are due, and a command has nobody without them.
@@ -100,8 +105,15 @@ impl Context<'_, IntroductionState> {
         if self.is_new_search(id) && self.spread(message) {
             search.asked.get_or_insert(now);
         }
-        let pause_max = if is_reached { SEARCH_PAUSE_TAG_MAX } else { SEARCH_PAUSE_MAX };
-        let pause = now.since(search.asked.unwrap_or(now)).clamp(SEARCH_PAUSE_MIN, pause_max);
+        // A search is work for every member, and the others may be as far behind as this one.
+        let is_behind =
+            search.asked.is_some_and(|at| at < now && overload::is_congested(self, now, at));
+        let pause = now.since(search.asked.unwrap_or(now));
+        let pause = if is_reached || is_behind {
+            pause.clamp(SEARCH_PAUSE_MAX, SEARCH_PAUSE_SLOW_MAX)
+        } else {
+            pause.clamp(SEARCH_PAUSE_MIN, SEARCH_PAUSE_MAX)
+        };
         let Searches { open, due } = &mut self.own().searches;
         open.insert(key.clone(), search);
         due.set(key, Some(now.after(pause)));
@@ -110,7 +122,17 @@ impl Context<'_, IntroductionState> {
     /// Takes the addresses that a member has signed for this run.
     pub(super) fn take_answer(&mut self, found: &Found) {
         let now = self.now;
-        if let Ok(record) = UnverifiedRecord::parse(&found.record).and_then(|it| it.verify(now))
+        let is_linked = |peer: NodeId| {
+            self.connections.links.carries(peer)
+                && self
+                    .directory
+                    .known
+                    .record(peer)
+                    .is_some_and(|it| it.bytes() == found.record.as_slice())
+        };
+        if let Ok(record) = UnverifiedRecord::parse(&found.record)
+            && !is_linked(record.claimed_node_id())
+            && let Ok(record) = record.verify(now)
             && record.node_id() != self.me
             && self.directory.known.freshness(&record) != Freshness::Older
             && let Some(welcome) = Welcome::verify(&found.welcome, &record, self.settings.main)

@@ -114,6 +114,25 @@ fn a_member_that_was_off_hears_of_a_removal_before_it_takes_calls() {
 }
 
 #[test]
+fn a_member_that_has_slept_takes_calls_once_others_have_answered() {
+    let mut fleet = Fleet::unacquainted(FEW);
+    fleet.lose_only_relay();
+    fleet.world.skew.insert(11, 30_000);
+    fleet.world.input(11, Input::Wakeup);
+    assert!(fleet.world.agent(11).state.fleets.is_catching_up());
+    fleet.world.run_for(millis(200));
+    assert!(!fleet.world.agent(11).state.fleets.is_catching_up());
+}
+
+#[test]
+fn a_restart_holds_no_call_once_the_relay_has_answered() {
+    let mut fleet = Fleet::unacquainted(FEW);
+    fleet.start(11, "job-11");
+    fleet.world.run_for(millis(50));
+    assert!(!fleet.world.agent(11).state.fleets.is_catching_up());
+}
+
+#[test]
 fn nobody_answers_or_passes_on_the_search_of_a_stranger_or_a_removed_member() {
     let mut fleet = Fleet::unacquainted(FEW);
     fleet.lose_only_relay();

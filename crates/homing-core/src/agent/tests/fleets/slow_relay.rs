@@ -4,9 +4,19 @@ use super::*;
 
 const RELAY: u8 = 9;
 
-/// Stops the relay's node from answering, and returns the worker's link to it.
+/// Stops the relay's node from answering, and returns the worker's link to it. The members have no
+/// direct address, or they would meet without it.
 fn with_silent_relay() -> (Fleet, LinkId) {
-    let (mut fleet, ..) = Fleet::new(member);
+    let mut fleet = Fleet::empty(member);
+    let tokens = ["db", "worker"].map(|tag| fleet.invite(tag, |_| {}));
+    for ((n, name), token) in [(DB, "postgres"), (WORKER, "worker-1")].into_iter().zip(tokens) {
+        fleet.start(n, name);
+        let facts =
+            EndpointFacts { relays: vec![relay(RELAY)], online: true, ..Default::default() };
+        fleet.world.input(n, Input::Endpoint(Box::new(facts)));
+        fleet.join(n, &token).unwrap();
+        fleet.world.run_for(millis(1_200));
+    }
     let link = fleet.world.view(WORKER, RELAY).unwrap().links[0].link;
     fleet.world.input(WORKER, Input::Ports(PortEvent::Relayed { link, relayed: true }));
     fleet.world.dark.insert(RELAY);
