@@ -155,7 +155,7 @@ pub const FELLOWS_REFRESH: Duration = Duration::from_secs(600);
 pub const FELLOWS_SETTLED: Duration = Duration::from_secs(120);
 /// With fewer fellows, the loss of one would leave a member alone.
 pub const FELLOWS_MIN: usize = 2;
-/// How long after a start the calls of members wait for news of removals.
+/// How long after a start the calls of members wait for news of removals, if none is on its way.
 pub const CATCH_UP: Duration = Duration::from_secs(6);
 /// The sleep after which they wait too, if no relay is linked.
 pub const CATCH_UP_SLEEP: Duration = Duration::from_secs(10);

@@ -10,8 +10,10 @@ use super::FleetState;
 use crate::agent::change::Change;
 use crate::agent::context::Context;
 use crate::agent::locality::own_addresses;
+use crate::agent::overload;
 use crate::agent::state::State;
 use crate::fleets::limits::{CATCH_UP, CATCH_UP_SLEEP, CATCH_UP_SOURCES, DOUBT_POLL};
+use crate::limits::BUSY_MAX;
 
 /// Lists the fleets that this member would reach through a relay, if one were linked.
 pub(crate) fn without_relay(state: &State) -> impl Iterator<Item = FleetId> {
@@ -86,13 +88,15 @@ impl Context<'_, FleetState> {
     pub(super) fn catch_up_deadline(&self) -> Option<Mono> {
         let ends = self.fleets.catch_up_ends?;
         // The answer to a probe does not make the parts tick.
-        Some(if self.fleets.woke_at.is_some() { self.now.mono.after(DOUBT_POLL) } else { ends })
+        let is_polled = self.fleets.woke_at.is_some() || ends <= self.now.mono;
+        Some(if is_polled { self.now.mono.after(DOUBT_POLL) } else { ends })
     }
 
     /// Lets calls in once this agent has heard who was removed in its absence, or has tried to.
     pub(super) fn review_catch_up(&mut self) {
         let Some(ends) = self.fleets.catch_up_ends else { return };
-        if ends <= self.now.mono
+        let now = self.now.mono;
+        if (ends <= now && (now.since(ends) >= BUSY_MAX || !self.may_hear_more()))
             || !self.has_relay_node()
             || self.settings.public
             || self.fleets.machine.ids(None).all(|id| self.has_caught_up(id))
@@ -100,6 +104,22 @@ impl Context<'_, FleetState> {
             self.own().catch_up_ends = None;
             self.emit(Change::CaughtUp);
         }
+    }
+
+    /// Returns whether news may be on its way, as when many members boot at once.
+    fn may_hear_more(&self) -> bool {
+        let machine = &self.fleets.machine;
+        let is_comparing = |peer: NodeId| {
+            machine.ids(None).any(|id| {
+                machine.is_valid_member(self.now, id, peer) && !machine.is_in_sync(peer, id)
+            })
+        };
+        overload::is_congested(self, self.now.mono, Mono::default())
+            || self
+                .connections
+                .links
+                .iter()
+                .any(|link| !link.brief && link.peer().is_none_or(is_comparing))
     }
 
     fn has_caught_up(&self, id: FleetId) -> bool {

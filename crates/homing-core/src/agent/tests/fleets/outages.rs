@@ -133,6 +133,25 @@ fn a_restart_holds_no_call_once_the_relay_has_answered() {
 }
 
 #[test]
+fn a_member_that_hears_from_nobody_stops_waiting_unless_it_is_behind() {
+    let mut fleet = Fleet::unacquainted(10..11);
+    for n in [9, DB, WORKER] {
+        fleet.world.kill(n);
+    }
+    for is_behind in [false, true] {
+        fleet.start(10, "job-10");
+        for _ in 0..16 {
+            let now = fleet.world.clock(10);
+            if is_behind {
+                fleet.world.nodes.get_mut(&10).unwrap().agent.note_backlog(now);
+            }
+            fleet.world.run_for(millis(500));
+        }
+        assert_eq!(fleet.world.agent(10).state.fleets.is_catching_up(), is_behind);
+    }
+}
+
+#[test]
 fn nobody_answers_or_passes_on_the_search_of_a_stranger_or_a_removed_member() {
     let mut fleet = Fleet::unacquainted(FEW);
     fleet.lose_only_relay();
