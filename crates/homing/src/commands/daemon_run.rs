@@ -146,7 +146,7 @@ fn notify_parent(message: &impl serde::Serialize) {
 /// Lists the state that a new home directory lacks if only the key was copied into it.
 fn left_behind(session: &Session) -> Option<String> {
     const STATE: [(&str, &str); 9] = [
-        ("up.toml", "saved flags: name, relays, peers"),
+        ("up.toml", "saved flags: --hostname, --relay, --peer"),
         ("config.toml", "settings"),
         ("services.json", "exposed services"),
         ("attestation.json", "what services require; those stay closed"),
