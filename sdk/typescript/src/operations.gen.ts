@@ -335,6 +335,8 @@ export interface Operations {
       tool?: string;
       /** Selects calls that were denied or limited. */
       denied?: boolean;
+      /** Selects failed calls; with `denied`, both. */
+      failed?: boolean;
       /** Omits older entries. */
       since?: string;
       /** Selects calls with a lower ID. */
@@ -823,6 +825,8 @@ export interface Feeds {
       tool?: string;
       /** Selects calls that were denied or limited. */
       denied?: boolean;
+      /** Selects failed calls; with `denied`, both. */
+      failed?: boolean;
       /** Omits older entries. */
       since?: string;
     };
