@@ -12,7 +12,9 @@ use crate::agent::change::Change;
 use crate::agent::context::Context;
 use crate::agent::overload;
 use crate::agent::state::State;
-use crate::fleets::limits::{FELLOWS_NEEDED, RING_CANDIDATES_MAX, RING_FELLOWS_MAX, RING_LINKS};
+use crate::fleets::limits::{
+    FELLOWS_NEEDED, GIVE_UP_AFTER, RING_CANDIDATES_MAX, RING_FELLOWS_MAX, RING_LINKS,
+};
 use crate::links::redial::Goal;
 
 /// The members that are wanted although this agent has no call or message for them.
@@ -129,8 +131,10 @@ fn fellows(state: &State, id: FleetId) -> Vec<NodeId> {
         }
         chosen.push(peer);
         let goal = state.dialer.goals.get(&Goal::Peer(peer));
-        let is_silent =
-            !connections.links.is_connected(peer) && goal.is_some_and(|it| it.attempted);
+        // A dial through the dead relay keeps an attempt open for ten seconds.
+        let is_silent = !connections.links.is_connected(peer)
+            && goal
+                .is_some_and(|it| it.attempted || state.now.mono.since(it.began) >= GIVE_UP_AFTER);
         if machine.knows_searches(peer) {
             linked += 1;
         } else if is_silent || machine.has_hello_from(peer) {
