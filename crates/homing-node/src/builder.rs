@@ -59,7 +59,7 @@ use crate::node::{Node, Shared};
 use crate::requirements::StoredRequirements;
 use crate::restrictions::given_settings;
 use crate::services::{offer_services, start_services};
-use crate::supervisor::supervise;
+use crate::supervisor::{Teardown, supervise};
 use crate::{VERSION, console, preflight};
 
 pub use crate::start_error::StartError;
@@ -451,9 +451,8 @@ impl Resources {
         // The join precedes every input from the network, so the first record carries the membership.
         let join = fleets.join_command(&driver.agent.fleets(clock.now()));
         let reply = join.map(|command| driver.submit(command));
-        let registry = node.shared.registry.is_some().then(|| node.shared.home.registry());
-        let released = (writing, registry, lock.begin_run(), down_sender);
-        task::spawn(supervise(driver, queue, wire, serving, released, ended_sender));
+        let teardown = Teardown::of(&node, writing, lock.begin_run(), down_sender);
+        task::spawn(supervise(driver, queue, wire, serving, teardown, ended_sender));
         let joined = async {
             let join = fleets.finish(reply, node.fleet_monitor()).await?;
             drop(node.shared.first_join.set(join));

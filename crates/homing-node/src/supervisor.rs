@@ -7,19 +7,42 @@ use homing_calls::Writing;
 use homing_control::agent::{ExitStatus, Request};
 use homing_home::home::HomeLock;
 use homing_home::store;
+use homing_proof::anchoring::AnchorWatch;
 use homing_transport::TransportEvent;
 use tokio::sync::{mpsc, watch};
 
 use crate::api;
 use crate::driver::Driver;
+use crate::node::Node;
 
-/// Runs the driver to completion, then shuts down in order: relay, API, logs, registry, lock.
+/// What is shut down after the driver has ended.
+pub(crate) struct Teardown {
+    calls: Writing,
+    registry: Option<PathBuf>,
+    anchoring: AnchorWatch,
+    lock: HomeLock,
+    down: watch::Sender<bool>,
+}
+
+impl Teardown {
+    pub(crate) fn of(
+        node: &Node,
+        calls: Writing,
+        lock: HomeLock,
+        down: watch::Sender<bool>,
+    ) -> Self {
+        let registry = node.shared.registry.is_some().then(|| node.shared.home.registry());
+        Self { calls, registry, anchoring: node.shared.anchored.clone(), lock, down }
+    }
+}
+
+/// Runs the driver to completion, then shuts the rest down. The home's lock is released last.
 pub(crate) async fn supervise(
     driver: Driver,
     queue: mpsc::Receiver<Request>,
     wire: mpsc::Receiver<TransportEvent>,
     serving: Option<api::ApiServer>,
-    (calls, registry, lock, down): (Writing, Option<PathBuf>, HomeLock, watch::Sender<bool>),
+    Teardown { calls, registry, anchoring, lock, down }: Teardown,
     ended: watch::Sender<ExitStatus>,
 ) {
     let (relay, monitoring) = (driver.relay.clone(), driver.monitoring.clone());
@@ -35,7 +58,7 @@ pub(crate) async fn supervise(
     if let Some(database) = registry {
         let _ = tokio::task::spawn_blocking(move || store::checkpoint(&database)).await;
     }
-    monitoring.finish().await;
+    tokio::join!(monitoring.finish(), anchoring.finish());
     lock.end_run();
     down.send_replace(true);
 }

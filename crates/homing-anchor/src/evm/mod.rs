@@ -79,7 +79,7 @@ pub struct EvmConfig {
     pub finality: Finality,
     /// The first block to search, usually the one that deployed the contract.
     pub start_block: u64,
-    /// The minimum time between new transactions.
+    /// The pause after everything that waited has been sent.
     pub interval: Duration,
     /// The polling interval while a transaction is pending.
     pub poll: Duration,

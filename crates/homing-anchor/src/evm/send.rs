@@ -65,7 +65,10 @@ impl EvmAnchor {
             };
         };
         let sent = self.sign(journal, subject, nonce, price, before, now_ms).await?;
-        journal.start_interval(now_ms)?;
+        // A pause after each batch would let a busy publisher outrun the chain for good.
+        if self.config.mode == Mode::Checkpoint || journal.unsent_updates()? == 0 {
+            journal.start_interval(now_ms)?;
+        }
         round.sent += 1;
         self.chain.send(&sent.raw).await
     }

@@ -309,6 +309,25 @@ impl Journal {
         })
     }
 
+    /// Returns how many updates are neither on the chain nor in a pending transaction.
+    ///
+    /// # Errors
+    /// [`JournalError::Sqlite`].
+    pub fn unsent_updates(&self) -> Result<u64, JournalError> {
+        let sql =
+            "SELECT coalesce(max(last + 1), 0) FROM flights WHERE root IS NULL AND landed = 0";
+        let pending = uint(self.one(sql, [], |row| row.get(0))?.unwrap_or(0));
+        Ok(self.updates_wanted()?.saturating_sub(self.reached(false, false)?.max(pending)))
+    }
+
+    /// Lets the next round send, however recent the latest anchor is.
+    ///
+    /// # Errors
+    /// [`JournalError::Sqlite`].
+    pub fn end_interval(&mut self) -> Result<(), JournalError> {
+        self.start_interval(0)
+    }
+
     /// Records when the latest anchor was sent.
     pub(crate) fn start_interval(&mut self, now_ms: u64) -> Result<(), JournalError> {
         self.set_number("last_sent_ms", now_ms)

@@ -114,8 +114,8 @@ keys! {
     "audit.anchor.passphrase_file" Text "" "file with the keystore's passphrase, mode 0600";
     "audit.anchor.mode" Text "checkpoint"
         "what to anchor: checkpoint (the latest one) or update (every reference update)";
-    "audit.anchor.batch" Number "1" "updates per transaction, 1 to 1000; batching lowers the cost of each";
-    "audit.anchor.interval" Text "10m" "minimum time between anchors, 1s or more";
+    "audit.anchor.batch" Number "100" "most updates in one transaction, 1 to 1000";
+    "audit.anchor.interval" Text "10m" "pause after anchoring all that waited, 1s or more";
     "audit.anchor.max_fee_gwei" Number "50" "maximum fee per unit of gas, in gwei";
     "audit.anchor.max_gas" Number "16000000" "gas limit per transaction";
     "audit.anchor.confirmations" Number "0" "confirmations required for an anchor; 0: wait for finality";

@@ -12,7 +12,15 @@ use homing_streams::dialer::Dialer;
 use crate::audit::AuditLog;
 
 /// Stands in for the handle of the anchoring task in a build without anchoring.
+#[derive(Clone)]
 pub struct AnchorWatch;
+
+impl AnchorWatch {
+    /// Waits for nothing, because this build has no anchoring.
+    pub fn finish(self) -> impl Future<Output = ()> {
+        std::future::ready(())
+    }
+}
 
 /// Starts nothing, because this build has no anchoring.
 pub fn spawn(_: &Settings, _: &Home, _: &AuditLog, _: &Dialer) -> AnchorWatch {

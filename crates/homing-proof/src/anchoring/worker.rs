@@ -14,27 +14,33 @@ use homing_home::health::Health;
 use homing_home::home::Home;
 use homing_streams::dialer::Dialer;
 use homing_system::clock::Clock;
-use parking_lot::Mutex;
-use tracing::{debug, info};
+use tokio::sync::watch;
+use tracing::{debug, info, warn};
 
 use super::{Anchoring, AnchoringError, POLL, journal_path};
 use crate::audit::{AuditLog, witnesses};
 
 /// The longest pause while waiting for finality or for an error to clear.
 const BACKOFF_MAX: Duration = Duration::from_secs(120);
+/// How long the last updates may delay a stop. `homing down` waits ten seconds in all.
+const FLUSH_MAX: Duration = Duration::from_secs(5);
+/// How often a stopping agent checks whether its previous transaction has been mined.
+const FLUSH_POLL: Duration = Duration::from_millis(250);
 
-/// The latest journal counters, for metrics.
-#[derive(Clone, Debug, Default)]
-pub struct AnchorWatch(Arc<Mutex<Option<JournalStats>>>);
+/// The node's view of the anchoring thread.
+#[derive(Clone, Debug)]
+pub struct AnchorWatch(watch::Receiver<Option<JournalStats>>);
 
 impl AnchorWatch {
-    /// Returns `None` if anchoring is off.
+    /// Returns the latest journal counters, or `None` if anchoring is off.
     pub fn waiting(&self) -> Option<JournalStats> {
-        *self.0.lock()
+        *self.0.borrow()
     }
 
-    fn set(&self, waiting: JournalStats) {
-        *self.0.lock() = Some(waiting);
+    /// Waits briefly until the thread has sent the last updates. The agent must have ended.
+    pub async fn finish(mut self) {
+        let closed = async { while self.0.changed().await.is_ok() {} };
+        let _ = tokio::time::timeout(FLUSH_MAX + FLUSH_POLL, closed).await;
     }
 }
 
@@ -47,17 +53,12 @@ pub fn spawn(
 ) -> AnchorWatch {
     witnesses::spawn(audit, &config.audit.external_witnesses);
     let (clock, stopped) = (agent.clock, agent.ended());
-    let watch = AnchorWatch::default();
+    let (stats, receiver) = watch::channel(None);
+    let watch = AnchorWatch(receiver);
     let Some(config) = config.anchor.clone().filter(|_| config.audit.enabled) else { return watch };
-    let worker =
-        Worker { config, home: home.clone(), clock, health: health.clone(), watch: watch.clone() };
+    let worker = Worker { config, home: home.clone(), clock, health: health.clone(), stats };
     let run = move || match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-        Ok(runtime) => runtime.block_on(async {
-            tokio::select! {
-                () = worker.run() => {}
-                () = stopped => {}
-            }
-        }),
+        Ok(runtime) => runtime.block_on(worker.run(stopped)),
         Err(error) => worker.health.raise("anchor_off", error.to_string()),
     };
     if let Err(error) = std::thread::Builder::new().name("audit-anchor".into()).spawn(run) {
@@ -71,12 +72,54 @@ struct Worker {
     home: Home,
     clock: Clock,
     health: Arc<Health>,
-    watch: AnchorWatch,
+    stats: watch::Sender<Option<JournalStats>>,
 }
 
 impl Worker {
-    async fn run(&self) {
-        let (mut reader, mut anchoring) = loop {
+    async fn run(self, stopped: impl Future<Output = ()>) {
+        tokio::pin!(stopped);
+        let (mut reader, mut anchoring) = tokio::select! {
+            opened = self.until_open() => opened,
+            () = &mut stopped => return,
+        };
+        tokio::select! {
+            () = self.follow(&mut reader, &mut anchoring) => {}
+            () = stopped => {}
+        }
+        // Every run logs entries, so flushing checkpoints would make a restart loop spend gas.
+        if !anchoring.updates {
+            return;
+        }
+        let flush = self.flush(&mut reader, &mut anchoring);
+        let why = match tokio::time::timeout(FLUSH_MAX, flush).await {
+            Ok(Ok(())) => return,
+            Ok(Err(error)) => with_causes(&error),
+            Err(_) => "the chain did not take them in time".to_owned(),
+        };
+        warn!(%why, "updates may be missing from the chain; run `homing audit anchor now`");
+    }
+
+    /// Sends every update that waits, because the journal may be lost with this host.
+    async fn flush(
+        &self,
+        reader: &mut Reader,
+        anchoring: &mut Anchoring,
+    ) -> Result<(), AnchoringError> {
+        reader.refresh()?;
+        anchoring.feed(reader, self.clock.now().wall.0)?;
+        while anchoring.waiting()?.entries > 0 {
+            anchoring.journal.end_interval()?;
+            anchoring.round(self.clock.now().wall.0).await?;
+            if anchoring.journal.unsent_updates()? == 0 {
+                break;
+            }
+            tokio::time::sleep(FLUSH_POLL).await;
+        }
+        Ok(())
+    }
+
+    async fn until_open(&self) -> (Reader, Anchoring) {
+        loop {
             let error = match self.open() {
                 Ok(opened) => break opened,
                 Err(error) => error,
@@ -85,12 +128,15 @@ impl Worker {
             // Trying a keystore takes a second of CPU time.
             let is_storage = matches!(error, AnchoringError::Log(_) | AnchoringError::Journal(_));
             tokio::time::sleep(if is_storage { POLL } else { BACKOFF_MAX }).await;
-        };
+        }
+    }
+
+    async fn follow(&self, reader: &mut Reader, anchoring: &mut Anchoring) {
         info!(kind = anchoring.anchor.kind(), "anchoring the audit log");
         self.health.clear("anchor_off");
         let mut schedule = Schedule::new(self.clock.mono());
         loop {
-            let pause = match self.step(&mut reader, &mut anchoring, &mut schedule).await {
+            let pause = match self.step(reader, anchoring, &mut schedule).await {
                 Ok(()) => {
                     self.health.clear("anchor_off");
                     schedule.due.since(self.clock.mono()).clamp(Duration::from_millis(50), POLL)
@@ -133,7 +179,7 @@ impl Worker {
             };
             schedule.on_round(self.clock.mono(), &round, anchoring.waiting()?.entries);
         }
-        self.watch.set(anchoring.waiting()?);
+        self.stats.send_replace(Some(anchoring.waiting()?));
         Ok(())
     }
 

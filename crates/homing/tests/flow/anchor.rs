@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use homing_testing::anvil::{self, Anvil, KEY};
 use homing_testing::until;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::flow::audit::reports;
 use crate::support::{Home, relay};
@@ -231,4 +231,48 @@ fn update_mode_anchors_without_a_daemon() {
         let verified = owner.json(&["verify", &proof]);
         assert_eq!(verified["anchors"][0]["type"], "evm", "{verified}");
     }
+}
+
+/// Starts an agent that anchors each update, and has begun an interval that outlasts the test.
+fn pausing_publisher(chain: &Anvil, relay: &str, backlog: usize) -> Home {
+    let mut owner = Home::new();
+    run_daemon(&mut owner, relay);
+    (0..backlog).for_each(|n| drop(owner.json(&["publish", "model", &format!("/step/{n}")])));
+    owner.kill();
+    configure(&owner, chain);
+    let key = file(&owner.path("account.key"), KEY, 0o600);
+    set(&owner, &[("key_file", &key), ("mode", "update"), ("interval", "12h"), ("batch", "2")]);
+    deploy(&owner);
+    run_daemon(&mut owner, relay);
+    until("the backlog is on the chain", || events(chain) == backlog);
+    // A restarted agent logs nothing until it has given its witnesses time to answer.
+    until("the log has resumed", || !owner.path("audit/pending").exists());
+    owner
+}
+
+fn events(chain: &Anvil) -> usize {
+    chain.ask("eth_getLogs", json!([{"fromBlock": "0x0"}])).as_array().unwrap().len()
+}
+
+#[test]
+fn a_backlog_is_sent_in_one_interval_and_a_stop_sends_the_rest() {
+    let Some(chain) = start_chain("a backlog of updates") else { return };
+    let (_relay, url) = relay();
+    let owner = pausing_publisher(&chain, &url, 5);
+    (0..3).for_each(|n| drop(owner.json(&["publish", "model", &cid(n)])));
+    assert_eq!(events(&chain), 5);
+    owner.json(&["down"]);
+    until("the last updates are on the chain", || events(&chain) == 8);
+}
+
+#[test]
+fn a_stop_while_the_chain_is_away_keeps_the_updates() {
+    let Some(chain) = start_chain("a stop without the chain") else { return };
+    let (_relay, url) = relay();
+    let owner = pausing_publisher(&chain, &url, 1);
+    until_anchored(&owner, &chain, 1);
+    drop(chain);
+    owner.json(&["publish", "model", &cid(0)]);
+    owner.json(&["down"]);
+    assert_eq!(owner.json(&["audit", "anchor", "status"])["waiting"], 1);
 }
