@@ -3,6 +3,7 @@
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::{Command, Stdio};
+use std::sync::mpsc;
 use std::thread;
 
 use homing_testing::{WAIT_LIMIT, skip, until};
@@ -151,12 +152,14 @@ fn hold_requests(count: usize, together: usize, host_files: Option<usize>) {
     let server = TcpListener::bind("127.0.0.1:0").unwrap();
     rustix::net::listen(&server, 5).unwrap();
     b.json(&["expose", &server.local_addr().unwrap().to_string(), "--name", "web", "--http"]);
+    let (arrived, arrivals) = mpsc::channel();
     thread::spawn(move || {
         let has_request = |stream: &TcpStream| {
             BufReader::new(stream).lines().map_while(Result::ok).any(|line| line.is_empty())
         };
         let mut requests = server.incoming().map(Result::unwrap).filter(has_request);
-        let held: Vec<_> = requests.by_ref().take(together).collect();
+        let first = requests.by_ref().take(together);
+        let held: Vec<_> = first.inspect(|_| arrived.send(()).unwrap()).collect();
         for mut stream in held.into_iter().chain(requests) {
             stream.write_all(b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n").unwrap();
         }
@@ -168,7 +171,12 @@ fn hold_requests(count: usize, together: usize, host_files: Option<usize>) {
         stream.write_all(request.as_bytes()).unwrap();
         stream
     };
-    for stream in (0..count).map(send).collect::<Vec<_>>() {
+    let open: Vec<_> = (0..count).map(send).collect();
+    // A debug build computes for half a minute, so one limit for all would measure the machine.
+    for n in 0..together {
+        assert!(arrivals.recv_timeout(WAIT_LIMIT).is_ok(), "only {n} requests have arrived");
+    }
+    for stream in open {
         stream.set_read_timeout(Some(WAIT_LIMIT)).unwrap();
         let mut status = String::new();
         BufReader::new(stream).read_line(&mut status).unwrap();
