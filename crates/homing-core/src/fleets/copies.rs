@@ -9,7 +9,7 @@
 
 use std::ops::Bound;
 
-use homing_base::fleet::FleetId;
+use homing_base::fleet::{FleetId, Membership};
 use homing_base::{NodeId, Now};
 
 use super::directory::{Directory, Member};
@@ -60,7 +60,12 @@ impl Fleets {
                     && membership.node_id() != self.me
                     && !directory.has_ended(now.wall, member)
             });
-            all.take(OFFER_MEMBERS_MAX).map(Member::edition).collect()
+            let editions = all.flat_map(|member| {
+                let earlier = member.earlier.as_ref().filter(|_| !self.public);
+                let earlier = earlier.map(|it| Edition { from: it.from, ..member.edition() });
+                earlier.into_iter().chain([member.edition()])
+            });
+            editions.take(OFFER_MEMBERS_MAX).collect()
         } else if self.is_ephemeral(to) {
             Vec::new()
         } else {
@@ -137,12 +142,15 @@ impl Fleets {
         }
         let directory = &self.fleets[&id].directory;
         let known = wanted.iter().filter_map(|node| directory.member(*node));
-        let listings: Vec<_> = known
-            .map(|member| Listing {
-                confirmation: member.pending.as_ref().map(|it| it.bytes().to_vec().into()),
-                ..self.listing(now, directory, member)
-            })
-            .collect();
+        let mut listings = Vec::new();
+        for member in known {
+            if let Some(earlier) = member.earlier.as_ref().filter(|_| !self.public) {
+                let membership = earlier.bytes().to_vec().into();
+                listings.push(Listing { membership, ..self.listing(now, directory, member) });
+            }
+            let confirmation = member.pending.as_ref().map(|it| it.bytes().to_vec().into());
+            listings.push(Listing { confirmation, ..self.listing(now, directory, member) });
+        }
         if let Some(peer) = self.peers.get_mut(&from) {
             peer.synced_bytes += listings.iter().map(|it| it.membership.len()).sum::<usize>();
         }
@@ -179,6 +187,13 @@ impl Member {
     /// Returns whether it has been confirmed, and is not ephemeral.
     fn stays(&self) -> bool {
         self.confirmation().is_some() && !self.membership.is_ephemeral()
+    }
+
+    /// Returns the confirmed membership that dates the claim of `next` back, if there is one.
+    pub(super) fn claim_before(&self, next: &Membership) -> Option<Membership> {
+        let first = self.earlier.as_ref().unwrap_or(&self.membership);
+        let is_same_claim = !self.left && first.name == next.name && first.has_tags(&next.tags);
+        (is_same_claim && first.is_confirmed() && first.since < next.since).then(|| first.clone())
     }
 
     fn edition(&self) -> Edition {

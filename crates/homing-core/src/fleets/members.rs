@@ -195,13 +195,14 @@ impl Fleets {
         self.queue_change(id, node);
         let reported = self.first_report(&membership);
         let status = self.current_status(id, node, reported.as_ref());
-        let earlier = self.earlier_rank(&membership);
+        let rank = self.earlier_rank(&membership).unwrap_or(i64::MAX);
         let would_hear_departure = node != self.me && self.hears_departure_of(node);
         let directory = &mut self.fleet_mut(id).directory;
         let old = directory.member(node);
         let displaced = old.filter(|old| would_hear_departure && !old.left).and_then(|old| {
             (old.membership.since != membership.since).then(|| old.membership.clone())
         });
+        let earlier = old.and_then(|old| old.claim_before(&membership));
         let is_renewal = old.is_some_and(|old| {
             old.membership.invitation().key == membership.invitation().key
                 && old.membership.since == membership.since
@@ -216,7 +217,7 @@ impl Fleets {
         let former_name = old
             .and_then(|old| old.membership.name.clone())
             .filter(|name| membership.name.as_ref() != Some(name));
-        let seniority = directory.seniority(now.wall, &membership).min(earlier.unwrap_or(i64::MAX));
+        let seniority = directory.seniority(now.wall, &membership).min(rank);
         let previous_holder = directory.holder_for(now.wall, &membership);
         let previous = directory.insert(Member {
             membership: membership.clone(),
@@ -229,6 +230,7 @@ impl Fleets {
             pending: None,
             pending_name: None,
             displaced,
+            earlier,
             used: now.mono,
         });
         let is_valid = directory.valid(now.wall, node).is_some();

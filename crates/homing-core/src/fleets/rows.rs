@@ -113,6 +113,7 @@ fn parse_member(value: &[u8]) -> Option<Member> {
         pending,
         pending_name: None,
         displaced: None,
+        earlier: None,
         used,
     })
 }
