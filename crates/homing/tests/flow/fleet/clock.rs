@@ -1,5 +1,7 @@
 //! Homes on a [moved clock](homing_testing::clock).
 
+use std::time::Duration;
+
 use homing_testing::{clock, skip};
 
 use crate::support::Home;
@@ -21,6 +23,10 @@ impl Clock {
 
     pub(super) fn suspend_until(&mut self, day: i64) {
         self.0.suspend_until(day);
+    }
+
+    pub(super) fn suspend_for(&mut self, time: Duration) {
+        self.0.suspend_for(time);
     }
 
     pub(super) fn step_to(&mut self, day: i64) {

@@ -1,13 +1,16 @@
 //! A delegate that can only invite, as an orchestrator uses it.
 
+use std::time::Duration;
+
 use serde_json::json;
 
+use super::clock::Clock;
 use super::upkeep::{create, join};
 use super::{
-    Fleet, echoes, expose_echo, invite, member, ping, said, text, until_health, until_open,
+    LOOPBACK, echoes, expose_echo, invite, member, ping, said, text, until_health, until_open,
     until_state, wait_until_closed, write,
 };
-use crate::support::{Home, relay};
+use crate::support::{Home, relay, relay_in};
 
 /// Returns a home with a key that invites `tag:helper` for up to an hour.
 pub(in crate::flow) fn planner(admin: &Home, home: Home) -> Home {
@@ -54,17 +57,22 @@ fn an_orchestrator_starts_members_that_end_with_its_key() {
 
 #[test]
 fn the_administrator_is_warned_of_a_guests_end_but_not_of_a_sub_agents() {
-    let fleet = Fleet::new();
-    let planner = planner(&fleet.admin, Home::new());
+    let Some(mut clock) = Clock::new("the end of a guest") else { return };
+    let (_relay, url) = relay_in(clock.home());
+    let mut admin = clock.home();
+    admin.start(&[&["--hostname", "laptop", "--relay", &url], &LOOPBACK[..]].concat());
+    admin.json(&["fleet", "create", "research"]);
+    let planner = planner(&admin, Home::new());
     let [(_helper, of_helper), (_guest, of_guest)] =
-        [("helper", &planner), ("guest", &fleet.admin)].map(|(name, signer)| {
+        [("helper", &planner), ("guest", &admin)].map(|(name, signer)| {
             let home = member(name, &invite(signer, &["--expires", "30m"]));
             ping(&home, "laptop.research");
             let invitation = text(&until_state(&home, "member")["membership"]["invitation"]);
             (home, format!("{invitation:.10}"))
         });
-    until_health(&fleet.admin, &of_guest);
-    assert!(!fleet.admin.json(&["status"])["health"].to_string().contains(&of_helper));
+    clock.suspend_for(Duration::from_secs(24 * 60));
+    until_health(&admin, &of_guest);
+    assert!(!admin.json(&["status"])["health"].to_string().contains(&of_helper));
 }
 
 #[test]
