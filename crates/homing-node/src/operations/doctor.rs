@@ -71,7 +71,9 @@ impl Node {
         } else if health.holds("identity_in_use") {
             failed("peers connect to the newer instance of this identity")
         } else if let Some(why) = health.text_of("relay_unreachable") {
-            failed(&why).hint(format!("{HOMING} netcheck"))
+            let extent = if peers.is_some_and(has_linked_agent) { "only directly" } else { "no" };
+            Check::new("reachable", Outcome::Fail, format!("{extent}: {why}"))
+                .hint(format!("{HOMING} netcheck"))
         } else if facts.relays.is_empty() && facts.direct.is_empty() {
             failed("this machine has no network address").hint("connect it to a network")
         } else if peers.is_some_and(|peers| self.lacks_relay_link(peers)) {
@@ -125,9 +127,13 @@ impl Node {
     }
 }
 
+fn has_linked_agent(peers: &[PeerView]) -> bool {
+    peers.iter().any(|peer| peer.relay.is_none() && !peer.links.is_empty())
+}
+
 /// Names the addresses that an agent without any peer dials in vain.
 fn silence_check(seeds: &[String], peers: &[PeerView]) -> Option<Check> {
-    if peers.iter().any(|peer| peer.relay.is_none() && !peer.links.is_empty()) {
+    if has_linked_agent(peers) {
         return None;
     }
     let dialled = peers.iter().filter(|peer| peer.undelivered || peer.trust.is_mutual);

@@ -155,7 +155,9 @@ fn table(overview: &Overview) -> String {
         text.push_str(&format!("and {nodes} in the DHT: {HOMING} dht peers\n"));
     }
     if !status.online {
-        text.push_str(&format!("this agent is not reachable: {HOMING} doctor\n"));
+        let is_linked = status.peers.iter().any(|peer| peer.path.kind == PathKind::Direct);
+        let extent = if is_linked { "reachable only directly" } else { "not reachable" };
+        text.push_str(&format!("this agent is {extent}: {HOMING} doctor\n"));
     }
     if let Some(tun) = &status.tun {
         text.push_str(&interface(tun));

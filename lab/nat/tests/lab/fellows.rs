@@ -126,6 +126,12 @@ fn story(notes: &mut Notes, multicast: bool, readdressed: usize) -> Result<()> {
     let took = call_all(&members, &removed)?;
     notes.add(format!("every pair had called, by name and by tag, after {}", ms(took)));
     ensure!(took < LIMIT, "the calls took {}", ms(took));
+    for command in ["status", "doctor"] {
+        wait("a member says that it can be reached", || {
+            let said = members[1].agent().run(&[command]);
+            said.is_ok_and(|said| said.stdout.contains("only directly"))
+        })?;
+    }
     Ok(())
 }
 
