@@ -19,6 +19,7 @@ use tracing::{debug, info};
 
 use super::entry::{self, Entry};
 use super::left_paths::LeftPaths;
+use super::pathless::Pathless;
 use super::readings::{meter_of, peers_path, route_of};
 use super::selector::Rank;
 use super::send;
@@ -59,6 +60,7 @@ struct Watcher {
     /// The meters of the paths from which data is kept back.
     being_left: Vec<Meter>,
     left_paths: LeftPaths,
+    pathless: Pathless,
     /// The task behind the entry.
     forwarder: Option<Tasks>,
     /// When the entry closes, once it is unused.
@@ -77,6 +79,7 @@ pub(super) async fn run(shared: Arc<Shared>, endpoint: EndpointId, peer: Arc<Pee
         ranks: Vec::new(),
         being_left: Vec::new(),
         left_paths: LeftPaths::default(),
+        pathless: Pathless::default(),
         forwarder: None,
         entry_until: None,
     };
@@ -137,6 +140,9 @@ impl Watcher {
         self.free_stranded_data(now, &open);
         // A stranger's link carries no stream, and is simply dialled again.
         if self.shared.admission.holds(instance_of(self.endpoint)) {
+            if actions.contains(&Action::Move) {
+                self.pathless.on_move(&open);
+            }
             for action in actions {
                 self.perform(now, action, &open);
             }
