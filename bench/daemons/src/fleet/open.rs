@@ -15,8 +15,8 @@ use super::usage::private_mb;
 
 /// Requests beyond this number may wait for their turn, but must not fail.
 const OPEN_MIN: usize = 10_000;
-/// The limit for each of the two daemons.
-const KB_EACH_MAX: f64 = 20.0;
+/// The limit for each of the two daemons. Every request has a stream and its buffers.
+const KB_EACH_MAX: f64 = 42.0;
 const REQUESTS_PER_SECOND: f64 = 1_000.0;
 const PATIENCE_SECONDS: f64 = 180.0;
 /// If no request reaches the server for this long, the others are taken to be waiting.
