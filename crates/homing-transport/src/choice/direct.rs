@@ -73,6 +73,9 @@ pub(crate) enum Action {
     Move,
     /// The same, in case a direct path works.
     Search,
+    /// The same during a stay, so that both NATs go on letting the other side in. Only a punch makes
+    /// the accepting side send, and if the relay fails, nothing can ask it to.
+    KeepOpen,
 }
 
 /// The choice of path to one peer.
@@ -115,6 +118,8 @@ struct Doubt {
 #[derive(Debug)]
 struct Stay {
     until: Mono,
+    /// When the NATs are next kept open.
+    next_punch: Mono,
     /// The bytes per second that the direct path carried, if this side has measured them.
     rate_before: Option<u64>,
 }
@@ -167,7 +172,7 @@ impl Choice {
             return;
         }
         let until = now.after(length.min(STAY_MAX));
-        let stay = self.stay.get_or_insert(Stay { until, rate_before: None });
+        let stay = self.stay.get_or_insert(Stay::new(now, until, None));
         stay.until = stay.until.max(until);
         self.fault = Some(fault);
         // If this side has missed a return, its old detour is closed and has to be opened again.
@@ -212,7 +217,10 @@ impl Choice {
 
     /// Returns when the next sample is due, even if nothing happens.
     pub(crate) fn due(&self) -> Option<Mono> {
-        let stay = self.stay.as_ref().map(|stay| stay.until);
+        let stay = self.stay.as_ref().map(|stay| match self.route {
+            Route::Direct(_) => stay.until,
+            Route::Detour | Route::Relay => stay.until.min(stay.next_punch),
+        });
         let next_step = stay.or(self.search.as_ref().map(Search::due));
         // While neither way answers, samples between two questions show nothing new.
         let unanswered = self.doubt.as_ref().filter(|it| it.answer.is_none());
@@ -292,7 +300,7 @@ impl Choice {
         let move_time = MOVE_TIME + 8 * rtt;
         let length = (move_time + self.last_stay).min(STAY_MAX);
         let rate_before = self.gauge.limit().filter(|_| fault != PathFault::Silent);
-        self.stay = Some(Stay { until: now.after(length), rate_before });
+        self.stay = Some(Stay::new(now, now.after(length), rate_before));
         self.moving_until = now.after(move_time);
         self.doubt = None;
         self.fault = Some(fault);
@@ -328,12 +336,25 @@ impl Choice {
                 self.stay = None;
             }
         }
-        let Some(search) = self.search.as_mut().filter(|_| self.stay.is_none()) else { return };
+        if let Some(stay) = &mut self.stay {
+            if now >= stay.next_punch {
+                stay.next_punch = now.after(SEARCH_PAUSE_MIN);
+                self.actions.push(Action::KeepOpen);
+            }
+            return;
+        }
+        let Some(search) = &mut self.search else { return };
         let due = if is_silent { search.last.after(SEARCH_PAUSE_MIN) } else { search.due() };
         if now >= due {
             search.last = now;
             self.actions.push(Action::Search);
         }
+    }
+}
+
+impl Stay {
+    fn new(now: Mono, until: Mono, rate_before: Option<u64>) -> Self {
+        Self { until, next_punch: now.after(SEARCH_PAUSE_MIN), rate_before }
     }
 }
 

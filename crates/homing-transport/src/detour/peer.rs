@@ -307,11 +307,11 @@ impl Watcher {
             Action::Burst(questions) => self.send_burst(now, questions),
             Action::Tell(fault, length) => signal(Signal::Stay(fault, length)),
             // In QUIC, only the dialler of a connection opens paths.
-            Action::Move | Action::Search if !is_dialler => {}
+            Action::Move | Action::Search | Action::KeepOpen if !is_dialler => {}
             // The peer may only be overloaded, and a crowd's vain punches would make that worse.
             Action::Search if self.has_only_possible_path() => {}
             Action::Move => punches.moves.notify_one(),
-            Action::Search => punches.searches.notify_one(),
+            Action::Search | Action::KeepOpen => punches.searches.notify_one(),
         }
     }
 }

@@ -29,6 +29,11 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         needs_binary: true,
         run: black_holes,
     },
+    Scenario {
+        name: "timed::streams_return_if_the_routers_restart_and_then_the_relay_fails",
+        needs_binary: true,
+        run: stranded_pairs,
+    },
 ];
 
 /// A quarter of what the workload sends.
@@ -48,6 +53,10 @@ const LONG_DELAY: Duration = Duration::from_millis(100);
 const TWO_WAY_PAUSE_LIMIT: Duration = Duration::from_secs(6);
 /// The time in which a new long path finds its packet size, but not yet its rate.
 const YOUNG_PATH_AGE: Duration = Duration::from_millis(500);
+/// From the fault until the routers restart. iroh repeats the punch of a move once, after 5 s.
+const ROUTER_LIFE: Duration = Duration::from_millis(6_200);
+/// From the restart of the routers until the relay fails.
+const RELAY_LIFE: Duration = Duration::from_millis(2_500);
 
 fn dead_or_throttled(notes: &mut Notes) -> Result<()> {
     side_by_side(
@@ -80,6 +89,33 @@ fn black_holes(notes: &mut Notes) -> Result<()> {
             ("small packets only", &|notes| black_hole(notes, AAndB, SMALL_PACKETS_ONLY)),
         ],
     )
+}
+
+fn stranded_pairs(notes: &mut Notes) -> Result<()> {
+    side_by_side(
+        notes,
+        &[
+            ("throttled", &|notes| stranded(notes, THROTTLED)),
+            ("small packets only", &|notes| stranded(notes, SMALL_PACKETS_ONLY)),
+        ],
+    )
+}
+
+/// The NATs forget the direct path while it is unused, and the relay cannot help to punch it again.
+fn stranded(notes: &mut Notes, effect: Effect) -> Result<()> {
+    let mut bed = Testbed::start(TwoNats)?;
+    let fault = bed.impair(AAndB, Packets::Udp, effect)?;
+    thread::sleep(ROUTER_LIFE.saturating_sub(until_carried_by(&bed, "relay")?));
+    bed.flush_nats()?;
+    bed.heal(fault)?;
+    thread::sleep(RELAY_LIFE);
+    let killed = Instant::now();
+    bed.world.relays[0].kill();
+    bed.work.catches_up(2 * PAUSE_LIMIT)?;
+    let pauses = bed.work.pauses_so_far(killed);
+    ensure!(pauses.homing <= PAUSE_LIMIT, "without the relay: {pauses}");
+    notes.add(format!("without the relay: {pauses}"));
+    bed.work.finish(notes)
 }
 
 /// The hole opens on a young path. Its senders have a backlog, so all their packets are full.

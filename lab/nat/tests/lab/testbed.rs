@@ -100,6 +100,11 @@ impl Testbed {
     pub(crate) fn heal(&self, impairment: Impairment) -> Result<()> {
         self.impairments.remove(impairment)
     }
+
+    /// Makes the routers of both members forget their connections.
+    pub(crate) fn flush_nats(&self) -> Result<()> {
+        self.a.routers.iter().chain(&self.b.routers).try_for_each(Router::flush)
+    }
 }
 
 fn site(machine: &Machine) -> Site {

@@ -220,6 +220,16 @@ fn the_search_for_a_lost_path_slows_to_one_punch_a_minute() {
 }
 
 #[test]
+fn the_nats_are_kept_open_for_as_long_as_a_stay_lasts() {
+    let mut world = World::new();
+    world.choice.on_told(world.now, PathFault::Slow, Duration::from_secs(11));
+    world.run(10, Path::Good, Path::Good);
+    assert_eq!((world.route, world.count(Action::KeepOpen)), (Route::Detour, 5));
+    world.run(60, Path::Good, Path::Good);
+    assert_eq!((world.route, world.count(Action::KeepOpen)), (DIRECT, 5));
+}
+
+#[test]
 fn the_peer_can_ask_for_the_detour_but_not_for_ever() {
     let mut world = World::new();
     world.choice.on_told(world.now, PathFault::Slow, Duration::MAX);

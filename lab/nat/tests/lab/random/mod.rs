@@ -107,9 +107,7 @@ impl Run {
                 return Ok(None);
             }
             Fault::NatFlush => {
-                for router in bed.a.routers.iter().chain(&bed.b.routers) {
-                    router.flush()?;
-                }
+                bed.flush_nats()?;
                 return Ok(None);
             }
         };
