@@ -6,40 +6,10 @@ use homing_base::NodeId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+#[allow(deprecated)]
+pub use crate::compat::history::{AuditLog, AuditQuery};
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
-
-/// The query of `GET /v1/audit`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct AuditQuery {
-    /// The index to start at; defaults to the first entry, or to the last with `reverse`.
-    pub start: Option<u64>,
-    /// The maximum number of entries, from 1 to 1,000; defaults to 100.
-    pub limit: Option<u32>,
-    /// Selects one kind of entry, such as `trust`.
-    pub kind: Option<String>,
-    /// Selects entries by a prefix of their subject, or by the name of a peer or reference.
-    pub subject: Option<String>,
-    /// Selects entries from this time on.
-    pub since: Option<Stamp>,
-    /// Whether to list the newest entries first.
-    pub reverse: bool,
-}
-
-/// One page of the audit log.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct AuditLog {
-    /// The schema tag, `homing.audit_log/v1`.
-    pub schema: Schema<AuditLog>,
-    /// The matching entries. A page can be empty although more pages follow.
-    pub entries: Vec<AuditEntry>,
-    /// The number of entries in the whole log.
-    pub size: u64,
-    /// The `start` of the next page; `None` on the last page.
-    pub next: Option<u64>,
-}
 
 /// An entry of an audit log whose signature has been verified.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -47,7 +17,7 @@ pub struct AuditLog {
 pub struct AuditEntry {
     /// The schema tag, `homing.audit_entry/v1`.
     pub schema: Schema<AuditEntry>,
-    /// The position in the log, from 0.
+    /// The entry's number, from 0. A list counts through all logs of the agent, and a proof in one.
     pub index: u64,
     /// When the entry was signed, by the author's clock.
     pub time: Stamp,
@@ -56,7 +26,7 @@ pub struct AuditEntry {
     /// The identity that signed the entry.
     #[cfg_attr(test, schemars(with = "String"))]
     pub author: NodeId,
-    /// The position among the author's entries, from 0.
+    /// The position among the author's entries in one log, from 0.
     pub sequence: u64,
     /// The entry's hash in the Merkle tree.
     pub leaf: String,
@@ -166,7 +136,6 @@ impl AuditHistory {
 
 described! {
     AuditHistory => "homing.audit_history_bundle/v1",
-    AuditLog => "homing.audit_log/v1",
     AuditEntry => "homing.audit_entry/v1",
     AuditProof => "homing.audit_proof/v1",
     VerifiedProof => "homing.verified_proof/v1",

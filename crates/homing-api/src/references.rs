@@ -5,6 +5,8 @@
 
 use serde::{Deserialize, Serialize};
 
+#[allow(deprecated)]
+pub use crate::compat::history::{ReferenceHistory, ReferenceVersion};
 use crate::peers::PeerSummary;
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
@@ -191,36 +193,6 @@ pub struct ReferenceList {
     pub references: Vec<Reference>,
 }
 
-/// The response to `GET /v1/references/history`.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct ReferenceHistory {
-    /// The schema tag, `homing.reference_history/v1`.
-    pub schema: Schema<ReferenceHistory>,
-    /// The name that the owner gave the reference.
-    pub name: String,
-    /// Up to 256 versions, oldest first; the audit log has the full history.
-    pub versions: Vec<ReferenceVersion>,
-}
-
-/// One version in the history of a reference.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct ReferenceVersion {
-    /// The record's sequence number.
-    pub sequence: u64,
-    /// The value that the reference points to.
-    pub value: String,
-    /// The previous value.
-    pub previous: Option<String>,
-    /// When it was published.
-    pub published: Stamp,
-    /// The IPNS name at the time.
-    pub ipns: String,
-    /// Whether this version withdrew the reference.
-    pub withdrawn: bool,
-}
-
 /// A resolved reference with its proof.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -278,7 +250,6 @@ pub struct ReferenceRecord {
 described! {
     Reference => "homing.reference/v1",
     ReferenceList => "homing.references/v1",
-    ReferenceHistory => "homing.reference_history/v1",
     ReferenceResolution => "homing.reference_resolution/v1",
     ReferenceRecord => "homing.reference_record/v1",
 }

@@ -1,24 +1,28 @@
 //! The copies that a keeper stores for other agents, in `<dir>/<node ID>/<begun>/`.
 //!
-//! Nothing is deleted to make room, because an owner could then flush out its own past. After a
-//! theft, the logs of earlier epochs take no more entries and leave the owner's quota free.
+//! Only old copies are deleted to make room, or an owner could flush out what it has just done. After
+//! a theft, the logs of earlier epochs take no more entries and leave the owner's quota free. An empty
+//! file `<node ID>/fleet-<ID>` remembers a fleet of the owner, which may later remove it.
 
 use std::collections::BTreeMap;
+use std::iter::repeat;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
+use std::time::{Duration, UNIX_EPOCH};
 
-use homing_base::{Generation, Mono, NodeId, Wall};
+use homing_base::fleet::FleetId;
+use homing_base::{Generation, Mono, NodeId, Now, Wall};
+use homing_core::audit::epoch_of;
 use homing_core::audit::history::LogEvidence;
 use homing_core::audit::history::wire::{Holdings, Refusal, Upload};
-use homing_core::audit::limits::{ENTRY_BYTES_MAX, HISTORY_LOGS_MAX, TILE_WIDTH};
-use homing_core::audit::tree::range_root;
-use homing_core::audit::{Checkpoint, SignedNote, begun, epoch_of, read_log};
+use homing_core::audit::limits::{HISTORY_LOGS_MAX, TILE_WIDTH};
 
-use crate::copy::LogCopy;
+use crate::copy::{Extension, LogCopy, storage};
 use crate::limits::{
-    COPY_OVERHEAD_BYTES, ENTRY_OVERHEAD_BYTES, HEADS_LISTED_MAX, RECOUNT_AFTER, STOLEN_QUOTAS_MAX,
+    COPY_OVERHEAD_BYTES, ENTRY_OVERHEAD_BYTES, HEADS_LISTED_MAX, RECOUNT_AFTER, SIZES_LISTED_MAX,
+    STOLEN_QUOTAS_MAX,
 };
-use crate::reader::ReadError;
+use crate::reader::{ReadError, is_copy};
 use crate::writer::disk_usage;
 
 /// The space that copies may take.
@@ -41,6 +45,8 @@ pub struct Copies {
     counted: Option<Mono>,
     /// The latest epoch of each owner that has uploaded since then.
     epochs: BTreeMap<NodeId, Epoch>,
+    /// When a search for old copies last found none.
+    searched: BTreeMap<Option<NodeId>, Mono>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -54,7 +60,8 @@ impl Copies {
     /// Refers to the copies in `dir`.
     #[must_use]
     pub fn new(dir: PathBuf, quota: Quota) -> Self {
-        Self { dir, quota, used: BTreeMap::new(), counted: None, epochs: BTreeMap::new() }
+        let (used, counted, epochs, searched) = Default::default();
+        Self { dir, quota, used, counted, epochs, searched }
     }
 
     /// Lists the agents that have a copy here.
@@ -113,45 +120,112 @@ impl Copies {
     /// # Errors
     /// The reason to give to the owner.
     pub fn store(&mut self, now: Mono, owner: NodeId, upload: &Upload) -> Result<u64, Refusal> {
-        let log = read_log(&upload.delegation).filter(|(signer, _)| *signer == owner);
-        let (_, key) = log.ok_or(Refusal::Invalid)?;
-        let mut note = SignedNote::parse(&upload.checkpoint).map_err(|_| Refusal::Invalid)?;
-        let head = Checkpoint::verify(&note, &key).map_err(|_| Refusal::Invalid)?;
-        let entries: Vec<&[u8]> = upload.entries.iter().map(|entry| entry.as_slice()).collect();
-        if entries.len() as u64 > TILE_WIDTH
-            || entries.iter().any(|entry| entry.len() > ENTRY_BYTES_MAX)
-            || !head.extensions.is_empty()
-        {
+        if upload.entries.len() as u64 > TILE_WIDTH {
             return Err(Refusal::Invalid);
         }
-        note.signatures.retain(|line| line.is_by(&key));
-        note.signatures.truncate(1);
-        let note = note.to_string();
-        let begun = begun(&key.name).ok_or(Refusal::Invalid)?;
+        self.extend(now, owner, upload)
+    }
+
+    /// Works like [`Self::store`], for any number of entries.
+    ///
+    /// # Errors
+    /// Why they were not stored.
+    pub fn extend(&mut self, now: Mono, owner: NodeId, upload: &Upload) -> Result<u64, Refusal> {
+        let extension = Extension::verify(owner, upload)?;
         let epoch = epoch_of(&upload.delegation);
         if epoch < self.epoch(owner, epoch).latest {
             return Err(Refusal::Invalid);
         }
-        self.displace_stolen(owner, begun, epoch).map_err(storage)?;
-        let mut copy = self.open(owner, begun).map_err(storage)?;
-        if (1..=copy.size).contains(&head.size)
-            && range_root(&mut copy, 0, head.size).map_err(storage)? != head.root
-        {
-            copy.keep_conflict(&note).map_err(storage)?;
-            return Err(Refusal::Diverged);
+        self.displace_stolen(owner, extension.begun, epoch).map_err(storage)?;
+        let mut copy = self.open(owner, extension.begun).map_err(storage)?;
+        if extension.follows(&mut copy)? {
+            let bytes = upload.entries.iter().map(|it| it.len() as u64 + ENTRY_OVERHEAD_BYTES);
+            let overhead = if copy.size == 0 { COPY_OVERHEAD_BYTES } else { 0 };
+            self.reserve(now, owner, epoch, bytes.sum::<u64>() + overhead)?;
+            extension.append_to(&mut copy)?;
         }
-        if entries.is_empty() || copy.size + entries.len() as u64 != head.size {
-            return Ok(copy.size);
+        Ok(copy.size)
+    }
+
+    /// Lists the directories of the owner's copies, oldest first.
+    #[must_use]
+    pub fn directories(&self, owner: NodeId) -> Vec<PathBuf> {
+        let all = self.ranked(owner).into_iter().map(|(_, begun)| self.path(owner, begun));
+        all.filter(|dir| is_copy(dir)).collect()
+    }
+
+    /// Lists when the owner's latest logs were begun and the entries of each, oldest first.
+    #[must_use]
+    pub fn sizes(&self, owner: NodeId) -> Vec<(Wall, u64)> {
+        let logs = self.ranked(owner);
+        let latest = logs.iter().skip(logs.len().saturating_sub(SIZES_LISTED_MAX));
+        let sizes = latest.map(|(_, begun)| (*begun, self.size(owner, *begun)));
+        sizes.filter(|(_, size)| *size > 0).collect()
+    }
+
+    /// Returns the number of entries in a copy.
+    #[must_use]
+    pub fn size(&self, owner: NodeId, begun: Wall) -> u64 {
+        self.open(owner, begun).map_or(0, |copy| copy.size)
+    }
+
+    /// Returns the next few entries of a copy with its checkpoint, and one that contradicts it.
+    #[must_use]
+    pub fn read(&self, owner: NodeId, begun: Wall, first: u64) -> Option<(Upload, Option<String>)> {
+        let mut copy = self.open(owner, begun).ok()?;
+        Some((copy.page(first).ok()??, copy.conflict().ok()?))
+    }
+
+    /// Remembers that the owner of some copies is a member of a fleet.
+    pub fn note_fleet(&self, owner: NodeId, fleet: FleetId) {
+        if !self.was_in(owner, fleet) {
+            // The next upload tries again.
+            let _ = std::fs::write(self.fleet_file(owner, fleet), "");
         }
-        let bytes = entries.iter().map(|entry| entry.len() as u64 + ENTRY_OVERHEAD_BYTES);
-        let overhead = if copy.size == 0 { COPY_OVERHEAD_BYTES } else { 0 };
-        self.reserve(now, owner, epoch, bytes.sum::<u64>() + overhead)?;
-        if copy.size == 0 {
-            copy.write("delegation", &upload.delegation).map_err(storage)?;
-            copy.write("key", format!("{key}\n").as_bytes()).map_err(storage)?;
+    }
+
+    /// Returns whether the owner has uploaded entries as a member of a fleet.
+    #[must_use]
+    pub fn was_in(&self, owner: NodeId, fleet: FleetId) -> bool {
+        self.fleet_file(owner, fleet).exists()
+    }
+
+    fn fleet_file(&self, owner: NodeId, fleet: FleetId) -> PathBuf {
+        self.dir.join(owner.to_string()).join(format!("fleet-{}", fleet.0.node_id()))
+    }
+
+    /// Deletes the copy that has gone without an entry for longest, if that is more than `keep_for`,
+    /// and returns whether it has. An owner that has filled its own quota gives up one of its own.
+    pub fn make_room(
+        &mut self,
+        now: Now,
+        owner: NodeId,
+        upload: &Upload,
+        keep_for: Duration,
+    ) -> bool {
+        let bytes = upload.entries.iter().map(|it| it.len() as u64 + ENTRY_OVERHEAD_BYTES);
+        let bytes = bytes.sum::<u64>() + COPY_OVERHEAD_BYTES;
+        let has_quota = self.has_quota(owner, epoch_of(&upload.delegation), bytes);
+        let among = Some(owner).filter(|_| !has_quota);
+        self.searched.retain(|_, at| now.mono.since(*at) < RECOUNT_AFTER);
+        if self.searched.contains_key(&among) {
+            return false;
         }
-        let fits = copy.append(&entries, &head, &note).map_err(storage)?;
-        if fits { Ok(copy.size) } else { Err(Refusal::Diverged) }
+        let in_use = Extension::verify(owner, upload).ok().map(|it| self.path(owner, it.begun));
+        let owners = among.map_or_else(|| self.owners(), |owner| vec![owner]);
+        let copies =
+            owners.iter().flat_map(|id| self.directories(*id).into_iter().zip(repeat(*id)));
+        let copies = copies.filter(|(dir, _)| Some(dir) != in_use.as_ref());
+        let oldest = copies.filter_map(|(dir, id)| Some((last_write(&dir)?, dir, id))).min();
+        let oldest = oldest.filter(|(written, ..)| now.wall.since(*written) > keep_for);
+        let Some((_, dir, id)) = oldest.filter(|(_, dir, _)| delete(dir).is_ok()) else {
+            self.searched.insert(among, now.mono);
+            return false;
+        };
+        tracing::info!(dir = %dir.display(), "deleted an old copy of an audit log to make room");
+        self.used.insert(id, self.measure(id));
+        self.epochs.remove(&id);
+        true
     }
 
     /// Returns the owner's latest epoch, given that it has signed in `seen`.
@@ -212,11 +286,15 @@ impl Copies {
     }
 
     fn fits(&mut self, owner: NodeId, epoch: Generation, bytes: u64) -> bool {
+        self.has_quota(owner, epoch, bytes)
+            && self.used.values().sum::<u64>() + bytes <= self.quota.bytes_max
+    }
+
+    fn has_quota(&mut self, owner: NodeId, epoch: Generation, bytes: u64) -> bool {
         let quota = self.quota.bytes_per_agent;
         let excused =
             self.epoch(owner, epoch).stolen_bytes.min(quota.saturating_mul(STOLEN_QUOTAS_MAX));
         self.used.get(&owner).unwrap_or(&0) + bytes <= quota.saturating_add(excused)
-            && self.used.values().sum::<u64>() + bytes <= self.quota.bytes_max
     }
 
     fn measure(&self, owner: NodeId) -> u64 {
@@ -233,9 +311,16 @@ impl Copies {
     }
 }
 
-fn storage(error: ReadError) -> Refusal {
-    tracing::warn!(%error, "cannot store a copy of an audit log");
-    Refusal::Storage
+/// Returns when a copy last grew, by this host's clock, since the owner's could be set back.
+fn last_write(dir: &Path) -> Option<Wall> {
+    let modified = std::fs::metadata(dir.join("checkpoint")).ok()?.modified().ok()?;
+    Some(Wall(0).after(modified.duration_since(UNIX_EPOCH).ok()?))
+}
+
+/// Removes the checkpoint first, so that what a crash leaves counts as no copy.
+fn delete(dir: &Path) -> std::io::Result<()> {
+    std::fs::remove_file(dir.join("checkpoint"))?;
+    std::fs::remove_dir_all(dir)
 }
 
 /// Lists the names in a directory that parse, in ascending order.

@@ -7,24 +7,81 @@ use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 
+use homing_base::{NodeId, Wall};
 use homing_core::audit::history::LogEvidence;
-use homing_core::audit::limits::{TILE_LEVELS_MAX, TILE_WIDTH};
+use homing_core::audit::history::wire::{Refusal, Upload};
+use homing_core::audit::limits::{ENTRY_BYTES_MAX, TILE_LEVELS_MAX, TILE_WIDTH};
 use homing_core::audit::tiles::{
     Edges, TileKind, parse_bundle, parse_tile, push_entry, subtree, tile_bytes, tile_path,
 };
-use homing_core::audit::tree::HashSource;
-use homing_core::audit::{Checkpoint, Hash, SignedNote};
+use homing_core::audit::tree::{HashSource, range_root};
+use homing_core::audit::{Checkpoint, Hash, NoteKey, SignedNote, begun, read_log};
 
 use crate::history::{Blocks, prove};
+use crate::limits::UPLOAD_BYTES_MAX;
 use crate::reader::{ReadError, damaged, read};
 use crate::wal;
 
 const LEVELS: std::ops::Range<u8> = 0..TILE_LEVELS_MAX as u8;
 
+/// An upload whose delegation and checkpoint are its owner's.
+pub(crate) struct Extension<'a> {
+    upload: &'a Upload,
+    key: NoteKey,
+    head: Checkpoint,
+    /// The checkpoint with no other signature than the log's.
+    note: String,
+    pub(crate) begun: Wall,
+}
+
+impl<'a> Extension<'a> {
+    pub(crate) fn verify(owner: NodeId, upload: &'a Upload) -> Result<Self, Refusal> {
+        let log = read_log(&upload.delegation).filter(|(signer, _)| *signer == owner);
+        let (_, key) = log.ok_or(Refusal::Invalid)?;
+        let mut note = SignedNote::parse(&upload.checkpoint).map_err(|_| Refusal::Invalid)?;
+        let head = Checkpoint::verify(&note, &key).map_err(|_| Refusal::Invalid)?;
+        if upload.entries.iter().any(|it| it.len() > ENTRY_BYTES_MAX) || !head.extensions.is_empty()
+        {
+            return Err(Refusal::Invalid);
+        }
+        note.signatures.retain(|line| line.is_by(&key));
+        note.signatures.truncate(1);
+        let begun = begun(&key.name).ok_or(Refusal::Invalid)?;
+        Ok(Self { upload, key, head, note: note.to_string(), begun })
+    }
+
+    /// Returns whether there are entries, and they start where the copy ends. Keeps a conflict.
+    pub(crate) fn follows(&self, copy: &mut LogCopy) -> Result<bool, Refusal> {
+        let (head, count) = (&self.head, self.upload.entries.len() as u64);
+        if (1..=copy.size).contains(&head.size)
+            && range_root(copy, 0, head.size).map_err(storage)? != head.root
+        {
+            copy.keep_conflict(&self.note).map_err(storage)?;
+            return Err(Refusal::Diverged);
+        }
+        Ok(count > 0 && copy.size + count == head.size)
+    }
+
+    pub(crate) fn append_to(&self, copy: &mut LogCopy) -> Result<(), Refusal> {
+        if copy.size == 0 {
+            copy.write("delegation", &self.upload.delegation).map_err(storage)?;
+            copy.write("key", format!("{}\n", self.key).as_bytes()).map_err(storage)?;
+        }
+        let entries: Vec<&[u8]> = self.upload.entries.iter().map(|it| it.as_slice()).collect();
+        let fits = copy.append(&entries, &self.head, &self.note).map_err(storage)?;
+        if fits { Ok(()) } else { Err(Refusal::Diverged) }
+    }
+}
+
+pub(crate) fn storage(error: ReadError) -> Refusal {
+    tracing::warn!(%error, "cannot store a copy of an audit log");
+    Refusal::Storage
+}
+
 pub(crate) struct LogCopy {
     dir: PathBuf,
     /// The signed checkpoint; empty if there is no copy yet.
-    note: String,
+    pub(crate) note: String,
     pub(crate) size: u64,
 }
 
@@ -40,16 +97,34 @@ impl LogCopy {
         Ok(Self { dir, note, size })
     }
 
+    pub(crate) fn edges(&self) -> Result<Edges, ReadError> {
+        let levels = LEVELS.map(|level| self.tile(level, count(level, self.size) / TILE_WIDTH));
+        let edges = Edges::from_parts(self.size, levels.collect::<Result<_, _>>()?);
+        edges.ok_or_else(|| damaged(&self.dir, "its tiles do not fit its size"))
+    }
+
+    /// Returns the next few entries from `first`, with the checkpoint of the whole copy.
+    pub(crate) fn page(&mut self, first: u64) -> Result<Option<Upload>, ReadError> {
+        let Some(delegation) = self.delegation()? else { return Ok(None) };
+        let block = self.entries(first.min(self.size) / TILE_WIDTH)?;
+        let mut bytes = 0;
+        let fits = |entry: &Vec<u8>| {
+            bytes += entry.len();
+            first < self.size && bytes <= UPLOAD_BYTES_MAX
+        };
+        let rest = block.into_iter().skip((first % TILE_WIDTH) as usize);
+        let entries = rest.take_while(fits).map(Into::into).collect();
+        Ok(Some(Upload { delegation, checkpoint: self.note.clone(), entries }))
+    }
+
     /// Appends entries if they lead to `head`, and returns whether they did.
-    pub(crate) fn append(
+    fn append(
         &mut self,
         entries: &[&[u8]],
         head: &Checkpoint,
         note: &str,
     ) -> Result<bool, ReadError> {
-        let levels = LEVELS.map(|level| self.tile(level, count(level, self.size) / TILE_WIDTH));
-        let edges = Edges::from_parts(self.size, levels.collect::<Result<_, _>>()?);
-        let mut edges = edges.ok_or_else(|| damaged(&self.dir, "its tiles do not fit its size"))?;
+        let mut edges = self.edges()?;
         let mut full = Vec::new();
         for entry in entries {
             edges.push(Hash::leaf(entry), &mut full);
@@ -87,7 +162,7 @@ impl LogCopy {
     }
 
     /// Keeps the first checkpoint that contradicts the copy.
-    pub(crate) fn keep_conflict(&self, note: &str) -> Result<(), ReadError> {
+    fn keep_conflict(&self, note: &str) -> Result<(), ReadError> {
         if self.dir.join("conflict").exists() {
             return Ok(());
         }
@@ -103,8 +178,7 @@ impl LogCopy {
     /// Proves the copy's marks, its roots at `sizes` and any conflict.
     pub(crate) fn evidence(&mut self, sizes: &[u64]) -> Result<Option<LogEvidence>, ReadError> {
         let Some(delegation) = self.delegation()? else { return Ok(None) };
-        let conflict = read(&self.dir.join("conflict"))?;
-        let conflict = conflict.map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+        let conflict = self.conflict()?;
         let mut wanted: Vec<u64> = conflict.iter().filter_map(|note| size_of_note(note)).collect();
         wanted.extend(sizes);
         let (note, size) = (self.note.clone(), self.size);
@@ -113,11 +187,16 @@ impl LogCopy {
         Ok(Some(evidence))
     }
 
+    pub(crate) fn conflict(&self) -> Result<Option<String>, ReadError> {
+        let conflict = read(&self.dir.join("conflict"))?;
+        Ok(conflict.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
+    }
+
     fn delegation(&self) -> Result<Option<Vec<u8>>, ReadError> {
         Ok(read(&self.dir.join("delegation"))?.filter(|_| self.size > 0))
     }
 
-    pub(crate) fn write(&self, name: &str, bytes: &[u8]) -> Result<(), ReadError> {
+    fn write(&self, name: &str, bytes: &[u8]) -> Result<(), ReadError> {
         let path = self.dir.join(name);
         let parent = path.parent().unwrap_or(&self.dir);
         let made = DirBuilder::new().recursive(true).mode(0o700).create(parent);

@@ -1,7 +1,7 @@
-//! The logs that a home wrote before its key was stolen.
+//! An agent's other logs: copies from its log keepers, and what this home wrote before a theft.
 //!
 //! ```text
-//! audit-earlier/<begun>/audit/         the log, unchanged
+//! audit-earlier/<begun>/audit/         the log or its copy
 //! audit-earlier/<begun>/anchor-*.db    its anchors
 //! ```
 //! Each directory is laid out like a home, so the commands that read a log work on it.
@@ -11,12 +11,15 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-use homing_base::IdentityKey;
+use homing_base::{IdentityKey, NodeId, Wall};
+use homing_core::audit::history::wire::{Refusal, Upload};
 use homing_core::audit::{begun, epoch_of, read_log};
 
 use crate::copies::names;
+use crate::copy::{Extension, LogCopy, storage};
 use crate::error::{LogError, io_error};
 use crate::log::prepare;
+use crate::reader::is_copy;
 use crate::wal::sync_dir;
 
 const EARLIER: &str = "audit-earlier";
@@ -43,12 +46,33 @@ pub fn set_aside_if_stolen(dir: &Path, identity: &IdentityKey) -> Result<(), Log
     move_log(dir, &dir.with_file_name(EARLIER).join(begun.0.to_string())).map_err(io_error(dir))
 }
 
-/// Lists the logs that were set aside from `dir`, newest first.
+/// Lists the other logs of the agent whose present one is in `dir`, newest first.
 #[must_use]
 pub fn earlier_logs(dir: &Path) -> Vec<PathBuf> {
-    let earlier = dir.with_file_name(EARLIER);
-    let newest_first = names::<u64>(&earlier).into_iter().rev();
-    newest_first.map(|begun| earlier.join(begun.to_string()).join(LOG)).collect()
+    let newest_first = names::<u64>(&dir.with_file_name(EARLIER)).into_iter().rev();
+    let logs = newest_first.map(|begun| earlier_log(dir, Wall(begun)));
+    logs.filter(|log| log.join("wal").is_dir() || is_copy(log)).collect()
+}
+
+/// Returns how many entries of an earlier log are here, or `None` if this home has the log itself.
+#[must_use]
+pub fn recalled_size(dir: &Path, begun: Wall) -> Option<u64> {
+    let log = Some(earlier_log(dir, begun)).filter(|log| !log.join("wal").is_dir())?;
+    Some(LogCopy::open(log).map_or(0, |copy| copy.size))
+}
+
+/// Extends the copy of an earlier log with the entries that a keeper has returned.
+///
+/// # Errors
+/// Why they were not stored.
+pub fn store_recalled(dir: &Path, owner: NodeId, upload: &Upload) -> Result<(), Refusal> {
+    let extension = Extension::verify(owner, upload)?;
+    let mut copy = LogCopy::open(earlier_log(dir, extension.begun)).map_err(storage)?;
+    if extension.follows(&mut copy)? { extension.append_to(&mut copy) } else { Ok(()) }
+}
+
+fn earlier_log(dir: &Path, begun: Wall) -> PathBuf {
+    dir.with_file_name(EARLIER).join(begun.0.to_string()).join(LOG)
 }
 
 /// Moves the log last, so that the next start completes an interrupted move.

@@ -115,7 +115,7 @@ fn links(log: &mut impl Blocks, size: u64) -> Result<Vec<(u64, Vec<u8>)>, ReadEr
     Ok(found)
 }
 
-fn mark(entry: &[u8]) -> Option<Mark> {
+pub(crate) fn mark(entry: &[u8]) -> Option<Mark> {
     Mark::of(&UnverifiedEntry::parse(entry).ok()?.claimed().fact)
 }
 

@@ -39,12 +39,19 @@ pub const UPLOAD_BYTES_MAX: usize = 32 * 1_024;
 pub const COPY_OVERHEAD_BYTES: u64 = 32 * 1_024;
 /// The newest copies whose checkpoints a keeper lists.
 pub const HEADS_LISTED_MAX: usize = 4;
+/// The newest copies of one agent that can be fetched from a keeper. Their sizes fit a message.
+pub const SIZES_LISTED_MAX: usize = 3_000;
+/// The latest versions of one reference whose entries its keepers store. Their sequences fit a frame.
+pub const VERSIONS_KEPT_MAX: usize = 512;
+/// The space for all such entries. Beyond it, a keeper's lists stop growing.
+pub const VERSIONS_BYTES_MAX: u64 = 256 * 1_024 * 1_024;
 /// How often a full keeper measures its directory again.
 pub const RECOUNT_AFTER: Duration = Duration::from_secs(30);
 /// The quotas that an agent's logs with stolen keys may fill without counting against its own. The
 /// bound keeps an agent from gaining unlimited space by reporting thefts.
 pub const STOLEN_QUOTAS_MAX: u64 = 3;
 
+const _: () = assert!(SIZES_LISTED_MAX * 19 + 64 < homing_base::limits::MESSAGE_BYTES_MAX);
 const _: () = assert!(UPLOAD_BYTES_MAX >= ENTRY_BYTES_MAX);
 const _: () = assert!(FRAME_BYTES_MAX < u32::MAX as usize);
 const _: () = assert!(SEGMENT_BYTES < LOG_BYTES_MAX / 16);

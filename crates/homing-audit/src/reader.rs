@@ -1,7 +1,8 @@
 //! Reads a log from any process, whether or not a writer is running.
 //!
 //! Full bundles are read from disk. Newer entries come from the write-ahead log and are kept in
-//! memory until their bundle is written. [`Reader::refresh`] picks up new entries.
+//! memory until their bundle is written. [`Reader::refresh`] picks up new entries. A copy
+//! or an export has no write-ahead log, and ends in partial tiles instead.
 
 use std::collections::VecDeque;
 use std::io;
@@ -21,6 +22,8 @@ use homing_core::audit::{
 };
 use serde::{Deserialize, Serialize};
 
+use crate::copy::LogCopy;
+use crate::history::Blocks;
 use crate::tiler::{has_block, load_edges, read_tile};
 use crate::wal::{self, Batch, FrameRead, Segment, SegmentError};
 
@@ -72,7 +75,8 @@ impl Cosigned {
 pub struct Reader {
     dir: PathBuf,
     key: NoteKey,
-    segment: Segment,
+    /// `None` for a copy.
+    segment: Option<Segment>,
     edges: Edges,
     head: Option<SignedNote>,
     /// Index of the first entry of `tail`, a multiple of 256.
@@ -138,13 +142,30 @@ impl Reader {
     }
 
     fn begin(dir: &Path, key: &NoteKey) -> Result<Self, ReadError> {
+        if is_copy(dir) {
+            return Self::of_copy(dir, key);
+        }
         let paths = wal::segments(dir).map_err(at(dir))?;
         let first = paths.first().ok_or(ReadError::Missing { dir: dir.to_path_buf() })?;
         let segment = Segment::open(first).map_err(|bad| segment_error(first, bad))?;
         let base = segment.head.base;
         let edges = load_edges(dir, base).map_err(at(dir))?;
-        let (dir, key) = (dir.to_path_buf(), key.clone());
+        let (dir, key, segment) = (dir.to_path_buf(), key.clone(), Some(segment));
         Ok(Self { dir, key, segment, edges, head: None, tail_start: base, tail: VecDeque::new() })
+    }
+
+    fn of_copy(dir: &Path, key: &NoteKey) -> Result<Self, ReadError> {
+        let mut copy = LogCopy::open(dir.to_path_buf())?;
+        let last = copy.size / TILE_WIDTH;
+        Ok(Self {
+            dir: dir.to_path_buf(),
+            key: key.clone(),
+            segment: None,
+            edges: copy.edges()?,
+            head: SignedNote::parse(&copy.note).ok(),
+            tail_start: last * TILE_WIDTH,
+            tail: copy.entries(last)?.into(),
+        })
     }
 
     /// Loads the entries appended since the last call.
@@ -153,38 +174,43 @@ impl Reader {
     /// [`ReadError`].
     pub fn refresh(&mut self) -> Result<(), ReadError> {
         // The writer may have deleted segments that this reader never saw. Real damage fails again.
-        if self.follow().is_err() {
+        if self.segment.is_none() || self.follow().is_err() {
             *self = Self::open(&self.dir)?;
         }
         Ok(())
     }
 
     fn follow(&mut self) -> Result<(), ReadError> {
+        let Some(mut segment) = self.segment.take() else { return Ok(()) };
+        let followed = self.follow_from(&mut segment);
+        self.segment = Some(segment);
+        followed
+    }
+
+    fn follow_from(&mut self, segment: &mut Segment) -> Result<(), ReadError> {
         loop {
-            match self.segment.next().map_err(|bad| segment_error(&self.segment.path, bad))? {
-                FrameRead::Batch(batch) => self.take(batch)?,
-                FrameRead::End | FrameRead::Torn => {
-                    let paths = wal::segments(&self.dir).map_err(at(&self.dir))?;
-                    let Some(next) = paths.iter().find(|path| **path > self.segment.path) else {
-                        return Ok(());
-                    };
-                    // The writer starts a new segment once the previous one is complete.
-                    while let FrameRead::Batch(batch) =
-                        self.segment.next().map_err(|bad| segment_error(&self.segment.path, bad))?
-                    {
-                        self.take(batch)?;
-                    }
-                    self.segment = Segment::open(next).map_err(|bad| segment_error(next, bad))?;
-                }
-            }
+            self.take_all(segment)?;
+            let paths = wal::segments(&self.dir).map_err(at(&self.dir))?;
+            let Some(next) = paths.iter().find(|path| **path > segment.path) else { return Ok(()) };
+            // The writer starts a new segment once the previous one is complete.
+            self.take_all(segment)?;
+            *segment = Segment::open(next).map_err(|bad| segment_error(next, bad))?;
         }
     }
 
-    fn take(&mut self, batch: Batch) -> Result<(), ReadError> {
+    fn take_all(&mut self, segment: &mut Segment) -> Result<(), ReadError> {
+        while let FrameRead::Batch(batch) =
+            segment.next().map_err(|bad| segment_error(&segment.path, bad))?
+        {
+            self.take(batch, &segment.path)?;
+        }
+        Ok(())
+    }
+
+    fn take(&mut self, batch: Batch, file: &Path) -> Result<(), ReadError> {
         let size = self.edges.size();
         if batch.first > size {
-            let what = format!("entries {size} to {} are missing", batch.first);
-            return Err(damaged(&self.segment.path, what));
+            return Err(damaged(file, format!("entries {size} to {} are missing", batch.first)));
         }
         let skip = usize::try_from(size - batch.first).unwrap_or(usize::MAX);
         let mut full = Vec::new();
@@ -193,8 +219,7 @@ impl Reader {
             self.tail.push_back(entry);
         }
         self.trim();
-        let note =
-            SignedNote::parse(&batch.checkpoint).map_err(|e| damaged(&self.segment.path, e))?;
+        let note = SignedNote::parse(&batch.checkpoint).map_err(|e| damaged(file, e))?;
         let size = Checkpoint::parse(&note.text).map_or(0, |head| head.size);
         if size == self.edges.size() {
             self.head = Some(note);
@@ -436,6 +461,11 @@ impl Reader {
     }
 }
 
+/// Returns whether `dir` has a copy or an export with entries.
+pub(crate) fn is_copy(dir: &Path) -> bool {
+    !dir.join("wal").is_dir() && dir.join("checkpoint").exists()
+}
+
 /// Reads a file, or returns `None` if it does not exist.
 pub(crate) fn read(path: &Path) -> Result<Option<Vec<u8>>, ReadError> {
     match std::fs::read(path) {
@@ -448,7 +478,7 @@ pub(crate) fn damaged(file: &Path, what: impl std::fmt::Display) -> ReadError {
     ReadError::Damaged { file: file.to_path_buf(), what: what.to_string() }
 }
 
-fn at(path: &Path) -> impl FnOnce(io::Error) -> ReadError + use<> {
+pub(crate) fn at(path: &Path) -> impl FnOnce(io::Error) -> ReadError + use<> {
     let path = path.to_path_buf();
     move |source| ReadError::Io { path, source }
 }

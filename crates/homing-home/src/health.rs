@@ -281,7 +281,7 @@ items! {
         "the upload is retried automatically; check audit.keepers in: " HOMING " config list";
     "audit_copies_full" Warning after 0, None,
         "this log keeper is refusing entries of other agents' audit logs",
-        "remove old logs from audit-copies in the home, or raise audit.keep_bytes_per_agent or audit.keep_bytes_max";
+        "raise audit.keep_bytes_per_agent or audit.keep_bytes_max, or lower audit.keep_days";
     "audit_failed" Warning after 0, None,
         "the audit log is not recording every event",
         "run " HOMING " audit verify; free space or raise audit.bytes_max, then: " HOMING " restart";

@@ -22,8 +22,9 @@
 //! tasks.jsonl     which caller owns each of their MCP and A2A tasks
 //! homing.db       the agent's record, trust, names and peers
 //! audit/          the audit log
-//! audit-earlier/  the audit logs from before a theft of the key
-//! audit-copies/   other agents' audit logs, on a keeper
+//! audit-earlier/  the audit logs of earlier hosts, and from before a theft of the key
+//! audit-copies/   other agents' audit logs, on a log keeper or an administrator
+//! audit-versions/ the audit entries about kept references
 //! homing.sock     the local API, unless HOMING_SOCKET is set
 //! daemon.log      the log, as JSON lines
 //! daemon.pid      the daemon's process ID and lock

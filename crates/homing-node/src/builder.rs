@@ -56,6 +56,7 @@ use crate::cards::Cards;
 use crate::declared::{Declared, DeclaredCard};
 use crate::driver::{Driver, GOSSIPED_MAX};
 use crate::node::{Node, Shared};
+use crate::operations::versions::Inherited;
 use crate::requirements::StoredRequirements;
 use crate::restrictions::given_settings;
 use crate::services::{offer_services, start_services};
@@ -367,7 +368,9 @@ impl Resources {
         if has_moved {
             exposures.missing.on_arrival(clock.now().wall);
         }
-        let history = History::start(&config, &home, &audit, &dialer.streams.calls, &agent);
+        let (calls, check) = (&dialer.streams.calls, homing_fleet::key_proof::verify);
+        let history = History::start(&config, &home, &audit, calls, &agent, check);
+        history.start_recall(self.origin.is_first);
         if link.is_none() {
             history.find_previous();
         }
@@ -420,6 +423,7 @@ impl Resources {
             relay: self.relay,
             tun: self.tun,
             history,
+            inherited: Inherited::new(self.origin.is_first),
             monitoring,
             home,
             config,

@@ -69,6 +69,7 @@ pub(crate) struct Shared {
     /// The anchoring backlog of the audit log.
     pub(crate) anchored: AnchorWatch,
     pub(crate) history: Arc<History>,
+    pub(crate) inherited: crate::operations::versions::Inherited,
     pub(crate) store_counts: Arc<StoreCounts>,
     pub(crate) relay: Option<Arc<RelayRole>>,
     pub(crate) registry: Option<RegistryRole>,

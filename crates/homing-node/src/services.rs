@@ -33,6 +33,7 @@ pub(crate) fn start_services(node: &Node) {
     }
     agent.spawn(shared.content.clone().upkeep());
     agent.spawn(shared.content.clone().scrub());
+    agent.spawn(node.clone().keep_inheriting());
     if let Some(interface) = &shared.tun {
         interface.serve(dialer);
     }

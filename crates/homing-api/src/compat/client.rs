@@ -11,6 +11,7 @@ use super::fleets::{
     ApplyUpdate, FleetDetails, FleetMembers, FullApplyUpdate, FullFleetDetails, FullFleetMembers,
     FullInviteRequest, FullInvited, InviteRequest, Invited, JoinFleet, RevokeInvitation,
 };
+use super::history::{AuditLog, AuditQuery, ReferenceHistory};
 use super::messages::{ExactInboxList, InboxList, SendRequest, WithExactJson};
 use super::peers::{
     AttestedResolution, FullAgentDetails, FullNetcheck, FullResolution, FullStatus, Netcheck,
@@ -25,6 +26,7 @@ use super::trust::{
     FullTrustList, FullTrustShow, HandshakeRequest, Pending, TrustChange, TrustList, TrustShow,
 };
 use super::{document, view};
+use crate::audit::AuditProof;
 use crate::client::{Client, EventStream};
 use crate::content::FetchProgress;
 use crate::error::ApiError;
@@ -45,6 +47,21 @@ impl Client {
     /// Keeps a copy of a file or folder and serves it to trusted peers.
     pub async fn add_content(&self, path: String) -> Result<AddedContent, ApiError> {
         view(&self.store_content(&document(&AddContentRequest { path })?).await?)
+    }
+
+    /// Lists entries of the audit log.
+    pub async fn audit_log(&self, query: &AuditQuery) -> Result<AuditLog, ApiError> {
+        view(&self.list_entries(&document(query)?).await?)
+    }
+
+    /// Creates a proof of one audit entry.
+    pub async fn audit_proof(&self, index: u64) -> Result<AuditProof, ApiError> {
+        self.prove_entry(index, None).await
+    }
+
+    /// Lists the past values of a reference.
+    pub async fn reference_history(&self, name: &str) -> Result<ReferenceHistory, ApiError> {
+        view(&self.list_versions(name).await?)
     }
 
     /// Lists this agent's peers.

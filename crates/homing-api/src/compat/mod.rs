@@ -9,6 +9,7 @@ pub(crate) mod content;
 pub(crate) mod exposures;
 pub(crate) mod find;
 pub(crate) mod fleets;
+pub(crate) mod history;
 pub(crate) mod messages;
 pub(crate) mod peers;
 pub(crate) mod policy;

@@ -8,6 +8,7 @@ mod content;
 mod exposures;
 mod find;
 mod fleets;
+mod history;
 mod messages;
 mod openings;
 mod peers;
@@ -28,6 +29,7 @@ pub use self::fleets::{
     ApplyUpdate, FleetDelegate, FleetDetails, FleetMember, FleetMembers, InvitationStatus,
     InviteRequest, Invited, RevokeInvitation,
 };
+pub use self::history::{AuditLog, AuditQuery, ReferenceHistory, ReferenceVersion};
 pub use self::messages::{InboxList, InboxMessage, SendRequest};
 pub use self::openings::{FleetOffer, JoinFleet, JoinedFleet, OfferRequest, Opening, parse_offer};
 pub use self::peers::{AgentDetails, Netcheck, PeerDiagnosis, PeerStatus, Resolution, Status};

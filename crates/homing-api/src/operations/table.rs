@@ -288,11 +288,11 @@ operations! {
 
     // The audit log
     /// List entries of the audit log
-    AUDIT = GET "/v1/audit" ?[start] ?[limit] ?[kind] ?[subject] ?[since] ?[reverse] -> AuditLog
-        fn audit_log(request: &AuditQuery) { node.audit_log(&request).await }
+    AUDIT = GET "/v1/audit" ?[start] ?[limit] ?[kind] ?[subject] ?[since] ?[reverse] ?[peer] -> AuditLog
+        fn audit_log as list_entries(request: &AuditQuery) { node.list_entries(&request).await }
     /// Create a proof of one audit entry
-    AUDIT_PROOF = GET "/v1/audit/{index}/proof" -> AuditProof
-        fn audit_proof(index: u64) { node.audit_proof(index).await }
+    AUDIT_PROOF = GET "/v1/audit/{index}/proof" ?[peer] -> AuditProof
+        fn audit_proof as prove_entry(index: u64, peer: Option<&str>);
     /// Verify a proof from any agent's audit log
     /// Fails with `audit_chain_broken` if the proof is invalid.
     AUDIT_VERIFY = POST "/v1/audit/verify" AuditProof -> VerifiedProof
@@ -300,7 +300,7 @@ operations! {
     /// Prove that the audit log extends an earlier checkpoint
     AUDIT_CONSISTENCY = GET "/v1/audit/consistency" ?old -> AuditConsistency
         fn audit_consistency(old: u64) { node.audit_consistency(old).await }
-    /// Prove every place where this agent has lived, or a peer whose logs it keeps
+    /// Prove every place where this agent has lived, or a peer whose logs it may read
     AUDIT_HISTORY = GET "/v1/audit/history" ?[peer] -> AuditHistory
         fn audit_history(peer: Option<&str>) { node.audit_history(peer.as_deref()).await }
 
@@ -344,7 +344,7 @@ operations! {
         fn take_reference(signed: &str) { node.take_reference(&request).await }
     /// List the past values of a reference
     REFERENCE_HISTORY = GET "/v1/references/history" ?name -> ReferenceHistory
-        fn reference_history(name: &str) { node.reference_history(&name).await }
+        fn reference_history as list_versions(name: &str) { node.list_versions(&name).await }
     /// Export the signed record of a known reference
     REFERENCE_EXPORT = GET "/v1/references/export" ?reference -> ReferenceRecord
         fn export_reference(reference: &str) { node.export_reference(&reference).await }

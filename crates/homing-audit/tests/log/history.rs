@@ -1,10 +1,11 @@
 //! Copies at a keeper, and the history that they prove.
 
 use std::path::PathBuf;
+use std::time::{Duration, SystemTime};
 
-use homing_audit::{Copies, Log, LogKeys, Options, Quota, Reader};
+use homing_audit::{Copies, Log, LogKeys, Logs, Options, Quota, Reader, store_recalled};
 use homing_base::root::Predecessor;
-use homing_base::{IdentityKey, Mono, NodeId, RootKey, Wall};
+use homing_base::{IdentityKey, Mono, NodeId, Now, RootKey, Wall};
 use homing_core::audit::history::wire::{KeeperMessage, Refusal, Reply, Request, Upload};
 use homing_core::audit::history::{
     Collection, Ending, GapKind, HistoryBundle, HistoryError, Link, LogEvidence, Mark,
@@ -261,4 +262,51 @@ fn a_full_history_leaves_out_a_thiefs_logs_first() {
     }
     let places = collection.seal(day(9), &keeper_key()).unwrap().verify().unwrap().places;
     assert_eq!((places.len(), places[0].entries, places[199].from), (200, 2, day(2)));
+}
+
+#[test]
+fn a_recalled_log_is_verified_and_its_entries_come_first() {
+    let (mut old, mut keeper) = (host(day(0), Link::First, 599, &[]), Keeper::new(ROOMY));
+    keeper.copy(&mut old, 0, 600).unwrap();
+    let home = tempfile::tempdir().unwrap();
+    let dir = home.path().join("audit");
+    std::fs::rename(host(day(1), old.link(600), 4, &[]).reader.dir(), &dir).unwrap();
+    assert_eq!(Logs::open(&dir).unwrap().gaps().len(), 1);
+
+    let page = |first: usize| keeper.copies.read(owner(), day(0), first as u64).unwrap().0;
+    let mut all = page(0);
+    while all.entries.len() < 600 {
+        all.entries.extend(page(all.entries.len()).entries);
+    }
+    let mut forged = all.clone();
+    forged.entries.swap(7, 8);
+    assert_eq!(store_recalled(&dir, owner(), &forged), Err(Refusal::Diverged));
+    assert_eq!(Logs::open(&dir).unwrap().size(), 5);
+
+    store_recalled(&dir, owner(), &all).unwrap();
+    let mut logs = Logs::open(&dir).unwrap();
+    assert_eq!((logs.size(), logs.gaps()), (605, Vec::new()));
+    for (number, expected) in [(0, 0), (300, 300), (599, 599), (600, 0), (604, 4)] {
+        let (reader, index) = logs.locate(number).unwrap();
+        assert_eq!(reader.prove(index).unwrap().verify().unwrap().index, expected);
+    }
+    assert!(logs.locate(605).is_err());
+}
+
+#[test]
+fn a_full_keeper_deletes_only_copies_that_have_long_had_no_entry() {
+    let mut keeper = Keeper::new(Quota { bytes_per_agent: 80 * 1_024, ..ROOMY });
+    let mut hosts = [0, 1, 2].map(|n| host(day(n), Link::Unanswered, 2, &[]));
+    let results = hosts.each_mut().map(|host| keeper.copy(host, 0, 3));
+    assert_eq!(results, [Ok(()), Ok(()), Err(Refusal::Full)]);
+    let (upload, keep_for) = (hosts[2].upload(0, 3), Duration::from_secs(1_000));
+    for n in 0..2 {
+        let file = std::fs::File::open(keeper.path(day(n)).join("checkpoint")).unwrap();
+        file.set_modified(SystemTime::UNIX_EPOCH + Duration::from_secs(n)).unwrap();
+    }
+    let after = |time| Now { mono: Mono(0).after(time), wall: Wall(0).after(time) };
+    assert!(!keeper.copies.make_room(after(keep_for / 2), owner(), &upload, keep_for));
+    assert!(keeper.copies.make_room(after(keep_for * 2), owner(), &upload, keep_for));
+    keeper.copy(&mut hosts[2], 0, 3).unwrap();
+    assert_eq!(keeper.copies.sizes(owner()), [(day(1), 3), (day(2), 3)]);
 }

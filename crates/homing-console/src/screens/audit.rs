@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use homing_api::audit::{AuditEntry, AuditLog};
 use homing_api::client::with_query;
-use homing_api::documents::TrustList;
+use homing_api::documents::{AuditEntry, AuditLog, TrustList};
 use homing_api::references::ReferenceList;
 use homing_api::words::count;
 use homing_api::{ApiError, Stamp, operations as op};
@@ -120,6 +119,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
     let log: AuditLog = visit.fetch(&path).await?;
     let body = html! { section.card aria-label="Audit log" {
         (toolbar(visit))
+        (incomplete(&log.problems))
         (chart(&log.entries))
         (table(visit, &names, &log.entries))
         p.pager {
@@ -141,6 +141,13 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
     .source(&format!("homing audit log{flags}"), &path)
     .source("homing audit verify", "")
     .source("homing audit anchor status", ""))
+}
+
+/// Says why a list may be incomplete.
+pub(super) fn incomplete(problems: &[String]) -> Markup {
+    html! { @for problem in problems {
+        p { (ui::badge(Tone::Warn, "May be incomplete")) " " (untrusted(problem)) }
+    } }
 }
 
 fn toolbar(visit: &Visit) -> Markup {
@@ -174,7 +181,7 @@ fn table(visit: &Visit, names: &Names, entries: &[AuditEntry]) -> Markup {
         @let index = entry.index.to_string();
         @let verdict = proofs::verdict("audit", &op::AUDIT_PROOF.replace("{index}", &index), "");
         tr id={ "entry-" (index) } data-claims { (ui::cells(&[
-            &signed_as("index", &index, html! { a.name href={ "/audit/" (index) } { "Entry " (index) } }),
+            &signed_as("index", &entry.sequence.to_string(), html! { a.name href={ "/audit/" (index) } { "Entry " (index) } }),
             &signed_as("owner", &visit.node_id().to_string(), verdict),
             &signed_as("time", &entry.time.to_string(), format::time(entry.time)),
             &html! { span.tag { (signed("kind", field(entry, "kind"))) } },

@@ -1,6 +1,6 @@
 //! One audit entry with its proof, and a form for proofs from elsewhere.
 
-use homing_api::audit::AuditLog;
+use homing_api::documents::AuditLog;
 use homing_api::{ApiError, Code, operations as op};
 use maud::{Markup, html};
 use serde_json::Value;
@@ -25,7 +25,7 @@ pub(super) async fn render(visit: &Visit, index: u64) -> Result<Screen, ApiError
     let body = html! { div.columns data-claims {
         div.stack {
             (card("Entry", ui::facts(&[
-                ("Number", &signed("index", &index.to_string())),
+                ("Number", &signed_as("index", &entry.sequence.to_string(), html! { (index) })),
                 ("Time", &signed("time", &entry.time.to_string())),
                 ("Kind", &signed("kind", field(entry, "kind"))),
                 ("By", &names.actor(entry)),
@@ -37,7 +37,7 @@ pub(super) async fn render(visit: &Visit, index: u64) -> Result<Screen, ApiError
             (card("Anchors", anchors(&bundle)))
         }
         div.stack {
-            (card("Inclusion", inclusion(index, bundle["proof"].as_str().unwrap_or_default())))
+            (card("Inclusion", inclusion(entry.sequence, bundle["proof"].as_str().unwrap_or_default())))
             (card("Proof", html! {
                 (editor("Proof bundle (edit it to see which check fails)", &text))
                 p { a.button href=(path) download={ "entry-" (index) ".json" } { "Download" } }

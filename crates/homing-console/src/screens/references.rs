@@ -2,25 +2,29 @@
 
 use homing_api::client::with_query;
 use homing_api::content::ContentList;
-use homing_api::references::{
-    Reference, ReferenceHistory, ReferenceList, ReferenceState, ReferenceVersion,
-};
+use homing_api::documents::{ReferenceHistory, ReferenceVersion};
+use homing_api::references::{Reference, ReferenceList, ReferenceState};
 use homing_api::words::{bytes, count};
 use homing_api::{ApiError, Code, Stamp, operations as op};
+use homing_base::Wall;
 use maud::{Markup, html};
 
+use super::audit::incomplete;
 use crate::drawings::timeline::{self, Mark};
 use crate::limits::PAGE_ROWS;
 use crate::ui::format::{self, NONE, time, time_or};
 use crate::ui::{self, Tone, card, cells, empty, forms, identifier, peers, proofs};
 use crate::visit::{Screen, Visit};
 
+/// The latest versions that a reference's page lists.
+const HISTORY_ROWS: usize = 256;
+
 pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
     let references = visit.fetch::<ReferenceList>(op::REFERENCES).await?.references;
     let content: ContentList = visit.fetch(op::CONTENT).await?;
     let mut rows = Vec::new();
     for reference in references.iter().skip(visit.offset("offset")).take(PAGE_ROWS) {
-        rows.push(row(visit, reference, &versions(visit, reference).await));
+        rows.push(row(visit, reference));
     }
     let columns = [
         "Reference",
@@ -61,7 +65,8 @@ pub(super) async fn render_one(visit: &Visit, name: &str) -> Result<Screen, ApiE
     };
     let reference = references.iter().find(|r| r.reference == name).ok_or_else(missing)?;
     let proof = visit.session.backend.call(&export(reference), None).await;
-    let versions = versions(visit, reference).await;
+    let path = with_query(op::REFERENCE_HISTORY, &[("name", Some(&reference.reference))]);
+    let past = visit.fetch::<ReferenceHistory>(&path).await;
     let body = html! {
         div.columns data-claims {
             (card("Current version", html! {
@@ -81,7 +86,10 @@ pub(super) async fn render_one(visit: &Visit, name: &str) -> Result<Screen, ApiE
                 Err(error) => (ui::problem(error)),
             } }))
         }
-        (card("History", history(&versions)))
+        (card("History", html! { @match &past {
+            Ok(past) => { (incomplete(&past.problems)) (history(&past.versions)) }
+            Err(error) => (ui::problem(error)),
+        } }))
     };
     let summary = if reference.is_lasting() {
         "It lasts until it is withdrawn.".to_owned()
@@ -100,13 +108,9 @@ fn export(reference: &Reference) -> String {
     with_query(op::REFERENCE_EXPORT, &[("reference", Some(&reference.reference))])
 }
 
-/// Returns the past values, which only the owner has.
-async fn versions(visit: &Visit, reference: &Reference) -> Vec<ReferenceVersion> {
-    let path = with_query(op::REFERENCE_HISTORY, &[("name", Some(&reference.reference))]);
-    visit.fetch::<ReferenceHistory>(&path).await.map(|history| history.versions).unwrap_or_default()
-}
-
-fn row(visit: &Visit, reference: &Reference, versions: &[ReferenceVersion]) -> Markup {
+fn row(visit: &Visit, reference: &Reference) -> Markup {
+    // A sequence is the time of publication.
+    let since = reference.sequence.map(|it| Stamp(Wall(it)).min(Stamp::now()));
     let version = format!("{:?}{:?}", reference.sequence, reference.expires);
     let has_record =
         !matches!(reference.state, ReferenceState::Unknown | ReferenceState::Withdrawn);
@@ -114,7 +118,7 @@ fn row(visit: &Visit, reference: &Reference, versions: &[ReferenceVersion]) -> M
         &signed_name(visit, reference),
         &state(reference),
         &signed("value", reference.value.as_deref()),
-        &time_or(versions.last().map(|version| version.published), NONE),
+        &time_or(since, NONE),
         &keepers(reference),
         &remaining(reference),
         &html! { @if has_record { (proofs::verdict("reference", &export(reference), &version)) } },
@@ -181,6 +185,7 @@ fn renew(visit: &Visit, reference: &Reference) -> Markup {
 }
 
 fn history(versions: &[ReferenceVersion]) -> Markup {
+    let versions = &versions[versions.len().saturating_sub(HISTORY_ROWS)..];
     let mark = |v: &ReferenceVersion| Mark {
         lane: "Published",
         tone: Tone::Info,
@@ -199,7 +204,7 @@ fn history(versions: &[ReferenceVersion]) -> Markup {
             "Versions",
             &["Published", "Value", "Sequence"],
             rows,
-            empty("Only the owner keeps the history.", "")
+            empty("No version is known.", "")
         ))
     }
 }

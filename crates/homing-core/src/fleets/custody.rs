@@ -41,9 +41,18 @@ impl Fleets {
     /// Finds a linked relay that looks after one of this agent's fleets, and so keeps its log.
     #[must_use]
     pub fn log_keeper(&self) -> Option<NodeId> {
-        self.in_custody().find_map(|id| {
-            self.seeds_of(id).find(|seed| self.peers[seed].looks_after.contains(&id))
-        })
+        self.in_custody().find_map(|id| self.log_keepers(id).next())
+    }
+
+    /// Lists the linked relays that look after a fleet.
+    pub fn log_keepers(&self, id: FleetId) -> impl Iterator<Item = NodeId> {
+        self.seeds_of(id).filter(move |seed| self.peers[seed].looks_after.contains(&id))
+    }
+
+    /// Lists the fleets in which an agent is known to have signed a membership, valid or not.
+    pub fn joined_by(&self, node: NodeId) -> impl Iterator<Item = FleetId> {
+        let joined = self.fleets.iter().filter(move |(_, it)| it.directory.member(node).is_some());
+        joined.map(|(id, _)| *id)
     }
 
     /// Confirms a linked member that is due, unless another relay may know of a closure that this one

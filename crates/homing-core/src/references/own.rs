@@ -238,6 +238,7 @@ impl References {
         let (name, mut stored) = (name.clone(), own.stored.clone());
         let ours = &stored.reference.record;
         let moved = (record.sequence, &record.value) != (ours.sequence, &ours.value);
+        let is_inherited = self.predates_home(record, ours);
         stored.reference.record = if can_bind(now, record) {
             record.clone()
         } else {
@@ -254,7 +255,10 @@ impl References {
             }
         };
         let value = record.value_text();
-        let version = moved.then(|| self.version(now, &stored, &value, false));
+        if is_inherited {
+            self.inherit_version(now, &mut stored);
+        }
+        let version = (moved && !is_inherited).then(|| self.version(now, &stored, &value, false));
         self.commit_own(now, &name, stored, version);
     }
 
@@ -366,7 +370,10 @@ impl References {
                 continue;
             }
             let name = name.clone();
-            let Some(reference) = self.take_over(now, &name, reference) else { continue };
+            let Some(mut reference) = self.take_over(now, &name, reference) else { continue };
+            if reference.history.is_empty() {
+                self.inherit_version(now, &mut reference);
+            }
             self.index_own(&name, &reference);
             let renew_at =
                 self.renew_after(now, &reference).map(|at| at.max(now.mono.after(START_WAIT)));

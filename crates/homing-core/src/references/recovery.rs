@@ -3,7 +3,7 @@
 //! Relays return what members have announced when the owner connects, and the shell offers what its
 //! keepers have. The keys are derived from the identity, so the signed record is all that is needed.
 
-use homing_base::{NodeId, Now, Reference, ReferenceName, Wall};
+use homing_base::{IpnsName, IpnsRecord, NodeId, Now, Reference, ReferenceName, Wall};
 use minicbor::bytes::ByteVec;
 
 use super::References;
@@ -11,7 +11,7 @@ use super::kept::RemoteGroup;
 use super::limits::{GENERATIONS_SEARCHED, LIFETIME_LASTING, LIFETIME_MAX, RESOLVED_MAX};
 use super::own::stored_lifetime;
 use super::wire::{Announce, ReferenceMessage};
-use crate::io::{OwnReference, ReferenceWrite};
+use crate::io::{OwnReference, ReferenceView, ReferenceWrite};
 
 impl References {
     /// Returns the date of this agent's latest version of a name, if an earlier host has published it.
@@ -20,6 +20,36 @@ impl References {
         let published = Wall(own.stored.reference.record.sequence);
         let began = self.settings.stored_since;
         (own.is_recovered || published < began).then_some(published.min(began))
+    }
+
+    /// Describes one of this agent's references.
+    #[must_use]
+    pub fn own_view(&self, now: Now, name: &ReferenceName) -> Option<ReferenceView> {
+        Some(self.own.get(name)?.view(self.me, name, now))
+    }
+
+    /// Lists the IPNS names that one of this agent's references has had, one for each withdrawal.
+    #[must_use]
+    pub fn ipns_names(&self, name: &ReferenceName) -> Vec<IpnsName> {
+        let Some(latest) = self.own.get(name).map(|own| own.stored.generation) else {
+            return Vec::new();
+        };
+        let generations = latest.saturating_sub(GENERATIONS_SEARCHED)..=latest;
+        generations.map(|it| IpnsName::of(name.derive_key(&self.key, it).public())).collect()
+    }
+
+    /// Returns whether a record that supersedes `ours` dates from before this home. A sequence is
+    /// the time of publication, except that IPFS tools add one.
+    pub(super) fn predates_home(&self, record: &IpnsRecord, ours: &IpnsRecord) -> bool {
+        (ours.sequence.saturating_add(2)..self.settings.stored_since.0).contains(&record.sequence)
+    }
+
+    /// Starts the history with a version that an earlier host has published. It is neither stored
+    /// nor logged as new, but is the previous value of the next one.
+    pub(super) fn inherit_version(&self, now: Now, stored: &mut OwnReference) {
+        stored.history.clear();
+        let version = self.version(now, stored, &stored.reference.record.value_text(), true);
+        stored.history.push(version);
     }
 
     /// Returns whether there are so many references that some may have been dropped for others.
@@ -67,7 +97,7 @@ impl References {
             history: Vec::new(),
         };
         let Some(mut stored) = self.take_over(now, name, stored) else { return false };
-        stored.history.push(self.version(now, &stored, &reference.record.value_text(), true));
+        self.inherit_version(now, &mut stored);
         self.commit_own(now, name, stored, None);
         if let Some(own) = self.own.get_mut(name) {
             own.is_recovered = true;

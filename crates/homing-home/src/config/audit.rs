@@ -1,5 +1,7 @@
 //! The `[audit]` settings: the log, its keepers and its witnesses; see `docs/guides/audit.md`.
 
+use std::time::Duration;
+
 use homing_audit::Quota;
 use homing_core::audit::NoteKey;
 use homing_core::audit::limits::EXTERNAL_WITNESSES_MAX;
@@ -43,6 +45,8 @@ pub struct AuditSettings {
     pub keeps_for_wards: bool,
     /// The limits on the copies that this node keeps for others.
     pub quota: Quota,
+    /// How long after its last entry a copy is safe from being deleted for its space.
+    pub keep_for: Duration,
 }
 
 /// A keeper as the settings name it.
@@ -104,6 +108,7 @@ impl Layers {
             keep,
             keeps_for_wards: !self.is_set("audit.keep"),
             quota,
+            keep_for: Duration::from_secs(self.number("audit.keep_days", 1, 36_500)? * 86_400),
         })
     }
 }

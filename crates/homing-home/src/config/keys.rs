@@ -104,6 +104,7 @@ keys! {
     "audit.keep" Bool "false" "keep the audit logs of trusted peers and members; unset: only as a trusted relay";
     "audit.keep_bytes_per_agent" Number "67108864" "maximum size of the copies of one agent's logs, in bytes";
     "audit.keep_bytes_max" Number "1073741824" "maximum size of all copies of audit logs, in bytes";
+    "audit.keep_days" Number "90" "days after its last entry for which a full log keeper spares a copy";
     "audit.witnesses" List "" "who cosigns the audit log: members by name, or external C2SP witnesses as URL#VKEY";
     "audit.anchor.kind" Text "" "where to anchor the audit log: evm or rfc3161; unset: disabled";
     "audit.anchor.url" Text "" "JSON-RPC endpoint of a chain node, or URL of a time-stamp authority";

@@ -1,16 +1,16 @@
 //! Handlers that need more than one call of a method of `Node`, or do not answer with its JSON.
 
-use axum::extract::State;
+use axum::extract::{Path, State};
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use homing_api::Schema;
 use homing_api::agent::Done;
-use homing_api::documents::Found;
+use homing_api::documents::{AuditProof, Found};
 use homing_api::drain::DrainRequest;
 use homing_api::peers::Pong;
 use serde::Deserialize;
 
-use super::answer::{Answer, ErrorResponse, awaits_evidence, body, json, parameters};
+use super::answer::{Answer, ErrorResponse, awaits_evidence, body, json, number, parameters};
 use super::state::{AppState, Body, Parameters};
 
 pub(super) async fn openapi() -> Response {
@@ -21,6 +21,20 @@ pub(super) async fn ping(State(s): AppState, headers: HeaderMap, bytes: Body) ->
     let fields = bytes.as_ref().ok().and_then(|bytes| serde_json::from_slice(bytes).ok());
     let has_timeout = fields.is_some_and(|it: serde_json::Value| it.get("timeout_ms").is_some());
     json(s.node.ping_within(body(bytes)?, !has_timeout || awaits_evidence(&headers)).await)
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ProofQuery {
+    peer: Option<String>,
+}
+
+pub(super) async fn audit_proof(
+    State(s): AppState,
+    Path(index): Path<String>,
+    query: Parameters<ProofQuery>,
+) -> Answer<AuditProof> {
+    json(s.node.prove_entry(number(&index)?, parameters(query)?.peer.as_deref()).await)
 }
 
 #[derive(Debug, Deserialize)]

@@ -15,7 +15,7 @@ use super::answer::{Answer, body, json, number, parameters};
 use super::calls::follow_calls;
 use super::content::{fetch_content, publish_content};
 use super::exposures::{expose, expose_held, unexpose};
-use super::general::{find, metrics, openapi, ping, stop};
+use super::general::{audit_proof, find, metrics, openapi, ping, stop};
 use super::messages::{follow_inbox, follow_topic, inbox};
 use super::sse::{events, listen};
 use super::state::{ApiState, AppState, Body};

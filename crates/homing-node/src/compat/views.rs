@@ -5,6 +5,7 @@
 use async_trait::async_trait;
 use homing_api::agent::Info;
 use homing_api::attestation::{AttestedResolution, ConditionalApproval};
+use homing_api::audit::{AuditLog, AuditQuery};
 use homing_api::compat::{document, view};
 use homing_api::content::{
     AddContentRequest, AddedContent, FetchRequest, Fetched, FullFetchRequest, FullFetched,
@@ -19,6 +20,7 @@ use homing_api::fleets::{ApplyUpdate, Fleet, FleetChange, FleetLedgers, FleetMem
 use homing_api::messages::{ExactInboxList, InboxList, SendRequest, Sent};
 use homing_api::network::Netcheck;
 use homing_api::peers::{Resolution, ResolveRequest, Status};
+use homing_api::references::ReferenceHistory;
 use homing_api::trust::{
     ApproveRequest, FullApproval, FullHandshake, FullPending, FullTrustChange, FullTrustList,
     HandshakeRequest, Pending, TrustChange, TrustList, TrustShow,
@@ -38,6 +40,22 @@ impl Node {
     /// `usage` if it cannot be read; `limit_reached` or `disk_full` if it does not fit.
     pub async fn add_content(&self, request: AddContentRequest) -> Result<AddedContent, ApiError> {
         view(&self.store_content(document(&request)?).await?)
+    }
+
+    /// Returns one page of the audit log.
+    ///
+    /// # Errors
+    /// `usage` for an invalid query, `not_found` if there is no log, or `audit_chain_broken`.
+    pub async fn audit_log(&self, query: &AuditQuery) -> Result<AuditLog, ApiError> {
+        view(&self.list_entries(&document(query)?).await?)
+    }
+
+    /// Returns the version history of a reference.
+    ///
+    /// # Errors
+    /// `not_found`.
+    pub async fn reference_history(&self, text: &str) -> Result<ReferenceHistory, ApiError> {
+        view(&self.list_versions(text).await?)
     }
 
     /// Returns the peers of this agent, or one of them, or the members that have a tag.

@@ -13,6 +13,7 @@ use homing_core::audit::limits::{FANOUT, TILE_WIDTH};
 use homing_core::audit::{Fact, UnverifiedEntry};
 use homing_proof::audit::error::{io_code, read_error};
 
+use super::audit::{ENTRY_RECENT, prove};
 use crate::node::Node;
 
 /// How often, and how many times, a proof looks for the audit entry that it has asked for.
@@ -21,8 +22,6 @@ const ENTRY_POLLS_MAX: u32 = 400;
 /// The same for its cosignatures. A busy agent asks its witnesses only after five seconds.
 const COSIGNATURE_POLL: Duration = Duration::from_millis(200);
 const COSIGNATURE_POLLS_MAX: u32 = 40;
-/// A witness that has not cosigned a batch of this age is not about to.
-const BATCH_RECENT: Duration = Duration::from_secs(30);
 
 impl Node {
     /// Lists the latest calls that match.
@@ -68,10 +67,11 @@ impl Node {
                 find_entry(reader, sealed, &fact).map_err(|error| read_error(&error))
             };
             if let Some(index) = self.read_audit(search).await? {
-                if self.now().wall.since(sealed) < BATCH_RECENT {
+                if self.now().wall.since(sealed) < ENTRY_RECENT {
                     self.await_cosignatures(index).await?;
                 }
-                return Ok(inclusion.into_proof(self.audit_proof(index).await?));
+                let proof = self.read_audit(move |reader| prove(reader, index)).await?;
+                return Ok(inclusion.into_proof(proof));
             }
             if poll == 0 && was_sealed {
                 log.commit_again(sealed.max(self.now().wall), inclusion.fact.clone()).await;
@@ -84,7 +84,7 @@ impl Node {
     }
 
     /// Waits for the witnesses that are asked at once. A proof is valid without those that are slow.
-    async fn await_cosignatures(&self, index: u64) -> Result<(), ApiError> {
+    pub(super) async fn await_cosignatures(&self, index: u64) -> Result<(), ApiError> {
         let audit = &self.shared.config.audit;
         // A named member is linked only once the log has grown.
         let least = usize::from(!audit.witnesses.is_empty());

@@ -25,6 +25,9 @@ use crate::node::Node;
 /// How long a second name waits for its keepers without being asked to.
 const NAMING_WAIT: Duration = Duration::from_secs(5);
 
+/// How long `--wait` waits for the log keepers. The version's own keepers have its entry anyway.
+const LOG_KEEPER_WAIT: Duration = Duration::from_secs(2);
+
 /// The progress of a publication's two long stages.
 #[derive(Default)]
 pub(crate) struct Meters {
@@ -82,6 +85,7 @@ impl Node {
         let name = reference_name(&request.name)?;
         check_lifetime(&request)?;
         let named = self.new_keepers(&name, &request).await?;
+        self.inherit_before_publishing(&name, named.as_ref()).await?;
         let inherited = self.inherited_keepers(&name, &request).await?;
         let is_second_name = inherited.is_some();
         let new_keepers = named.or(inherited);
@@ -110,7 +114,7 @@ impl Node {
             keepers: agents,
         };
         // Once it is signed, the store has to hear of it even if the caller has left.
-        let node = self.clone();
+        let (node, signed_after) = (self.clone(), self.now().wall);
         let view = homing_control::agent::uninterrupted(async move {
             let content = &node.shared.content;
             if let Some(draft) = &draft {
@@ -125,7 +129,9 @@ impl Node {
         });
         let view = view.await??;
         if request.wait {
-            content.await_copies(&view, &meters.copying).await?;
+            self.until_logged(&view, signed_after).await?;
+            let logs = tokio::time::timeout(LOG_KEEPER_WAIT, self.shared.history.flush(false));
+            tokio::join!(content.await_copies(&view, &meters.copying), logs).0?;
         } else if is_second_name {
             // The keepers have the content, and should hear of its name before the job ends.
             let _ = tokio::time::timeout(NAMING_WAIT, content.await_copies(&view, &meters.copying))

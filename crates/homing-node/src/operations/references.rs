@@ -5,9 +5,8 @@ use std::time::Duration;
 use data_encoding::BASE64;
 use homing_api::agent::Done;
 use homing_api::references::{
-    KeepReference, Keeper, Reference as ApiReference, ReferenceHistory, ReferenceList,
-    ReferenceRecord, ReferenceResolution, ReferenceState, ReferenceVersion, ResolveReference,
-    TakeReference,
+    KeepReference, Keeper, Reference as ApiReference, ReferenceList, ReferenceRecord,
+    ReferenceResolution, ReferenceState, ResolveReference, TakeReference,
 };
 use homing_api::{ApiError, Code, HOMING, Schema, Stamp};
 use homing_base::fleet::limits::NEVER;
@@ -208,34 +207,6 @@ impl Node {
         Ok(ReferenceList { schema: Schema::new(), references })
     }
 
-    /// Returns the version history of one of this agent's references.
-    ///
-    /// # Errors
-    /// `not_found`.
-    pub async fn reference_history(&self, text: &str) -> Result<ReferenceHistory, ApiError> {
-        let (name, now) = (reference_name(text)?, self.now());
-        self.has_reference(&name).await?;
-        let views = self.query(move |agent| agent.references(now)).await?;
-        self.shared.agent.saved(Subject::OwnReferences).await?;
-        let is_it = |v: &&ReferenceView| {
-            v.own && matches!(&v.key, ReferenceKey::Bound { name: n, .. } if *n == name)
-        };
-        let view = views.iter().find(is_it).ok_or_else(|| {
-            ApiError::new(Code::NotFound, format!("this agent has no reference {name}"))
-                .hint(format!("{HOMING} ref list"))
-        })?;
-        let version = |v: &homing_core::io::Version| ReferenceVersion {
-            sequence: v.sequence,
-            value: v.value.clone(),
-            previous: v.previous.clone(),
-            published: Stamp(v.at),
-            ipns: v.ipns.to_string(),
-            withdrawn: v.withdrawn,
-        };
-        let versions = view.history.iter().map(version).collect();
-        Ok(ReferenceHistory { schema: Schema::new(), name: name.to_string(), versions })
-    }
-
     /// Returns the signed record of a locally known reference.
     ///
     /// # Errors
@@ -293,7 +264,7 @@ impl Node {
     }
 
     /// Looks a reference up, and says `not_found` only if that is certain.
-    async fn certain_reference(
+    pub(super) async fn certain_reference(
         &self,
         text: &str,
         key: ReferenceKey,

@@ -6,7 +6,7 @@ use homing_audit::{Reader, earlier_logs};
 use homing_base::{InstanceId, Wall};
 use homing_core::audit::history::{Link, LogEvidence, Mark, Previous};
 use homing_core::audit::limits::LINK_ENTRIES_MAX;
-use homing_core::audit::{Checkpoint, SignedNote, begun};
+use homing_core::audit::{Checkpoint, Hash, SignedNote, begun};
 
 use super::AuditLog;
 
@@ -86,6 +86,14 @@ impl AuditLog {
         } else if link != Link::Unanswered && size < LINK_ENTRIES_MAX {
             drop(self.enqueue(time, Mark::Linked(link).to_fact()));
         }
+    }
+
+    /// Logs that the previous log's instance outlived the takeover. Returns `false` while that log
+    /// is unknown.
+    pub(super) fn record_takeover(&self, now: Wall, instance: InstanceId) -> bool {
+        let previous = self.opening.lock().logged.and_then(Link::previous);
+        let mark = previous.map(|previous| Mark::TookOver(previous, Hash::digest(&instance.0)));
+        mark.map(|mark| drop(self.enqueue(now, mark.to_fact()))).is_some()
     }
 
     /// Returns whether the log was empty when this run opened it.

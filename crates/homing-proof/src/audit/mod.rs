@@ -43,6 +43,17 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The same while nothing is written and nothing has failed.
 const CHECK_INTERVAL_IDLE: Duration = Duration::from_secs(300);
 
+/// How far the logs of earlier hosts have come back from the log keepers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Recall {
+    /// The keepers are being asked for the first time.
+    Searching,
+    /// All that the keepers have is here.
+    Complete,
+    /// A keeper could not be asked, for this reason. It is tried again.
+    Incomplete(String),
+}
+
 /// The audit log of one node.
 pub struct AuditLog {
     log: OnceLock<Log>,
@@ -52,6 +63,7 @@ pub struct AuditLog {
     started: Wall,
     bytes_max: u64,
     head: watch::Sender<Option<SignedNote>>,
+    recall: watch::Sender<Recall>,
     opening: Mutex<Opening>,
     backlog: Arc<Backlog>,
 }
@@ -118,6 +130,7 @@ impl AuditLog {
             started: now,
             bytes_max: config.bytes_max,
             head: watch::Sender::new(None),
+            recall: watch::Sender::new(Recall::Searching),
             opening: Mutex::new(opening),
             backlog: Arc::new(Backlog {
                 state: Mutex::new(state),
@@ -281,6 +294,11 @@ impl AuditLog {
         // The log may have opened since the caller checked `opened`.
         head.mark_changed();
         head
+    }
+
+    /// Subscribes to the search for earlier logs. After any change, there may be more of them.
+    pub fn recall(&self) -> watch::Receiver<Recall> {
+        self.recall.subscribe()
     }
 
     /// Executes a request from the core and returns the reply, if any. A proof reads the disk.

@@ -167,6 +167,8 @@ pub(super) const KEEPER_SILENCE_MAX: Duration = Duration::from_secs(600);
 /// The versions that a keeper takes at once, in all and from one peer. Others are told to retry.
 pub(super) const TAKEN_MAX: usize = 128;
 pub(super) const TAKEN_PER_PEER: usize = 16;
+/// The versions in a reference's history; the audit log has the older ones too.
+pub(super) const VERSIONS_LISTED_MAX: usize = 10_000;
 /// How long to wait for a keeper's list of references.
 pub(super) const RECALL_TIMEOUT: Duration = Duration::from_secs(5);
 

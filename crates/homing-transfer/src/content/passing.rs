@@ -113,7 +113,7 @@ impl Content {
         best.unwrap_or(Err(Refusal::of(NOT_HERE)))
     }
 
-    async fn clear_with(
+    pub(super) async fn clear_with(
         self: &Arc<Self>,
         ask: &Ask,
         origin: Origin,

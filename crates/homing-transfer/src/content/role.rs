@@ -20,6 +20,7 @@ use super::download::Download;
 use super::folder::Review;
 use super::folder::manifest::Manifest;
 use super::keepers::state::{Copies, Duties, Recovery, Refusals};
+use super::keepers::versions::Versions;
 use super::limits;
 use super::meter::Meter;
 use super::store::import::{Added, Draft, Selection};
@@ -66,6 +67,7 @@ pub struct Content {
     pub(super) duties: Duties,
     pub(super) refusals: Mutex<Refusals>,
     pub(super) recovery: Mutex<Recovery>,
+    pub(super) versions: Arc<Mutex<Versions>>,
     /// Wakes the upkeep after the store or a reference has changed.
     pub(super) changed: Notify,
     pub(super) announcing: tokio::sync::Mutex<()>,
@@ -97,6 +99,7 @@ impl Content {
             duties: Duties::default(),
             refusals: Mutex::default(),
             recovery: Mutex::default(),
+            versions: Arc::new(Mutex::new(Versions::new(home))),
             changed: Notify::new(),
             announcing: tokio::sync::Mutex::default(),
             counts: Counts::default(),

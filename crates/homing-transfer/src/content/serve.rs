@@ -87,6 +87,9 @@ async fn serve(
     }
     if let Some(owner) = first.recall {
         stream.annotate(|call| call.method = Some("list".to_owned()));
+        if let (Some(true), Some(name)) = (first.versions, &first.name) {
+            return role.answer_versions(stream, owner, name).await;
+        }
         return role.answer_recall(stream, owner, first.name).await;
     }
     let root = first.within.unwrap_or(first.cid);

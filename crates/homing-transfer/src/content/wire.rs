@@ -47,6 +47,9 @@ pub struct Request {
     /// Gives the sender's audience, and asks for the receiver's instead of content.
     #[n(8)]
     pub(super) audience: Option<ByteVec>,
+    /// With an owner and a name: asks for the entries that log that reference's versions instead.
+    #[n(9)]
+    pub(super) versions: Option<bool>,
 }
 
 /// The header of a holder's response.
@@ -113,6 +116,7 @@ impl Request {
             name: None,
             within: None,
             audience: None,
+            versions: None,
         }
     }
 

@@ -4,8 +4,8 @@ mod anchor;
 mod consistency;
 mod deploy;
 mod input;
+pub(super) mod logs;
 mod places;
-mod subjects;
 mod view;
 
 use std::path::{Path, PathBuf};
@@ -17,7 +17,6 @@ use homing_api::calls::CallProof;
 use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code, Described, HOMING, Stamp};
 use homing_audit::{Reader, ReviewError, Source, export, review};
-use homing_core::audit::limits::TILE_WIDTH;
 use homing_core::audit::note::KeyType;
 use homing_core::audit::{Cosignature, Fact, NoteKey, ProofBundle, TlogProof};
 use homing_node::anchoring::add_anchors;
@@ -27,16 +26,19 @@ use homing_node::call_proof;
 use super::{OK, Outcome};
 use crate::output::{self, Format};
 use crate::session::Session;
+use logs::Selection;
 use view::{EntryView, VerifiedView};
 
 /// How often `-f` looks for new entries.
 const FOLLOW: Duration = Duration::from_millis(200);
+/// How long a proof waits for the daemon to collect cosignatures.
+const COSIGNING_WAIT: Duration = Duration::from_secs(10);
 
 /// Inspect, verify and prove this agent's signed audit log
 #[derive(Debug, Subcommand)]
 #[command(after_help = help_text!("audit"))]
 pub(crate) enum AuditCommand {
-    /// List entries, oldest first
+    /// List the entries of all hosts, oldest first
     #[command(after_help = help_text!("audit-log"))]
     Log(LogArgs),
     /// Verify all entries, signatures and tiles of a log
@@ -55,9 +57,8 @@ pub(crate) enum AuditCommand {
         /// work while the daemon is running
         #[arg(value_parser = NonEmptyStringValueParser::new())]
         subject: Option<String>,
-        /// Show the places of another agent whose logs this node keeps
-        #[arg(long, value_name = "PEER", conflicts_with = "subject")]
-        of: Option<String>,
+        #[command(flatten)]
+        owner: OwnerArgs,
         /// Also write a proof of all places, which `homing verify` checks offline
         #[arg(long, value_name = "FILE", conflicts_with = "subject")]
         bundle: Option<PathBuf>,
@@ -67,6 +68,8 @@ pub(crate) enum AuditCommand {
     Prove {
         /// The entry's number, as `homing audit log` shows it
         id: u64,
+        #[command(flatten)]
+        owner: OwnerArgs,
         /// The output file [default: standard output]
         #[arg(long, value_name = "FILE")]
         to: Option<PathBuf>,
@@ -89,6 +92,13 @@ pub(crate) enum AuditCommand {
 }
 
 #[derive(Debug, Args)]
+pub(crate) struct OwnerArgs {
+    /// Read another agent's logs, on its log keeper or where its fleet's key is
+    #[arg(long, value_name = "PEER")]
+    of: Option<String>,
+}
+
+#[derive(Debug, Args)]
 pub(crate) struct LogArgs {
     /// Show only entries about this subject (see `homing audit history --help`)
     #[arg(long, value_name = "SUBJECT", value_parser = NonEmptyStringValueParser::new())]
@@ -100,8 +110,10 @@ pub(crate) struct LogArgs {
     #[arg(long, value_name = "TIME", value_parser = Stamp::parse_since)]
     since: Option<Stamp>,
     /// Keep printing new entries as they are logged
-    #[arg(long, short)]
+    #[arg(long, short, conflicts_with = "of")]
     follow: bool,
+    #[command(flatten)]
+    owner: OwnerArgs,
 }
 
 /// Verify an audit proof or attestation bundle, offline unless --rpc is given
@@ -122,20 +134,18 @@ pub(crate) struct VerifyArgs {
 
 pub(crate) async fn run(session: &Session, command: AuditCommand) -> Outcome {
     match command {
-        AuditCommand::Log(args) => {
-            let subjects = match &args.subject {
-                Some(subject) => subjects::of(session, subject).await?,
-                None => Vec::new(),
-            };
-            log(session, &args, &subjects).await
-        }
+        AuditCommand::Log(args) => log(session, &args).await,
         AuditCommand::Verify { dir, seen } => verify_log(session, dir.as_deref(), &seen),
-        AuditCommand::History { subject: Some(subject), .. } => history(session, &subject).await,
-        AuditCommand::History { subject: None, of, bundle } => {
-            places::run(session, of.as_deref(), bundle.as_deref()).await
+        AuditCommand::History { subject: Some(subject), owner, .. } => {
+            history(session, owner.of.as_deref(), &subject).await
+        }
+        AuditCommand::History { subject: None, owner, bundle } => {
+            places::run(session, owner.of.as_deref(), bundle.as_deref()).await
         }
         AuditCommand::Anchor { command } => anchor::run(session, &command).await,
-        AuditCommand::Prove { id, to } => prove(session, id, to.as_deref()),
+        AuditCommand::Prove { id, owner, to } => {
+            prove(session, owner.of.as_deref(), id, to.as_deref()).await
+        }
         AuditCommand::Consistency(args) => consistency::run(session, &args),
         AuditCommand::Export { dir } => export_log(session, &dir),
     }
@@ -146,56 +156,56 @@ fn reader(session: &Session) -> Result<Reader, ApiError> {
 }
 
 /// Lists all entries about a subject, and fails if there are none.
-async fn history(session: &Session, subject: &str) -> Outcome {
-    let wanted = subjects::of(session, subject).await?;
+async fn history(session: &Session, of: Option<&str>, subject: &str) -> Outcome {
+    let mut selection = Selection::open(session, of, Some(subject)).await?;
     let mut found = Vec::new();
-    let matches = |view: &EntryView| subjects::holds(&wanted, &view.subject);
-    scan(&mut reader(session)?, &mut 0, matches, |view| found.push(view))?;
+    scan(&mut selection, &mut 0, |_| true, |view| found.push(view))?;
     if found.is_empty() {
         let why =
             "peer and reference names need a running daemon; node IDs and IPNS names always work";
+        let of = of.map(|agent| format!(" --of {agent}")).unwrap_or_default();
         return Err(ApiError::new(Code::NotFound, format!("no entries found for {subject}"))
-            .why(why)
-            .hint(format!("see every subject in full: {HOMING} audit log --json")));
+            .why(selection.problems.first().map_or(why, String::as_str))
+            .hint(format!("see every subject in full: {HOMING} audit log{of} --json")));
     }
-    view::list(session, found)
+    view::list(session, found, selection.problems)
 }
 
-async fn log(session: &Session, args: &LogArgs, subjects: &[String]) -> Outcome {
-    let mut reader = reader(session)?;
-    let first = args.since.map_or(Ok(0), |since| reader.count_before(since.0));
+async fn log(session: &Session, args: &LogArgs) -> Outcome {
+    let of = args.owner.of.as_deref();
+    let mut selection = Selection::open(session, of, args.subject.as_deref()).await?;
+    let first = args.since.map_or(Ok(0), |since| selection.logs.count_before(since.0));
     let mut next = first.map_err(|error| read_error(&error))?;
     let wanted = |view: &EntryView| {
         args.kind.as_ref().is_none_or(|kind| view.kind() == kind)
-            && (args.subject.is_none() || subjects::holds(subjects, &view.subject))
             && args.since.is_none_or(|since| view.time >= since)
     };
     let mut found = Vec::new();
     if !args.follow {
-        scan(&mut reader, &mut next, wanted, |view| found.push(view))?;
-        return view::list(session, found);
+        scan(&mut selection, &mut next, wanted, |view| found.push(view))?;
+        return view::list(session, found, selection.problems);
     }
     loop {
-        scan(&mut reader, &mut next, wanted, |view| print_entry(session, &view))?;
+        scan(&mut selection, &mut next, wanted, |view| print_entry(session, &view))?;
         tokio::time::sleep(FOLLOW).await;
-        reader.refresh().map_err(|error| read_error(&error))?;
+        selection.logs.refresh().map_err(|error| read_error(&error))?;
     }
 }
 
 /// Passes the `wanted` entries from `next` on to `take`, and advances `next` to the end.
 fn scan(
-    reader: &mut Reader,
+    selection: &mut Selection,
     next: &mut u64,
     wanted: impl Fn(&EntryView) -> bool,
     mut take: impl FnMut(EntryView),
 ) -> Result<(), ApiError> {
-    while *next < reader.size() {
-        let block = reader.block(*next / TILE_WIDTH).map_err(|error| read_error(&error))?;
-        for bytes in block.iter().skip((*next % TILE_WIDTH) as usize) {
+    while *next < selection.logs.size() {
+        let (first, block) = selection.logs.block_with(*next).map_err(|e| read_error(&e))?;
+        for bytes in block.iter().skip((*next - first) as usize) {
             let view = EntryView::read(*next, bytes)
                 .map_err(|error| broken(format!("entry {next}: {error}")))?;
             *next += 1;
-            if wanted(&view) {
+            if selection.holds(&view.subject) && wanted(&view) {
                 take(view);
             }
         }
@@ -236,10 +246,17 @@ fn verify_log(session: &Session, dir: Option<&Path>, seen: &[PathBuf]) -> Outcom
     view::review(session, &reviewed, dir, begun.elapsed())
 }
 
-fn prove(session: &Session, id: u64, to: Option<&Path>) -> Outcome {
-    let mut reader = reader(session)?;
-    let mut bundle = reader.prove(id).map_err(|error| read_error(&error))?;
-    let added = add_anchors(session.home.dir(), &mut reader, id, &mut bundle);
+async fn prove(session: &Session, of: Option<&str>, id: u64, to: Option<&Path>) -> Outcome {
+    let mut logs = Selection::open(session, of, None).await?.logs;
+    let is_present = of.is_none() && id >= logs.first_of_last();
+    if is_present && let Ok(client) = session.client() {
+        // The daemon answers once the witnesses have had their turn to cosign a new entry.
+        let _ = tokio::time::timeout(COSIGNING_WAIT, client.prove_entry(id, None)).await;
+        logs.refresh().map_err(|error| read_error(&error))?;
+    }
+    let (reader, index) = logs.locate(id).map_err(|error| read_error(&error))?;
+    let mut bundle = reader.prove(index).map_err(|error| read_error(&error))?;
+    let added = add_anchors(&reader.dir().with_file_name(""), reader, index, &mut bundle);
     added.map_err(|error| anchor::failed(&error))?;
     let json = serde_json::to_string_pretty(&bundle).expect("our types serialise") + "\n";
     match to {
@@ -249,7 +266,7 @@ fn prove(session: &Session, id: u64, to: Option<&Path>) -> Outcome {
             save(path, &json)?;
             view::proof(session, id, path, &bundle);
             output::inform(&format!("check it: {HOMING} verify {}", shell_path(path)));
-            if bundle.witnesses.is_empty() {
+            if is_present && bundle.witnesses.is_empty() {
                 session.out.advise(&format!(
                     "note: no peer has cosigned it; in a fleet, name a member that will: \
                      {HOMING} config set audit.witnesses NAME"

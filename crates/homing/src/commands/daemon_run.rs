@@ -154,7 +154,7 @@ fn left_behind(session: &Session) -> Option<String> {
         ("homing.db", "aliases, messages, unused shares; used ones return with their borrowers"),
         ("inbox/", "received files"),
         ("content/", "content that no keeper has"),
-        ("audit/", "audit log"),
+        ("audit/", "audit log, unless a log keeper has it"),
     ];
     let missing = STATE.iter().filter(|(file, _)| !session.home.dir().join(file).exists());
     let list: String = missing.map(|(file, what)| format!("  {file:<16} {what}\n")).collect();

@@ -8,8 +8,9 @@ use homing_api::{ApiError, Code, HOMING};
 use homing_base::{IpnsName, IpnsRecord};
 
 use super::Outcome;
+use super::audit::logs::warn_incomplete;
 use super::delegation::write_new;
-use crate::render::{Table, fields, listed, words};
+use crate::render::{Table, fields, listed, words, yes_no};
 use crate::session::Session;
 
 /// Manage references
@@ -19,10 +20,10 @@ pub(crate) enum RefCommand {
     /// List this agent's references and those it keeps for others
     #[command(after_help = help_text!("ref-list"))]
     List,
-    /// Show the previous values of a reference
+    /// List the versions of a reference, from all hosts of its owner
     #[command(after_help = help_text!("ref-history"))]
     History {
-        /// The reference name
+        /// NAME or AGENT/NAME
         name: String,
     },
     /// Renew a reference now instead of waiting for the automatic renewal
@@ -213,17 +214,29 @@ fn kept_by(reference: &Reference) -> String {
 }
 
 async fn history(session: &Session, name: &str) -> Outcome {
-    let history = session.client()?.reference_history(name).await?;
+    let history = session.client()?.list_versions(name).await?;
+    warn_incomplete(&history.problems);
     let values = || history.versions.iter().map(|v| v.value.clone()).collect();
     let text = || {
         Table::of(&history.versions)
             .column("SEQUENCE", |v| v.sequence)
             .column("PUBLISHED", |v| v.published)
             .column("VALUE", |v| if v.withdrawn { "withdrawn" } else { &v.value })
+            .list("STORED", |v| v.stored.map(yes_no))
             .optional(&["PUBLISHED"])
             .render()
     };
-    session.finish(&history, values, text)
+    let outcome = session.finish(&history, values, text);
+    let earlier = history.versions.iter().rev().skip(1).find(|v| v.stored == Some(true));
+    if let Some(version) = earlier.filter(|_| session.out.format.is_text()) {
+        let (value, is_own) = (&version.value, history.name == name.trim());
+        session.out.advise(&if is_own {
+            format!("go back to an earlier version: {HOMING} publish {name} {value}")
+        } else {
+            format!("get an earlier version: {HOMING} fetch {value}")
+        });
+    }
+    outcome
 }
 
 async fn export(session: &Session, reference: &str, to: Option<PathBuf>) -> Outcome {

@@ -2,8 +2,8 @@
 
 use std::cmp::Reverse;
 
-use homing_api::audit::{AuditEntry, AuditLog};
 use homing_api::directory::History;
+use homing_api::documents::{AuditEntry, AuditLog};
 use homing_api::events::Event;
 use homing_api::{ApiError, Stamp, operations as op};
 use maud::{Markup, html};

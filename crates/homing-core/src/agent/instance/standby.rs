@@ -64,6 +64,9 @@ impl Context<'_, Instance> {
         if let Some(standby) = self.own().standby.as_mut().filter(|s| s.successor == instance) {
             standby.successor_answered = true;
         }
+        if self.is_active() && self.instance.own.replaced == Some(instance) {
+            self.own().taken_over = Some(instance);
+        }
     }
 
     pub(super) fn standby_deadline(&self) -> Option<Mono> {
@@ -98,8 +101,15 @@ impl Context<'_, Instance> {
         if alive {
             targets.clear();
         }
+        self.dial_successor();
+        for target in targets {
+            self.emit(Change::Dial(Goal::Peer(self.me), target));
+        }
+    }
+
+    pub(super) fn dial_successor(&mut self) {
         let successor = self.instance.own.superseded().and_then(|r| routes::to_instance(self, r));
-        for target in successor.map(|(target, _)| target).into_iter().chain(targets) {
+        if let Some((target, _)) = successor {
             self.emit(Change::Dial(Goal::Peer(self.me), target));
         }
     }

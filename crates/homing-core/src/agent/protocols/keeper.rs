@@ -2,7 +2,7 @@
 //!
 //! It uses links instead of streams because a relay's node trusts nobody, and so admits no stream.
 
-use homing_base::{Mono, NodeId};
+use homing_base::{InstanceId, Mono, NodeId};
 
 use super::{Budget, Protocol};
 use crate::agent::change::Change;
@@ -66,5 +66,13 @@ impl Context<'_, KeeperState> {
             (None, _) => {}
         }
         Ok(Answer::Done { changed: link.is_some() })
+    }
+}
+
+impl crate::Agent {
+    /// Returns the run that this one has replaced, if that was still running afterwards.
+    #[must_use]
+    pub fn taken_over(&self) -> Option<InstanceId> {
+        self.state.instance.taken_over
     }
 }

@@ -7,8 +7,10 @@
 //! <link>                                              | nobody answered | continues <begun> at <size>
 //! stopped                                        the event's digest is the root of that checkpoint
 //! ```
+//! A link after a takeover differs only in having a key, which older versions ignore.
 
 use homing_base::Wall;
+use homing_base::derived::DerivedPublic;
 
 use crate::audit::checkpoint::decimal;
 use crate::audit::entry::KeyEvent;
@@ -28,6 +30,8 @@ pub enum Mark {
     },
     /// What was learnt about the previous log later.
     Linked(Link),
+    /// The previous log's instance, whose key has this digest, was running when this one took over.
+    TookOver(Previous, Hash),
     /// The daemon is stopping as planned.
     Stopped,
 }
@@ -66,16 +70,18 @@ impl Mark {
                 format!("began as {instance}; {}{place}", link.text())
             }
             Mark::Linked(link) => link.text(),
+            Mark::TookOver(previous, _) => Link::Continues(*previous).text(),
             Mark::Stopped => "stopped".into(),
         };
+        let key = if let Mark::TookOver(_, key) = self { Some(DerivedPublic(key.0)) } else { None };
         let digest = self.link().and_then(Link::previous).map(|previous| previous.root);
-        Fact::Key(KeyEvent { event, purpose: PURPOSE_LOG.into(), key: None, digest })
+        Fact::Key(KeyEvent { event, purpose: PURPOSE_LOG.into(), key, digest })
     }
 
     /// Reads a mark, or returns `None` for any other fact.
     #[must_use]
     pub fn of(fact: &Fact) -> Option<Self> {
-        let Fact::Key(KeyEvent { event, purpose, digest, .. }) = fact else { return None };
+        let Fact::Key(KeyEvent { event, purpose, digest, key }) = fact else { return None };
         if purpose != PURPOSE_LOG {
             return None;
         }
@@ -83,7 +89,10 @@ impl Mark {
             return Some(Mark::Stopped);
         }
         let Some(rest) = event.strip_prefix("began as ") else {
-            return Link::parse(event, *digest).map(Mark::Linked);
+            return Some(match (Link::parse(event, *digest)?, key) {
+                (Link::Continues(previous), Some(key)) => Mark::TookOver(previous, Hash(key.0)),
+                (link, _) => Mark::Linked(link),
+            });
         };
         let (instance, rest) = rest.split_once("; ")?;
         let (link, place) = rest.split_once("; on ").map_or((rest, None), |(l, p)| (l, Some(p)));
@@ -96,6 +105,7 @@ impl Mark {
     pub fn link(&self) -> Option<Link> {
         match self {
             Mark::Began { link, .. } | Mark::Linked(link) => Some(*link),
+            Mark::TookOver(previous, _) => Some(Link::Continues(*previous)),
             Mark::Stopped => None,
         }
     }

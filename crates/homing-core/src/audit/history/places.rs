@@ -1,6 +1,6 @@
 //! Derives the places of an agent, and the gaps between them, from verified logs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use homing_base::{Generation, NodeId, Wall};
 
@@ -51,6 +51,8 @@ pub struct Place {
 pub enum Ending {
     /// Its last entry is a planned stop.
     Stopped,
+    /// It has no such entry, because the next host took over while its daemon was running.
+    Replaced,
     /// It has no such entry, and a later log exists.
     Abrupt,
     /// It has no such entry, and is the latest log.
@@ -91,6 +93,7 @@ impl Ending {
     pub fn label(self) -> &'static str {
         match self {
             Ending::Stopped => "stopped",
+            Ending::Replaced => "replaced",
             Ending::Abrupt => "abrupt",
             Ending::Open => "open",
             Ending::Unknown => "unknown",
@@ -130,6 +133,13 @@ impl History {
                 log.claims.push((previous.size, previous.root));
             }
         }
+        let marks = logs.values().flat_map(|(_, log)| log.marks.values());
+        let replaced: BTreeSet<Wall> = marks
+            .filter_map(|(_, mark)| match mark {
+                Mark::TookOver(previous, _) => Some(previous.begun),
+                _ => None,
+            })
+            .collect();
         let mut logs: Vec<_> = logs.into_iter().collect();
         logs.sort_by_key(|(_, (_, log))| log.epoch);
         let latest = logs.last().map(|(begun, _)| *begun);
@@ -146,7 +156,12 @@ impl History {
             for (kind, text) in findings.concat() {
                 gaps.push(Gap { log: name.clone(), kind, text });
             }
-            places.push(place(name, begun, evidence, &log, latest == Some(begun)));
+            let without_stop = match latest {
+                Some(latest) if latest == begun => Ending::Open,
+                _ if replaced.contains(&begun) => Ending::Replaced,
+                _ => Ending::Abrupt,
+            };
+            places.push(place(name, begun, evidence, &log, without_stop));
         }
         Self { owner, compiled_by, compiled, places, gaps }
     }
@@ -157,7 +172,7 @@ fn place(
     from: Wall,
     evidence: LogEvidence,
     log: &VerifiedLog,
-    is_latest: bool,
+    without_stop: Ending,
 ) -> Place {
     let (instance, place) = match log.marks.get(&0) {
         Some((_, Mark::Began { instance, place, .. })) => (Some(instance.clone()), place.clone()),
@@ -167,8 +182,7 @@ fn place(
     let ended = match last {
         _ if !missing(log).is_empty() => Ending::Unknown,
         Some((_, Mark::Stopped)) => Ending::Stopped,
-        _ if is_latest => Ending::Open,
-        _ => Ending::Abrupt,
+        _ => without_stop,
     };
     let reported = evidence.copy.map(|copy| Wall(copy.last_entry_ms));
     let until = last.map(|(time, _)| *time).or(reported);

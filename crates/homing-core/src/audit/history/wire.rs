@@ -1,14 +1,13 @@
 //! The messages between an agent and the nodes that keep or witness its logs.
 //!
-//! Every request is about the sender's own logs, so nobody can ask for another agent's.
+//! A request is about the sender's own logs, unless it has an administrator's [`Warrant`].
 //!
 //! ```text
 //! 1 (request) or 2 (reply) | number u64 BE | deterministic CBOR
 //! ```
 
-use homing_base::Wall;
-use homing_base::cbor;
 use homing_base::limits::MESSAGE_BYTES_MAX;
+use homing_base::{NodeId, PublicKey, Wall, cbor};
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 
@@ -35,6 +34,27 @@ pub enum Request {
     /// Extends a copy or, without entries, compares it with a checkpoint.
     #[n(3)]
     Store(#[n(0)] Upload),
+    /// Asks for the size of each copy.
+    #[n(4)]
+    Sizes(#[n(0)] Option<Warrant>),
+    /// Asks for the next entries, from this index, of the log begun at this time.
+    #[n(5)]
+    Read(#[n(0)] Wall, #[n(1)] u64, #[n(2)] Option<Warrant>),
+}
+
+/// An administrator's claim to read the logs of a member.
+#[derive(Clone, Debug, PartialEq, Encode, Decode)]
+#[cbor(map)]
+pub struct Warrant {
+    /// The member.
+    #[n(1)]
+    pub owner: NodeId,
+    /// The ID of the fleet.
+    #[n(2)]
+    pub fleet: PublicKey,
+    /// The proof that the sender has a key that administers it (`spec/24-reports.md`).
+    #[n(3)]
+    pub proof: String,
 }
 
 /// Consecutive entries of a log, and the checkpoint that ends with them.
@@ -67,6 +87,13 @@ pub enum Reply {
     /// The request failed.
     #[n(4)]
     Refused(#[n(0)] Refusal),
+    /// Answers [`Request::Sizes`] with when each log was begun and its entries, oldest first.
+    #[n(5)]
+    Sizes(#[n(0)] Vec<(Wall, u64)>),
+    /// Answers [`Request::Read`]. The checkpoint is that of the whole copy, and the text one that
+    /// contradicts it.
+    #[n(6)]
+    Entries(#[n(0)] Upload, #[n(1)] Option<String>),
 }
 
 /// What a node has of one agent's logs.

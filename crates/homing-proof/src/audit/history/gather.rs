@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use homing_api::audit::AuditHistory;
-use homing_api::{ApiError, Code};
-use homing_audit::{Copies, Quota, ReadError, Reader, earlier_logs};
+use homing_api::{ApiError, Code, HOMING};
+use homing_audit::{Copies, Logs, Quota, ReadError, Reader, earlier_logs};
+use homing_base::fleet::FleetId;
 use homing_base::{Address, IdentityKey, NodeId, Wall};
-use homing_control::agent::blocking;
+use homing_control::agent::{blocking, peer_ref};
 use homing_core::audit::begun;
 use homing_core::audit::history::Collection;
 use homing_core::audit::history::wire::{Reply, Request};
@@ -30,6 +31,26 @@ const ROUND_TIMEOUT: Duration = Duration::from_secs(6);
 const PROOFS_IN_FLIGHT_MAX: usize = 16;
 /// The kept agents that an error lists.
 const OWNERS_SHOWN_MAX: usize = 10;
+
+/// Opens the logs in `home`: its own, or the copies of those of `other`.
+///
+/// # Errors
+/// `not_found` if there are none, or `audit_chain_broken`.
+pub fn open_logs(home: &Home, other: Option<NodeId>) -> Result<Logs, ApiError> {
+    let Some(owner) = other else { return Logs::open(&home.audit()).map_err(|e| read_error(&e)) };
+    let copies = Copies::new(home.audit_copies(), Quota::default());
+    let dirs = copies.directories(owner);
+    let (last, earlier) = dirs.split_last().ok_or_else(|| not_kept(&copies, &owner.fmt_short()))?;
+    Logs::of(earlier, last).map_err(|error| read_error(&error))
+}
+
+/// Finds the agent with this address, node ID or prefix among `me` and those with copies in `home`.
+///
+/// # Errors
+/// `not_found`.
+pub fn owner_in_files(home: &Home, me: NodeId, agent: &str) -> Result<NodeId, ApiError> {
+    kept_owner(me, &Copies::new(home.audit_copies(), Quota::default()), agent)
+}
 
 /// Compiles a history from the files in `home` alone. `agent` is the address or node ID, or a prefix
 /// of it, of an agent whose logs are kept there; the default is the owner of `key`.
@@ -52,14 +73,30 @@ pub fn from_files(
 }
 
 impl History {
-    /// Compiles the history of this agent, or of one whose logs this node keeps or witnesses.
+    /// Brings the logs of an agent into this home, and returns its node ID and why some may be
+    /// missing. `proofs` are of the keys with which this agent administers fleets.
     #[boxed]
-    pub async fn gather(&self, agent: Option<&str>) -> Result<AuditHistory, ApiError> {
-        let me = self.agent.node_id;
-        let owner = match agent {
-            Some(agent) => self.owner_named(agent).await?,
-            None => me,
-        };
+    pub async fn fetch(
+        &self,
+        agent: Option<&str>,
+        proofs: Vec<(FleetId, String)>,
+    ) -> Result<(NodeId, Vec<String>), ApiError> {
+        let owner = self.owner_named(agent).await?;
+        if owner == self.agent.node_id {
+            return Ok((owner, self.recalled().await.err().into_iter().collect()));
+        }
+        Ok((owner, self.fetch_logs_of(owner, proofs).await))
+    }
+
+    /// Compiles the history of this agent, or of one whose logs it keeps, witnesses or may fetch.
+    #[boxed]
+    pub async fn gather(
+        &self,
+        agent: Option<&str>,
+        proofs: Vec<(FleetId, String)>,
+    ) -> Result<AuditHistory, ApiError> {
+        let (me, owner) = (self.agent.node_id, self.owner_named(agent).await?);
+        let unfetched = if owner == me { vec![] } else { self.fetch_logs_of(owner, proofs).await };
         let collection = Arc::new(Mutex::new(Collection::new(owner)));
         let keepers = &if owner == me { self.keepers() } else { Vec::new() };
         let asking = join_all(keepers.iter().map(|keeper| self.ask_keeper(keeper, &collection)));
@@ -68,6 +105,7 @@ impl History {
         let (shared, home, copies) = (collection.clone(), self.home.clone(), self.copies.clone());
         let mut problems =
             blocking(move || add_files(&mut shared.lock(), &home, me, &copies.lock())).await??;
+        problems.extend(unfetched);
         // Only now are all the checkpoints known with which a copy must agree.
         let mut proving = Vec::new();
         for (keeper, answer) in keepers.iter().zip(answers) {
@@ -85,12 +123,20 @@ impl History {
         finish(collection, self.agent.now().wall, &self.key, problems)
     }
 
-    async fn owner_named(&self, agent: &str) -> Result<NodeId, ApiError> {
+    async fn owner_named(&self, agent: Option<&str>) -> Result<NodeId, ApiError> {
+        let Some(agent) = agent else { return Ok(self.agent.node_id) };
         let (me, copies, text) = (self.agent.node_id, self.copies.clone(), agent.to_owned());
-        match blocking(move || kept_owner(me, &copies.lock(), &text)).await? {
-            Ok(owner) => Ok(owner),
-            Err(error) => self.agent.holder(agent).await.ok_or(error),
+        let error = match blocking(move || kept_owner(me, &copies.lock(), &text)).await? {
+            Ok(owner) => return Ok(owner),
+            Err(error) => error,
+        };
+        if let Ok(owner) = agent.parse() {
+            return Ok(owner);
         }
+        if let Ok(peer) = peer_ref(agent) {
+            self.agent.ask_fleets(&peer).await?;
+        }
+        self.agent.holder(agent).await.ok_or(error)
     }
 
     async fn add_witnessed(&self, owner: NodeId, to: &Mutex<Collection>) -> Result<(), ApiError> {
@@ -194,14 +240,20 @@ fn kept_owner(me: NodeId, copies: &Copies, text: &str) -> Result<NodeId, ApiErro
     if let [owner] = found[..] {
         return Ok(owner);
     }
+    Err(not_kept(copies, text))
+}
+
+fn not_kept(copies: &Copies, agent: &str) -> ApiError {
+    let owners = copies.owners();
     let kept: Vec<String> = owners.iter().take(OWNERS_SHOWN_MAX).map(NodeId::fmt_short).collect();
     let why = match kept.join(", ") {
         list if list.is_empty() => "this node keeps no logs of other agents".to_owned(),
         list => format!("the agents whose logs are kept here include {list}"),
     };
-    Err(ApiError::new(Code::NotFound, format!("no log of {text} is kept here"))
-        .why(why)
-        .hint("run this on the agent's keeper, with the agent's address or node ID"))
+    ApiError::new(Code::NotFound, format!("no log of {agent} is kept here")).why(why).hint(format!(
+        "run this on the agent's log keeper, or with the fleet key and a running daemon; a removed \
+         member needs its full node ID: {HOMING} fleet show --json"
+    ))
 }
 
 fn finish(
@@ -214,8 +266,8 @@ fn finish(
     let Some(bundle) = collection.seal(now, key) else {
         let message = format!("no audit log of {} was found", owner.fmt_short());
         let error = ApiError::new(Code::NotFound, message).hint(
-            "run this on its log keeper, such as a trusted relay; if it has none, on that agent: \
-                 homing restart --log-keeper PEER",
+            "run this on its log keeper, such as a trusted relay, or where the fleet key is; if it \
+             has no log keeper, on that agent: homing restart --log-keeper PEER",
         );
         return Err(if problems.is_empty() { error } else { error.why(problems.join("; ")) });
     };

@@ -1,12 +1,15 @@
-//! Answers other agents' requests about their own logs, one at a time.
+//! Answers other agents' requests about the logs that are kept here, one at a time.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use homing_api::ApiError;
 use homing_base::NodeId;
+use homing_base::fleet::FleetId;
 use homing_control::agent::blocking;
-use homing_core::audit::history::wire::{Holdings, KeeperMessage, Refusal, Reply, Request};
+use homing_core::audit::history::wire::{
+    Holdings, KeeperMessage, Refusal, Reply, Request, Warrant,
+};
 use tokio::sync::mpsc;
 
 use super::History;
@@ -47,6 +50,18 @@ impl History {
                     _ => Reply::Refused(Refusal::Storage),
                 }
             }
+            Request::Sizes(warrant) => match self.readable(owner, warrant).await? {
+                Ok(owner) => Reply::Sizes(blocking(move || copies.lock().sizes(owner)).await?),
+                Err(refusal) => Reply::Refused(refusal),
+            },
+            Request::Read(begun, first, warrant) => match self.readable(owner, warrant).await? {
+                Ok(owner) => match blocking(move || copies.lock().read(owner, begun, first)).await?
+                {
+                    Some((page, conflict)) => Reply::Entries(page, conflict),
+                    None => Reply::Refused(Refusal::Storage),
+                },
+                Err(refusal) => Reply::Refused(refusal),
+            },
             Request::Store(upload) => {
                 let mut fleets = self.fleets.clone();
                 if !self.config.keep {
@@ -63,10 +78,46 @@ impl History {
                 if !admits.await? {
                     return Ok(Reply::Refused(Refusal::NotAdmitted));
                 }
-                let stored =
-                    blocking(move || copies.lock().store(now.mono, owner, &upload)).await?;
-                stored.map_or_else(Reply::Refused, Reply::Stored)
+                let joined = self.joined_by(owner).await?;
+                let keep_for = self.config.keep_for;
+                let store = move || {
+                    let mut copies = copies.lock();
+                    let mut stored = copies.store(now.mono, owner, &upload);
+                    while stored == Err(Refusal::Full)
+                        && copies.make_room(now, owner, &upload, keep_for)
+                    {
+                        stored = copies.store(now.mono, owner, &upload);
+                    }
+                    joined.into_iter().for_each(|fleet| copies.note_fleet(owner, fleet));
+                    stored
+                };
+                blocking(store).await?.map_or_else(Reply::Refused, Reply::Stored)
             }
         })
+    }
+
+    /// Returns the agent whose logs a peer is to read: itself, or a member of a fleet that it
+    /// administers. A removal proves no membership, because any node ID can be removed.
+    async fn readable(
+        &self,
+        peer: NodeId,
+        warrant: Option<Warrant>,
+    ) -> Result<Result<NodeId, Refusal>, ApiError> {
+        let Some(Warrant { owner, fleet, proof }) = warrant else { return Ok(Ok(peer)) };
+        let (now, fleet, check) = (self.agent.now().wall, FleetId(fleet), self.is_administrator);
+        let is_administrator = self.agent.query(move |agent| {
+            agent.fleet_ledger(fleet).is_some_and(|ledger| check(now, ledger, peer, &proof))
+        });
+        if !is_administrator.await? {
+            return Ok(Err(Refusal::NotAdmitted));
+        }
+        let copies = self.copies.clone();
+        let was_member = self.joined_by(owner).await?.contains(&fleet)
+            || blocking(move || copies.lock().was_in(owner, fleet)).await?;
+        Ok(if was_member { Ok(owner) } else { Err(Refusal::NotKeeping) })
+    }
+
+    async fn joined_by(&self, owner: NodeId) -> Result<Vec<FleetId>, ApiError> {
+        self.agent.query(move |agent| agent.fleet_state().joined_by(owner).collect()).await
     }
 }

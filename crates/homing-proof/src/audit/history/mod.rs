@@ -1,11 +1,13 @@
 //! One history across moves: copies of logs at keepers, and the link from a new log to the last.
 //!
-//! `upload` is the owner's side and `keeper` the other. `gather` collects a history for a user.
+//! `upload` is the owner's side and `keeper` the other. `recall` gets copies back, for a new host or
+//! an administrator, and `gather` collects a history for a user.
 //! Nothing here runs while the log is unchanged, and nothing holds up the agent.
 
 pub mod exchange;
 pub mod gather;
 mod keeper;
+mod recall;
 mod upload;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +17,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use homing_audit::{Copies, Reader};
-use homing_base::fleet::FleetId;
+use homing_base::fleet::{FleetId, Ledger};
 use homing_base::{IdentityKey, NodeId, Service, Wall};
 use homing_calls::CallLog;
 use homing_control::agent::{AgentHandle, blocking};
@@ -27,11 +29,11 @@ use homing_home::config::{AuditSettings, Keeper, Settings};
 use homing_home::health::Health;
 use homing_home::home::Home;
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::sleep;
 
 use self::exchange::Exchange;
-use super::{AuditLog, member_witnesses};
+use super::{AuditLog, Recall, member_witnesses};
 
 /// How long a new log waits for an answer before it writes its first entry.
 const FIRST_ENTRY_WAIT: Duration = Duration::from_secs(3);
@@ -47,6 +49,13 @@ const WITNESS_SEARCH_MAX: Duration = Duration::from_secs(3_600);
 const WITNESS_TIMEOUT: Duration = Duration::from_secs(1);
 /// The witnesses that are asked at once.
 const WITNESSES_ASKED_MAX: usize = 16;
+
+/// How often, and how many times, a new host looks for a sign of life from the one before.
+const TAKEOVER_POLL: Duration = Duration::from_millis(250);
+const TAKEOVER_POLLS_MAX: u32 = 240;
+
+/// Checks a peer's proof that it has a key that administers a fleet.
+pub type KeyCheck = fn(Wall, &Ledger, NodeId, &str) -> bool;
 
 /// Both sides of keeping logs, for one node.
 pub struct History {
@@ -66,8 +75,12 @@ pub struct History {
     is_in_custody: AtomicBool,
     /// For each keeper that has been tried, the entries that it has or why it is behind.
     progress: watch::Sender<BTreeMap<String, Result<u64, String>>>,
-    /// Ends the pauses between uploads when the daemon is about to stop.
+    /// Ends the pauses between uploads when somebody waits for them.
     hurry: watch::Sender<()>,
+    recall: watch::Sender<Recall>,
+    /// Ends the pause between two searches for earlier logs.
+    recall_now: Notify,
+    is_administrator: KeyCheck,
 }
 
 impl History {
@@ -78,6 +91,7 @@ impl History {
         audit: &Arc<AuditLog>,
         calls: &Arc<CallLog>,
         agent: &AgentHandle,
+        is_administrator: KeyCheck,
     ) -> Arc<Self> {
         let (exchange, requests) = Exchange::new(agent.clone());
         let history = Arc::new(Self {
@@ -91,6 +105,9 @@ impl History {
             is_in_custody: AtomicBool::new(false),
             progress: watch::Sender::default(),
             hurry: watch::Sender::default(),
+            recall: audit.recall.clone(),
+            recall_now: Notify::new(),
+            is_administrator,
             config: settings.audit.clone(),
             fleets: settings.relay.fleets.clone(),
         });
@@ -134,8 +151,21 @@ impl History {
                 sleep(FIRST_ENTRY_WAIT).await;
                 history.link(Link::Unanswered);
             };
-            tokio::join!(give_up, history.ask_witnesses());
+            tokio::join!(give_up, history.ask_witnesses(), history.note_takeover());
         });
+    }
+
+    /// An instance that has been taken over has no links left, so only its successor can log that.
+    async fn note_takeover(&self) {
+        for _ in 0..TAKEOVER_POLLS_MAX {
+            sleep(TAKEOVER_POLL).await;
+            if let Ok(Some(instance)) = self.agent.query(homing_core::Agent::taken_over).await
+                && let Some(audit) = self.audit.upgrade()
+                && audit.record_takeover(self.agent.now().wall, instance)
+            {
+                return;
+            }
+        }
     }
 
     async fn ask_witnesses(&self) {
@@ -171,12 +201,20 @@ impl History {
 
     /// Returns the link to the latest checkpoint before this run's log.
     fn previous_in(&self, holdings: &Holdings) -> Option<Link> {
-        let audit = self.audit.upgrade()?;
-        let head = audit.head.borrow().clone()?;
-        let own: Wall = begun(&Checkpoint::parse(&head.text).ok()?.origin)?;
+        let (audit, own) = (self.audit.upgrade()?, self.own_log()?);
         let known = holdings.kept.iter().chain(&holdings.witnessed);
         let known = known.filter_map(|log| audit.continuable(log));
         known.filter(|previous| previous.begun < own).max().map(Link::Continues)
+    }
+
+    /// Returns when this run's log was begun, once it is open.
+    fn own_log(&self) -> Option<Wall> {
+        begun(&self.own_head()?.origin)
+    }
+
+    fn own_head(&self) -> Option<Checkpoint> {
+        let head = self.audit.upgrade()?.head.borrow().clone()?;
+        Checkpoint::parse(&head.text).ok()
     }
 
     fn link(&self, link: Link) {

@@ -23,7 +23,9 @@ use super::exchange::objection;
 const PAUSES: Backoff = Backoff::from_millis(200, 60_000);
 /// The failures after which the pause doubles. At a start, the keeper may not know the agent yet.
 const QUICK_RETRIES: u32 = 25;
-const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
+/// The longest pause while the fleet's relay is not linked. Looking for it sends nothing.
+const UNLINKED_PAUSE_MAX: Duration = Duration::from_secs(1);
+pub(super) const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Head = watch::Receiver<Option<SignedNote>>;
 
@@ -43,6 +45,7 @@ impl History {
             let is_found = self.agent.query(|it| it.fleet_state().in_custody().next().is_some());
             if is_found.await.unwrap_or(false) {
                 self.is_in_custody.store(true, Ordering::Relaxed);
+                self.recall_now.notify_one();
                 head.mark_changed();
                 return true;
             }
@@ -57,30 +60,34 @@ impl History {
         let Some(audit) = self.audit.upgrade() else { return };
         audit.record_stop(self.agent.now().wall).await;
         drop(audit);
-        // An instance that has been taken over has no links left.
         if self.agent.query(|agent| agent.superseded_by().is_some()).await.unwrap_or(true) {
             return;
         }
         // Nobody has asked for the fleet's relay, so a stop does not wait for one that takes nothing.
-        if self.config.follows_fleet {
-            let has_failed = self.progress.borrow().values().any(Result::is_err);
-            if has_failed || self.custodian().await.is_none() {
-                return;
-            }
-        }
+        self.flush(!self.config.follows_fleet).await;
+    }
+
+    /// Uploads at once, and waits until each keeper has every signed entry. Unless it is to `insist`,
+    /// a keeper's failure ends the wait too.
+    pub async fn flush(&self, insist: bool) {
         let dir = self.home.audit();
         let Ok(Ok(size)) = blocking(move || Reader::open(&dir).map(|log| log.size())).await else {
             return;
         };
-        self.hurry.send_replace(());
         let mut progress = self.progress.subscribe();
-        let all_stored = progress.wait_for(|progress| {
-            let has_all = |keeper: &Keeper| {
-                matches!(progress.get(&keeper.name), Some(Ok(stored)) if *stored >= size)
+        self.hurry.send_replace(());
+        let mut counts_failures = false;
+        loop {
+            let is_done = |keeper: &Keeper| match progress.borrow().get(&keeper.name) {
+                Some(Ok(stored)) => *stored >= size,
+                Some(Err(_)) => counts_failures,
+                None => false,
             };
-            self.keepers().iter().all(has_all)
-        });
-        let _ = all_stored.await;
+            if self.keepers().iter().all(is_done) || progress.changed().await.is_err() {
+                return;
+            }
+            counts_failures = !insist;
+        }
     }
 
     async fn follow(&self, keeper: &Keeper, mut head: Head) {
@@ -92,7 +99,10 @@ impl History {
             stored = result.as_ref().ok().map(|peer| (*peer, latest.size));
             failures = if result.is_ok() { 0 } else { failures.saturating_add(1) };
             self.report(keeper, result.map(|_| latest.size));
-            let pause = PAUSES.nth(failures.saturating_sub(QUICK_RETRIES));
+            let mut pause = PAUSES.nth(failures.saturating_sub(QUICK_RETRIES));
+            if failures > 0 && self.config.follows_fleet && self.custodian().await.is_none() {
+                pause = pause.min(UNLINKED_PAUSE_MAX);
+            }
             let _ = timeout(pause, hurry.changed()).await;
         }
     }

@@ -56,17 +56,25 @@ impl Content {
             [format!("/ipfs/{cid}"), format!("/ipfs/{cid}/")]
                 .map(|it| agent.reference_state().views_with_value(now, &it))
         };
-        let views = self.dialer.agent.query(look).await?.concat();
+        let mut views = self.dialer.agent.query(look).await?.concat();
+        let inherited = if views.is_empty() { self.earlier_view_with(cid).await? } else { None };
+        // This host's store says nothing about what an earlier one has had.
+        let was_kept = inherited.as_ref().is_some_and(|view| self.has_keepers(view));
+        views.extend(inherited);
         let was_stored = |view: &ReferenceView| {
             let ReferenceKey::Bound { name, .. } = &view.key else { return false };
             let entry =
                 self.store.read_book(|book| book.get(&Label::Own(name.to_string())).cloned());
             entry.is_some_and(|it| it.versions.len() >= VERSIONS_KEPT)
         };
-        if views.iter().any(was_stored)
-            && !self.has_all(cid).await
-            && self.holders_of(Subject::Content(cid)).await.is_none_or(|all| all.is_empty())
-        {
+        if views.is_empty() {
+            return Ok(None);
+        }
+        let is_gone = match self.is_stored(cid).await {
+            Some(is_stored) => !is_stored && (was_kept || views.iter().any(was_stored)),
+            None => views.iter().any(was_stored),
+        };
+        if is_gone {
             return Err(ApiError::new(
                 Code::NotFound,
                 format!("the version {cid} is no longer stored"),

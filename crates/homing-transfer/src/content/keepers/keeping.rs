@@ -45,15 +45,17 @@ impl Content {
         } else {
             Err(ApiError::new(Code::PeerOffline, "it is busy with other versions"))
         };
+        let mut stream = lent.lock().await;
         let step = match taken {
-            Ok(()) => Step { is_done: Some(true), ..Step::default() },
+            Ok(version) => self.take_versions(&mut stream, &version).await?,
             Err(error) => {
                 let text = error.message_with_cause().chars().take(500).collect();
-                Step { refusal: Some((error.code.to_string(), text)), ..Step::default() }
+                Some(Step { refusal: Some((error.code.to_string(), text)), ..Step::default() })
             }
         };
-        let mut stream = lent.lock().await;
-        write_frame(&mut *stream, &step).await?;
+        if let Some(step) = step {
+            write_frame(&mut *stream, &step).await?;
+        }
         stream.finish(IDLE_TIMEOUT).await
     }
 
@@ -62,7 +64,7 @@ impl Content {
         lent: &tokio::sync::Mutex<Stream>,
         cid: ContentId,
         keep: Keep,
-    ) -> Result<(), ApiError> {
+    ) -> Result<Version, ApiError> {
         if !self.settings.keeps_for_others {
             return Err(ApiError::new(
                 Code::ScopeDenied,
@@ -78,7 +80,7 @@ impl Content {
         self.presume_origins().await;
         let stored = self.store_version(lent, &version, &key, sender == version.owner).await;
         self.note_outcome(&label, stored.as_ref().err()).await;
-        stored
+        stored.map(|()| version)
     }
 
     async fn store_version(
@@ -226,6 +228,7 @@ impl Content {
         if self.store.read_book(|book| book.get(&label).is_none()) {
             return Ok(());
         }
+        self.forget_versions(&label).await?;
         self.with_store(move |store| store.edit_book(|book| book.release(&label))).await?;
         self.on_space_freed();
         self.changed.notify_one();

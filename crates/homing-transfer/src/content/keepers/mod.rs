@@ -7,6 +7,7 @@
 //! | `keeping` | a keeper takes versions, and replaces lost copies while the owner is away |
 //! | `full` | shows a keeper that has no room, on that host and on the administrator's |
 //! | `recall` | gets references back from their keepers |
+//! | `versions` | passes the list of a reference's versions to its keepers, readers and next host |
 //! | `certainty` | tells a reference that does not exist from one that nobody can be asked for |
 //!
 //! The signed record is the core's business; see `homing_core::references`.
@@ -20,9 +21,11 @@ mod recall;
 mod spread;
 pub(super) mod state;
 mod value;
+pub(super) mod versions;
 pub mod wire;
 
 pub use self::copies::KeeperState;
 pub use self::list::Keepers;
 pub use self::recall::Recall;
 pub use self::value::{cid_in, content_in};
+pub use self::versions::Testimony;

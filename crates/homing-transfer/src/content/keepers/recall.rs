@@ -60,6 +60,16 @@ impl Content {
     /// if no tracker has answered.
     pub async fn recall(self: &Arc<Self>, owner: NodeId, name: Option<&str>) -> Option<Recall> {
         let keepers = self.holders_of(Subject::KeeperOf(owner)).await?;
+        Some(self.recall_from(keepers, owner, name).await)
+    }
+
+    /// Works like [`Self::recall`], with keepers that no tracker needs to list.
+    pub async fn recall_from(
+        self: &Arc<Self>,
+        keepers: Vec<NodeId>,
+        owner: NodeId,
+        name: Option<&str>,
+    ) -> Recall {
         let (asked, is_recovery) = (self.mono(), owner == self.me && name.is_none());
         let has_list = |keeper: &NodeId| {
             let sent = self.recovery.lock().lists.get(keeper).copied();
@@ -102,7 +112,7 @@ impl Content {
             recovery.is_done |= recall.silent.is_empty();
         }
         recall.answered.extend(fresh);
-        Some(recall)
+        recall
     }
 
     /// Learns from the keepers' lists who keeps this agent's references, and who has a copy.

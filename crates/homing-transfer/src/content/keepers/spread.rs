@@ -251,7 +251,10 @@ impl Content {
             let frame =
                 timeout(KEEPER_SILENCE_MAX, read_frame(stream)).await??.ok_or_else(ended)?;
             let step = Step::parse(&frame).unwrap_or_default();
-            let Some(asks) = step.asks else { return Ok(step) };
+            if let Some(theirs) = &step.versions {
+                self.give_versions(stream, version, theirs.clone()).await?;
+            }
+            let Some(asks) = step.asks.filter(|_| step.versions.is_none()) else { return Ok(step) };
             let mut requests = Vec::new();
             for _ in 0..asks.min(REQUESTS_MAX as u64) {
                 requests.push(serve::read_request(stream).await?.ok_or_else(ended)?);

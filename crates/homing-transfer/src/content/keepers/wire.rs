@@ -6,9 +6,14 @@
 //!                                   ◄───    step {asks n}, and n requests      as often as it needs
 //!   their answers                   ───►
 //!                                   ◄───    step {done} or step {refusal}
+//!   the entries that it lacks       ───►                                       if it lists versions
+//!                                   ◄───    step {done}                        if there were any
 //!
 //!   request {recall: owner}         ───►
 //!                                   ◄───    one frame for each reference
+//!
+//!   request {recall, name, versions} ──►
+//!                                   ◄───    reply {size n}, and n entries
 //! ```
 //! The keeper fetches over the owner's stream, so the policy needs to allow only one direction.
 
@@ -51,6 +56,9 @@ pub struct Step {
     /// The error code and the text of a refusal.
     #[n(5)]
     pub refusal: Option<(String, String)>,
+    /// Once it has a signed version: the sequences of the versions whose audit entries it has.
+    #[n(8)]
+    pub versions: Option<Vec<u64>>,
 }
 
 /// One reference that a keeper has.

@@ -96,17 +96,19 @@ impl EntryView {
 struct ListView {
     schema: &'static str,
     entries: Vec<EntryView>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    problems: Vec<String>,
 }
 
 /// Prints entries: a table, one object, or one object per line.
-pub(super) fn list(session: &Session, entries: Vec<EntryView>) -> Outcome {
+pub(super) fn list(session: &Session, entries: Vec<EntryView>, problems: Vec<String>) -> Outcome {
     if session.out.format == crate::output::Format::Jsonl {
         for entry in &entries {
             session.out.line(entry);
         }
         return Ok(OK);
     }
-    let list = ListView { schema: "homing.audit_log/v1", entries };
+    let list = ListView { schema: "homing.audit_log/v1", entries, problems };
     let names = || list.entries.iter().map(|e| e.index.to_string()).collect();
     session.finish(&list, names, || table(&list.entries))
 }

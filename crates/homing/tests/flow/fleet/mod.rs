@@ -50,6 +50,7 @@ mod tools;
 mod tunnels;
 mod unlinked;
 mod upkeep;
+mod versions;
 mod warnings;
 mod years;
 
