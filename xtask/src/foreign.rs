@@ -374,6 +374,24 @@ fn install_packages(root: &Path, wanted: &NodePackages) -> PathBuf {
     folder
 }
 
+/// The reference implementation of IPFS.
+const KUBO: &str = "kubo==0.40.1";
+
+/// Installs it, unless `HOMING_KUBO` names one. Failing that, the tests look on the `PATH`.
+pub fn install_kubo(root: &Path) -> Tools {
+    const VARIABLE: &str = "HOMING_KUBO";
+    if std::env::var_os(VARIABLE).is_some() {
+        return Tools::new();
+    }
+    let folder = root.join(run::target_dir(root)).join("kubo-tools");
+    let program = folder.join("bin/ipfs");
+    if !program.is_file() && conda_install(root, &folder, &[KUBO]).is_err() {
+        could_not(KUBO);
+        return Tools::new();
+    }
+    vec![(VARIABLE, program.into())]
+}
+
 /// The pkarr server of the iroh version that Homing is built on.
 const PKARR_SERVER: &str = "iroh-dns-server@1.4.1";
 

@@ -10,11 +10,9 @@ use crate::times::{self, Time};
 use crate::{failures, run};
 
 /// The beginnings of the only skips that CI accepts. Nothing installs what these need.
-const EXPECTED_SKIPS: [&str; 6] = [
+const EXPECTED_SKIPS: [&str; 5] = [
     // The comparison with boxo needs a program that is built by hand.
     "boxo:",
-    // Debian does not package kubo.
-    "kubo:",
     // Recorded evidence from vendors is not in the repository.
     "attestation samples:",
     // Only root can install its tools, or allow user namespaces.
@@ -226,7 +224,7 @@ mod tests {
     #[test]
     fn in_ci_only_the_expected_skips_are_not_failures() {
         let mut report = Report::default();
-        report.skip("kubo", "it is not installed");
+        report.skip("boxo", "it is not installed");
         report.skip("browser tests", "chromium is not installed");
         assert_eq!(report.total(false).to_string(), "0 passed, 0 failed, 2 skipped");
         assert_eq!(report.total(true).to_string(), "0 passed, 1 failed, 1 skipped");

@@ -25,6 +25,7 @@ pub enum Need {
     Assistants,
     Model,
     Chain,
+    Kubo,
     Pkarr,
     Release,
 }
@@ -46,6 +47,7 @@ impl Need {
             "+assistants" => Self::Assistants,
             "+model" => Self::Model,
             "+chain" => Self::Chain,
+            "+kubo" => Self::Kubo,
             "+pkarr" => Self::Pkarr,
             "+release" => Self::Release,
             _ => bail!("unknown need `{word}`; the top of the file lists them"),
@@ -63,6 +65,7 @@ impl Need {
                 | Self::Servers
                 | Self::Assistants
                 | Self::Model
+                | Self::Kubo
                 | Self::Pkarr
                 | Self::Release
         )
@@ -100,6 +103,7 @@ impl Need {
             Self::Chain => {
                 tools.push((foreign::CHAIN_VARIABLE, foreign::install_chain(root).into()));
             }
+            Self::Kubo => tools = foreign::install_kubo(root),
             Self::Pkarr => tools = foreign::install_pkarr(root),
             // The build makes it.
             Self::Release => {}

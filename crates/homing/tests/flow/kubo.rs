@@ -1,14 +1,13 @@
-//! Has kubo, the reference implementation of IPFS, resolve a Homing reference through a registry.
+//! Has kubo, the reference implementation of IPFS, exchange names with Homing through a registry.
 //!
 //! The program is `$HOMING_KUBO`, or else `ipfs` on the `PATH`. It runs in a network namespace that
-//! has only loopback, and its one router is the registry.
+//! has only loopback, and it has only the settings that the guide prints.
 
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
 use homing_testing::namespace::in_namespace;
 use homing_testing::{skip, until};
-use serde_json::{Value, json};
 
 use super::fleet::{invite, text};
 use crate::support::{Finished, Home, agent, finished, relay};
@@ -16,7 +15,9 @@ use crate::support::{Finished, Home, agent, finished, relay};
 /// The inline CIDs of the empty file and of "a", which resolve without any content.
 const VERSIONS: [&str; 2] = ["bafkqaaa", "bafkqaalb"];
 
-struct Kubo {
+const GUIDE: &str = include_str!("../../../../docs/guides/content.md");
+
+pub(super) struct Kubo {
     repository: tempfile::TempDir,
     daemon: Option<Child>,
 }
@@ -26,29 +27,43 @@ fn program() -> PathBuf {
 }
 
 impl Kubo {
-    fn start(router: &str) -> Self {
+    /// Repeats `test` in a network of its own, and returns whether this is that run.
+    pub(super) fn is_ready_for(test: &str) -> bool {
+        if Command::new(program()).arg("--version").output().is_err() {
+            skip(test, "ipfs is not on the PATH, and HOMING_KUBO does not name it");
+            return false;
+        }
+        in_namespace(&["--map-root-user", "--net"])
+    }
+
+    pub(super) fn start(registry: &str) -> Self {
         let mut kubo = Self { repository: tempfile::tempdir().unwrap(), daemon: None };
-        let created = kubo.run(&["init", "--empty-repo", "--profile=test"]);
-        assert_eq!(created.code, 0, "{created:?}");
-        let file = kubo.repository.path().join("config");
-        let mut config: Value = serde_json::from_slice(&std::fs::read(&file).unwrap()).unwrap();
-        config["Bootstrap"] = json!([]);
-        config["AutoConf"] = json!({"Enabled": false});
-        config["AutoTLS"] = json!({"Enabled": false});
-        config["DNS"] = json!({"Resolvers": {}});
-        config["Ipns"]["DelegatedPublishers"] = json!([]);
-        config["Provide"] = json!({"Enabled": false});
-        config["Plugins"] = json!({"Plugins": {"telemetry": {"Config": {"Mode": "off"}}}});
-        config["Routing"] = json!({"Type": "delegated", "DelegatedRouters": [router]});
-        std::fs::write(&file, config.to_string()).unwrap();
+        let settings = GUIDE.lines().filter(|line| line.starts_with("ipfs config "));
+        let script = ["ipfs() { command \"$0\" \"$@\"; }", "ipfs init"].into_iter().chain(settings);
+        let mut shell = kubo.prepare(Command::new("sh"));
+        shell.args(["-ec", &script.collect::<Vec<_>>().join("\n")]).arg(program());
+        let configured = finished(shell.env("REGISTRY", registry).output().unwrap());
+        assert_eq!(configured.code, 0, "{configured:?}");
         kubo.daemon = Some(kubo.command(&["daemon"]).stdout(Stdio::null()).spawn().unwrap());
         until("kubo has started", || kubo.repository.path().join("api").exists());
         kubo
     }
 
+    pub(super) fn until_resolved(&self, name: &str, value: &str) {
+        until("kubo resolves the name to its latest value", || {
+            let resolved = self.run(&["name", "resolve", "--nocache", name]);
+            if resolved.stdout.trim() == value { Ok(()) } else { Err(resolved) }
+        });
+    }
+
     fn command(&self, args: &[&str]) -> Command {
-        let mut command = Command::new(program());
-        command.args(args).env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
+        let mut command = self.prepare(Command::new(program()));
+        command.args(args);
+        command
+    }
+
+    fn prepare(&self, mut command: Command) -> Command {
+        command.env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
         command.env("IPFS_PATH", self.repository.path()).env("HOME", self.repository.path());
         command.env("IPFS_TELEMETRY", "off");
         command
@@ -69,11 +84,8 @@ impl Drop for Kubo {
 }
 
 #[test]
-fn kubo_follows_a_members_reference_through_the_fleets_registry() {
-    if Command::new(program()).arg("--version").output().is_err() {
-        return skip("kubo", "ipfs is not on the PATH, and HOMING_KUBO does not name it");
-    }
-    if !in_namespace(&["--map-root-user", "--net"]) {
+fn kubo_and_a_member_resolve_each_others_names_through_the_fleets_registry() {
+    if !Kubo::is_ready_for("kubo") {
         return;
     }
     let (_relay, url) = relay();
@@ -88,13 +100,11 @@ fn kubo_follows_a_members_reference_through_the_fleets_registry() {
         trainer.json(&["publish", "model", cid]);
         let shown = trainer.run(&["resolve", "trainer/model"]).stdout;
         let name = shown.split_whitespace().find(|word| word.starts_with("k51")).unwrap();
-
-        until("kubo resolves the name to its latest value", || {
-            let resolved = kubo.run(&["name", "resolve", "--nocache", name]);
-            if resolved.stdout.trim() == format!("/ipfs/{cid}") {
-                return Ok(());
-            }
-            Err(Value::from(format!("{resolved:?}")))
-        });
+        kubo.until_resolved(name, &format!("/ipfs/{cid}"));
     }
+
+    let value = format!("/ipfs/{}", VERSIONS[1]);
+    let published = kubo.run(&["name", "publish", "--allow-delegated", "--quieter", &value]);
+    assert_eq!(published.code, 0, "{published:?}");
+    trainer.until_json(&["resolve", published.stdout.trim()], |it| it.to_string().contains(&value));
 }
