@@ -114,6 +114,20 @@ pub enum VerifiedAnchor {
     },
 }
 
+impl VerifiedAnchor {
+    /// Returns the members that repeat in an anchor's body where and when it was recorded.
+    #[must_use]
+    pub fn summary(&self) -> BTreeMap<String, String> {
+        let members = match self {
+            Self::Chain { chain_id, block, time_ms, .. } => {
+                vec![("chain", chain_id), ("block", block), ("time_ms", time_ms)]
+            }
+            Self::Authority { time_ms, .. } => vec![("time_ms", time_ms)],
+        };
+        members.into_iter().map(|(name, value)| (name.to_owned(), value.to_string())).collect()
+    }
+}
+
 impl Evidence {
     /// Returns `evm` or `rfc3161`.
     #[must_use]

@@ -57,6 +57,23 @@ pub struct Update {
     pub signature: [u8; 64],
 }
 
+/// An event of the contract, as a chain node reports it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ChainRecord {
+    /// The account that sent it.
+    pub account: [u8; 20],
+    /// The [`origin_hash`] of its log.
+    pub origin: [u8; 32],
+    /// The checkpoint, or the number of the update.
+    pub subject: Subject,
+    /// The contents of an update.
+    pub update: Option<Update>,
+    /// The number of its block.
+    pub block: u64,
+    /// Whether that block is final.
+    pub is_final: bool,
+}
+
 /// Returns the SHA-256 of an origin line, which identifies the log in transactions.
 #[must_use]
 pub fn origin_hash(origin: &str) -> [u8; 32] {
@@ -96,6 +113,8 @@ pub enum DeferralReason {
     Reading,
     /// The chain node has not reached a block that is known to contain an anchor.
     NodeBehind,
+    /// The logs of earlier hosts, whose updates go first, are still being fetched.
+    EarlierLogs,
 }
 
 impl std::fmt::Display for DeferralReason {
@@ -113,6 +132,9 @@ impl std::fmt::Display for DeferralReason {
             Self::NodeBehind => f.write_str(
                 "the chain node is still syncing: it lacks a block with an earlier anchor",
             ),
+            Self::EarlierLogs => {
+                f.write_str("the logs of earlier hosts have not arrived from the log keeper yet")
+            }
             Self::Reading => f.write_str(
                 "still scanning past events; `audit.anchor.start_block` shortens the scan",
             ),
@@ -125,6 +147,9 @@ impl std::fmt::Display for DeferralReason {
 pub trait Anchor: Send {
     /// Returns `evm` or `rfc3161`.
     fn kind(&self) -> &'static str;
+
+    /// Returns the same anchor for the log `origin`, without loading its key again.
+    fn for_log(&self, origin: &str) -> Box<dyn Anchor>;
 
     /// Settles earlier requests, then sends pending work. A round can fail or be cancelled at any
     /// point without losing work.

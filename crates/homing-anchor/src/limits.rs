@@ -30,6 +30,12 @@ pub const LOG_BLOCKS_MAX: u64 = 10_000;
 /// Maximum `eth_getLogs` calls per round; the scan resumes in the next round.
 pub const LOG_CALLS_PER_ROUND_MAX: usize = 100;
 
+/// Maximum `eth_getLogs` calls of an auditor's search: 50 million blocks in the usual range.
+pub const LOG_CALLS_PER_SEARCH_MAX: usize = 5_000;
+
+/// Maximum events that an auditor's search collects, about 250 bytes each.
+pub const RECORDS_MAX: usize = 1_000_000;
+
 /// Maximum unknown transactions to locate by nonce. Beyond that, logs are scanned.
 pub const BISECTED_TRANSACTIONS_MAX: u64 = 16;
 

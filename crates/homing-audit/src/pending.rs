@@ -97,6 +97,13 @@ impl Pending {
     }
 }
 
+/// Counts the updates of references that wait to enter the log in `dir`.
+#[must_use]
+pub fn pending_updates(dir: &Path) -> u64 {
+    let (facts, _) = parse(&std::fs::read(dir.join("pending")).unwrap_or_default());
+    facts.iter().filter(|noted| matches!(noted.fact, Fact::Reference(_))).count() as u64
+}
+
 /// Returns the complete facts and the number of bytes left over.
 fn parse(mut bytes: &[u8]) -> (Vec<TimedFact>, usize) {
     let mut facts = Vec::new();

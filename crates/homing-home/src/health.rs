@@ -311,7 +311,13 @@ items! {
     "anchor_off" Warning after 0, None,
         "the audit log is not anchored",
         "disk and file errors are retried automatically; after changing a setting: " HOMING " restart";
-    "anchor_late" Warning after 300, None,
+    "anchor_backlog" Warning after 10, Some("anchor_off"),
+        "updates of references are not reaching the chain",
+        "see why, and send them: " HOMING " audit anchor now";
+    "anchor_gap" Warning after 0, None,
+        "versions from an earlier host are missing from the chain or from the history",
+        "see the logs that are kept: " HOMING " audit history";
+    "anchor_late" Warning after 300, Some("anchor_backlog"),
         "anchoring of the audit log is overdue",
         "see " HOMING " audit anchor status; check audit.anchor.url, the account's balance and the fee ceiling";
     "name_moved" Warning after 0, None,

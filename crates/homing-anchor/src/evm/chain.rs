@@ -12,7 +12,7 @@ use crate::AnchorError;
 use crate::limits::SINGLE_RECEIPTS_MAX;
 
 /// A chain node plus the contract, account and log to query.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Chain {
     pub(crate) rpc: Rpc,
     pub(crate) contract: Address,
@@ -107,9 +107,20 @@ impl Chain {
 
     /// Fetches this log's events in blocks `from..=to`.
     pub(crate) async fn events(&self, from: u64, to: u64) -> Result<Vec<ChainEvent>, AnchorError> {
+        self.events_of(&json!(self.owner.into_word()), &json!(self.origin), from, to).await
+    }
+
+    /// Fetches the events in blocks `from..=to` that fit two topics: one word, a list or `null`.
+    pub(crate) async fn events_of(
+        &self,
+        owners: &Value,
+        origins: &Value,
+        from: u64,
+        to: u64,
+    ) -> Result<Vec<ChainEvent>, AnchorError> {
         let filter = json!([{
             "address": self.contract, "fromBlock": tag(from), "toBlock": tag(to),
-            "topics": [contract::event_topics(), self.owner.into_word(), self.origin],
+            "topics": [contract::event_topics(), owners, origins],
         }]);
         let logs: Vec<RpcLog> = self.rpc.call("eth_getLogs", filter).await?;
         let seen = logs.into_iter().filter(|log| !log.removed).filter_map(|log| {

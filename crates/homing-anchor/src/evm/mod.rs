@@ -28,7 +28,7 @@ use alloy_primitives::Address;
 
 pub use contract::{ContractEvent, creation_code, decode_event, deployed_code};
 pub use deploy::{Deployed, Terms, deploy};
-pub use online::{BlockStatus, block_status};
+pub use online::{BlockStatus, Search, block_status};
 pub(crate) use receipt::confirm;
 pub use signer::{Account, KeySource};
 
@@ -126,7 +126,11 @@ impl EvmAnchor {
             owner: account.address(),
             origin: origin_hash(origin).into(),
         };
-        Ok(Self {
+        Ok(Self::on(chain, account, config))
+    }
+
+    fn on(chain: Chain, account: Account, config: EvmConfig) -> Self {
+        Self {
             chain,
             account,
             config,
@@ -135,7 +139,7 @@ impl EvmAnchor {
             unexplained: None,
             log_range: LOG_BLOCKS_MAX,
             scanned: 0,
-        })
+        }
     }
 
     /// Returns the account's address.

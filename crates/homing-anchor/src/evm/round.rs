@@ -3,16 +3,21 @@
 use alloy_primitives::B256;
 use async_trait::async_trait;
 
-use super::chain::{Head, tag};
+use super::chain::{Chain, Head, tag};
 use super::{EvmAnchor, Finality, discovery, receipt};
 use crate::journal::{Mark, Subject};
 use crate::limits::OPEN_MARKS_PER_ROUND_MAX;
-use crate::{Anchor, AnchorError, DeferralReason, Evidence, Journal, Round};
+use crate::{Anchor, AnchorError, DeferralReason, Evidence, Journal, Round, origin_hash};
 
 #[async_trait]
 impl Anchor for EvmAnchor {
     fn kind(&self) -> &'static str {
         "evm"
+    }
+
+    fn for_log(&self, origin: &str) -> Box<dyn Anchor> {
+        let chain = Chain { origin: origin_hash(origin).into(), ..self.chain.clone() };
+        Box::new(Self::on(chain, self.account.clone(), self.config.clone()))
     }
 
     async fn round(&mut self, journal: &mut Journal, now_ms: u64) -> Result<Round, AnchorError> {

@@ -1,5 +1,6 @@
 //! A minimal JSON-RPC client for the Ethereum Execution APIs (EIP-1474).
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use reqwest::{Client, StatusCode};
@@ -11,11 +12,11 @@ use url::Url;
 use crate::limits::RPC_ANSWER_BYTES_MAX;
 use crate::{AnchorError, http};
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Rpc {
     client: Client,
     url: Url,
-    next: AtomicU64,
+    next: Arc<AtomicU64>,
 }
 
 #[derive(Deserialize)]
@@ -33,7 +34,7 @@ struct Fault {
 impl Rpc {
     pub(crate) fn new(url: &str) -> Result<Self, AnchorError> {
         let url = http::address(url)?;
-        Ok(Self { client: http::client(&url)?, url, next: AtomicU64::new(1) })
+        Ok(Self { client: http::client(&url)?, url, next: Arc::new(AtomicU64::new(1)) })
     }
 
     /// Calls `method`. `T` must be an `Option` if the result can be `null`.

@@ -41,7 +41,7 @@ impl EvmAnchor {
             && sent.covers(subject)
             && !is_late(sent.sent_ms)
         {
-            return self.send_again(sent, round).await;
+            return self.send_again(journal, sent, round).await;
         }
         if before.is_none() && self.chain.nonce("pending").await? > nonce {
             if !is_late(*self.foreign_since_ms.get_or_insert(now_ms)) {
@@ -60,17 +60,19 @@ impl EvmAnchor {
         }
         let Some(price) = self.price(head, before.as_ref(), round).await? else {
             return match &before {
-                Some(sent) => self.send_again(sent, round).await,
+                Some(sent) => self.send_again(journal, sent, round).await,
                 None => Ok(()),
             };
         };
         let sent = self.sign(journal, subject, nonce, price, before, now_ms).await?;
         // A pause after each batch would let a busy publisher outrun the chain for good.
-        if self.config.mode == Mode::Checkpoint || journal.unsent_updates()? == 0 {
+        let wanted = journal.updates_wanted()?;
+        if !matches!(sent.subject, Subject::Updates { last, .. } if last + 1 < wanted) {
             journal.start_interval(now_ms)?;
         }
         round.sent += 1;
-        self.chain.send(&sent.raw).await
+        self.chain.send(&sent.raw).await?;
+        Ok(journal.accept(sent.subject)?)
     }
 
     /// Returns the data not yet anchored at `head`. `before` is this nonce's earlier transaction.
@@ -104,15 +106,16 @@ impl EvmAnchor {
     /// Resends the same transaction if the node has dropped it.
     async fn send_again(
         &self,
+        journal: &mut Journal,
         sent: &SentTransaction,
         round: &mut Round,
     ) -> Result<(), AnchorError> {
         let newest = sent.hashes.last().copied().unwrap_or_default();
-        if self.chain.knows(B256::from(newest)).await? {
-            return Ok(());
+        if !self.chain.knows(B256::from(newest)).await? {
+            round.sent += 1;
+            self.chain.send(&sent.raw).await?;
         }
-        round.sent += 1;
-        self.chain.send(&sent.raw).await
+        Ok(journal.accept(sent.subject)?)
     }
 
     /// Returns the current fees, raised for a replacement, or `None` if they exceed the limit.

@@ -26,6 +26,7 @@ pub enum KeySource {
 }
 
 /// An account's key.
+#[derive(Clone)]
 pub struct Account(SigningKey);
 
 impl Account {

@@ -3,11 +3,10 @@
 use rusqlite::{Row, params};
 
 use super::{
-    Journal, JournalError, Mark, Subject, UPDATE_BYTES, columns, int, mark, schema, sqlite,
-    subject, uint,
+    Journal, JournalError, Mark, Subject, columns, int, mark, schema, sqlite, subject, uint,
 };
+use crate::Evidence;
 use crate::limits::{EVIDENCE_BYTES_MAX, REPLACEMENTS_KEPT_MAX, UPDATES_WAITING_MAX};
-use crate::{Evidence, Update};
 
 /// Journal key: marks up to this row ID belong to an earlier chain, contract or account.
 const ARCHIVED: &str = "archived";
@@ -78,14 +77,6 @@ impl Journal {
     /// Returns the root at `size`, if this journal was asked to anchor it.
     pub(crate) fn root_at(&self, size: u64) -> Result<Option<[u8; 32]>, JournalError> {
         self.one("SELECT root FROM points WHERE size = ?1", [int(size)], |row| row.get(0))
-    }
-
-    /// Returns up to `count` queued updates, starting at number `first`.
-    pub(crate) fn updates(&self, first: u64, count: usize) -> Result<Vec<Update>, JournalError> {
-        let sql = "SELECT body FROM updates WHERE number >= ?1 ORDER BY number LIMIT ?2";
-        self.all(sql, params![int(first), count as i64], |row| {
-            Ok(update(&row.get::<_, [u8; UPDATE_BYTES]>(0)?))
-        })
     }
 
     /// Returns the transaction signed with `nonce`.
@@ -200,14 +191,4 @@ fn sent(row: &Row<'_>) -> rusqlite::Result<SentTransaction> {
         raw: row.get(7)?,
         hashes: hashes.as_chunks().0.to_vec(),
     })
-}
-
-fn update(bytes: &[u8; UPDATE_BYTES]) -> Update {
-    let part = |from: usize, to: usize| &bytes[from..to];
-    Update {
-        previous: part(0, 32).try_into().expect("32 bytes"),
-        current: part(32, 64).try_into().expect("32 bytes"),
-        time_ms: u64::from_be_bytes(part(64, 72).try_into().expect("8 bytes")),
-        signature: part(72, 136).try_into().expect("64 bytes"),
-    }
 }

@@ -10,6 +10,7 @@
 //! Writes are durable on return (`synchronous=FULL`). The chain is the source of truth, so a lost
 //! journal costs a search but no duplicate transaction.
 
+mod backlog;
 #[cfg(feature = "evm")]
 mod chain;
 mod schema;
@@ -257,7 +258,8 @@ impl Journal {
     ) -> Result<Option<(Anchored, Evidence)>, JournalError> {
         let sql =
             "SELECT last, marks.root, evidence, note FROM marks LEFT JOIN points ON size = last
-                   WHERE final = 1 AND marks.root IS NOT NULL AND last > ?1 ORDER BY last LIMIT 1";
+                   WHERE final = 1 AND marks.root IS NOT NULL AND last > ?1
+                   ORDER BY note IS NULL, last LIMIT 1";
         let found = self.one(sql, [int(index)], |row| {
             let point = Point { size: uint(row.get(0)?), root: row.get(1)? };
             Ok((Anchored { point, note: row.get(3)? }, row.get::<_, Vec<u8>>(2)?))
@@ -307,17 +309,6 @@ impl Journal {
             reverted: self.number("reverted")?,
             duplicates: self.number("duplicates")?,
         })
-    }
-
-    /// Returns how many updates are neither on the chain nor in a pending transaction.
-    ///
-    /// # Errors
-    /// [`JournalError::Sqlite`].
-    pub fn unsent_updates(&self) -> Result<u64, JournalError> {
-        let sql =
-            "SELECT coalesce(max(last + 1), 0) FROM flights WHERE root IS NULL AND landed = 0";
-        let pending = uint(self.one(sql, [], |row| row.get(0))?.unwrap_or(0));
-        Ok(self.updates_wanted()?.saturating_sub(self.reached(false, false)?.max(pending)))
     }
 
     /// Lets the next round send, however recent the latest anchor is.

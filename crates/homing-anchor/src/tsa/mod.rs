@@ -41,7 +41,7 @@ pub struct TsaConfig {
 }
 
 /// A client for one time-stamp authority.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct TsaAnchor {
     client: Client,
     url: Url,
@@ -134,6 +134,10 @@ fn token_of(answer: &[u8]) -> Result<Vec<u8>, String> {
 impl Anchor for TsaAnchor {
     fn kind(&self) -> &'static str {
         "rfc3161"
+    }
+
+    fn for_log(&self, _: &str) -> Box<dyn Anchor> {
+        Box::new(self.clone())
     }
 
     async fn round(&mut self, journal: &mut Journal, now_ms: u64) -> Result<Round, AnchorError> {

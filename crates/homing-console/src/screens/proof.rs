@@ -1,13 +1,14 @@
 //! One audit entry with its proof, and a form for proofs from elsewhere.
 
 use homing_api::documents::AuditLog;
-use homing_api::{ApiError, Code, operations as op};
+use homing_api::{ApiError, Code, Stamp, operations as op};
+use homing_base::Wall;
 use maud::{Markup, html};
 use serde_json::Value;
 
 use super::audit::{Names, change, field};
 use crate::drawings::merkle;
-use crate::ui::format::{NONE, untrusted};
+use crate::ui::format::{NONE, time_or};
 use crate::ui::proofs::{self, signed, signed_as};
 use crate::ui::{self, card, cells, empty};
 use crate::visit::{Screen, Visit};
@@ -92,15 +93,40 @@ fn inclusion(index: u64, proof: &str) -> Markup {
 }
 
 fn anchors(bundle: &Value) -> Markup {
-    let text = |value: &Value| value.as_str().unwrap_or(NONE).to_owned();
+    let row = |anchor: &Value| {
+        let number = |name: &str| anchor["body"][name].as_str()?.parse::<u64>().ok();
+        let place = match number("chain") {
+            Some(chain) => format!("Chain {chain}"),
+            None if anchor["type"] == "evm" => "A chain".to_owned(),
+            None => "A time-stamp authority".to_owned(),
+        };
+        let block = number("block").map_or(NONE.to_owned(), |block| block.to_string());
+        let time = time_or(number("time_ms").map(|ms| Stamp(Wall(ms))), NONE);
+        html! { tr { (cells(&[&place, &block, &time])) } }
+    };
     let rows = html! { @for anchor in bundle["anchors"].as_array().into_iter().flatten() {
-        @for (name, value) in anchor["body"].as_object().into_iter().flatten() {
-            tr { (cells(&[&untrusted(&text(&anchor["type"])), &untrusted(name), &ui::identifier(&text(value))])) }
-        }
+        (row(anchor))
     } };
     let none = empty(
         "No blockchain or time-stamp authority has recorded this entry.",
         "homing audit anchor status",
     );
-    ui::table("Anchors", &["Anchor", "Field", "Value"], rows, none)
+    ui::table("Anchors", &["Recorded by", "Block", "Time"], rows, none)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn an_anchor_is_shown_by_its_block_and_time() {
+        let body = json!({"evidence": "oQGo", "chain": "8453", "block": "17", "time_ms": "1000"});
+        let shown = anchors(&json!({"anchors": [{"type": "evm", "body": body}]})).into_string();
+        for part in ["Chain 8453", ">17<", "1970-01-01T00:00:01.000Z"] {
+            assert!(shown.contains(part), "{part}: {shown}");
+        }
+        assert!(!shown.contains("oQGo"), "{shown}");
+    }
 }

@@ -40,6 +40,10 @@ pub const FORKS_MAX: usize = 64;
 pub const HISTORY_LOGS_MAX: usize = 200;
 /// Marks, earlier roots, other checkpoints and holders in the evidence about one log.
 pub const HISTORY_PROOFS_MAX: usize = 12;
+/// Versions of references in one history: a year at one every five minutes.
+pub const HISTORY_VERSIONS_MAX: usize = 110_000;
+/// The size of a history bundle in JSON. A version with its proof takes about 2 KiB.
+pub const HISTORY_BYTES_MAX: usize = 256 * 1_024 * 1_024;
 /// The leading entries of a log among which links to the previous one count.
 pub const LINK_ENTRIES_MAX: u64 = 16_384;
 

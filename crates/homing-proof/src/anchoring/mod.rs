@@ -4,29 +4,32 @@
 //! the account's nonce prevents duplicates. If anchoring fails, logging continues, and health and
 //! metrics report the backlog.
 
+mod comparison;
+mod lineage;
+mod proofs;
 mod worker;
 
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use data_encoding::BASE64;
 use homing_anchor::tsa::{TsaAnchor, TsaConfig, authorities_from_pem};
 use homing_anchor::{
     Anchor, AnchorError, Journal, JournalError, JournalStats, Point, Round, Update,
 };
 use homing_audit::{ReadError, Reader};
 use homing_base::{Wall, with_causes};
-use homing_core::audit::bundle::Anchor as BundleAnchor;
 use homing_core::audit::entry::ReferenceUpdate;
-use homing_core::audit::limits::{BUNDLE_BYTES_MAX, TILE_WIDTH};
-use homing_core::audit::{Checkpoint, Fact, ProofBundle, SignedNote, TlogProof, UnverifiedEntry};
+use homing_core::audit::limits::TILE_WIDTH;
+use homing_core::audit::{Checkpoint, Fact, UnverifiedEntry};
 use homing_home::config::{AnchorConfig, AnchorKind, ConfigError, Layers, Settings};
 use homing_system::boxed;
 use sha2::{Digest, Sha256};
 
-pub use worker::AnchorWatch;
-pub use worker::spawn;
+pub use comparison::{Comparison, accounts, compare, versions};
+pub use lineage::{Goal, Lineage, Progress, backlog, unsent_updates};
+pub use proofs::{add_anchors, anchored_size};
+pub use worker::{AnchorWatch, spawn};
 
 /// The number of entries scanned for updates before each round.
 const ENTRIES_PER_ROUND_MAX: u64 = 100_000;
@@ -49,6 +52,20 @@ pub fn journal_path(dir: &Path, kind: AnchorKind) -> PathBuf {
     })
 }
 
+/// Opens the journal of this log in the home `dir`, if there is one.
+fn existing_journal(
+    dir: &Path,
+    kind: AnchorKind,
+    reader: &Reader,
+) -> Result<Option<Journal>, JournalError> {
+    let path = journal_path(dir, kind);
+    match path.exists().then(|| Journal::open(&path, &reader.key().name)) {
+        // Left over from an earlier log in this home.
+        Some(Err(JournalError::Foreign { .. })) => Ok(None),
+        journal => journal.transpose(),
+    }
+}
+
 /// An anchor and its journal.
 pub struct Anchoring {
     anchor: Box<dyn Anchor>,
@@ -64,7 +81,7 @@ impl Anchoring {
     pub fn open(config: &AnchorConfig, dir: &Path, origin: &str) -> Result<Self, AnchoringError> {
         let journal = Journal::open(&journal_path(dir, config.kind), origin)?;
         let anchor = open_anchor(config, origin)?;
-        Ok(Self { anchor, journal, updates: config.kind == AnchorKind::Evm && config.updates })
+        Ok(Self { anchor, journal, updates: anchors_updates(config) })
     }
 
     /// Queues new updates, or the latest checkpoint. A cosigned checkpoint is preferred unless it
@@ -74,7 +91,7 @@ impl Anchoring {
     /// [`AnchoringError`].
     pub fn feed(&mut self, reader: &mut Reader, now_ms: u64) -> Result<(), AnchoringError> {
         if self.updates {
-            return self.feed_updates(reader, now_ms);
+            return feed_updates(&mut self.journal, reader, now_ms);
         }
         if reader.size() <= self.journal.newest_point()?.map_or(0, |(point, _)| point.size) {
             return Ok(());
@@ -86,22 +103,6 @@ impl Anchoring {
         if head.size > 0 {
             let point = Point { size: head.size, root: head.root.0 };
             self.journal.enqueue_point(point, &note.to_string(), now_ms)?;
-        }
-        Ok(())
-    }
-
-    fn feed_updates(&mut self, reader: &mut Reader, now_ms: u64) -> Result<(), AnchoringError> {
-        let from = self.journal.entries_read()?;
-        let to = reader.size().min(from + ENTRIES_PER_ROUND_MAX);
-        let mut found = Vec::new();
-        for n in from / TILE_WIDTH..to.div_ceil(TILE_WIDTH) {
-            let entries = (n * TILE_WIDTH..to).zip(reader.block(n)?);
-            for (index, bytes) in entries.filter(|(index, _)| *index >= from) {
-                found.extend(reference_update(&bytes).map(|update| (index, update_of(&update))));
-            }
-        }
-        if to > from {
-            self.journal.enqueue_entries(to, &found, now_ms)?;
         }
         Ok(())
     }
@@ -122,6 +123,31 @@ impl Anchoring {
     pub fn waiting(&self) -> Result<JournalStats, AnchoringError> {
         Ok(self.journal.waiting(!self.updates)?)
     }
+}
+
+/// Queues the updates in the next entries.
+fn feed_updates(
+    journal: &mut Journal,
+    reader: &mut Reader,
+    now_ms: u64,
+) -> Result<(), AnchoringError> {
+    let from = journal.entries_read()?;
+    let to = reader.size().min(from + ENTRIES_PER_ROUND_MAX);
+    let mut found = Vec::new();
+    for n in from / TILE_WIDTH..to.div_ceil(TILE_WIDTH) {
+        let entries = (n * TILE_WIDTH..to).zip(reader.block(n)?);
+        for (index, bytes) in entries.filter(|(index, _)| *index >= from) {
+            found.extend(reference_update(&bytes).map(|update| (index, update_of(&update))));
+        }
+    }
+    if to > from {
+        journal.enqueue_entries(to, &found, now_ms)?;
+    }
+    Ok(())
+}
+
+fn anchors_updates(config: &AnchorConfig) -> bool {
+    config.kind == AnchorKind::Evm && config.updates
 }
 
 /// Reads trusted time-stamp certificates from a PEM or DER file of at most 4 MiB.
@@ -258,92 +284,6 @@ pub fn update_of(update: &ReferenceUpdate) -> Update {
         time_ms: update.timestamp.0,
         signature: update.signature.as_slice().try_into().unwrap_or([0; 64]),
     }
-}
-
-/// Adds the anchors that cover entry `index` to its bundle, if the home `dir` has journals.
-///
-/// # Errors
-/// [`AnchoringError`].
-pub fn add_anchors(
-    dir: &Path,
-    reader: &mut Reader,
-    index: u64,
-    bundle: &mut ProofBundle,
-) -> Result<(), AnchoringError> {
-    for kind in [AnchorKind::Evm, AnchorKind::Rfc3161] {
-        let path = journal_path(dir, kind);
-        if !path.exists() {
-            continue;
-        }
-        let origin = reader.key().name.clone();
-        let journal = match Journal::open(&path, &origin) {
-            // Left over from an earlier log in this home.
-            Err(JournalError::Foreign { .. }) => continue,
-            journal => journal?,
-        };
-        add_point(&journal, reader, index, bundle)?;
-        add_update(&journal, index, bundle)?;
-    }
-    Ok(())
-}
-
-/// Rebases the proof on an older anchored checkpoint, or links it to a newer one.
-fn add_point(
-    journal: &Journal,
-    reader: &mut Reader,
-    index: u64,
-    bundle: &mut ProofBundle,
-) -> Result<(), AnchoringError> {
-    let Some((anchored, evidence)) = journal.evidence_of_entry(index)? else { return Ok(()) };
-    let note = anchored.note.as_deref().and_then(|text| SignedNote::parse(text).ok());
-    let Some(note) = note.filter(|_| fits(&evidence)) else { return Ok(()) };
-    let Some(own) = own_size(bundle) else { return Ok(()) };
-    if anchored.point.size < own && bundle.anchors.is_empty() {
-        let inclusion = reader.inclusion(index, anchored.point.size)?;
-        bundle.proof = TlogProof { extra: None, inclusion, checkpoint: note.clone() }.to_string();
-    }
-    let own = own_size(bundle).unwrap_or(own);
-    if anchored.point.size < own {
-        return Ok(());
-    }
-    let path = reader.consistency(own, anchored.point.size)?.path;
-    bundle.anchors.push(BundleAnchor {
-        kind: evidence.kind().into(),
-        checkpoint: note.to_string(),
-        consistency: path.iter().map(|hash| BASE64.encode(&hash.0)).collect(),
-        body: evidence.to_body(),
-    });
-    Ok(())
-}
-
-/// Adds the evidence for an individually anchored update.
-fn add_update(
-    journal: &Journal,
-    index: u64,
-    bundle: &mut ProofBundle,
-) -> Result<(), AnchoringError> {
-    let Some(number) = journal.update_of_entry(index)? else { return Ok(()) };
-    let Some(evidence) = journal.evidence_of_update(number)?.filter(fits) else { return Ok(()) };
-    let Ok(proof) = TlogProof::parse(&bundle.proof) else { return Ok(()) };
-    let mut body = evidence.to_body();
-    body.insert("update".into(), number.to_string());
-    bundle.anchors.push(BundleAnchor {
-        kind: evidence.kind().into(),
-        checkpoint: proof.checkpoint.to_string(),
-        consistency: Vec::new(),
-        body,
-    });
-    Ok(())
-}
-
-fn own_size(bundle: &ProofBundle) -> Option<u64> {
-    let proof = TlogProof::parse(&bundle.proof).ok()?;
-    Some(Checkpoint::parse(&proof.checkpoint.text).ok()?.size)
-}
-
-/// Returns whether the evidence leaves enough room in a bundle after base64 encoding.
-fn fits(evidence: &homing_anchor::Evidence) -> bool {
-    evidence.to_bytes().len() < BUNDLE_BYTES_MAX / 4
 }
 
 /// An error from anchoring the log.

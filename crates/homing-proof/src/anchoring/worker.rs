@@ -1,4 +1,4 @@
-//! Anchors the log in the background, on its own thread so that a busy journal blocks nothing else.
+//! Anchors the logs on a thread of its own, so that a busy journal blocks nothing else.
 //!
 //! The log is checked every few seconds, which is local and free. The chain or authority is only
 //! contacted as the [`Schedule`] allows, because providers meter every call.
@@ -6,26 +6,32 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use homing_anchor::{AnchorError, Journal, JournalStats, Round};
-use homing_audit::Reader;
-use homing_base::{Mono, with_causes};
+use homing_anchor::{AnchorError, JournalStats, Round};
+use homing_api::words;
+use homing_base::{IdentityKey, Mono, Now, Wall, with_causes};
 use homing_home::config::{AnchorConfig, Settings};
 use homing_home::health::Health;
 use homing_home::home::Home;
 use homing_streams::dialer::Dialer;
 use homing_system::clock::Clock;
 use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
 use tracing::{debug, info, warn};
 
-use super::{Anchoring, AnchoringError, POLL, journal_path};
-use crate::audit::{AuditLog, witnesses};
+use super::{AnchoringError, Goal, Lineage, POLL, anchors_updates};
+use crate::audit::{AuditLog, Recall, witnesses};
 
 /// The longest pause while waiting for finality or for an error to clear.
 const BACKOFF_MAX: Duration = Duration::from_secs(120);
 /// How long the last updates may delay a stop. `homing down` waits ten seconds in all.
 const FLUSH_MAX: Duration = Duration::from_secs(5);
-/// How often a stopping agent checks whether its previous transaction has been mined.
-const FLUSH_POLL: Duration = Duration::from_millis(250);
+/// The time for the thread to end after that.
+const FLUSH_MARGIN: Duration = Duration::from_millis(250);
+/// How long a new host's updates wait for the earlier logs. Later they go first, because a log
+/// keeper that is away does not protect them either.
+const HOLD_MAX: Duration = Duration::from_secs(300);
+/// How long after its interval an update may be on its way into a block.
+const INCLUSION_MAX: Duration = Duration::from_secs(60);
 
 /// The node's view of the anchoring thread.
 #[derive(Clone, Debug)]
@@ -40,7 +46,7 @@ impl AnchorWatch {
     /// Waits briefly until the thread has sent the last updates. The agent must have ended.
     pub async fn finish(mut self) {
         let closed = async { while self.0.changed().await.is_ok() {} };
-        let _ = tokio::time::timeout(FLUSH_MAX + FLUSH_POLL, closed).await;
+        let _ = timeout(FLUSH_MAX + FLUSH_MARGIN, closed).await;
     }
 }
 
@@ -48,7 +54,7 @@ impl AnchorWatch {
 pub fn spawn(
     config: &Settings,
     home: &Home,
-    audit: &AuditLog,
+    audit: &Arc<AuditLog>,
     Dialer { agent, health, .. }: &Dialer,
 ) -> AnchorWatch {
     witnesses::spawn(audit, &config.audit.external_witnesses);
@@ -56,10 +62,31 @@ pub fn spawn(
     let (stats, receiver) = watch::channel(None);
     let watch = AnchorWatch(receiver);
     let Some(config) = config.anchor.clone().filter(|_| config.audit.enabled) else { return watch };
-    let worker = Worker { config, home: home.clone(), clock, health: health.clone(), stats };
+    if anchors_updates(&config) {
+        let audit = Arc::downgrade(audit);
+        agent.before_stop(async move {
+            if let Some(audit) = audit.upgrade() {
+                audit.release_updates().await;
+            }
+        });
+    }
+    let worker = Worker {
+        config,
+        home: home.clone(),
+        key: audit.identity().clone(),
+        clock,
+        health: health.clone(),
+        stats,
+        recall: audit.recall(),
+        hold_until: clock.now().wall.after(HOLD_MAX),
+        schedule: Schedule::new(clock.mono()),
+        obstacle: None,
+        unrecorded: (0, clock.mono()),
+    };
+    let thread_health = health.clone();
     let run = move || match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime.block_on(worker.run(stopped)),
-        Err(error) => worker.health.raise("anchor_off", error.to_string()),
+        Err(error) => thread_health.raise("anchor_off", error.to_string()),
     };
     if let Err(error) = std::thread::Builder::new().name("audit-anchor".into()).spawn(run) {
         health.raise("anchor_off", error.to_string());
@@ -70,137 +97,143 @@ pub fn spawn(
 struct Worker {
     config: AnchorConfig,
     home: Home,
+    key: IdentityKey,
     clock: Clock,
     health: Arc<Health>,
     stats: watch::Sender<Option<JournalStats>>,
+    recall: watch::Receiver<Recall>,
+    hold_until: Wall,
+    schedule: Schedule,
+    /// Why the latest round failed or sent nothing.
+    obstacle: Option<String>,
+    /// How much is not in a block, and since when nothing has entered one.
+    unrecorded: (u64, Mono),
 }
 
 impl Worker {
-    async fn run(self, stopped: impl Future<Output = ()>) {
+    async fn run(mut self, stopped: impl Future<Output = ()>) {
         tokio::pin!(stopped);
-        let (mut reader, mut anchoring) = tokio::select! {
+        let mut lineage = tokio::select! {
+            biased;
             opened = self.until_open() => opened,
             () = &mut stopped => return,
         };
         tokio::select! {
-            () = self.follow(&mut reader, &mut anchoring) => {}
+            () = self.follow(&mut lineage) => {}
             () = stopped => {}
         }
         // Every run logs entries, so flushing checkpoints would make a restart loop spend gas.
-        if !anchoring.updates {
-            return;
-        }
-        let flush = self.flush(&mut reader, &mut anchoring);
-        let why = match tokio::time::timeout(FLUSH_MAX, flush).await {
-            Ok(Ok(())) => return,
+        let last_updates = async {
+            // The journal may be lost with this host, so these wait for no other log.
+            lineage.hold_until(Wall(0))?;
+            lineage.rescan();
+            match lineage.anchors_updates() {
+                true => lineage.flush(Goal::Sent, FLUSH_MAX).await.map(|it| it.is_done),
+                false => Ok(true),
+            }
+        };
+        let why = match timeout(FLUSH_MAX, last_updates).await {
+            Ok(Ok(true)) => return,
             Ok(Err(error)) => with_causes(&error),
-            Err(_) => "the chain did not take them in time".to_owned(),
+            _ => "the chain did not take them in time".to_owned(),
         };
         warn!(%why, "updates may be missing from the chain; run `homing audit anchor now`");
     }
 
-    /// Sends every update that waits, because the journal may be lost with this host.
-    async fn flush(
-        &self,
-        reader: &mut Reader,
-        anchoring: &mut Anchoring,
-    ) -> Result<(), AnchoringError> {
-        reader.refresh()?;
-        anchoring.feed(reader, self.clock.now().wall.0)?;
-        while anchoring.waiting()?.entries > 0 {
-            anchoring.journal.end_interval()?;
-            anchoring.round(self.clock.now().wall.0).await?;
-            if anchoring.journal.unsent_updates()? == 0 {
-                break;
-            }
-            tokio::time::sleep(FLUSH_POLL).await;
-        }
-        Ok(())
-    }
-
-    async fn until_open(&self) -> (Reader, Anchoring) {
+    async fn until_open(&self) -> Lineage {
         loop {
-            let error = match self.open() {
+            let error = match Lineage::open(&self.config, &self.home, Some(self.key.clone())) {
                 Ok(opened) => break opened,
                 Err(error) => error,
             };
             self.health.raise("anchor_off", with_causes(&error));
             // Trying a keystore takes a second of CPU time.
             let is_storage = matches!(error, AnchoringError::Log(_) | AnchoringError::Journal(_));
-            tokio::time::sleep(if is_storage { POLL } else { BACKOFF_MAX }).await;
+            sleep(if is_storage { POLL } else { BACKOFF_MAX }).await;
         }
     }
 
-    async fn follow(&self, reader: &mut Reader, anchoring: &mut Anchoring) {
-        info!(kind = anchoring.anchor.kind(), "anchoring the audit log");
+    async fn follow(&mut self, lineage: &mut Lineage) {
+        info!(kind = ?self.config.kind, "anchoring the audit log");
         self.health.clear("anchor_off");
-        let mut schedule = Schedule::new(self.clock.mono());
         loop {
-            let pause = match self.step(reader, anchoring, &mut schedule).await {
+            let pause = match self.step(lineage).await {
                 Ok(()) => {
                     self.health.clear("anchor_off");
-                    schedule.due.since(self.clock.mono()).clamp(Duration::from_millis(50), POLL)
+                    let due = self.schedule.due.since(self.clock.mono());
+                    due.clamp(Duration::from_millis(50), POLL)
                 }
                 Err(error) => {
                     self.health.raise("anchor_off", with_causes(&error));
-                    // A connection that was opened on a read-only disk stays read-only.
-                    let path = journal_path(self.home.dir(), self.config.kind);
-                    if let Ok(journal) = Journal::open(&path, &reader.key().name) {
-                        anchoring.journal = journal;
-                    }
+                    lineage.reopen();
                     3 * POLL
                 }
             };
-            tokio::time::sleep(pause).await;
+            tokio::select! {
+                Ok(()) = self.recall.changed() => {
+                    lineage.rescan();
+                    self.schedule = Schedule::new(self.clock.mono());
+                }
+                () = sleep(pause) => {}
+            }
         }
     }
 
-    fn open(&self) -> Result<(Reader, Anchoring), AnchoringError> {
-        let reader = Reader::open(&self.home.audit())?;
-        let anchoring = Anchoring::open(&self.config, self.home.dir(), &reader.key().name)?;
-        Ok((reader, anchoring))
-    }
-
-    /// Feeds the journal and runs a round if one is due. Only storage errors are returned.
-    async fn step(
-        &self,
-        reader: &mut Reader,
-        anchoring: &mut Anchoring,
-        schedule: &mut Schedule,
-    ) -> Result<(), AnchoringError> {
-        let now = self.clock.now();
-        reader.refresh()?;
-        anchoring.feed(reader, now.wall.0)?;
-        schedule.on_backlog(now.mono, anchoring.waiting()?.entries, self.config.interval);
-        if schedule.due <= now.mono {
-            let round = match anchoring.round(now.wall.0).await {
+    /// Feeds the journals and runs a round if one is due. Only storage errors are returned.
+    async fn step(&mut self, lineage: &mut Lineage) -> Result<(), AnchoringError> {
+        let (now, recall) = (self.clock.now(), self.recall.borrow().clone());
+        lineage.hold_until(if recall == Recall::Complete { Wall(0) } else { self.hold_until })?;
+        lineage.feed(now.wall)?;
+        self.schedule.on_backlog(now.mono, lineage.waiting()?.entries, self.config.interval);
+        if self.schedule.due <= now.mono {
+            let round = match lineage.round(now.wall).await {
                 Err(error @ AnchoringError::Anchor(AnchorError::Journal(_))) => return Err(error),
                 round => self.report(round),
             };
-            schedule.on_round(self.clock.mono(), &round, anchoring.waiting()?.entries);
+            self.schedule.on_round(self.clock.mono(), &round, lineage.waiting()?.entries);
         }
-        self.stats.send_replace(Some(anchoring.waiting()?));
+        self.stats.send_replace(Some(lineage.waiting()?));
+        if lineage.anchors_updates() {
+            self.report_backlog(now, lineage.unrecorded()?);
+        }
+        let unread = match recall {
+            Recall::Incomplete(why) if now.wall >= self.hold_until => {
+                Some(format!("earlier logs cannot be fetched: {why}"))
+            }
+            _ => None,
+        };
+        self.health.set_all("anchor_gap", lineage.gaps(now.wall).chain(unread));
         Ok(())
     }
 
     /// Updates health. A failed round counts as making no progress.
-    fn report(&self, round: Result<Round, AnchoringError>) -> Round {
-        match &round {
-            Ok(Round { held: Some(hold), .. }) => {
-                self.health.raise("anchor_late", hold.to_string())
-            }
-            Ok(_) => self.health.clear("anchor_late"),
+    fn report(&mut self, round: Result<Round, AnchoringError>) -> Round {
+        self.obstacle = match &round {
+            Ok(round) => round.held.as_ref().map(ToString::to_string),
             Err(error) => {
                 debug!(%error, "cannot anchor the audit log");
-                self.health.raise("anchor_late", with_causes(error));
+                Some(with_causes(error))
             }
-        }
+        };
+        self.health.set_all("anchor_late", self.obstacle.clone().into_iter());
         let round = round.unwrap_or(Round { again: POLL, ..Round::default() });
         let Round { sent, confirmed, removed, .. } = round;
         if sent + confirmed + removed > 0 {
             info!(sent, confirmed, removed, "audit anchors changed");
         }
         round
+    }
+
+    /// Reports updates that wait for more than the end of the interval.
+    fn report_backlog(&mut self, now: Now, count: u64) {
+        let (before, since) = self.unrecorded;
+        let since = if before == 0 || count < before { now.mono } else { since };
+        self.unrecorded = (count, since);
+        let is_stuck = now.mono.since(since) > self.config.interval + INCLUSION_MAX;
+        let stuck = is_stuck.then_some("their transaction has not entered a block");
+        let why = self.obstacle.as_deref().or(stuck).filter(|_| count > 0);
+        let text = why.map(|why| format!("{} waiting: {why}", words::count(count, "update")));
+        self.health.set_all("anchor_backlog", text.into_iter());
     }
 }
 

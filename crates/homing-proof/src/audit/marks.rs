@@ -103,6 +103,7 @@ impl AuditLog {
 
     /// Logs a planned stop, and waits until every fact is durable.
     pub(super) async fn record_stop(&self, now: Wall) {
+        self.release_updates().await;
         self.link(now, Link::Unanswered);
         drop(self.enqueue(now, Mark::Stopped.to_fact()));
         while self.backlog.state().unwritten > 0 {

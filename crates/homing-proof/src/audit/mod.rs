@@ -9,6 +9,7 @@ pub mod error;
 pub mod history;
 pub mod marks;
 mod member_witnesses;
+mod stop;
 #[cfg(feature = "anchors")]
 pub(crate) mod witnesses;
 
@@ -286,6 +287,12 @@ impl AuditLog {
         }
         let (delegation, head) = (log.keys().delegation().clone(), log.opened_at().clone());
         Some(LogEvent::Opened { delegation, head })
+    }
+
+    /// Returns the key of the log's owner.
+    #[must_use]
+    pub fn identity(&self) -> &IdentityKey {
+        &self.identity
     }
 
     /// Subscribes to the latest checkpoint.

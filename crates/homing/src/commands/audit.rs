@@ -1,11 +1,14 @@
 //! `homing audit` and `homing verify`, which read files directly and need no daemon.
 
 mod anchor;
+mod auditor;
 mod consistency;
 mod deploy;
 mod input;
 pub(super) mod logs;
 mod places;
+mod verify;
+mod versions;
 mod view;
 
 use std::path::{Path, PathBuf};
@@ -13,21 +16,20 @@ use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
-use homing_api::calls::CallProof;
 use homing_api::hint::shell_path;
-use homing_api::{ApiError, Code, Described, HOMING, Stamp};
+use homing_api::{ApiError, Code, HOMING, Stamp};
 use homing_audit::{Reader, ReviewError, Source, export, review};
-use homing_core::audit::note::KeyType;
-use homing_core::audit::{Cosignature, Fact, NoteKey, ProofBundle, TlogProof};
+use homing_core::audit::Fact;
 use homing_node::anchoring::add_anchors;
 use homing_node::audit_error::{broken, io_code, read_error};
-use homing_node::call_proof;
 
 use super::{OK, Outcome};
 use crate::output::{self, Format};
 use crate::session::Session;
+pub(crate) use anchor::Unsent;
 use logs::Selection;
-use view::{EntryView, VerifiedView};
+pub(crate) use verify::{Expectations, VerifyArgs, verify};
+use view::EntryView;
 
 /// How often `-f` looks for new entries.
 const FOLLOW: Duration = Duration::from_millis(200);
@@ -114,22 +116,6 @@ pub(crate) struct LogArgs {
     follow: bool,
     #[command(flatten)]
     owner: OwnerArgs,
-}
-
-/// Verify an audit proof or attestation bundle, offline unless --rpc is given
-#[derive(Debug, Args)]
-#[command(after_help = help_text!("verify"))]
-pub(crate) struct VerifyArgs {
-    /// A file from `homing audit prove`, `calls prove`, `audit history --bundle` or `attest --to`,
-    /// or - for standard input
-    bundle: PathBuf,
-    /// Require a cosignature by this witness key; may be repeated
-    #[arg(long, value_name = "VKEY")]
-    witness: Vec<NoteKey>,
-    #[command(flatten)]
-    anchors: anchor::AuditorArgs,
-    #[command(flatten)]
-    attestation: super::attest::bundle::BundleArgs,
 }
 
 pub(crate) async fn run(session: &Session, command: AuditCommand) -> Outcome {
@@ -288,59 +274,4 @@ fn export_log(session: &Session, dir: &Path) -> Outcome {
     let mut reader = reader(session)?;
     let exported = export(&mut reader, dir).map_err(|error| read_error(&error))?;
     view::export(session, &exported, dir, reader.key())
-}
-
-/// Runs `homing verify`.
-pub(crate) async fn verify(session: &Session, args: &VerifyArgs) -> Outcome {
-    super::attest::bundle::refuse_raw_evidence(&args.bundle)?;
-    let json = input::text(&args.bundle)?;
-    if args.attestation.applies_to(&json) {
-        args.anchors.refuse_for_attestation()?;
-        return args.attestation.verify(session, &json, &args.witness);
-    }
-    let what = args.bundle.display();
-    let invalid = |why: String| {
-        ApiError::new(Code::AuditChainBroken, format!("{what} is not a valid proof"))
-            .why(why)
-            .hint("ask the log's owner for a new proof")
-    };
-    if places::is_bundle(&json) {
-        args.anchors.refuse_for_history(&args.witness)?;
-        return places::show(session, &places::verify(&json).map_err(invalid)?, &[]);
-    }
-    let (bundle, of_call) = read_bundle(&json).map_err(|error| invalid(error.to_string()))?;
-    let verified = bundle.verify().map_err(|error| invalid(error.to_string()))?;
-    let call = of_call.map(|proof| call_proof::verify(&proof, &verified.entry.fact));
-    let call = call.transpose().map_err(|error| invalid(error.to_string()))?;
-    let anchors = anchor::check(&args.anchors, &bundle, &verified).await?;
-    let witnessed: Result<Vec<_>, _> =
-        args.witness.iter().map(|key| cosignature(&bundle, key)).collect();
-    let mut view = VerifiedView::new(&verified, anchors, witnessed?);
-    view.call = call;
-    session.finish(&view, || vec![view.entry.subject.clone()], || view.text())
-}
-
-/// Parses the proof of an entry, which the proof of a call contains.
-fn read_bundle(json: &str) -> serde_json::Result<(ProofBundle, Option<CallProof>)> {
-    let whole: serde_json::Value = serde_json::from_str(json)?;
-    if whole["schema"] != CallProof::SCHEMA {
-        return Ok((serde_json::from_str(json)?, None));
-    }
-    let proof: CallProof = serde_json::from_str(json)?;
-    if serde_json::to_value(&proof)? != whole {
-        // A reader could mistake them for proven facts.
-        return Err(serde::de::Error::custom("it has members that the proof does not cover"));
-    }
-    Ok((serde_json::from_value(whole["audit"].clone())?, Some(proof)))
-}
-
-/// Returns the verified cosignature by `key`, which the auditor requires.
-fn cosignature(bundle: &ProofBundle, key: &NoteKey) -> Result<Cosignature, ApiError> {
-    let key = NoteKey { kind: KeyType::CosignatureV1, ..key.clone() };
-    let proof = TlogProof::parse(&bundle.proof).map_err(|error| broken(error.to_string()))?;
-    let found = Cosignature::find(&proof.checkpoint, &key).map_err(|e| broken(e.to_string()))?;
-    found.ok_or_else(|| {
-        ApiError::new(Code::NotFound, format!("the proof has no cosignature by {}", key.name))
-            .hint("ask the log's owner to add the witness to audit.witnesses and send a new proof")
-    })
 }

@@ -11,6 +11,7 @@ use nix::unistd::Pid;
 use serde::Serialize;
 use tokio::time::Instant;
 
+use super::audit::Unsent;
 use super::daemon_run::{self, RunArgs};
 use super::drain::{self, Grace};
 use super::service::lifecycle;
@@ -88,12 +89,16 @@ struct Stopped {
     undelivered: u64,
     /// The first of their recipients.
     undelivered_to: Vec<PeerSummary>,
+    /// The updates that were not sent to the chain; `null` if that cannot be told.
+    unanchored: Option<u64>,
 }
 
 pub(crate) async fn stop(session: &Session, grace: Grace) -> Outcome {
     restart::cancel(session);
     let was_waiting = lifecycle::cancel_restart(session).await?;
+    let anchors_updates = Unsent::is_possible(session).await;
     let status = drain_and_stop(session, grace).await?;
+    let unsent = Unsent::read(session, anchors_updates && status.is_some());
     let changed = was_waiting || status.is_some();
     let status = status.unwrap_or_default();
     let stopped = Stopped {
@@ -102,6 +107,7 @@ pub(crate) async fn stop(session: &Session, grace: Grace) -> Outcome {
         work: status.work.clone(),
         undelivered: status.undelivered,
         undelivered_to: status.undelivered_to.clone(),
+        unanchored: unsent.count(),
     };
     let outcome = session.finish(&stopped, Vec::new, || match (changed, status.cut) {
         (false, _) => "unchanged: the daemon is not running\n".to_owned(),
@@ -109,6 +115,7 @@ pub(crate) async fn stop(session: &Session, grace: Grace) -> Outcome {
         (true, _) => format!("daemon stopped; {}\n", drain::describe_cut(&status)),
     });
     drain::warn_if_undelivered(&status);
+    unsent.warn();
     outcome
 }
 

@@ -9,7 +9,8 @@ use homing_testing::until;
 use serde_json::{Value, json};
 
 use crate::flow::audit::reports;
-use crate::support::{Home, relay};
+use crate::flow::fleet::{invite, text};
+use crate::support::{Home, agent, relay};
 
 /// The gas needed to deploy `contracts/HomingAnchor.json`; see docs/figures.md.
 const DEPLOY_GAS: u64 = 304_779;
@@ -170,6 +171,11 @@ fn a_daemon_anchors_with_a_keystore_and_an_auditor_needs_the_proof_alone() {
     let verified = auditor.json(&["verify", &proof]);
     let anchor = &verified["anchors"][0];
     assert_eq!((&anchor["type"], &verified["owner"]), (&"evm".into(), &owner.node_id().into()));
+    let mut forged: Value = serde_json::from_slice(&std::fs::read(&proof).unwrap()).unwrap();
+    let block = std::mem::replace(&mut forged["anchors"][0]["body"]["block"], "0".into());
+    assert!(text(&anchor["by"]).contains(&format!("in block {} ", text(&block))), "{block}");
+    let forged = file(&auditor.path("forged.json"), &forged.to_string(), 0o600);
+    assert_eq!(auditor.failure(&["verify", &forged])["code"], "audit_chain_broken");
     let by = anchor["by"].as_str().unwrap();
     assert!(by.contains("chain 31337") && by.contains(&contract), "{verified}");
     assert_eq!(verified["entry"]["fact"]["value"], format!("/ipfs/{}", cid(1)));
@@ -245,8 +251,6 @@ fn pausing_publisher(chain: &Anvil, relay: &str, backlog: usize) -> Home {
     deploy(&owner);
     run_daemon(&mut owner, relay);
     until("the backlog is on the chain", || events(chain) == backlog);
-    // A restarted agent logs nothing until it has given its witnesses time to answer.
-    until("the log has resumed", || !owner.path("audit/pending").exists());
     owner
 }
 
@@ -260,6 +264,7 @@ fn a_backlog_is_sent_in_one_interval_and_a_stop_sends_the_rest() {
     let (_relay, url) = relay();
     let owner = pausing_publisher(&chain, &url, 5);
     (0..3).for_each(|n| drop(owner.json(&["publish", "model", &cid(n)])));
+    // A restarted log still waits for its witnesses here, unless the machine is very slow.
     assert_eq!(events(&chain), 5);
     owner.json(&["down"]);
     until("the last updates are on the chain", || events(&chain) == 8);
@@ -273,6 +278,156 @@ fn a_stop_while_the_chain_is_away_keeps_the_updates() {
     until_anchored(&owner, &chain, 1);
     drop(chain);
     owner.json(&["publish", "model", &cid(0)]);
-    owner.json(&["down"]);
+    until("the health item", || reports(&owner, "anchor_backlog"));
+    let stopped = owner.run(&["down", "--json"]);
+    assert!(stopped.stderr.contains("1 update not sent to the chain"), "{stopped:?}");
+    assert_eq!(serde_json::from_str::<Value>(&stopped.stdout).unwrap()["unanchored"], 1);
     assert_eq!(owner.json(&["audit", "anchor", "status"])["waiting"], 1);
+}
+
+/// A member whose relay keeps its logs, and what its next hosts boot with.
+struct Mover {
+    host: Home,
+    relay: Home,
+    _admin: Home,
+    settings: Vec<u8>,
+    token: String,
+    contract: String,
+}
+
+impl Mover {
+    fn start(chain: &Anvil, mode: &str) -> Self {
+        let (relay, url) = relay();
+        let admin = agent("laptop", &url);
+        admin.json(&["fleet", "create", "research", "--trust-relay"]);
+        let (host, token) = (Home::new(), invite(&admin, &[]));
+        configure(&host, chain);
+        let key = file(&admin.path("account.key"), KEY, 0o600);
+        set(&host, &[("key_file", &key), ("mode", mode), ("interval", "12h")]);
+        let (contract, settings) =
+            (deploy(&host), std::fs::read(host.path("config.toml")).unwrap());
+        let mut mover = Self { host, relay, _admin: admin, settings, token, contract };
+        mover.boot();
+        mover
+    }
+
+    fn boot(&mut self) {
+        std::fs::write(self.host.path("config.toml"), &self.settings).unwrap();
+        self.host.start(&["--hostname", "w", "--listen", "127.0.0.1:0", "--join", &self.token]);
+    }
+
+    fn publish(&self, step: u32) {
+        self.host.json(&["publish", "model", &format!("/step/{step}")]);
+    }
+
+    /// Kills the host once the relay has its log, and boots another with only the key.
+    fn crash(&mut self) {
+        let last = |history: Value| history["places"].as_array()?.last()?["entries"].as_u64();
+        let size = last(self.host.json(&["audit", "history"]));
+        let of = ["audit", "history", "--of", &self.host.node_id()];
+        self.relay.until_json(&of, |history| last(history.clone()) >= size);
+        self.host.kill();
+        self.host = self.host.with_same_key();
+        self.boot();
+    }
+
+    fn until_final(&self, chain: &Anvil) {
+        until("everything is final", || {
+            let status = self.host.json(&["audit", "anchor", "now"]);
+            chain.mine(64);
+            if status["waiting"] == 0 && status["held"].is_null() { Ok(()) } else { Err(status) }
+        });
+    }
+
+    fn export(&self, name: &str) -> String {
+        let bundle = self.relay.path(name).display().to_string();
+        self.host.json(&["audit", "history", "--bundle", &bundle]);
+        bundle
+    }
+
+    /// Returns the anchor in the proof of the first version.
+    fn first_anchor(&self) -> Value {
+        let listed = self.host.json(&["audit", "log", "--kind", "reference"]);
+        let proof =
+            prove(&self.host, listed["entries"][0]["index"].as_u64().unwrap(), "first.json");
+        Home::new().json(&["verify", &proof])["anchors"][0].take()
+    }
+}
+
+#[test]
+fn a_successor_sends_what_a_crash_left_and_an_outsider_notices_what_a_file_lacks() {
+    let Some(chain) = start_chain("a successor in update mode") else { return };
+    let mut mover = Mover::start(&chain, "update");
+    mover.publish(1);
+    until("the first update is on the chain", || events(&chain) == 1);
+    // The host dies with one transaction pending, and one update unsent.
+    chain.ask("evm_setAutomine", json!([false]));
+    mover.publish(2);
+    assert_eq!(mover.host.json(&["audit", "anchor", "now"])["sent"], 2);
+    mover.publish(3);
+    let before_the_move = mover.export("old.json");
+    mover.crash();
+    mover.publish(4);
+    let (rpc, contract) = (chain.url(), mover.contract.clone());
+    let address = text(&mover.host.json(&["info"])["address"]);
+    let online = ["--agent", &address, "--rpc", &rpc, "--contract", &contract];
+    let refused = |file: &str, why: &str| {
+        let error = Home::new().failure(&[&["verify", file], &online[..]].concat());
+        assert!(error["exit"] == 9 && text(&error["why"]).contains(why), "{why}: {error}");
+    };
+    refused(&before_the_move, "not on the chain: 2 versions");
+    until("the successor waits for the pending transaction", || {
+        reports(&mover.host, "another transaction from this account is pending")
+    });
+    chain.mine(1);
+    chain.ask("evm_setAutomine", json!([true]));
+    until("the daemon has sent all", || events(&chain) >= 4);
+    mover.until_final(&chain);
+    assert_eq!(events(&chain), 4);
+    assert_eq!(mover.first_anchor()["type"], "evm");
+
+    let whole = mover.export("whole.json");
+    let verified = Home::new().json(&[&["verify", &whole, "--strict"], &online[..]].concat());
+    let versions = verified["references"][0]["versions"].as_array().unwrap();
+    let values: Vec<_> = versions.iter().map(|version| text(&version["value"])).collect();
+    assert_eq!(values, ["/step/1", "/step/2", "/step/3", "/step/4"]);
+    assert!(versions.is_sorted_by(|a, b| a["block"].as_u64() < b["block"].as_u64()), "{verified}");
+    let other = Home::new().failure(&["verify", &whole, "--agent", &mover.relay.node_id()]);
+    assert!(text(&other["why"]).contains("another agent"), "{other}");
+
+    refused(&before_the_move, "a later version");
+    let mut cut: Value = serde_json::from_slice(&std::fs::read(&whole).unwrap()).unwrap();
+    cut["versions"][0]["entries"].as_array_mut().unwrap().remove(1);
+    refused(&file(&mover.relay.path("cut.json"), &cut.to_string(), 0o600), "was changed");
+    mover.publish(5);
+    mover.until_final(&chain);
+    refused(&whole, "the chain has 2 versions");
+
+    let kept = mover.relay.path("kept.json").display().to_string();
+    until("the relay proves the same without the agent", || {
+        mover.relay.json(&["audit", "history", "--of", &address, "--bundle", &kept]);
+        let done = Home::new().run(&[&["verify", &kept], &online[..]].concat());
+        if done.stdout.contains("5 versions on the chain") { Ok(()) } else { Err(done) }
+    });
+}
+
+#[test]
+fn a_successor_recovers_the_checkpoints_of_a_crashed_log_and_anchors_its_tail() {
+    let Some(chain) = start_chain("a successor in checkpoint mode") else { return };
+    let mut mover = Mover::start(&chain, "checkpoint");
+    mover.publish(1);
+    let anchor = until("the first version is anchored", || {
+        mover.until_final(&chain);
+        Some(mover.first_anchor()).filter(Value::is_object)
+    });
+    mover.publish(2);
+    mover.crash();
+    let (rpc, contract) = (chain.url(), mover.contract.clone());
+    until("both versions are on the chain", || {
+        mover.until_final(&chain);
+        let bundle = mover.export("history.json");
+        let done = Home::new().run(&["verify", &bundle, "--rpc", &rpc, "--contract", &contract]);
+        if done.stdout.contains("2 versions on the chain") { Ok(()) } else { Err(done) }
+    });
+    assert_eq!(mover.first_anchor(), anchor);
 }

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::evidence::{HistoryError, LogEvidence, VerifiedLog, decode};
 use super::mark::Previous;
 use super::places::History;
+use super::versions::LogVersions;
 use crate::audit::epoch_of;
 use crate::audit::limits::{HISTORY_LOGS_MAX, HISTORY_PROOFS_MAX};
 
@@ -33,12 +34,15 @@ pub struct HistoryBundle {
     pub compiled_ms: u64,
     /// The logs, oldest first.
     pub logs: Vec<LogEvidence>,
+    /// The versions of references in those logs, if there are any.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub versions: Vec<LogVersions>,
     /// The compiler's signature of all of the above.
     pub seal: Seal,
 }
 
 /// The signature of the node that compiled a bundle.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Seal {
     /// The delegation of the signing key, in base64.
@@ -51,13 +55,30 @@ impl HistoryBundle {
     /// Signs the evidence about the logs of `owner`, oldest first.
     #[must_use]
     pub fn seal(now: Wall, owner: NodeId, logs: Vec<LogEvidence>, compiler: &IdentityKey) -> Self {
+        let (schema, versions, seal) = (HISTORY_SCHEMA.into(), Vec::new(), Seal::default());
+        let bundle = Self { schema, owner, compiled_ms: now.0, logs, versions, seal };
+        bundle.with_versions(Vec::new(), compiler)
+    }
+
+    /// Replaces the versions, and seals the bundle anew.
+    #[must_use]
+    pub fn with_versions(mut self, versions: Vec<LogVersions>, compiler: &IdentityKey) -> Self {
+        self.versions = versions;
         let key = compiler.derive(PURPOSE_SEAL);
         let delegation = compiler.delegate(key.public(), PURPOSE_SEAL, HISTORY_SCHEMA, Wall(0));
-        let seal = Seal {
+        self.seal = Seal {
             delegation: BASE64.encode(delegation.bytes()),
-            signature: BASE64.encode(&key.sign(&sealed_bytes(owner, now.0, &logs)).0),
+            signature: BASE64.encode(&key.sign(&self.sealed_bytes()).0),
         };
-        Self { schema: HISTORY_SCHEMA.into(), owner, compiled_ms: now.0, logs, seal }
+        self
+    }
+
+    fn sealed_bytes(&self) -> Vec<u8> {
+        let Self { owner, compiled_ms, logs, versions, .. } = self;
+        match versions.is_empty() {
+            true => cbor::encode(&(HISTORY_SCHEMA, owner, compiled_ms, logs)),
+            false => cbor::encode(&(HISTORY_SCHEMA, owner, compiled_ms, logs, versions)),
+        }
     }
 
     /// Verifies the seal and every log. Gaps are part of the result, not errors.
@@ -91,7 +112,7 @@ impl HistoryBundle {
     fn compiler(&self) -> Option<NodeId> {
         let delegation = Delegation::verify(&decode(&self.seal.delegation)?).ok()?;
         let signature = Signature(decode(&self.seal.signature)?.try_into().ok()?);
-        let bytes = sealed_bytes(self.owner, self.compiled_ms, &self.logs);
+        let bytes = self.sealed_bytes();
         (delegation.purpose == PURPOSE_SEAL && delegation.key.verifies(&bytes, &signature))
             .then(|| delegation.identity.node_id())
     }
@@ -99,10 +120,6 @@ impl HistoryBundle {
 
 fn latest_epoch(logs: &BTreeMap<Wall, (LogEvidence, VerifiedLog)>) -> Generation {
     logs.values().map(|(_, log)| log.epoch).max().unwrap_or_default()
-}
-
-fn sealed_bytes(owner: NodeId, compiled_ms: u64, logs: &[LogEvidence]) -> Vec<u8> {
-    cbor::encode(&(HISTORY_SCHEMA, owner, compiled_ms, logs))
 }
 
 /// Merges what several holders know about the logs of one agent.

@@ -13,7 +13,8 @@ use super::mark::{Mark, Previous};
 use crate::audit::limits::{HISTORY_PROOFS_MAX, PROOF_HASHES_MAX};
 use crate::audit::tree::is_consistent;
 use crate::audit::{
-    Checkpoint, Hash, Inclusion, NoteKey, SignedNote, UnverifiedEntry, begun, epoch_of, read_log,
+    Checkpoint, Hash, Inclusion, NoteKey, SignedEntry, SignedNote, UnverifiedEntry, begun,
+    epoch_of, read_log,
 };
 
 /// The signed statements about one log.
@@ -171,17 +172,23 @@ impl LogEvidence {
 
 impl EntryProof {
     fn verify(&self, owner: NodeId, head: &Checkpoint) -> Option<(Wall, Mark)> {
+        let entry = self.open(owner, head)?;
+        Mark::of(&entry.fact).map(|mark| (entry.time, mark))
+    }
+
+    /// Returns the entry, if `owner` signed it for this log and `head` includes it.
+    pub(super) fn open(&self, owner: NodeId, head: &Checkpoint) -> Option<SignedEntry> {
         let entry = UnverifiedEntry::parse(&decode(&self.entry)?).ok()?.verify().ok()?;
         let inclusion = Inclusion { index: self.index, path: hashes(&self.path)? };
         let is_valid = entry.author.node_id() == owner
             && entry.log == Hash::digest(head.origin.as_bytes())
             && inclusion.proves(entry.leaf(), head);
-        Mark::of(&entry.fact).filter(|_| is_valid).map(|mark| (entry.time, mark))
+        is_valid.then_some(entry)
     }
 }
 
 impl PrefixProof {
-    fn verify(&self, head: &Checkpoint) -> Option<Hash> {
+    pub(super) fn verify(&self, head: &Checkpoint) -> Option<Hash> {
         let (root, path) = (Hash::from_base64(&self.root)?, hashes(&self.path)?);
         is_consistent(self.size, &root, head.size, &head.root, &path).then_some(root)
     }

@@ -12,9 +12,11 @@ mod bundle;
 mod evidence;
 mod mark;
 mod places;
+mod versions;
 pub mod wire;
 
 pub use bundle::{Collection, HISTORY_SCHEMA, HistoryBundle, Seal};
 pub use evidence::{CopyProof, EntryProof, HistoryError, LogEvidence, PrefixProof};
 pub use mark::{Link, Mark, Previous};
 pub use places::{Ending, Gap, GapKind, History, Place};
+pub use versions::{LogVersions, ProvenVersions};

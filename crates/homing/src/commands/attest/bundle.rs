@@ -7,7 +7,6 @@ use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code, Described, HOMING, Stamp};
 use homing_attest::collateral::Cache;
 use homing_attest::{Evidence, Platform};
-use homing_base::NodeId;
 use homing_core::audit::NoteKey;
 use homing_home::flags::RequireArgs;
 use homing_node::attestation::bundle::{Bundle, VerifiedBundle};
@@ -15,21 +14,16 @@ use serde::Serialize;
 
 use super::caveats::Finding;
 use crate::commands::Outcome;
+use crate::commands::audit::Expectations;
 use crate::render::fields;
 use crate::session::Session;
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Attestation bundles")]
 pub(crate) struct BundleArgs {
-    /// Require the evidence to belong to this agent
-    #[arg(long, value_name = "NODE_ID")]
-    agent: Option<NodeId>,
     /// Verify as of this time instead of now: a date, or an age such as 2h
     #[arg(long, value_name = "TIME", value_parser = Stamp::parse_since)]
     at: Option<Stamp>,
-    /// Fail on an unknown TPM key, advisories or a mere software statement
-    #[arg(long)]
-    strict: bool,
     #[command(flatten)]
     require: RequireArgs,
 }
@@ -47,14 +41,16 @@ impl BundleArgs {
         let value = serde_json::from_str::<serde_json::Value>(json);
         let is_bundle =
             value.map_or(json.contains(Bundle::SCHEMA), |v| v["schema"] == Bundle::SCHEMA);
-        is_bundle
-            || self.strict
-            || self.require.is_given()
-            || self.agent.is_some()
-            || self.at.is_some()
+        is_bundle || self.require.is_given() || self.at.is_some()
     }
 
-    pub(crate) fn verify(&self, session: &Session, json: &str, witnesses: &[NoteKey]) -> Outcome {
+    pub(crate) fn verify(
+        &self,
+        session: &Session,
+        json: &str,
+        witnesses: &[NoteKey],
+        expected: &Expectations,
+    ) -> Outcome {
         let rejected = |why: String| {
             ApiError::new(Code::AttestationRejected, "the attestation bundle was rejected")
                 .why(homing_base::attestation::printable(&why))
@@ -73,15 +69,13 @@ impl BundleArgs {
                 rejected(why)
             }
         })?;
-        if self.agent.is_some_and(|agent| agent != verified.node_id) {
-            return Err(rejected(format!("it belongs to another agent, {}", verified.node_id)));
-        }
+        expected.check_owner(verified.node_id).map_err(rejected)?;
         let cosigned = |key: &NoteKey| verified.witnesses.iter().any(|w| w.key == key.to_string());
         if let Some(key) = witnesses.iter().find(|key| !cosigned(key)) {
             return Err(rejected(format!("it has no cosignature by {}", key.name)));
         }
         let finding = Finding::new(&verified.claims, required.as_slice());
-        if self.strict && !finding.caveats.is_empty() {
+        if expected.strict && !finding.caveats.is_empty() {
             return Err(rejected(finding.caveats.join("; "))
                 .hint("state what you accept with --require and its options, or omit --strict"));
         }

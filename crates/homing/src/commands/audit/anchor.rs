@@ -1,31 +1,30 @@
-//! `homing audit anchor`, and the anchor checks of `homing verify`.
+//! `homing audit anchor`, and what `homing down` says about updates that stay behind.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Args, Subcommand};
-use homing_anchor::{AnchorError, Evidence, Journal, JournalStats, Point, VerifiedAnchor};
+use clap::Subcommand;
+use homing_anchor::AnchorError;
 use homing_api::{ApiError, Code, HOMING, Stamp};
 use homing_base::time::parse_duration;
 use homing_base::{Wall, with_causes};
-use homing_core::audit::bundle::{Anchor, Verified};
-use homing_core::audit::{Checkpoint, Fact, ProofBundle};
-use homing_node::anchoring::{self, Anchoring, AnchoringError, journal_path, update_of};
-use homing_node::clock;
-use homing_node::config::{self, AnchorConfig, AnchorKind};
+use homing_node::audit_error::read_error;
+use homing_node::config::{AnchorConfig, AnchorKind};
+use homing_proof::anchoring::{AnchoringError, Goal, Lineage, Progress, backlog, unsent_updates};
 use serde::Serialize;
+use serde_json::Value;
+use tokio::time::timeout;
 
-use super::{broken, deploy, read_error, reader};
-use crate::commands::Outcome;
+use super::deploy;
 use crate::commands::config::resolved;
+use crate::commands::{Outcome, key};
+use crate::output;
 use crate::render::{fields, words};
 use crate::session::Session;
 
 const NOT_ANCHORED: &str = "the audit log could not be anchored";
 const NOTHING_LOST: &str = "nothing was lost, so it is safe to retry; see docs/guides/anchoring.md";
-/// The bounds of the polling interval of `now --wait`, which grows to save provider quota.
-const POLL_MIN: Duration = Duration::from_millis(200);
-const POLL_MAX: Duration = Duration::from_secs(30);
+/// How long a stop waits for a daemon to name its settings.
+const SETTINGS_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AnchorCommand {
@@ -42,51 +41,6 @@ pub(crate) enum AnchorCommand {
     /// Deploy the anchor contract and print its address
     #[command(after_help = help_text!("audit-anchor-deploy"))]
     Deploy,
-}
-
-/// Options for verifying the anchors in a proof.
-#[derive(Debug, Args)]
-pub(super) struct AuditorArgs {
-    /// Check that the anchors' blocks are on this RPC node's chain
-    #[arg(long, value_name = "URL", requires = "contract")]
-    rpc: Option<String>,
-    /// The expected address of the anchor contract
-    #[arg(long, value_name = "ADDRESS", value_parser = config::contract)]
-    contract: Option<[u8; 20]>,
-    /// Trusted certificates of time-stamp authorities or their issuers (PEM or DER)
-    #[arg(long, value_name = "FILE")]
-    tsa_ca: Option<PathBuf>,
-}
-
-impl AuditorArgs {
-    /// Returns the option, if any, that only an anchor on a chain can satisfy.
-    fn chain_option(&self) -> Option<&'static str> {
-        self.rpc.as_ref().map(|_| "--rpc").or(self.contract.map(|_| "--contract"))
-    }
-
-    /// Returns the option, if any, that only a time stamp can satisfy.
-    fn authority_option(&self) -> Option<&'static str> {
-        self.tsa_ca.as_ref().map(|_| "--tsa-ca")
-    }
-
-    /// Fails if any of these options is given, because an attestation bundle has no anchors.
-    pub(super) fn refuse_for_attestation(&self) -> Result<(), ApiError> {
-        let Some(option) = self.chain_option().or(self.authority_option()) else { return Ok(()) };
-        let message = format!("{option} cannot be used with an attestation bundle");
-        Err(ApiError::new(Code::Usage, message)
-            .why("only proofs from the audit log contain anchors")
-            .hint(format!("omit {option}")))
-    }
-
-    /// Refuses the checks that a history cannot satisfy, so that none is skipped silently.
-    pub(super) fn refuse_for_history<W>(&self, witnesses: &[W]) -> Result<(), ApiError> {
-        let witness = (!witnesses.is_empty()).then_some("--witness");
-        let option = self.chain_option().or(self.authority_option()).or(witness);
-        let Some(option) = option else { return Ok(()) };
-        Err(ApiError::new(Code::Usage, format!("{option} cannot be used with a history"))
-            .why("only the proof of a single entry contains anchors and cosignatures")
-            .hint(format!("omit {option}")))
-    }
 }
 
 pub(super) async fn run(session: &Session, command: &AnchorCommand) -> Outcome {
@@ -115,35 +69,60 @@ async fn now(
     config: &AnchorConfig,
     wait: Option<Duration>,
 ) -> Result<Option<String>, ApiError> {
-    let mut reader = reader(session)?;
-    let origin = reader.key().name.clone();
-    let config = AnchorConfig { interval: Duration::ZERO, ..config.clone() };
-    let opened = Anchoring::open(&config, session.home.dir(), &origin);
-    let mut anchoring = opened.map_err(|error| failed(&error))?;
-    let began = std::time::Instant::now();
-    let mut last_sent = began;
-    loop {
-        let now_ms = clock::wall().0;
-        reader.refresh().map_err(|error| read_error(&error))?;
-        anchoring.feed(&mut reader, now_ms).map_err(|error| failed(&error))?;
-        let round = anchoring.round(now_ms).await.map_err(|error| failed(&error))?;
-        let waiting = anchoring.waiting().map_err(|error| failed(&error))?.entries;
-        let continues = round.again.is_zero() || (round.sent == 0 && round.confirmed > 0);
-        let held = round.held.filter(|_| waiting > 0).map(|hold| hold.to_string());
-        if waiting == 0 || (wait.is_none() && !continues) {
-            return Ok(held);
-        }
-        let left = wait.map_or(Duration::MAX, |wait| wait.saturating_sub(began.elapsed()));
-        if left.is_zero() {
-            let not_final = "the transaction is not final yet; see audit.anchor.confirmations";
-            return Err(ApiError::new(Code::Timeout, "timed out waiting for the anchor")
-                .why(held.unwrap_or_else(|| not_final.into()))
-                .hint(format!("{HOMING} audit anchor now --wait 30m")));
-        }
-        if round.sent > 0 || continues {
-            last_sent = std::time::Instant::now();
-        }
-        tokio::time::sleep((last_sent.elapsed() / 2).clamp(POLL_MIN, POLL_MAX).min(left)).await;
+    let key = key::own(session).await.ok();
+    let mut lineage = Lineage::open(config, &session.home, key).map_err(|error| failed(&error))?;
+    let goal = if wait.is_some() { Goal::Final } else { Goal::Attempted };
+    let progress = lineage.flush(goal, wait.unwrap_or(Duration::MAX)).await;
+    let Progress { is_done, held } = progress.map_err(|error| failed(&error))?;
+    let held = held.map(|hold| hold.to_string());
+    if is_done {
+        return Ok(held);
+    }
+    let not_final = "the transaction is not final yet; see audit.anchor.confirmations";
+    Err(ApiError::new(Code::Timeout, "timed out waiting for the anchor")
+        .why(held.unwrap_or_else(|| not_final.into()))
+        .hint(format!("{HOMING} audit anchor now --wait 30m")))
+}
+
+/// The updates that a stopped daemon has not given to the chain.
+pub(crate) struct Unsent(Result<u64, AnchoringError>);
+
+impl Unsent {
+    /// Asks the running daemon whether it anchors each update. Its flags may not be saved.
+    pub(crate) async fn is_possible(session: &Session) -> bool {
+        let Ok(client) = session.client() else { return false };
+        let Ok(Ok(config)) = timeout(SETTINGS_TIMEOUT, client.config()).await else {
+            let settings = resolved(session, &Vec::new()).ok().filter(|it| it.audit.enabled);
+            let anchor = settings.and_then(|settings| settings.anchor);
+            return anchor.is_some_and(|it| it.updates && it.kind == AnchorKind::Evm);
+        };
+        let has = |key: &str, value: Value| {
+            config.values.iter().any(|entry| entry.key == key && entry.value == value)
+        };
+        has("audit.anchor.kind", "evm".into())
+            && has("audit.anchor.mode", "update".into())
+            && !has("audit.enabled", false.into())
+    }
+
+    pub(crate) fn read(session: &Session, is_possible: bool) -> Self {
+        Self(if is_possible { unsent_updates(&session.home) } else { Ok(0) })
+    }
+
+    /// Returns their number, unless the journal cannot be read.
+    pub(crate) fn count(&self) -> Option<u64> {
+        self.0.as_ref().ok().copied()
+    }
+
+    pub(crate) fn warn(&self) {
+        let what = match &self.0 {
+            Ok(0) => return,
+            Ok(count) => format!("{} not sent to the chain", words::count(count, "update")),
+            Err(error) => format!("updates may be missing from the chain: {}", with_causes(error)),
+        };
+        output::inform(&format!(
+            "warning: {what}\n  the next start sends them, or a successor that gets this log from \
+             a log keeper; to try now: {HOMING} audit anchor now"
+        ));
     }
 }
 
@@ -223,15 +202,8 @@ impl StatusView {
         config: &AnchorConfig,
         held: Option<String>,
     ) -> Result<Self, ApiError> {
-        let origin = reader(session)?.key().name.clone();
-        let path = journal_path(session.home.dir(), config.kind);
         let updates = config.updates && config.kind == AnchorKind::Evm;
-        let waiting = match path.exists() {
-            false => JournalStats::default(),
-            true => Journal::open(&path, &origin)
-                .and_then(|journal| journal.waiting(!updates))
-                .map_err(|error| failed(&error.into()))?,
-        };
+        let waiting = backlog(config, &session.home).map_err(|error| failed(&error))?;
         Ok(Self {
             schema: "homing.audit_anchor/v1",
             kind: if config.kind == AnchorKind::Evm { "evm" } else { "rfc3161" },
@@ -266,152 +238,4 @@ impl StatusView {
             ),
         ])
     }
-}
-
-/// A verified anchor.
-#[derive(Debug, Serialize)]
-pub(super) struct AnchorView {
-    #[serde(rename = "type")]
-    kind: String,
-    size: u64,
-    time: Stamp,
-    by: String,
-    /// A description of which checks were made.
-    checked: String,
-}
-
-impl AnchorView {
-    pub(super) fn text(&self) -> String {
-        format!("{} by {}, {}", self.time, self.by, self.checked)
-    }
-}
-
-/// Verifies every anchor offline, and also on chain if an RPC node is given.
-pub(super) async fn check(
-    args: &AuditorArgs,
-    bundle: &ProofBundle,
-    verified: &Verified,
-) -> Result<Vec<AnchorView>, ApiError> {
-    let authorities = match &args.tsa_ca {
-        Some(file) => anchoring::read_authorities(file)
-            .map_err(|e| ApiError::new(Code::Usage, with_causes(&e)))?,
-        None => Vec::new(),
-    };
-    let (mut unused_chain, mut unused_authority) = (args.chain_option(), args.authority_option());
-    let mut views = Vec::new();
-    for (anchor, head) in bundle.anchors.iter().zip(&verified.anchored) {
-        let wrong = |error: homing_anchor::EvidenceError| {
-            let text = format!("the {} anchor: {error}", anchor.kind);
-            match error {
-                homing_anchor::EvidenceError::Unsupported(_) => {
-                    broken(text).hint("check the token with `openssl ts -verify`")
-                }
-                _ => broken(text),
-            }
-        };
-        let verified_anchor = confirm(anchor, head, verified, &authorities).map_err(wrong)?;
-        match verified_anchor {
-            VerifiedAnchor::Chain { .. } => unused_chain = None,
-            _ => unused_authority = None,
-        }
-        views.push(view(args, anchor, head, verified_anchor).await?);
-    }
-    if let Some(option) = unused_chain.or(unused_authority) {
-        let message = format!("this proof contains no anchor that {option} can check");
-        return Err(ApiError::new(Code::NotFound, message)
-            .why("--rpc and --contract check a chain, and --tsa-ca checks a time stamp")
-            .hint("ask the log's owner to run `homing audit anchor now` and send a new proof"));
-    }
-    Ok(views)
-}
-
-fn confirm(
-    anchor: &Anchor,
-    head: &Checkpoint,
-    verified: &Verified,
-    authorities: &[Vec<u8>],
-) -> Result<VerifiedAnchor, homing_anchor::EvidenceError> {
-    let evidence = Evidence::from_body(&anchor.kind, &anchor.body)?;
-    let number = anchor.body.get("update").and_then(|number| number.parse().ok());
-    match (number, &verified.entry.fact) {
-        (Some(number), Fact::Reference(update)) => {
-            evidence.confirm_update(&head.origin, number, &update_of(update))
-        }
-        _ => {
-            let point = Point { size: head.size, root: head.root.0 };
-            evidence.confirm_point(&head.origin, &point, authorities)
-        }
-    }
-}
-
-async fn view(
-    args: &AuditorArgs,
-    anchor: &Anchor,
-    head: &Checkpoint,
-    verified_anchor: VerifiedAnchor,
-) -> Result<AnchorView, ApiError> {
-    let (time_ms, by, checked) = match &verified_anchor {
-        VerifiedAnchor::Chain { chain_id, contract, owner, block, block_hash, time_ms, .. } => {
-            let hex = |bytes: &[u8]| data_encoding::HEXLOWER.encode(bytes);
-            let by = format!(
-                "account 0x{} through contract 0x{} in block {block} (0x{}) of chain {chain_id}",
-                hex(owner),
-                hex(contract),
-                hex(block_hash)
-            );
-            (*time_ms, by, on_chain(args, &verified_anchor).await?)
-        }
-        VerifiedAnchor::Authority { name, trusted, time_ms, .. } => {
-            let checked = match trusted {
-                true => "signed by an authority that you trust",
-                false => "signature valid; pass --tsa-ca to verify the authority too",
-            };
-            (*time_ms, name.clone(), checked.to_owned())
-        }
-        _ => return Err(broken("unknown anchor type".into())),
-    };
-    let time = Stamp::from(Wall(time_ms));
-    Ok(AnchorView { kind: anchor.kind.clone(), size: head.size, time, by, checked })
-}
-
-/// Describes the block's status, querying the chain if `--rpc` is given.
-async fn on_chain(
-    args: &AuditorArgs,
-    verified_anchor: &VerifiedAnchor,
-) -> Result<String, ApiError> {
-    if let (Some(expected), VerifiedAnchor::Chain { contract, .. }) =
-        (args.contract, verified_anchor)
-        && expected != *contract
-    {
-        return Err(broken("the anchor's contract does not match --contract".into()));
-    }
-    match (&args.rpc, args.contract) {
-        (Some(rpc), Some(contract)) => query_chain(rpc, contract, verified_anchor).await,
-        _ => Ok(
-            "receipt checked against the block; pass --rpc to check that the block is on the chain"
-                .into(),
-        ),
-    }
-}
-
-#[cfg(feature = "evm")]
-async fn query_chain(
-    rpc: &str,
-    contract: [u8; 20],
-    verified_anchor: &VerifiedAnchor,
-) -> Result<String, ApiError> {
-    use homing_anchor::evm::block_status;
-    let block_status =
-        block_status(rpc, verified_anchor, contract).await.map_err(|error| match error {
-            AnchorError::Evidence(error) => broken(error.to_string()),
-            other => failed(&other.into()),
-        })?;
-    let depth = block_status.depth;
-    let state = if block_status.is_final { "final" } else { "not final yet" };
-    Ok(format!("on its chain, {state}, {depth} blocks deep"))
-}
-
-#[cfg(not(feature = "evm"))]
-async fn query_chain(_: &str, _: [u8; 20], _: &VerifiedAnchor) -> Result<String, ApiError> {
-    Err(failed(&AnchorError::Evidence(homing_anchor::EvidenceError::NotBuilt).into()))
 }

@@ -4,13 +4,13 @@ use std::path::Path;
 
 use homing_api::{ApiError, Code};
 use homing_core::audit::SignedNote;
-use homing_core::audit::limits::BUNDLE_BYTES_MAX;
+use homing_core::audit::limits::{BUNDLE_BYTES_MAX, HISTORY_BYTES_MAX};
 use homing_node::text_file;
 
 use crate::session::{api_error, read_stdin, unreadable_stdin};
 
-/// The maximum size of a proof encoded as UTF-16 with a byte-order mark.
-const FILE_BYTES_MAX: u64 = 2 * BUNDLE_BYTES_MAX as u64 + 2;
+/// The largest proof is a history. Any other also fits if it is encoded as UTF-16.
+const FILE_BYTES_MAX: u64 = HISTORY_BYTES_MAX as u64;
 
 /// Reads a file, or standard input for `-`, and normalises line endings and trailing white space.
 pub(super) fn text(file: &Path) -> Result<String, ApiError> {
@@ -20,7 +20,7 @@ pub(super) fn text(file: &Path) -> Result<String, ApiError> {
     } else {
         text_file::read(file, FILE_BYTES_MAX).map_err(api_error)?
     };
-    if text.len() > BUNDLE_BYTES_MAX {
+    if text.len() > BUNDLE_BYTES_MAX && !super::places::is_bundle(&text) {
         return Err(ApiError::new(Code::Usage, "a proof must not be larger than 1 MiB"));
     }
     Ok(text.trim().lines().flat_map(|line| [line.trim_end(), "\n"]).collect())

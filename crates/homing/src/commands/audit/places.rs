@@ -5,7 +5,7 @@ use std::path::Path;
 use homing_api::hint::shell_path;
 use homing_api::{Code, HOMING, Stamp};
 use homing_base::NodeId;
-use homing_core::audit::history::{HISTORY_SCHEMA, History, HistoryBundle, Place};
+use homing_core::audit::history::{HISTORY_SCHEMA, History, Place};
 use homing_node::audit_error::broken;
 use homing_node::audit_history;
 use serde::Serialize;
@@ -17,7 +17,7 @@ use crate::session::Session;
 
 /// The `homing.audit_history/v1` result.
 #[derive(Debug, Serialize)]
-struct HistoryView<'a> {
+pub(super) struct HistoryView<'a> {
     schema: &'static str,
     owner: NodeId,
     compiled_by: NodeId,
@@ -55,9 +55,9 @@ pub(super) async fn run(session: &Session, of: Option<&str>, to: Option<&Path>) 
         }
         other => other?,
     };
-    let history = verify(&compiled.bundle).map_err(broken)?;
+    let history = super::versions::verify(&compiled.bundle).map_err(broken)?.0;
     if let Some(path) = to {
-        super::save(path, &compiled.bundle)?;
+        super::save(path, &super::versions::add(session, &compiled.bundle).await?)?;
     }
     let outcome = show(session, &history, &compiled.problems);
     if let Some(path) = to {
@@ -70,16 +70,16 @@ pub(super) fn is_bundle(json: &str) -> bool {
     json.contains(HISTORY_SCHEMA)
 }
 
-/// Parses and verifies a bundle, or says why it is invalid.
-pub(super) fn verify(json: &str) -> Result<History, String> {
-    let bundle: HistoryBundle = serde_json::from_str(json).map_err(|error| error.to_string())?;
-    bundle.verify().map_err(|error| error.to_string())
+fn show(session: &Session, history: &History, problems: &[String]) -> Outcome {
+    let view = view(history, problems);
+    let logs = || history.places.iter().map(|place| place.log.clone()).collect();
+    session.finish(&view, logs, || view.text())
 }
 
-pub(super) fn show(session: &Session, history: &History, problems: &[String]) -> Outcome {
+pub(super) fn view<'a>(history: &'a History, problems: &'a [String]) -> HistoryView<'a> {
     let gaps =
         history.gaps.iter().map(|g| GapView { log: &g.log, kind: g.kind.label(), text: &g.text });
-    let view = HistoryView {
+    HistoryView {
         schema: "homing.audit_history/v1",
         owner: history.owner,
         compiled_by: history.compiled_by,
@@ -87,9 +87,7 @@ pub(super) fn show(session: &Session, history: &History, problems: &[String]) ->
         places: history.places.iter().map(PlaceView::of).collect(),
         gaps: gaps.collect(),
         problems,
-    };
-    let logs = || history.places.iter().map(|place| place.log.clone()).collect();
-    session.finish(&view, logs, || view.text())
+    }
 }
 
 impl<'a> PlaceView<'a> {
@@ -109,7 +107,7 @@ impl<'a> PlaceView<'a> {
 }
 
 impl HistoryView<'_> {
-    fn text(&self) -> String {
+    pub(super) fn text(&self) -> String {
         let gaps_of = |place: &PlaceView<'_>| -> Vec<String> {
             let gaps = self.gaps.iter().filter(|gap| gap.log == place.log);
             gaps.map(|gap| format!("{}: {}", gap.kind, gap.text)).collect()

@@ -14,7 +14,7 @@ use homing_core::audit::{
 use serde::Serialize;
 use serde_json::json;
 
-use super::anchor::AnchorView;
+use super::auditor::AnchorView;
 use super::places::to_the_second;
 use crate::commands::{OK, Outcome};
 use crate::render::wrap::{columns, cut};
