@@ -34,6 +34,7 @@ mod keys;
 mod kubo;
 mod last_bytes;
 mod launchd;
+mod layers;
 mod local_servers;
 mod matrix;
 mod mcp;
