@@ -13,7 +13,11 @@ use homing_registry::listing::Listing;
 use super::replay::Target;
 
 /// The targets in this file, keyed by corpus name.
-pub const TARGETS: &[Target] = &[("card_parse", card_parse), ("ard_filter", ard_filter)];
+pub const TARGETS: &[Target] = &[
+    ("card_parse", card_parse),
+    ("ard_filter", ard_filter),
+    ("registry_message", registry_message),
+];
 
 /// Checks card parsing, listing limits, canonicalisation and signing, and parses the input as a JWK
 /// set.
@@ -59,4 +63,12 @@ fn bounded(listing: &Listing) {
 pub fn ard_filter(data: &[u8]) {
     use homing_registry::http::ard_filter::{TERMS_MAX, parse};
     assert!(parse(&String::from_utf8_lossy(data)).is_none_or(|terms| terms.len() <= TERMS_MAX));
+}
+
+/// Decodes a message between registries, and checks that it survives being encoded again.
+pub fn registry_message(data: &[u8]) {
+    use homing_registry::http::mesh::wire::Message;
+    if let Ok(message) = Message::decode(data) {
+        assert_eq!(Message::decode(&message.encode()), Ok(message));
+    }
 }

@@ -212,6 +212,13 @@ pub enum Output {
         /// The message.
         message: Box<crate::audit::history::wire::KeeperMessage>,
     },
+    /// Delivers a message from another registry.
+    Registry {
+        /// The authenticated sender, which may be a stranger.
+        peer: NodeId,
+        /// The encoded message.
+        message: Vec<u8>,
+    },
     /// Challenges a peer, or applies a changed verdict to open streams.
     Attestation(AttestationRequest),
     /// An instruction for the port prediction sockets.
@@ -402,6 +409,9 @@ pub struct Settings {
     /// Whether the key is older than the store, so that peers may hold grants that it lacks.
     pub may_have_moved: bool,
 }
+
+/// What a node adds to its software string if it runs a registry that reads [`Output::Registry`].
+pub const REGISTRY_MARK: &str = "+mesh";
 
 /// A peer to join through.
 #[derive(Clone, Debug, PartialEq, Eq)]

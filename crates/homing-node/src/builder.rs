@@ -54,7 +54,7 @@ use tokio::sync::{Notify, broadcast, mpsc, watch};
 use crate::api::{self, ApiSocket};
 use crate::cards::Cards;
 use crate::declared::{Declared, DeclaredCard};
-use crate::driver::{Driver, GOSSIPED_MAX};
+use crate::driver::{Driver, GOSSIPED_MAX, REGISTRY_MESSAGES_MAX};
 use crate::node::{Node, Shared};
 use crate::operations::versions::Inherited;
 use crate::requirements::StoredRequirements;
@@ -353,8 +353,10 @@ impl Resources {
         let (events, gossiped) =
             (Arc::new(Events::default()), broadcast::Sender::new(GOSSIPED_MAX));
         let gossip_restored = task::spawn(gossip_restore::run(home.database(), agent.clone()));
+        let registry_messages = broadcast::Sender::new(REGISTRY_MESSAGES_MAX);
         let registry = self.registry.map(|registry| {
-            registry.serve(&dialer, (gossiped.subscribe(), events.subscribe()), gossip_restored)
+            let updates = (gossiped.subscribe(), events.subscribe());
+            registry.serve(&dialer, updates, registry_messages.subscribe(), gossip_restored)
         });
         let streams = dialer.streams.clone();
         let attester = Attester::start(&dialer, &config.attest, &home);
@@ -434,6 +436,7 @@ impl Resources {
             transport,
             events,
             gossiped,
+            registry_messages,
             health,
             registry,
             gateway,
@@ -542,7 +545,11 @@ impl Resources {
             peers: self.config.peers.clone(),
             public: self.config.relay.enabled || self.config.registry.enabled,
             services: self.services(),
-            software: format!("homing {VERSION}{}", homing_fleet::SOFTWARE_MARK),
+            software: format!(
+                "homing {VERSION}{}{}",
+                homing_fleet::SOFTWARE_MARK,
+                if self.config.registry.enabled { homing_core::io::REGISTRY_MARK } else { "" }
+            ),
             record_lifetime: self.config.record_lifetime,
             takeover: self.options.takeover,
             dht: self.config.dht.settings(),

@@ -99,12 +99,15 @@ pub(crate) struct Driver {
     watches: Watches,
     /// Broadcasts the records received through gossip.
     gossiped: broadcast::Sender<Record>,
+    registry_messages: broadcast::Sender<(homing_base::NodeId, Vec<u8>)>,
     fleet_activity: watch::Sender<()>,
     replicas_changed: watch::Sender<()>,
 }
 
 /// How many records a subscriber may fall behind before it must reread the table.
 pub(crate) const GOSSIPED_MAX: usize = 4_096;
+/// The messages of up to 64 KiB that may wait for the registry. A sender repeats what is lost.
+pub(crate) const REGISTRY_MESSAGES_MAX: usize = 256;
 /// How long the transport's queue may stay filled before a peer's answer could be stuck in it.
 const BACKLOG_AGE_MAX: Duration = Duration::from_millis(250);
 /// How often a relay checks its record against the wall clock, whose jumps wake no timer. Nobody
@@ -140,6 +143,7 @@ impl Driver {
             postponed: Vec::new(),
             watches: Watches::new(node),
             gossiped: node.gossiped.clone(),
+            registry_messages: node.registry_messages.clone(),
             fleet_activity: node.dialer.fleet_activity.clone(),
             replicas_changed: node.dialer.replicas_changed.clone(),
         };
@@ -374,6 +378,9 @@ impl Driver {
             Output::Notify(event) => self.announce(&event),
             // Most nodes have no subscriber.
             Output::Heard { record, .. } => drop(self.gossiped.send(*record)),
+            Output::Registry { peer, message } => {
+                drop(self.registry_messages.send((peer, message)))
+            }
             Output::FleetRelays(relays) => {
                 let has_relay = self.has_configured_relay || !relays.is_empty();
                 self.health.set("no_relay", !has_relay, String::new);

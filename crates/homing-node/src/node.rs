@@ -62,6 +62,8 @@ pub(crate) struct Shared {
     pub(crate) events: Arc<Events>,
     /// Records received by gossip.
     pub(crate) gossiped: tokio::sync::broadcast::Sender<homing_base::Record>,
+    /// Messages from other registries, with their senders.
+    pub(crate) registry_messages: tokio::sync::broadcast::Sender<(homing_base::NodeId, Vec<u8>)>,
     pub(crate) health: Arc<Health>,
     pub(crate) databases: Arc<homing_home::database_watch::DatabaseWatch>,
     /// Incoming messages and the outcomes of sent ones.

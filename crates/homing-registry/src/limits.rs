@@ -41,6 +41,10 @@ pub const ENTITIES_MAX: u64 = 2_000_000;
 pub const GENERATIONS_MAX: u64 = 2 * ENTITIES_MAX;
 /// Changes kept for event streams to resume from.
 pub const CHANGES_MAX: u64 = 100_000;
+/// IPNS records kept, of up to 10 KiB each. Beyond that, those that arrived first are forgotten.
+pub const REFERENCES_MAX: u64 = 100_000;
+/// Deleted MCP servers kept for mirrors. Beyond that, the earliest are forgotten.
+pub const DELETED_SERVERS_MAX: u64 = 100_000;
 /// Maximum size of a signed owner proof.
 pub const OWNER_PROOF_BYTES_MAX: usize = 512;
 /// Maximum lifetime of an owner proof: a year and a day, so that yearly renewal leaves no gap.

@@ -1,11 +1,12 @@
 //! The interface through which a registry uses its node.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use homing_base::fleet::Membership;
-use homing_base::{IpnsName, IpnsRecord, NodeId, Record, Service};
+use homing_base::{InstanceId, IpnsName, IpnsRecord, NodeId, Record, Service};
 pub use homing_http::Stream as Tunnel;
 use serde::{Deserialize, Serialize};
 
@@ -155,7 +156,35 @@ pub trait Network: Send + Sync + 'static {
     /// Returns the connected peers.
     async fn peers(&self) -> Vec<NetworkPeer>;
 
-    /// Looks up the latest valid record of an IPNS name.
+    /// Looks for a record that is newer than the stored one, for a few seconds.
+    async fn newer_record(&self, _stored: &Record) -> Option<Record> {
+        None
+    }
+
+    /// Returns whether an agent is this node, or one that it trusts.
+    async fn trusts(&self, _peer: NodeId) -> bool {
+        false
+    }
+
+    /// Replaces the registries to which the node keeps a link.
+    async fn link_registries(&self, _wanted: BTreeSet<NodeId>) {}
+
+    /// Lists the linked registries with their instances, the most wanted first.
+    async fn linked_registries(&self) -> Vec<(NodeId, InstanceId)> {
+        Vec::new()
+    }
+
+    /// Sends a message of the mesh, and returns whether there is a link for it.
+    async fn send(&self, _peer: NodeId, _message: Vec<u8>) -> bool {
+        false
+    }
+
+    /// Returns the last record of an IPNS name that the node knows to be withdrawn.
+    async fn withdrawal(&self, _name: &IpnsName) -> Option<IpnsRecord> {
+        None
+    }
+
+    /// Looks up the latest record of an IPNS name, which may have expired.
     async fn reference(&self, _name: &IpnsName, _timeout: Duration) -> Option<IpnsRecord> {
         None
     }

@@ -109,14 +109,22 @@ impl Heartbeat {
     /// # Errors
     /// [`ProofError`] identifies the failed check.
     pub fn verify(bytes: &[u8], now: Now) -> Result<Self, ProofError> {
+        let heartbeat = Self::verify_past(bytes, now)?;
+        if now.wall.since(heartbeat.issued) > HEARTBEAT_SKEW {
+            return Err(ProofError::Clock { issued: heartbeat.issued, now: now.wall });
+        }
+        Ok(heartbeat)
+    }
+
+    /// Works like [`Heartbeat::verify`], but accepts any age.
+    pub(crate) fn verify_past(bytes: &[u8], now: Now) -> Result<Self, ProofError> {
         let envelope = Envelope::open(bytes, HEARTBEAT_BYTES_MAX)?;
         let heartbeat: Self = envelope.decode()?;
         if envelope.verify(&heartbeat.agent, Domain::Heartbeat).is_err() {
             return Err(ProofError::Signature { key: heartbeat.agent });
         }
-        let (issued, skew) = (heartbeat.issued, HEARTBEAT_SKEW);
-        if issued.since(now.wall) > skew || now.wall.since(issued) > skew {
-            return Err(ProofError::Clock { issued, now: now.wall });
+        if heartbeat.issued.since(now.wall) > HEARTBEAT_SKEW {
+            return Err(ProofError::Clock { issued: heartbeat.issued, now: now.wall });
         }
         Ok(heartbeat)
     }

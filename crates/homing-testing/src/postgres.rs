@@ -16,8 +16,13 @@ use crate::{WAIT_LIMIT, within};
 /// Installation directories outside `PATH`.
 const FOLDERS: [&str; 2] = ["/usr/lib/postgresql", "/usr/local/pgsql"];
 
-/// Starts the cluster and returns its socket folder, or a reason to skip. Call once per process.
+/// Returns the socket folder of this process's cluster, or a reason to skip. The first call starts it.
 pub fn start_cluster(durable: bool) -> Result<PathBuf, String> {
+    static STARTED: OnceLock<Result<PathBuf, String>> = OnceLock::new();
+    STARTED.get_or_init(|| start_as_anyone(durable)).clone()
+}
+
+fn start_as_anyone(durable: bool) -> Result<PathBuf, String> {
     let binaries = binaries().ok_or("no server binaries (package postgresql)")?;
     let folder = std::env::temp_dir().join(format!("homing-pg-{}", std::process::id()));
     let mut reasons = Vec::new();

@@ -19,6 +19,7 @@ use super::protocols::keys::KeyState;
 use super::protocols::mail::MailState;
 use super::protocols::ports::PortState;
 use super::protocols::references::ReferenceState;
+use super::protocols::registry::RegistryState;
 use super::protocols::witness::WitnessState;
 use super::requests::Requests;
 use super::statements::{GrantOptions, Statements};
@@ -226,6 +227,10 @@ impl Agent {
             Command::Witness { slot, peer } => self.part::<WitnessState>().appoint(slot, peer),
             Command::Keeper { peer, link, message } => {
                 self.part::<KeeperState>().send_to(peer, link, &message)
+            }
+            Command::LinkRegistries(wanted) => self.part::<RegistryState>().keep_links(wanted),
+            Command::Registry { peer, message } => {
+                self.part::<RegistryState>().send_to(peer, message)
             }
             Command::NetworkChanged => {
                 self.effects.changes.push(Change::NetworkChanged);

@@ -253,6 +253,15 @@ pub enum Command {
         /// The message.
         message: Box<KeeperMessage>,
     },
+    /// Replaces the registries to which this node keeps a link.
+    LinkRegistries(std::collections::BTreeSet<NodeId>),
+    /// Sends a message to another registry; nothing changes if there is no link.
+    Registry {
+        /// The receiver.
+        peer: NodeId,
+        /// The encoded message.
+        message: Vec<u8>,
+    },
     /// Probes every link after a network change.
     NetworkChanged,
     /// Puts the unconfirmed statements about these peers back into force.

@@ -3,7 +3,8 @@
 //! A delegate or an IPFS tool may publish a bare IPNS record. The owner's binding covers every
 //! record signed with that key, so any node that holds both can combine them.
 
-use homing_base::{IpnsRecord, Now, Reference};
+use homing_base::reference::EMPTY_PATH;
+use homing_base::{IpnsName, IpnsRecord, Now, Reference};
 use minicbor::bytes::ByteVec;
 
 use super::kept::RemoteGroup;
@@ -43,6 +44,22 @@ impl References {
         let latest = self.newest(&ipns_slot(&self.newest(slot)?))?;
         self.merge_record(now, &latest.record);
         self.newest(slot)
+    }
+
+    /// Returns the last record of an IPNS name whose reference is known to be withdrawn. Anyone can
+    /// bind a name, so this counts only if the name's own key has signed a tombstone: the empty
+    /// file, without the mark that a published value has.
+    #[must_use]
+    pub fn withdrawal(&self, name: &IpnsName) -> Option<IpnsRecord> {
+        let known = self.known.group(RemoteGroup::Point(name.point()));
+        let known = known.filter_map(|known| known.known.reference.as_ref());
+        let all = known.chain(self.own_in(&ReferenceKey::Ipns(*name).slot()));
+        let ended = all.filter(|it| {
+            it.is_withdrawn()
+                && it.record.value_text() == EMPTY_PATH
+                && it.record.lasting_mark().is_none()
+        });
+        ended.map(|it| &it.record).max_by(|a, b| a.precedence(b)).cloned()
     }
 
     /// Looks a reference up in the DHT under both of its names.

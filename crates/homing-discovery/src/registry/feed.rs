@@ -66,6 +66,17 @@ pub(super) async fn run(
     }
 }
 
+/// Passes the messages of other registries on until the agent stops.
+pub(super) async fn deliver(mut messages: Receiver<(NodeId, Vec<u8>)>, registry: Registry) {
+    loop {
+        match messages.recv().await {
+            Ok((peer, message)) => registry.handle_message(peer, &message),
+            Err(RecvError::Lagged(_)) => {}
+            Err(RecvError::Closed) => return,
+        }
+    }
+}
+
 async fn own(agent: &AgentHandle, registry: &Registry) {
     if let Ok(Some(record)) = agent.query(|agent| agent.own_record().cloned()).await {
         registry.ingest(record, Source::Registered).await;

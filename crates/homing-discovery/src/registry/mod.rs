@@ -4,6 +4,7 @@
 //! TCP registry.listen ─────────────► http::serve ─┐
 //! tunnel, service "registry" ──────► the same routes ├─► homing-registry ─► storage
 //! the agent's own and heard records ─► feed ─────────┘        └─► network: gossip, DHT, tunnels
+//! other registries, over links ─────► feed ─────────┘
 //! ```
 //! When the node stops, the role drains open requests and exits. The routes live in
 //! `homing-registry`; trust controls tunnel access, as for every service.
@@ -22,7 +23,7 @@ use homing_api::events::Event;
 use homing_api::shown::{self, Reader};
 use homing_api::streams::Protocol;
 use homing_api::{ApiError, Code};
-use homing_base::{IdentityKey, Record, Service};
+use homing_base::{IdentityKey, NodeId, Record, Service};
 use homing_home::config::{RegistryDatabase, RegistrySettings};
 use homing_home::home::Home;
 use homing_home::store::{self, StoreError};
@@ -100,11 +101,13 @@ impl BoundRegistry {
         http::REGISTRY_SERVICE.parse().expect("a label")
     }
 
-    /// Serves requests until the node stops. `updates` keep the registry current.
+    /// Serves requests until the node stops. `updates` keep the registry current, and `messages`
+    /// come from other registries.
     pub fn serve(
         self,
         dialer: &Dialer,
         updates: (Receiver<Record>, Receiver<Event>),
+        messages: Receiver<(NodeId, Vec<u8>)>,
         gossip_restored: JoinHandle<()>,
     ) -> RegistryRole {
         let (storage, agent, service) = (self.storage.clone(), &dialer.agent, self.service());
@@ -122,6 +125,8 @@ impl BoundRegistry {
             task::spawn(announcing),
             task::spawn(monitor::run(storage, dialer.health.clone(), recovered.clone())),
             task::spawn(feed::run(agent.clone(), updates, registry.clone(), recovered)),
+            task::spawn(feed::deliver(messages, registry.clone())),
+            task::spawn(registry.clone().follow_mesh()),
         ];
         let served = registry.clone();
         let answer = move |stream: Stream| {
@@ -213,6 +218,7 @@ fn settings(wanted: &RegistrySettings, public_url: String) -> Settings {
         published: wanted.publish.clone(),
         // Nothing but a proxy can bring a public URL to a loopback port.
         has_local_proxy: wanted.public_url.is_some() && wanted.listen.ip().is_loopback(),
+        is_host_only: wanted.public_url.is_none() && wanted.listen.ip().is_loopback(),
         title: wanted.title.clone(),
         cors_origins: wanted.cors_origins.clone(),
         trusted_proxies: wanted.trusted_proxies.clone(),

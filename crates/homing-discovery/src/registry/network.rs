@@ -1,12 +1,13 @@
 //! Implements the registry's `Network` trait on top of the agent.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use homing_api::{ApiError, Code};
 use homing_base::fleet::Membership;
-use homing_base::{IpnsName, IpnsRecord, NodeId, Record, Reference, Service};
+use homing_base::{InstanceId, IpnsName, IpnsRecord, NodeId, Record, Reference, Service};
 use homing_core::audit::Hash;
 use homing_core::audit::witness::{self, CosignError};
 use homing_core::io::{self, PeerRef};
@@ -25,6 +26,10 @@ use super::members;
 
 /// How long a stream to a peer may take to open.
 const OPEN_MAX: Duration = Duration::from_secs(5);
+/// How long the agent gets to find a newer record: its neighbours' time, and then the DHT's.
+const REFRESH_TIME: Duration = Duration::from_secs(3);
+/// How often the agent is asked meanwhile.
+const REFRESH_POLL: Duration = Duration::from_millis(250);
 
 /// Gives a registry access to the network through this node's agent.
 pub struct NodeNetwork {
@@ -120,6 +125,41 @@ impl Network for NodeNetwork {
         }
     }
 
+    async fn newer_record(&self, stored: &Record) -> Option<Record> {
+        let (id, agent) = (stored.node_id(), &self.dialer.agent);
+        // The agent answers with what it has, and looks for a newer record afterwards.
+        let command = Command::Resolve { peer: PeerRef::NodeId(id), timeout: REFRESH_TIME };
+        agent.raw_command(command).await.ok()?.ok()?;
+        for _ in 0..REFRESH_TIME.as_millis() / REFRESH_POLL.as_millis() {
+            let now = agent.now();
+            let known = self.look(move |agent| agent.peer(now, id).record).await;
+            if let Some(newer) = known.filter(|known| known.precedence(stored).is_gt()) {
+                return Some(newer);
+            }
+            tokio::time::sleep(REFRESH_POLL).await;
+        }
+        None
+    }
+
+    async fn trusts(&self, peer: NodeId) -> bool {
+        let now = self.dialer.agent.now();
+        let is_trusted = move |agent: &Agent| agent.access(now, peer).relation().is_trusted();
+        peer == self.node_id() || self.look(is_trusted).await
+    }
+
+    async fn link_registries(&self, wanted: BTreeSet<NodeId>) {
+        let _ = self.dialer.agent.raw_command(Command::LinkRegistries(wanted)).await;
+    }
+
+    async fn linked_registries(&self) -> Vec<(NodeId, InstanceId)> {
+        self.look(Agent::linked_registries).await
+    }
+
+    async fn send(&self, peer: NodeId, message: Vec<u8>) -> bool {
+        let sent = self.dialer.agent.raw_command(Command::Registry { peer, message }).await;
+        matches!(sent, Ok(Ok(Answer::Done { changed: true })))
+    }
+
     async fn open(&self, peer: NodeId, service: &Service) -> Result<Box<dyn Tunnel>, NetworkError> {
         let opened = self.dialer.connect(&peer.to_string(), service, OPEN_MAX).await;
         match opened {
@@ -141,11 +181,17 @@ impl Network for NodeNetwork {
 
     async fn reference(&self, name: &IpnsName, timeout: Duration) -> Option<IpnsRecord> {
         let key = io::ReferenceKey::Ipns(*name);
-        let command = Command::ResolveReference { key, timeout };
+        let command = Command::ResolveReference { key: key.clone(), timeout };
         match self.dialer.agent.raw_command(command).await {
             Ok(Ok(Answer::ReferenceResolved(found))) => Some(found.reference.record),
-            _ => None,
+            // A record that has expired still outranks the earlier ones.
+            _ => self.look(move |agent| Some(agent.known_reference(&key)?.record)).await,
         }
+    }
+
+    async fn withdrawal(&self, name: &IpnsName) -> Option<IpnsRecord> {
+        let name = *name;
+        self.look(move |agent| agent.reference_state().withdrawal(&name)).await
     }
 
     async fn offer_reference(&self, record: IpnsRecord) -> bool {

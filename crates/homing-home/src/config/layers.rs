@@ -220,6 +220,11 @@ pub fn peer_hint(text: &str) -> Result<PeerHint, String> {
             .map_err(|e| e.to_string())?;
         return Ok(PeerHint::Ticket { record: Box::new(record), direct: ticket.direct });
     }
+    if text.starts_with("http://") || text.starts_with("https://") {
+        return Err("a peer is a ticket, not a URL: a registry prints its ticket when it starts, \
+                    and a relay's URL goes with --relay"
+            .to_owned());
+    }
     let (peer, socket) = match text.rsplit_once('@') {
         Some((peer, socket)) => (Some(parsed(&spelling::peer(peer))?), socket),
         None => (None, text),

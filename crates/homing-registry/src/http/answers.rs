@@ -16,18 +16,22 @@ use parking_lot::RwLock;
 use sha2::{Digest, Sha256};
 
 use super::views::EntityView;
-use crate::entity::{Entity, HEARTBEAT_LIFE_MS, Status};
+use crate::entity::{Entity, HEARTBEAT_LIFE_MS, Source, Status};
 use crate::listing::FLEET_TAG_PREFIX;
 
 /// Maximum cached responses, about 2 kB each.
 const ANSWERS_MAX: usize = 32_768;
 /// How long the response for a fleet member is cached.
 const MEMBER_CACHE_MS: u64 = 1_000;
+/// How long the response for a record from the network is cached.
+const NETWORK_CACHE_MS: u64 = 5_000;
 
 /// A serialised entity.
 #[derive(Debug)]
 pub(super) struct RenderedEntity {
     pub(super) node_id: NodeId,
+    /// Whether the record was not registered here, so that the network may have a newer one.
+    pub(super) is_from_network: bool,
     /// The JSON object without its closing brace, so that `found` can be appended.
     pub(super) json: Bytes,
     /// The signed record.
@@ -60,8 +64,15 @@ impl RenderedEntity {
             Status::Inactive => record.expires,
             Status::Expired | Status::Withdrawn => Wall(u64::MAX),
         };
+        // A lookup that misses the cache keeps the entity among those that are refreshed.
+        let is_from_network = entity.source != Source::Registered;
+        let valid_until = match is_from_network {
+            true => valid_until.min(Wall(now.wall.0 + NETWORK_CACHE_MS)),
+            false => valid_until,
+        };
         Self {
             node_id: record.node_id(),
+            is_from_network,
             json_etag: etag(format!("W/\"{}\"", hex(&json))),
             record_etag: etag(format!("\"{}\"", hex(record.bytes()))),
             json: json.into(),
@@ -154,7 +165,6 @@ mod tests {
     use homing_base::{AgentRecord, IdentityKey, InstanceId, Mono, Seq};
 
     use super::*;
-    use crate::entity::Source;
     use crate::listing::Listing;
 
     fn now() -> Now {

@@ -356,7 +356,7 @@ pub(super) async fn search(
     let body = asked.body(limit, skip)?;
     let query = body.query()?;
     let found = match body.federated {
-        true => federation::search(&app, &body).await?,
+        true => federation::search(&app, &body, federation::Hits::Kept).await?,
         false => search::search_local(&app, &body, &query).await?,
     };
     let public = &app.settings.public_url;

@@ -9,7 +9,8 @@ use super::lookup;
 use super::problem::{Outcome, Problem};
 use super::reader::Reader;
 use super::request::{self, NoParams, Params, Segments};
-use super::{App, clock, describe};
+use super::{App, clock, describe, mesh};
+use crate::cards::FetchError;
 use crate::entity::{Entity, Status, StoredCard};
 
 const SIGNATURE: HeaderName = HeaderName::from_static("homing-card-signature");
@@ -24,7 +25,7 @@ pub(super) async fn read(
     let entity = alive(&app, &id).await?;
     let card = match entity.card {
         Some(card) => card,
-        None => fetch_and_store(&app, &entity.record).await?,
+        None => obtain(&app, &entity).await?,
     };
     let etag = format!("\"{}\"", data_encoding::HEXLOWER.encode(&card.sha256));
     let signature = describe::signature(&app, &entity.record, &card.bytes).await;
@@ -50,6 +51,20 @@ pub(super) async fn alive(app: &Reader, id: &str) -> Outcome<Entity> {
     }
 }
 
+/// Gets a missing card from another registry, or else from where its record says.
+async fn obtain(app: &Reader, entity: &Entity) -> Outcome<StoredCard> {
+    let record = &entity.record;
+    // The request would tell the others of a member.
+    if record.card.is_some()
+        && !app.members.is_private(&entity.node_id(), &entity.listing)
+        && let Ok(_slot) = app.outside.try_acquire()
+        && let Some(card) = mesh::card_from_any(app, record).await
+    {
+        return store(app, record, card).await;
+    }
+    fetch_and_store(app, record).await
+}
+
 /// Fetches a record's card and stores it with the derived listing.
 pub(super) async fn fetch_and_store(app: &App, record: &Record) -> Outcome<StoredCard> {
     let id = record.node_id();
@@ -62,15 +77,28 @@ pub(super) async fn fetch_and_store(app: &App, record: &Record) -> Outcome<Store
         return Err(Problem::busy("too many cards are being fetched").into());
     };
     let fetched = app.cards.card_of(record, Some(app.network.clone())).await;
-    let fetched = fetched.map_err(|why| unavailable(&named.url, why.to_string()))?;
-    let now = clock::now();
-    let card = describe::stored(fetched.bytes.to_vec(), now);
+    let fetched = match fetched {
+        Ok(fetched) => fetched,
+        // This node has not even asked the agent, which may have no daemon.
+        Err(FetchError::Tunnel { .. }) if !app.network.trusts(id).await => {
+            let why = "no registry has been sent the card, and this one can ask only the agents \
+                       that it trusts";
+            return Err(unavailable(&named.url, why));
+        }
+        Err(why) => return Err(unavailable(&named.url, why.to_string())),
+    };
+    let card = describe::stored(fetched.bytes.to_vec(), clock::now());
     if card.sha256 != named.sha256 {
         return Err(unavailable(
             &named.url,
             "the downloaded card does not match the signed digest",
         ));
     }
+    store(app, record, card).await
+}
+
+async fn store(app: &App, record: &Record, card: StoredCard) -> Outcome<StoredCard> {
+    let (now, id) = (clock::now(), record.node_id());
     let earlier = app.storage.entity(&id).await?;
     let listing =
         describe::checked_listing(app, now, record, Some(&card), earlier.as_ref()).await?;

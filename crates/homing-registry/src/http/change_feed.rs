@@ -1,10 +1,11 @@
 //! Follows the change log, including writes by other instances, to invalidate cached responses and
-//! feed event streams. Also sweeps expired entities and starts due card fetches.
+//! feed event streams. Also sweeps expired entities and starts due card fetches and lookups.
 
 use std::sync::Weak;
 use std::time::Duration;
 
-use super::{Shared, card_queue, clock};
+use super::{Shared, card_queue, clock, refresh};
+use crate::storage::Subject;
 
 /// Changes read at once.
 const BATCH: u32 = 512;
@@ -13,13 +14,15 @@ const SWEEP: Duration = Duration::from_secs(30);
 
 /// Runs until the registry is dropped.
 pub(super) async fn follow(registry: Weak<Shared>) {
-    let mut position = None;
+    let (mut position, mut journal) = (None, None);
     let mut swept = clock::mono();
     loop {
         let (poll, woken) = {
             let Some(app) = registry.upgrade() else { return };
             catch_up(&app, &mut position).await;
+            read_journal(&app, &mut journal).await;
             card_queue::start_due(&app);
+            refresh::start_due(&app);
             if clock::mono().since(swept) >= SWEEP {
                 swept = clock::mono();
                 sweep(&app).await;
@@ -58,6 +61,26 @@ async fn catch_up(app: &Shared, position: &mut Option<u64>) {
         }
         *position = Some(at);
         app.events.push(changes);
+    }
+}
+
+/// Follows the journal, which also has the cards and heartbeats, and wakes the other registries.
+async fn read_journal(app: &Shared, position: &mut Option<u64>) {
+    let Some(at) = position else {
+        // The last entry may not be committed yet.
+        *position = app.storage.journal_end().await.ok().map(|end| end.saturating_sub(1));
+        return;
+    };
+    while let Ok(entries) = app.storage.journal(*at, BATCH).await
+        && let Some(last) = entries.last()
+    {
+        *at = last.number;
+        for entry in &entries {
+            if let Subject::Entity(agent) = &entry.subject {
+                app.answers.forget(agent, None);
+            }
+        }
+        app.mesh.journal_end.send_replace(*at);
     }
 }
 

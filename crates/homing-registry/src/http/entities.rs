@@ -77,7 +77,7 @@ async fn incoming(app: &Shared, now: Now, headers: &HeaderMap, body: Body) -> Ou
 }
 
 /// Accepts a card only if the record contains its digest.
-fn accepted_card(now: Now, record: &Record, bytes: Vec<u8>) -> Outcome<StoredCard> {
+pub(super) fn accepted_card(now: Now, record: &Record, bytes: Vec<u8>) -> Outcome<StoredCard> {
     let Some(named) = &record.card else {
         return Err(Problem::usage(
             "the request includes a card, but the record has no card digest",

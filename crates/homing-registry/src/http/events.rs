@@ -80,6 +80,11 @@ impl Events {
         self.stopping.send_replace(true);
     }
 
+    /// Resolves once the registry is stopping.
+    pub(super) async fn stopped(&self) {
+        let _ = self.stopping.subscribe().wait_for(|stopping| *stopping).await;
+    }
+
     pub(super) fn is_stopping(&self) -> bool {
         *self.stopping.borrow()
     }

@@ -46,7 +46,7 @@ pub(super) async fn post(
 ) -> Result<(u16, Bytes), String> {
     match peer {
         Peer::Node(id) => post_to_node(network, *id, path, json).await,
-        Peer::Url(url) => post_to_url(url, path, json).await,
+        Peer::Url(url) => post_to_url(url, path, "application/json", json).await,
     }
 }
 
@@ -67,7 +67,12 @@ async fn post_to_node(
     read(client::send(stream, request).await.map_err(|e| e.to_string())?).await
 }
 
-async fn post_to_url(base: &Url, path: &str, json: Bytes) -> Result<(u16, Bytes), String> {
+pub(super) async fn post_to_url(
+    base: &Url,
+    path: &str,
+    media: &str,
+    body: Bytes,
+) -> Result<(u16, Bytes), String> {
     let client = Outbound::current().http_client(base).map_err(|e| e.to_string())?;
     let mut url = base.clone();
     url.set_query(None);
@@ -76,9 +81,9 @@ async fn post_to_url(base: &Url, path: &str, json: Bytes) -> Result<(u16, Bytes)
         let request = client
             .build()?
             .post(format!("{}{path}", url.as_str().trim_end_matches('/')))
-            .header(header::CONTENT_TYPE, "application/json")
-            .header(header::ACCEPT, "application/json");
-        request.body(json).send().await
+            .header(header::CONTENT_TYPE, media)
+            .header(header::ACCEPT, media);
+        request.body(body).send().await
     };
     let response = exchange.await.map_err(|e| with_causes(&e.without_url()))?;
     read(hyper::Response::from(response)).await

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use axum::body::Bytes;
 use data_encoding::BASE64URL_NOPAD;
+use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use homing_base::{NodeId, Now, Record, UnverifiedRecord};
 use serde::{Deserialize, Serialize};
@@ -23,8 +24,8 @@ use super::problem::{Outcome, Problem};
 use super::reader::Reader;
 use super::search::{self, HitView, HitsView, SearchBody};
 use super::views::{EntityMetadata, EntityView, SourceView};
-use super::{App, clock, describe};
-use crate::entity::{Entity, Status};
+use super::{App, clock, describe, entities, role};
+use crate::entity::{Entity, Source, Status, StoredCard};
 use crate::limits::{HITS_MAX, MISSING_CARDS_MAX};
 use crate::listing::{EntityKind, Listing, service_tag};
 use crate::storage::{Filter, Match, Query, Score};
@@ -90,8 +91,17 @@ struct RemoteEntity {
     record: String,
 }
 
+/// What becomes of the hits of other registries.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Hits {
+    /// They are only returned, to a caller that has a node of its own.
+    Shown,
+    /// They are also stored, so that the caller can open them here.
+    Kept,
+}
+
 /// Searches this registry and its peers.
-pub(super) async fn search(app: &Reader, body: &SearchBody) -> Outcome<HitsView> {
+pub(super) async fn search(app: &Reader, body: &SearchBody, fate: Hits) -> Outcome<HitsView> {
     let query = body.query()?;
     let timeout = match body.timeout_ms {
         None => TIMEOUT,
@@ -122,13 +132,15 @@ pub(super) async fn search(app: &Reader, body: &SearchBody) -> Outcome<HitsView>
         let Some(record) = own_record(&hit) else { continue };
         merged.insert(record.node_id(), (record, hit));
     }
+    let mut remote = HashMap::new();
     while let Some((mut view, answer)) = asked.next().await {
         if let Some(answer) = &answer {
             remove_searched(app, &view.peer, answer, &mut missing);
         }
         let hits = answer.map(|answer| answer.hits).unwrap_or_default();
         for hit in hits.into_iter().take(HITS_MAX as usize) {
-            let Some((record, hit)) = verify(app, now, hit, &query, &view.peer, body.enrich) else {
+            let Some((record, card, hit)) = verify(app, now, hit, &query, &view.peer, body.enrich)
+            else {
                 view.dropped += 1;
                 continue;
             };
@@ -138,7 +150,7 @@ pub(super) async fn search(app: &Reader, body: &SearchBody) -> Outcome<HitsView>
                 view.dropped += 1;
                 continue;
             }
-            if is_outdated_member(app, &record).await? {
+            if is_outdated(app, &record).await? {
                 view.dropped += 1;
                 continue;
             }
@@ -149,6 +161,7 @@ pub(super) async fn search(app: &Reader, body: &SearchBody) -> Outcome<HitsView>
                 known.precedence(&record).then_with(by_card).is_lt()
             };
             if merged.get(&id).is_none_or(is_better) {
+                remote.insert(id.to_string(), (record.clone(), card));
                 merged.insert(id, (record, hit));
             }
         }
@@ -161,6 +174,14 @@ pub(super) async fn search(app: &Reader, body: &SearchBody) -> Outcome<HitsView>
     }
     merged.retain(|_, (_, hit)| super::fleets::matches(&hit.entity, body.fleet.as_deref()));
     local.hits = page(merged, &query);
+    if fate == Hits::Kept {
+        let shown = local.hits.iter().filter_map(|hit| remote.remove(&hit.entity.node_id));
+        let kept =
+            shown.map(|(record, card)| role::store_with_card(app, record, card, Source::Gossip));
+        for problem in join_all(kept).await.into_iter().filter_map(Result::err) {
+            tracing::debug!(?problem, "cannot store a hit of another registry");
+        }
+    }
     Ok(local.without_cards(&missing))
 }
 
@@ -183,21 +204,20 @@ fn remove_searched(
     });
 }
 
-/// Returns whether a member has a newer record, which may have other tags or services.
-async fn is_outdated_member(app: &Reader, record: &Record) -> Outcome<bool> {
-    if app.members.of(&record.node_id()).is_empty() {
-        return Ok(false);
-    }
+/// Returns whether an agent has withdrawn since, or is a member whose newer record may have other
+/// tags or services.
+async fn is_outdated(app: &Reader, record: &Record) -> Outcome<bool> {
     let Some(Entity { record: stored, .. }) = app.entity(&record.node_id()).await? else {
         return Ok(false);
     };
+    let is_member = !app.members.of(&record.node_id()).is_empty();
     let differs = || {
         stored.services != record.services
             || stored.protocols() != record.protocols()
             || stored.card != record.card
             || Listing::of(&stored, None) != Listing::of(record, None)
     };
-    Ok(stored.precedence(record).is_gt() && differs())
+    Ok(stored.precedence(record).is_gt() && (stored.is_withdrawn() || (is_member && differs())))
 }
 
 /// Returns whether a hit was described from its agent's card.
@@ -268,7 +288,7 @@ fn verify(
     query: &Query,
     origin: &str,
     enrich: bool,
-) -> Option<(Record, HitView)> {
+) -> Option<(Record, Option<StoredCard>, HitView)> {
     let bytes = BASE64URL_NOPAD.decode(hit.entity.record.as_bytes()).ok()?;
     let record = UnverifiedRecord::parse(&bytes).ok()?.verify(now).ok()?;
     if record.is_withdrawn() {
@@ -293,8 +313,9 @@ fn verify(
         card_stored: false,
     };
     let entity = app.corrected(&record, EntityView::build(&record, &listing, &known));
-    let card = card.filter(|_| enrich).map(|c| BASE64URL_NOPAD.encode(&c.bytes));
-    Some((record, HitView { entity, score, origin: origin.to_owned(), card }))
+    let shown = card.as_ref().filter(|_| enrich).map(|c| BASE64URL_NOPAD.encode(&c.bytes));
+    let card = card.and_then(|card| entities::accepted_card(now, &record, card.bytes).ok());
+    Some((record, card, HitView { entity, score, origin: origin.to_owned(), card: shown }))
 }
 
 /// Applies the filter to a locally derived listing.

@@ -18,7 +18,7 @@ use homing_api::Code;
 use super::hosts::{self, Misdirected};
 use super::problem::{Problem, SAFE_TO_REPEAT};
 use super::settings::{Caller, Settings};
-use super::{App, ard, clock, entities, limiter};
+use super::{App, ard, clock, entities, limiter, mesh};
 
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 const FORWARDED_FOR: &str = "x-forwarded-for";
@@ -30,7 +30,8 @@ fn cost(method: &Method, path: &str) -> u32 {
     if path.starts_with("/health") {
         return 0;
     }
-    if *method == Method::GET || *method == Method::HEAD { READ_COST } else { 5 }
+    let is_read = *method == Method::GET || *method == Method::HEAD || path == mesh::PATH;
+    if is_read { READ_COST } else { 5 }
 }
 
 /// Wraps the routes in the middleware and fallbacks.

@@ -1,9 +1,10 @@
-//! Accepts signed heartbeats at `POST /v1/entities/{id}/heartbeat`.
+//! Accepts signed heartbeats at `POST /v1/entities/{id}/heartbeat`, and from other registries.
 
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::HeaderMap;
 use homing_api::Code;
+use homing_base::NodeId;
 use serde::Serialize;
 
 use super::entities::{BINARY, COSE, uncached};
@@ -13,7 +14,7 @@ use super::request::{self, NoParams, Params, Segments};
 use super::views::time;
 use super::{App, clock};
 use crate::entity::{HEARTBEAT_LIFE_MS, Status};
-use crate::limits::HEARTBEAT_BYTES_MAX;
+use crate::limits::{HEARTBEAT_BYTES_MAX, HISTORY_MAX};
 use crate::proof::{Heartbeat, generation_of};
 
 /// Confirmation of an accepted heartbeat.
@@ -62,15 +63,36 @@ pub(super) async fn beat(
         Some(Status::Withdrawn) => return Err(Problem::withdrawn(&signer).into()),
         Some(Status::Active | Status::Inactive) => {}
     }
-    if !app.storage.heartbeat(&signer, heartbeat.issued).await? {
+    if !app.storage.heartbeat(&signer, heartbeat.issued, &bytes).await? {
         let detail = "this heartbeat or a later one was already received";
         return Err(Problem::new(Code::StaleSequence, detail).into());
     }
-    app.answers.forget(&signer, None);
+    app.changed(&signer, None);
     Ok(uncached(&HeartbeatView {
         schema: "homing.heartbeat/v1",
         node_id: signer.to_string(),
         at: time(heartbeat.issued),
         life_ms: HEARTBEAT_LIFE_MS,
     }))
+}
+
+/// Stores a heartbeat from another registry. It may be old, and then shows that the agent is inactive.
+pub(super) async fn keep_past(app: &App, agent: NodeId, bytes: &[u8]) -> Outcome<()> {
+    let Heartbeat { agent: key, issued } = Heartbeat::verify_past(bytes, clock::now())?;
+    let Some(entity) = app.storage.entity(&agent).await? else { return Ok(()) };
+    let is_current = key.node_id() == agent && generation_of(bytes) >= entity.record.generation();
+    if !is_current || entity.heartbeat >= Some(issued) {
+        return Ok(());
+    }
+    // The sender may have missed a withdrawal, which voids the heartbeats before it.
+    if entity.heartbeat.is_none() {
+        let versions = app.storage.history(&agent, None, HISTORY_MAX).await?.items;
+        if versions.iter().any(|it| it.record.is_withdrawn() && it.record.issued >= issued) {
+            return Ok(());
+        }
+    }
+    if app.storage.heartbeat(&agent, issued, bytes).await? {
+        app.changed(&agent, None);
+    }
+    Ok(())
 }

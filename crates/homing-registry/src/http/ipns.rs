@@ -1,7 +1,7 @@
 //! The IPNS routes of the IPFS Delegated Routing V1 HTTP API.
 //!
 //! Records are verified in both directions; stale, expired and wrongly signed ones are rejected.
-//! Valid ones are stored in the node's references and the DHT.
+//! Valid ones are stored in the database, from which they reach other registries, and in the DHT.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -25,7 +25,7 @@ pub(super) const IPNS_RECORD: &str = "application/vnd.ipfs.ipns-record";
 /// Cache lifetime that the specification assigns to a record with a TTL of zero.
 const TTL_DEFAULT: Duration = Duration::from_secs(60);
 
-/// Returns the latest record from the node or the DHT.
+/// Returns the latest record from the database, the node or the DHT.
 pub(super) async fn read(
     State(app): State<App>,
     _: Params<NoParams>,
@@ -37,8 +37,8 @@ pub(super) async fn read(
     let Ok(_slot) = app.outside.try_acquire() else {
         return Err(Problem::busy("too many concurrent network lookups").into());
     };
-    let found = app.network.reference(&name, REFERENCE_LOOKUP_TIME).await;
-    let Some(record) = found else {
+    let found = latest(&app, &name).await?;
+    let Some(record) = found.filter(|record| record.ends() > clock::now().wall) else {
         // IPIP-513: any other content type means "no record"; browsers log a 404 as an error.
         let fields = [(header::CACHE_CONTROL, "no-cache"), (header::VARY, "Accept")];
         return Ok((fields, format!("no valid record found for {name}\n")).into_response());
@@ -66,17 +66,57 @@ pub(super) async fn write(
     let Ok(_slot) = app.outside.try_acquire() else {
         return Err(Problem::busy("too many concurrent network lookups").into());
     };
-    let known = app.network.reference(&name, REFERENCE_LOOKUP_TIME).await;
+    let known = latest(&app, &name).await?;
+    if app.network.withdrawal(&name).await.is_some_and(|last| last.bytes() != record.bytes()) {
+        return Err(Problem::new(Code::StaleSequence, "the name has been withdrawn")
+            .hint("its owner can publish the reference again, which gives it a new IPNS name")
+            .into());
+    }
     if let Some(known) = known.filter(|known| known.precedence(&record).is_gt()) {
         let (found, known) = (record.sequence, known.sequence);
         return Err(Problem::new(Code::StaleSequence, "a newer record already exists")
             .why(IpnsError::Stale { found, known }.to_string())
             .into());
     }
+    keep(&app, record.clone()).await?;
     match app.network.offer_reference(record).await {
         true => Ok("taken\n".into_response()),
         false => Err(Problem::busy("its node did not confirm storing the record").into()),
     }
+}
+
+/// Returns the latest record, even if it has expired: an earlier one must not take its place.
+async fn latest(app: &App, name: &IpnsName) -> Outcome<Option<IpnsRecord>> {
+    let (stored, found) = tokio::join!(
+        app.storage.reference(name),
+        app.network.reference(name, REFERENCE_LOOKUP_TIME)
+    );
+    let withdrawal = app.network.withdrawal(name).await;
+    let is_withdrawn = withdrawal.is_some();
+    // A former delegate still has the key, so no later record undoes a withdrawal.
+    let (stored, found) = match (stored, withdrawal.or(found)) {
+        (Ok(Some(stored)), Some(found)) => (stored, found),
+        (Ok(None) | Err(_), Some(found)) => return Ok(Some(found)),
+        (stored, None) => return Ok(stored?),
+    };
+    // A name that was only looked up is not stored, because other registries could then list it.
+    if found.precedence(&stored).is_gt() {
+        let _ = keep(app, found.clone()).await;
+    } else if !is_withdrawn {
+        return Ok(Some(stored));
+    }
+    Ok(Some(found))
+}
+
+/// Stores a verified record if it is the latest.
+pub(super) async fn keep(app: &App, record: IpnsRecord) -> Outcome<()> {
+    let stored = app.storage.reference(record.name()).await?;
+    if stored.is_none_or(|stored| record.precedence(&stored).is_gt())
+        && app.storage.put_reference(record).await?
+    {
+        app.events.wake();
+    }
+    Ok(())
 }
 
 fn name_of(text: &str) -> Outcome<IpnsName> {

@@ -181,6 +181,7 @@ pub(super) async fn find(app: &Reader, text: &str, outside: bool) -> Outcome<Fou
         if is_shared {
             app.answers.keep(ticket, text, name, &answer);
         }
+        watch(app, &answer, false);
         return finish(answer, Layer::Local, taken);
     }
     if matches!(key, EntityKey::Member(_)) {
@@ -250,7 +251,16 @@ async fn ask(
         remember(app, key, record, found.layer).await?;
     }
     let answer = unexpired(app, key, clock::now()).await?;
-    finish(answer.ok_or_else(|| Problem::not_found(text))?, found.layer, taken)
+    let answer = answer.ok_or_else(|| Problem::not_found(text))?;
+    watch(app, &answer, true);
+    finish(answer, found.layer, taken)
+}
+
+/// Has a record from the network refreshed. A fleet tells of its members' changes anyway.
+fn watch(app: &Reader, answer: &RenderedEntity, is_fresh: bool) {
+    if answer.is_from_network && app.members.of(&answer.node_id).is_empty() {
+        app.refreshes.note(clock::mono(), answer.node_id, is_fresh);
+    }
 }
 
 /// Renders the stored entity, unless its record has expired.

@@ -3,7 +3,7 @@
 //! ```text
 //! connection ─► serve (timeouts, drain) ─► hot (cached lookups) or guard (middleware) ─► routes
 //! routes ─► answers (response cache) ─► lookup ─► reader (what the caller may see) ─► storage, then network
-//! storage ─► change_feed ─► answers, events
+//! storage ─► change_feed ─► answers, events, mesh ◄─► other registries
 //! ```
 //! The router and `/openapi.json` are both generated from the table in `operations.rs`. Only
 //! signatures and sequences authorise changes. Bodies are never logged.
@@ -32,6 +32,7 @@ mod ipns;
 mod limiter;
 mod lookup;
 mod mcp;
+pub mod mesh;
 mod metrics;
 mod openapi;
 mod operations;
@@ -39,6 +40,7 @@ mod owners;
 mod page;
 mod problem;
 mod reader;
+mod refresh;
 mod request;
 mod role;
 mod search;
@@ -78,6 +80,8 @@ struct Shared {
     member_cache: audience::MemberCache,
     answers: answers::Answers,
     flights: lookup::PendingLookups,
+    refreshes: refresh::Refreshes,
+    mesh: mesh::Mesh,
     events: events::Events,
     metrics: metrics::Metrics,
     per_address: Option<limiter::Limiter<IpAddr>>,
@@ -114,6 +118,8 @@ impl Registry {
             answers: answers::Answers::default(),
             flights: lookup::PendingLookups::default(),
             card_queue: card_queue::CardQueue::default(),
+            refreshes: refresh::Refreshes::default(),
+            mesh: mesh::Mesh::new(),
             events: events::Events::default(),
             metrics: metrics::Metrics::new(),
             per_address: settings.per_address.map(|rate| limiter::Limiter::new(rate, now)),

@@ -6,8 +6,8 @@ use axum::routing::{MethodRouter, delete, get, post, put};
 
 use super::openapi::{self, SchemaOf, of};
 use super::{
-    App, ard, card, directory, entities, events, health, heartbeat, ipns, mcp, metrics, owners,
-    page, search, views, witness,
+    App, ard, card, directory, entities, events, health, heartbeat, ipns, mcp, mesh, metrics,
+    owners, page, search, views, witness,
 };
 
 pub(super) struct Operation {
@@ -189,7 +189,7 @@ const FILTERS: [Param; 9] = [
 const DELETED: Param = query(
     "include_deleted",
     r#"{"type":"boolean"}"#,
-    "Accepted for compatibility; withdrawn agents are never listed",
+    "Also the servers that are gone, with the status `deleted`; `updated_since` implies it",
 );
 const ETAG: (&str, &str) = ("ETag", "For If-None-Match");
 
@@ -361,6 +361,11 @@ fn registry_operations() -> Vec<Operation> {
                 JSON,
                 of::<directory::NetworkStatsView>,
             ),
+        Operation::new(Method::POST, mesh::PATH, "mesh", post(mesh::post))
+            .about("registry", "Answers a registry that follows this one")
+            .detail("Both bodies are CBOR. The reply may wait up to 15 s for a change.")
+            .takes(mesh::MEDIA, openapi::bytes)
+            .answers(200, "The reply", mesh::MEDIA, openapi::bytes),
         Operation::get("/health", "health", get(health::ready))
             .about("registry", "Checks readiness; an alias of /healthz/ready")
             .answers(200, "The registry is ready", JSON, ok),
@@ -434,7 +439,7 @@ fn other_formats() -> Vec<Operation> {
                 query(
                     "updated_since",
                     r#"{"type":"string","format":"date-time"}"#,
-                    "Only servers updated at or after this time",
+                    "Only servers updated or deleted at or after this time",
                 ),
                 query("version", text, "`latest`, or exactly this version"),
                 DELETED,
@@ -460,7 +465,7 @@ fn other_formats() -> Vec<Operation> {
         Operation::get("/routing/v1/ipns/{name}", "ipnsRecord", get(ipns::read))
             .about("IPFS delegated routing", "Returns the newest record of an IPNS name")
             .detail(
-                "Checks the node's references and the DHT. The registry verifies the record, but \
+                "Checks the database, the node and the DHT. The registry verifies the record, but \
                  clients should also verify it against the name.",
             )
             .params(&[IPNS_NAME])
@@ -481,7 +486,7 @@ fn other_formats() -> Vec<Operation> {
         Operation::new(Method::PUT, "/routing/v1/ipns/{name}", "putIpnsRecord", put(ipns::write))
             .about("IPFS delegated routing", "Publishes an IPNS record")
             .detail(
-                "Stores the record in the DHT. It must be signed by the name's key and must not be \
+                "Stores the record here and in the DHT. It must be signed by the name's key and must not be \
                  older than the current record.",
             )
             .params(&[IPNS_NAME])

@@ -102,6 +102,11 @@ impl Problem {
         Self::new(Code::Usage, detail)
     }
 
+    /// Returns whether the registry or its database is unavailable for now.
+    pub(super) fn is_temporary(&self) -> bool {
+        self.status >= StatusCode::SERVICE_UNAVAILABLE.as_u16()
+    }
+
     /// Overrides the HTTP status.
     pub(super) fn status(mut self, status: StatusCode) -> Self {
         self.status = status.as_u16();

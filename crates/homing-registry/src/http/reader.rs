@@ -84,7 +84,7 @@ impl Reader {
     }
 
     /// Returns whether the caller may look an agent up.
-    fn may_read(&self, entity: &Entity) -> bool {
+    pub(super) fn may_read(&self, entity: &Entity) -> bool {
         let agent = entity.node_id();
         !self.members.is_private(&agent, &entity.listing) || self.member(&agent).is_some()
     }

@@ -13,11 +13,12 @@ use homing_api::ApiError;
 use homing_base::{Mono, NodeId, Record};
 
 use super::audience::Audience;
+use super::federation::Hits;
 use super::problem::{Outcome, Problem};
 use super::reader::Reader;
 use super::search::SearchBody;
 use super::{App, Registry, card, card_queue, clock, describe, federation};
-use crate::entity::Source;
+use crate::entity::{Source, StoredCard};
 use crate::limits::CARD_FETCHES_MAX;
 use crate::members::Members;
 use crate::storage::{Put, Registration};
@@ -97,13 +98,24 @@ impl Registry {
         let body: SearchBody = serde_json::from_value(body)
             .map_err(|e| Problem::usage("invalid search request").why(e.to_string()))?;
         let reader = Reader::among(&self.shared, Audience::Local, members);
-        let found = federation::search(&reader, &body).await.map_err(|problem| *problem)?;
+        let found =
+            federation::search(&reader, &body, Hits::Shown).await.map_err(|problem| *problem)?;
         Ok(serde_json::to_value(&found).expect("plain values serialise"))
     }
 }
 
 /// Stores a verified record from the network, and queues its card if that is missing.
 pub(super) async fn store(app: &App, record: Record, source: Source) -> Outcome<()> {
+    store_with_card(app, record, None, source).await
+}
+
+/// Works like [`store`] for a record whose card may have come with it.
+pub(super) async fn store_with_card(
+    app: &App,
+    record: Record,
+    card: Option<StoredCard>,
+    source: Source,
+) -> Outcome<()> {
     let (now, id) = (clock::now(), record.node_id());
     // An expired record still proves that a key has been replaced.
     let is_current = record.check_lifetime(now).is_ok();
@@ -113,8 +125,9 @@ pub(super) async fn store(app: &App, record: Record, source: Source) -> Outcome<
     let earlier = app.storage.entity(&id).await?;
     // Keep the stored card if the new record has the same digest.
     let named = record.card.as_ref().map(|named| named.sha256);
-    let card =
-        earlier.as_ref().and_then(|it| it.card.clone()).filter(|card| Some(card.sha256) == named);
+    let card = card.or_else(|| earlier.as_ref().and_then(|it| it.card.clone()));
+    let card = card.filter(|card| Some(card.sha256) == named);
+    let adds_card = card.is_some() && earlier.as_ref().is_some_and(|it| it.card.is_none());
     let mut listing =
         describe::checked_listing(app, now, &record, card.as_ref(), earlier.as_ref()).await?;
     // Other fleets on the same relay have not asked a fleet's registry to list their members.
@@ -128,6 +141,7 @@ pub(super) async fn store(app: &App, record: Record, source: Source) -> Outcome<
             app.flights.forget_misses(&record);
             app.changed(&id, record.name.as_ref());
         }
+        Put::Same if adds_card => app.changed(&id, None),
         Put::Superseded { .. } => return Ok(()),
         _ => {}
     }

@@ -191,7 +191,7 @@ pub(super) async fn search(
     let time = app.settings.body_timeout;
     let body: SearchBody = request::json(&headers, body, SEARCH_BYTES_MAX, time).await?;
     let view = if body.federated {
-        federation::search(&app, &body).await?
+        federation::search(&app, &body, federation::Hits::Kept).await?
     } else {
         // Read first, so that a card that arrives in between is not taken as searched.
         let missing = app.missing_cards().await?;

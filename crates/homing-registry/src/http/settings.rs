@@ -24,13 +24,15 @@ pub struct Settings {
     pub allowed_hosts: Vec<String>,
     /// Whether a proxy on this host forwards requests, so that callers on loopback may be remote.
     pub has_local_proxy: bool,
+    /// Whether only programs on this host can connect.
+    pub is_host_only: bool,
     /// The tags of the members that anyone may see; `*` stands for all members. Default: none.
     pub published: Vec<String>,
     /// Optional request rate limit per client address.
     pub per_address: Option<Rate>,
     /// Optional update rate limit per signing key.
     pub per_key: Option<Rate>,
-    /// Registries to query in federated searches, in addition to trusted peers.
+    /// Registries to follow and to search by their URLs.
     pub peers: Vec<Url>,
     /// Timeout for network lookups.
     pub resolve_timeout: Duration,
@@ -64,6 +66,7 @@ impl Default for Settings {
             trusted_proxies: Vec::new(),
             allowed_hosts: Vec::new(),
             has_local_proxy: false,
+            is_host_only: false,
             published: Vec::new(),
             per_address: Some(Rate::new(100, 500)),
             per_key: Some(Rate::new(1, 30)),

@@ -12,10 +12,11 @@ use homing_base::{Generation, NodeId, Now, Record, Seq, Wall};
 
 use super::database::{FromRow, Row};
 use super::decide::{self, Decision, Floor, Head, IdentityState};
+use super::deleted::DeletedRow;
 use super::generations::LatestKey;
 use super::prepare::{Description, Prepared, SearchText};
 use super::verified::VerifiedCache;
-use super::write::{Answer, Work};
+use super::write::{Answer, Work, unexpected};
 use super::{ChangeKind, Outcome, Put, Registration, SweepCounts, rows};
 use crate::entity::StoredCard;
 use crate::limits::ENTITIES_MAX;
@@ -44,7 +45,7 @@ pub(super) struct EntityRow {
     pub(super) indexed: Option<Vec<u8>>,
     pub(super) record: Vec<u8>,
     pub(super) listing: String,
-    card: Option<[u8; 32]>,
+    pub(super) card: Option<[u8; 32]>,
     is_changed: bool,
 }
 
@@ -88,6 +89,7 @@ pub(super) struct RowChanges<'w, T> {
     pub(super) rekeyed: Vec<i64>,
     pub(super) history: Vec<ReplacedVersion>,
     pub(super) evidence: Vec<Record>,
+    pub(super) deleted: Vec<DeletedRow>,
     /// The amounts to add to the counts of tags and categories; never zero.
     pub(super) counts: BTreeMap<(char, String), i64>,
     pub(super) log: Vec<LogEntry>,
@@ -111,7 +113,7 @@ pub(super) fn identities<T>(works: &[&Work<T>]) -> Vec<[u8; 32]> {
         match work {
             Work::Put(_, all) => ids.extend(all.iter().map(|p| p.registration.record.node_id().0)),
             Work::Card(id, ..) => ids.push(id.0),
-            Work::Sweep(_) => {}
+            Work::Sweep(_) | Work::Signed(_) => {}
         }
     }
     ids.sort_unstable();
@@ -164,6 +166,7 @@ impl<'w, T: SearchText> Batch<'w, T> {
             }
             Work::Card(id, card, listing) => Answer::Kept(self.set_card(id, card, listing)?),
             Work::Sweep(now) => Answer::Swept(self.sweep(now.wall)?),
+            Work::Signed(_) => return Err(unexpected()),
         })
     }
 
@@ -231,8 +234,9 @@ impl<'w, T: SearchText> Batch<'w, T> {
     fn replace(&mut self, now: Now, prepared: &'w Prepared<T>, until: Wall) -> Outcome<()> {
         let Registration { record, listing, card, .. } = &prepared.registration;
         let mut row = EntityRow::new(now, prepared, until);
-        let mut has_same_words = false;
+        let (mut has_same_words, mut server) = (false, None);
         if let Some(old) = self.entities.remove(&row.node_id) {
+            server = DeletedRow::of(&old, now.wall)?;
             let previous = self.verified.read(&old.record)?;
             has_same_words = previous.name == record.name && previous.tags == record.tags;
             self.changes.history.push(row.succeed(old));
@@ -258,6 +262,11 @@ impl<'w, T: SearchText> Batch<'w, T> {
             self.changes.describe(&mut row, &kept, &Description::of(record, &kept))?;
         } else {
             self.changes.describe(&mut row, listing, &prepared.description)?;
+        }
+        if let Some(server) = server
+            && DeletedRow::of(&row, now.wall)?.is_none_or(|new| new.name != server.name)
+        {
+            self.changes.deleted.push(server);
         }
         self.verified.remember(prepared.digest, record);
         self.entities.insert(row.node_id, row);
@@ -311,6 +320,7 @@ impl<'w, T: SearchText> Batch<'w, T> {
                 swept.tombstones += 1;
             } else {
                 swept.expired += 1;
+                self.changes.deleted.extend(DeletedRow::of(row, at)?);
                 self.changes.log.push(LogEntry {
                     kind: ChangeKind::Expired,
                     node_id,
@@ -333,6 +343,8 @@ impl<'w, T: SearchText> Batch<'w, T> {
 impl<'w, T: SearchText> RowChanges<'w, T> {
     fn set_card(&mut self, row: &mut EntityRow, card: Option<&'w StoredCard>) {
         row.card = card.map(|card| card.sha256);
+        // A card that comes after its record changes the listing, so mirrors must see an update.
+        row.updated = row.updated.max(card.map_or(0, |card| rows::int(card.fetched.0)));
         self.cards.insert(row.seq, card);
     }
 

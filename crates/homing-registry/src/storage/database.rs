@@ -17,6 +17,8 @@ pub(super) trait Database: Sync {
 
     /// Selects a number above that of every version ever archived.
     const NEXT_VERSION: &str;
+    /// Selects the highest number that an entry of the journal has had.
+    const JOURNAL_END: &str;
 
     /// Runs SQL that is assembled from constants, with `params` as `$1` and up.
     async fn query<T: FromRow>(&self, sql: &str, params: Vec<Param>) -> Outcome<Vec<T>>;

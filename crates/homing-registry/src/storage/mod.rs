@@ -15,8 +15,10 @@ mod browse;
 mod cursor;
 mod database;
 mod decide;
+mod deleted;
 mod generations;
 mod index;
+mod journal;
 pub mod postgres;
 mod prepare;
 mod rank;
@@ -29,14 +31,18 @@ mod words;
 mod write;
 
 use async_trait::async_trait;
-use homing_base::{Address, Generation, Name, NodeId, Now, Record, RecordError, Seq, Wall};
+use homing_base::{
+    Address, Generation, IpnsName, IpnsRecord, Name, NodeId, Now, Record, RecordError, Seq, Wall,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::entity::{Entity, Source, Status, StoredCard};
 use crate::listing::{EntityKind, Listing};
 
 pub use browse::{Browse, SortKey};
+pub use deleted::Deletions;
 pub use generations::LatestKey;
+pub use journal::{JournalEntry, Subject};
 pub use postgres::PostgresStorage;
 pub use sqlite::SqliteStorage;
 
@@ -372,7 +378,38 @@ pub trait Storage: Send + Sync + 'static {
     ///
     /// # Errors
     /// [`StorageError`] if the database fails.
-    async fn heartbeat(&self, id: &NodeId, at: Wall) -> Outcome<bool>;
+    async fn heartbeat(&self, id: &NodeId, at: Wall, signed: &[u8]) -> Outcome<bool>;
+
+    /// Stores a verified IPNS record. Returns `false` if it does not outrank the stored one.
+    ///
+    /// # Errors
+    /// [`StorageError`] if the database fails.
+    async fn put_reference(&self, record: IpnsRecord) -> Outcome<bool>;
+
+    /// Returns the stored record of an IPNS name, even if it has expired.
+    ///
+    /// # Errors
+    /// [`StorageError`] if the database fails.
+    async fn reference(&self, name: &IpnsName) -> Outcome<Option<IpnsRecord>>;
+
+    /// Returns up to `limit` entries of the journal after number `after`, in order.
+    ///
+    /// # Errors
+    /// [`StorageError`] if the database fails.
+    async fn journal(&self, after: u64, limit: u32) -> Outcome<Vec<JournalEntry>>;
+
+    /// Returns the highest number that an entry of the journal has had.
+    ///
+    /// # Errors
+    /// [`StorageError`] if the database fails.
+    async fn journal_end(&self) -> Outcome<u64>;
+
+    /// Lists the MCP servers that are gone. Each is its last entity without the card, `updated` at
+    /// the time when it went.
+    ///
+    /// # Errors
+    /// [`StorageError`] if the database fails.
+    async fn deleted_servers(&self, which: Deletions, limit: u32) -> Outcome<Vec<Entity>>;
 
     /// Finds entities.
     ///

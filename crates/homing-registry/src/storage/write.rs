@@ -1,6 +1,6 @@
 //! The requests that callers queue for a backend's writer, and their answers.
 
-use homing_base::{NodeId, Now};
+use homing_base::{IpnsRecord, NodeId, Now, Wall};
 use tokio::sync::{mpsc, oneshot};
 
 use super::database::Database;
@@ -22,12 +22,20 @@ pub(super) enum Work<T> {
     Put(Now, Vec<Prepared<T>>),
     Card(NodeId, StoredCard, Box<Listing>),
     Sweep(Now),
+    /// The backend performs these itself, and loads no rows for them.
+    Signed(Signed),
+}
+
+/// A signed object that is stored in the journal.
+pub(super) enum Signed {
+    Heartbeat(NodeId, Wall, Vec<u8>),
+    Reference(Box<IpnsRecord>),
 }
 
 impl<T> Work<T> {
     /// Returns whether it can share a batch. A sweep has to see the rows that earlier work saved.
     pub(super) fn shares_batch(&self) -> bool {
-        !matches!(self, Self::Sweep(_))
+        matches!(self, Self::Put(..) | Self::Card(..))
     }
 }
 
@@ -71,6 +79,11 @@ pub(super) async fn put(db: &impl Database, now: Now, registration: Registration
     answer.puts()?.pop().ok_or_else(unexpected)?
 }
 
+/// Stores a signed object, and returns whether it was newer than the stored one.
+pub(super) async fn signed(db: &impl Database, signed: Signed) -> Outcome<bool> {
+    db.write(Work::Signed(signed)).await?.kept()
+}
+
 /// Sweeps in several transactions, until no more rows are due.
 pub(super) async fn sweep(db: &impl Database, now: Now) -> Outcome<SweepCounts> {
     let mut sum = SweepCounts::default();
@@ -86,6 +99,6 @@ pub(super) async fn sweep(db: &impl Database, now: Now) -> Outcome<SweepCounts> 
     }
 }
 
-fn unexpected() -> StorageError {
+pub(super) fn unexpected() -> StorageError {
     damaged("unexpected reply from the database writer")
 }

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::http::support::{Server, card, key, record, with_card};
+use crate::http::support::{Server, card, key, record, tombstone, with_card};
 
 fn mcp_card() -> Vec<u8> {
     let extension = json!({"uri": "urn:homing:listing:1", "params": {"mcp_url": "https://agent.example.com/mcp"}});
@@ -94,6 +94,55 @@ async fn agents_that_speak_mcp_are_servers_of_an_mcp_registry() {
     let found = server.get("/v0.1/servers?search=oracle&version=latest").await.ok(200);
     assert_eq!(found["metadata"]["count"], 1);
     server.get("/v0.1/servers?updated_since=yesterday").await.refused(400, "usage");
+}
+
+#[tokio::test]
+async fn a_mirror_learns_of_every_mcp_server_that_is_gone() {
+    let (server, card) = (Server::start().await, mcp_card());
+    for seed in 1..=5 {
+        server.register_with_card(&with_card(seed, "old", 1, "/card", &card), &card).await.ok(201);
+    }
+    // One withdraws, one is renamed, one drops its card, one returns, and one is renewed.
+    let renewed = |seed, name| with_card(seed, name, 3, "/card", &card);
+    for next in [tombstone(1, 2), renewed(2, "new"), record(3, "old", 2), tombstone(4, 2)] {
+        server.register(&next).await.ok(200);
+    }
+    for seed in [4, 5] {
+        server.register_with_card(&renewed(seed, "old"), &card).await.ok(200);
+    }
+    let name = |seed, name| format!("homing.{}/{name}", key(seed).node_id());
+    let listed = async |query: &str| {
+        let (mut found, mut cursor) = (Vec::new(), String::new());
+        loop {
+            let page = server.get(&format!("/v0.1/servers?limit=1&{query}{cursor}")).await.ok(200);
+            for it in page["servers"].as_array().unwrap() {
+                let status = &it["_meta"]["io.modelcontextprotocol.registry/official"]["status"];
+                found
+                    .push((it["server"]["name"].as_str().unwrap().to_owned(), status == "deleted"));
+            }
+            let Some(next) = page["metadata"]["nextCursor"].as_str() else { break };
+            cursor = format!("&cursor={next}");
+        }
+        found.sort();
+        found
+    };
+    let mut all = vec![(name(2, "new"), false), (name(4, "old"), false), (name(5, "old"), false)];
+    all.sort();
+    assert_eq!(listed("include_deleted=false").await, all);
+    all.extend([1, 2, 3].map(|seed| (name(seed, "old"), true)));
+    all.sort();
+    assert_eq!(listed("include_deleted=true").await, all);
+    assert_eq!(listed("updated_since=2020-01-01").await, all);
+    assert_eq!(listed("updated_since=2999-01-01").await, []);
+    assert!(listed("version=0.0.1").await.contains(&(name(5, "old"), false)));
+    let both = "/v0.1/servers?updated_since=2020-01-01&include_deleted=false";
+    server.get(both).await.refused(400, "usage");
+    let versions = format!("/v0.1/servers/{}/versions", name(1, "old").replace('/', "%2F"));
+    for path in [versions.clone(), format!("{versions}/latest"), format!("{versions}/0.0.1")] {
+        server.get(&path).await.refused(404, "not_found");
+        let found = server.get(&format!("{path}?include_deleted=true")).await.ok(200);
+        assert!(found.to_string().contains(r#""status":"deleted""#), "{found}");
+    }
 }
 
 #[tokio::test]

@@ -92,6 +92,6 @@ async fn a_hit_from_another_registry_is_dropped_once_its_key_is_replaced() {
     other.register(&record(&old, 9)).await.ok(201);
     assert!(asker.post_json("/v1/search", &question).await.ok(200)["hits"][0].is_object());
     let new = successor(&old, true);
-    asker.register(&content(&new, "renamed", 1).sign(&new).unwrap()).await.ok(201);
+    asker.register(&content(&new, "renamed", 1).sign(&new).unwrap()).await.ok(200);
     assert_eq!(asker.post_json("/v1/search", &question).await.ok(200)["hits"], json!([]));
 }

@@ -8,6 +8,7 @@ mod formats;
 mod ipns;
 mod keys;
 mod lookups;
+mod mesh;
 mod middleware;
 mod network_lookups;
 mod owners;

@@ -27,7 +27,7 @@ pub(crate) async fn a_later_generation_wins_and_is_remembered(store: Arc<dyn Sto
     };
     let refused = |generation| Put::Superseded { current: Generation(T0 + generation) };
     put(0, exhausted(0).done()).await;
-    assert!(store.heartbeat(&id, Wall(T0 + 50_000)).await.unwrap());
+    assert!(store.heartbeat(&id, Wall(T0 + 50_000), b"signed").await.unwrap());
     assert_eq!(put(1, signed(draft(1, 1), 1)).await, Put::Updated);
     assert_eq!(store.entity(&id).await.unwrap().unwrap().heartbeat, None);
     assert_eq!(put(2, exhausted(2).done()).await, refused(1));

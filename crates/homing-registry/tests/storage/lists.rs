@@ -98,7 +98,7 @@ pub(crate) async fn pages_obey_their_filter(store: Store) {
     assert_eq!(titles(at(2 * HOUR), tags(&["red"])).await, ["agent 1"]);
     assert_eq!(titles(at(2 * HOUR), status(Status::Expired)).await, ["agent 2"]);
     assert_eq!(titles(at(0), status(Status::Withdrawn)).await, ["agent 4"]);
-    store.heartbeat(&key(3).node_id(), Wall(T0)).await.unwrap();
+    store.heartbeat(&key(3).node_id(), Wall(T0), b"signed").await.unwrap();
     assert_eq!(titles(at(HOUR / 2), status(Status::Inactive)).await, ["agent 3"]);
     assert_eq!(titles(at(HOUR / 2), status(Status::Active)).await, ["agent 1", "agent 2"]);
 }

@@ -55,6 +55,7 @@ on_both! {
     writes::a_card_is_kept_only_if_the_record_names_it,
     writes::a_renewal_without_a_card_keeps_the_listing,
     writes::heartbeats_only_rise,
+    writes::the_journal_has_each_entity_once_at_its_last_change,
     keys::a_later_generation_wins_and_is_remembered,
     keys::a_retirement_is_final_however_late_it_arrives,
     lists::history_is_newest_first_bounded_and_paged,

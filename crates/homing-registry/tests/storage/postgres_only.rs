@@ -132,7 +132,8 @@ async fn a_version_1_database_is_migrated() {
     let store = PostgresStorage::connect(&url).await.unwrap();
     store.put(at(0), draft(1, 0).done()).await.unwrap();
     let downgrade = "DROP INDEX entities_by_update, entities_by_until, contents_by_title;
-        DROP TABLE generations; DELETE FROM homing_schema WHERE version > 1";
+        DROP TABLE generations, journal, deleted_servers; DROP SEQUENCE journal_numbers;
+        DELETE FROM homing_schema WHERE version > 1";
     PgConnection::connect(&url).await.unwrap().execute(downgrade).await.unwrap();
     let store = PostgresStorage::connect(&url).await.unwrap();
     assert!(store.entity(&key(1).node_id()).await.unwrap().is_some());

@@ -77,7 +77,7 @@ async fn a_commit_without_a_reply_is_reported_as_unconfirmed() {
     assert!(matches!(put, Err(StorageError::Unconfirmed { .. })), "{put:?}");
     assert_eq!(store.put(at(0), draft(1, 0).done()).await.unwrap(), Put::Same);
     proxy.cut_next_commit.store(true, Ordering::SeqCst);
-    let beat = store.heartbeat(&key(1).node_id(), at(1).wall).await;
+    let beat = store.heartbeat(&key(1).node_id(), at(1).wall, b"signed").await;
     assert!(matches!(beat, Err(StorageError::Unconfirmed { .. })), "{beat:?}");
 }
 
@@ -109,7 +109,7 @@ async fn reads_and_writes_work_through_pgbouncer_in_transaction_mode() {
     let store = &PostgresStorage::connect(&url).await.unwrap();
     join_all((0..20).map(|n| async move {
         assert_eq!(store.put(at(0), draft(n, 0).done()).await.unwrap(), Put::Created);
-        assert!(store.heartbeat(&key(n).node_id(), at(1).wall).await.unwrap());
+        assert!(store.heartbeat(&key(n).node_id(), at(1).wall, b"signed").await.unwrap());
         let query = Query { text: format!("agent {n}"), limit: 1, ..Query::default() };
         let found = store.search(at(1), &query).await.unwrap();
         assert_eq!(found.hits[0].entity.node_id(), key(n).node_id());

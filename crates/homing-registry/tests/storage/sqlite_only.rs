@@ -92,7 +92,7 @@ async fn the_index_is_made_from_the_rows_after_every_kind_of_change() {
     for n in 0..10 {
         store.put(at(1), draft(n, 1).title("other words").done()).await.unwrap();
         store.put(at(1), draft(n + 10, 1).withdrawn().done()).await.unwrap();
-        store.heartbeat(&key(n + 20).node_id(), at(2).wall).await.unwrap();
+        store.heartbeat(&key(n + 20).node_id(), at(2).wall, b"signed").await.unwrap();
     }
     store.sweep(at(18 * HOUR)).await.unwrap();
     backend.check().await;

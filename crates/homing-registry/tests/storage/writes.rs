@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use homing_base::{Seq, Wall};
 use homing_registry::entity::Status;
-use homing_registry::storage::{ChangeKind, Put, Query, Storage, StorageError};
+use homing_registry::storage::{ChangeKind, Deletions, Put, Query, Storage, StorageError, Subject};
 
 use crate::storage::fixtures::{HOUR, T0, at, card, draft, key};
 
@@ -154,15 +154,41 @@ pub(crate) async fn a_renewal_without_a_card_keeps_the_listing(store: Store) {
 
 pub(crate) async fn heartbeats_only_rise(store: Store) {
     let id = key(1).node_id();
-    assert!(!store.heartbeat(&id, Wall(T0)).await.unwrap());
+    assert!(!store.heartbeat(&id, Wall(T0), b"signed").await.unwrap());
     store.put(at(0), draft(1, 0).done()).await.unwrap();
-    assert!(store.heartbeat(&id, Wall(T0 + 10)).await.unwrap());
-    assert!(!store.heartbeat(&id, Wall(T0 + 10)).await.unwrap());
-    assert!(!store.heartbeat(&id, Wall(T0 + 5)).await.unwrap());
+    assert!(store.heartbeat(&id, Wall(T0 + 10), b"signed").await.unwrap());
+    assert!(!store.heartbeat(&id, Wall(T0 + 10), b"signed").await.unwrap());
+    assert!(!store.heartbeat(&id, Wall(T0 + 5), b"signed").await.unwrap());
     let kept = store.entity(&id).await.unwrap().unwrap();
     assert_eq!(kept.heartbeat, Some(Wall(T0 + 10)));
     assert_eq!(kept.status(at(80_000)), Status::Active);
     assert_eq!(kept.status(at(100_000)), Status::Inactive);
     store.put(at(20), draft(1, 20).done()).await.unwrap();
     assert_eq!(store.entity(&id).await.unwrap().unwrap().heartbeat, Some(Wall(T0 + 10)));
+}
+
+pub(crate) async fn the_journal_has_each_entity_once_at_its_last_change(store: Store) {
+    let [one, two] = [1, 2].map(|n| key(n).node_id());
+    let server = draft(1, 0).protocols(&["mcp"]).with_card(b"{}").lives(HOUR);
+    store.put(at(0), server.done()).await.unwrap();
+    store.put(at(0), draft(2, 0).done()).await.unwrap();
+    let journal = async |after| -> Vec<_> {
+        let entries = store.journal(after, 9).await.unwrap().into_iter();
+        entries.map(|entry| (entry.subject, entry.bytes)).collect()
+    };
+    let read = store.journal_end().await.unwrap();
+    assert_eq!(journal(read).await, []);
+    store.heartbeat(&two, Wall(T0), b"signed").await.unwrap();
+    store.heartbeat(&one, Wall(T0), b"other").await.unwrap();
+    store.put(at(1), draft(2, 1).done()).await.unwrap();
+    let [first, second] = [(one, &b"other"[..]), (two, b"signed")]
+        .map(|(id, heartbeat)| (Subject::Entity(id), heartbeat.to_vec()));
+    assert_eq!(journal(read).await, [first, second.clone()]);
+
+    store.sweep(at(2 * HOUR)).await.unwrap();
+    assert_eq!(journal(0).await, [second]);
+    for which in [Deletions::Of(one), Deletions::Since(at(2 * HOUR).wall, 0)] {
+        let gone = store.deleted_servers(which, 9).await.unwrap();
+        assert_eq!(gone.iter().map(|it| it.node_id()).collect::<Vec<_>>(), [one]);
+    }
 }

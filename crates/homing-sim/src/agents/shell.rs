@@ -111,7 +111,7 @@ impl Mesh {
             Output::PermitsChanged { peer } => self.refresh_permits(run, peer),
             Output::Audit { time, fact } => self.log_fact(run, time, &fact),
             Output::AuditLog(order) => self.order_log(run, order),
-            Output::Keeper { .. } => {}
+            Output::Keeper { .. } | Output::Registry { .. } => {}
             // Port prediction is not simulated.
             Output::Ports(_) => {}
         }
@@ -396,6 +396,7 @@ impl Mesh {
             | Output::ConfiguredRelays(_)
             | Output::Lan(_)
             | Output::FetchPointer { .. }
+            | Output::Registry { .. }
             | Output::ReplicasChanged
             | Output::PermitsChanged { .. } => return,
             Output::Admit { endpoint, .. } => (37, endpoint.0.to_vec()),

@@ -71,6 +71,9 @@ async fn every_row_of_an_old_home_is_read_back() {
     let registry = SqliteStorage::open(home.path("registry.db")).unwrap();
     registry.check().await.unwrap();
     assert_eq!(registry.by_name(WRITTEN, &"oracle".parse().unwrap()).await.unwrap().len(), 1);
+    let totals = registry.totals(WRITTEN).await.unwrap();
+    let journal = registry.journal(0, 99).await.unwrap();
+    assert_eq!(journal.len() as u64, totals.entities + totals.withdrawn);
     assert_eq!(home.json(&["audit", "verify"])["entries"], 7);
 }
 

@@ -103,6 +103,7 @@ impl Context<'_, Dialer> {
                 let has_reason = is_kept
                     || pair.is_some_and(|pair| is_undelivered(self.now, pair))
                     || self.requests.needs_link(peer)
+                    || self.registry.wants(peer)
                     || fleets::wants_member(self, peer);
                 has_reason && peer != self.me && !self.directory.known.is_retired(peer)
             }

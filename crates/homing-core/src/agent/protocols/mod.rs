@@ -15,6 +15,7 @@ pub(crate) mod mail;
 mod outage;
 pub(crate) mod ports;
 pub(crate) mod references;
+pub(crate) mod registry;
 pub(crate) mod witness;
 
 use homing_base::{Mono, NodeId};
@@ -54,6 +55,8 @@ macro_rules! with_protocols {
             Availability = 20, "availability", availability::AvailabilityState;
             /// An encoded [`crate::audit::history::wire`] message.
             Keeper = 21, "keeper", keeper::KeeperState;
+            /// A request or reply between two registries, which only they read.
+            Registry = 28, "registry", registry::RegistryState;
         }
     };
 }

@@ -1,8 +1,8 @@
 //! The PostgreSQL backend, which several registries can share.
 //!
 //! ```text
-//! instance A ─ writer ─┐ ledger row (one writer at a time,   ┌ pool ─ reads, searches
-//! instance B ─ writer ─┴ many jobs in each transaction) ─ DB ┴ heartbeats (separate rows)
+//! instance A ─ writer ─┐ ledger row (one writer at a time,
+//! instance B ─ writer ─┴ many jobs in each transaction) ─ DB ─ pool ─ reads, searches
 //! ```
 //! Writers hold the ledger lock, so no update is lost and allocated numbers become visible in
 //! order. The pool reconnects after a lost connection. CockroachDB and YugabyteDB are untested; see
@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use homing_base::{Address, Name, NodeId, Now, Wall};
+use homing_base::{Address, IpnsName, IpnsRecord, Name, NodeId, Now, Wall};
 use sqlx::postgres::{PgArguments, PgConnectOptions, PgPoolOptions, PgRow, PgSslMode};
 use sqlx::{AssertSqlSafe, PgPool, Postgres, SqlSafeStr};
 
@@ -26,14 +26,16 @@ pub use schema::SCHEMA_VERSION;
 
 use super::database::{Column, Database, FromRow, Param, Row};
 use super::generations::{self, LatestKey};
+use super::journal::{self, JournalEntry};
 use super::read::LiveCounts;
 use super::rows::int;
 use super::verified::{VerifiedCache, damaged};
 use super::words::IndexedText;
-use super::write::{self, Answer, Work};
+use super::write::{self, Answer, Signed, Work};
 use super::{
-    Browse, Change, Count, Cursor, Filter, Hits, Outcome, Page, Put, Query, Registration, Storage,
-    StorageError, Summary, SweepCounts, Totals, Version, prepare, read,
+    Browse, Change, Count, Cursor, Deletions, Filter, Hits, Outcome, Page, Put, Query,
+    Registration, Storage, StorageError, Summary, SweepCounts, Totals, Version, deleted, prepare,
+    read,
 };
 use crate::entity::{Entity, StoredCard};
 use crate::listing::Listing;
@@ -185,6 +187,7 @@ impl Database for PostgresStorage {
     type Text = IndexedText;
 
     const NEXT_VERSION: &str = "SELECT versions + 1 FROM ledger";
+    const JOURNAL_END: &str = "SELECT last_value FROM journal_numbers";
 
     async fn query<T: FromRow>(&self, sql: &str, params: Vec<Param>) -> Outcome<Vec<T>> {
         let mut query = dynamic_statement(sql.to_owned());
@@ -284,14 +287,28 @@ impl Storage for PostgresStorage {
         self.write(Work::Card(*id, card, Box::new(listing))).await?.kept()
     }
 
-    async fn heartbeat(&self, id: &NodeId, at: Wall) -> Outcome<bool> {
-        let sql = "UPDATE entities SET heartbeat = $2 WHERE node_id = $1 AND withdrawn = FALSE
-            AND (heartbeat IS NULL OR heartbeat < $2)";
-        let query = statement(sql).bind(id.0.to_vec()).bind(int(at.0));
-        let mut transaction = self.pool.begin().await?;
-        let done = query.execute(&mut *transaction).await?;
-        transaction.commit().await.map_err(commit_failed)?;
-        Ok(done.rows_affected() > 0)
+    async fn heartbeat(&self, id: &NodeId, at: Wall, signed: &[u8]) -> Outcome<bool> {
+        write::signed(self, Signed::Heartbeat(*id, at, signed.to_vec())).await
+    }
+
+    async fn put_reference(&self, record: IpnsRecord) -> Outcome<bool> {
+        write::signed(self, Signed::Reference(Box::new(record))).await
+    }
+
+    async fn reference(&self, name: &IpnsName) -> Outcome<Option<IpnsRecord>> {
+        journal::reference(self, name).await
+    }
+
+    async fn journal(&self, after: u64, limit: u32) -> Outcome<Vec<JournalEntry>> {
+        journal::after(self, after, limit).await
+    }
+
+    async fn journal_end(&self) -> Outcome<u64> {
+        journal::end(self).await
+    }
+
+    async fn deleted_servers(&self, which: Deletions, limit: u32) -> Outcome<Vec<Entity>> {
+        deleted::list(self, which, limit).await
     }
 
     async fn search(&self, now: Now, query: &Query) -> Outcome<Hits> {

@@ -6,7 +6,9 @@ use sqlx::{PgConnection, Row};
 
 use super::writer::Failure;
 use super::{Statement, decode, dynamic_statement, statement};
-use crate::limits::{CHANGES_MAX, EVIDENCE_MAX, GENERATIONS_MAX, HISTORY_MAX};
+use crate::limits::{
+    CHANGES_MAX, DELETED_SERVERS_MAX, EVIDENCE_MAX, GENERATIONS_MAX, HISTORY_MAX, REFERENCES_MAX,
+};
 use crate::storage::batch::{
     self, Batch, ENTITY_ROWS, EntityRow, FLOOR_ROWS, LogEntry, ReplacedVersion, RowChanges, Sizes,
 };
@@ -15,7 +17,8 @@ use crate::storage::generations::{KEY_ROWS, TRIM};
 use crate::storage::rows::{self, int};
 use crate::storage::verified::VerifiedCache;
 use crate::storage::words::IndexedText;
-use crate::storage::write::{Answer, SWEEP_MAX, Work};
+use crate::storage::write::{Answer, SWEEP_MAX, Signed, Work};
+use crate::storage::{deleted, journal};
 
 type Outcome<T> = Result<T, Failure>;
 
@@ -49,12 +52,17 @@ impl<'c> Tables<'c> {
 
     /// Applies works that share a batch.
     pub(super) async fn apply(&mut self, works: &[&Work<IndexedText>]) -> Outcome<Vec<Answer>> {
+        if let [Work::Signed(signed)] = works {
+            return Ok(vec![Answer::Kept(self.save_signed(signed).await?)]);
+        }
         let (mut entities, mut floors, mut keys) = (Vec::new(), Vec::new(), Vec::new());
         if let [Work::Sweep(now)] = works {
             let at = int(now.wall.0);
             self.sizes.known -=
                 self.run(statement("DELETE FROM floors WHERE until <= $1").bind(at)).await?;
             self.run(statement(TRIM).bind(int(GENERATIONS_MAX))).await?;
+            self.run(statement(journal::TRIM).bind(int(REFERENCES_MAX))).await?;
+            self.run(statement(deleted::TRIM).bind(int(DELETED_SERVERS_MAX))).await?;
             for due in DUE {
                 let query = dynamic_statement(format!("{ENTITY_ROWS} WHERE {due}"));
                 entities.append(&mut self.load(query.bind(at).bind(int(SWEEP_MAX))).await?);
@@ -71,6 +79,7 @@ impl<'c> Tables<'c> {
             Batch::new(self.verified, &mut sizes, entities, floors, keys).apply(works)?;
         self.save_entities(&changes.entities).await?;
         self.remove(&changes.removed).await?;
+        self.save_journal(&changes).await?;
         self.save_details(&changes).await?;
         self.save_keys(&changes).await?;
         self.save_history(&changes.history).await?;
@@ -104,8 +113,48 @@ impl<'c> Tables<'c> {
         Ok(())
     }
 
+    /// Stores a heartbeat or an IPNS record, and returns whether it was newer.
+    async fn save_signed(&mut self, signed: &Signed) -> Outcome<bool> {
+        let (is_newer, kind, subject, bytes) = match signed {
+            Signed::Heartbeat(id, at, bytes) => {
+                let sql = "UPDATE entities SET heartbeat = $2 WHERE node_id = $1
+                    AND withdrawn = FALSE AND (heartbeat IS NULL OR heartbeat < $2)";
+                let changed = self.run(statement(sql).bind(id.0).bind(int(at.0))).await?;
+                (changed > 0, journal::ENTITY, id.0, bytes.as_slice())
+            }
+            Signed::Reference(record) => {
+                let key = record.name().key().0;
+                let stored = self.load(statement(journal::OF_REFERENCE).bind(key)).await?;
+                (journal::is_newer(record, &stored), journal::REFERENCE, key, record.bytes())
+            }
+        };
+        if is_newer {
+            let sql = "INSERT INTO journal (kind, subject, bytes) VALUES ($1, $2, $3)
+                ON CONFLICT (kind, subject)
+                DO UPDATE SET number = EXCLUDED.number, bytes = EXCLUDED.bytes";
+            self.run(statement(sql).bind(kind).bind(subject).bind(bytes)).await?;
+        }
+        Ok(is_newer)
+    }
+
+    /// Renumbers the entries of the changed entities, and keeps the servers that went.
+    async fn save_journal(&mut self, changes: &RowChanges<'_, IndexedText>) -> Outcome<()> {
+        let RowChanges { entities, removed, .. } = changes;
+        let sql = "INSERT INTO journal (kind, subject) SELECT 0, UNNEST($1::bytea[])
+            ON CONFLICT (kind, subject) DO UPDATE SET number = EXCLUDED.number";
+        let query = statement(sql).bind(array(entities, |row| row.node_id.0));
+        self.run_for(entities.len(), query).await?;
+        let query = statement("DELETE FROM journal WHERE kind = 0 AND subject = ANY($1)");
+        self.run_for(removed.len(), query.bind(array(removed, |row| row.node_id.0))).await?;
+        for it in &changes.deleted {
+            let query = statement(deleted::INSERT).bind(it.node_id.0).bind(&it.name);
+            let query = query.bind(&it.record).bind(&it.listing).bind(it.registered).bind(it.at);
+            self.run(query).await?;
+        }
+        Ok(())
+    }
+
     async fn save_entities(&mut self, all: &[EntityRow]) -> Outcome<()> {
-        // Heartbeats are written without the ledger's lock, so the loaded one may be out of date.
         let sql = "INSERT INTO entities (seq, node_id, name, sequence, digest, issued, expires,
               withdrawn, until, registered, updated, source, indexed)
             SELECT * FROM UNNEST($1::bigint[], $2::bytea[], $3::text[], $4::bigint[], $5::bytea[],

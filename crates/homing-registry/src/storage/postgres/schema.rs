@@ -62,6 +62,22 @@ CREATE INDEX contents_by_title ON contents
 CREATE TABLE generations (
   node_id BYTEA PRIMARY KEY, generation BIGINT NOT NULL, epoch BIGINT NOT NULL, seen BIGINT NOT NULL);
 CREATE INDEX generations_by_seen ON generations (seen ASC);
+", "
+-- One entry for each entity (kind 0) and IPNS name (1), renumbered at each change. Writers hold the
+-- ledger's lock, so these numbers become visible in order too.
+-- bytes: the latest signed heartbeat, or the IPNS record.
+CREATE SEQUENCE journal_numbers;
+CREATE TABLE journal (
+  number BIGINT NOT NULL DEFAULT nextval('journal_numbers'), kind SMALLINT NOT NULL,
+  subject BYTEA NOT NULL, bytes BYTEA NOT NULL DEFAULT '', PRIMARY KEY (kind, subject));
+CREATE INDEX journal_by_number ON journal (number ASC);
+CREATE INDEX journal_references ON journal (number ASC) WHERE kind = 1;
+INSERT INTO journal (kind, subject) SELECT 0, node_id FROM entities;
+-- MCP servers as they were last listed. at: when they went.
+CREATE TABLE deleted_servers (
+  node_id BYTEA NOT NULL, name TEXT NOT NULL, record BYTEA NOT NULL, listing TEXT NOT NULL,
+  registered BIGINT NOT NULL, at BIGINT NOT NULL, PRIMARY KEY (node_id, name));
+CREATE INDEX deleted_servers_by_time ON deleted_servers (at ASC);
 "];
 
 /// Brings the schema up to date, or refuses a newer one.

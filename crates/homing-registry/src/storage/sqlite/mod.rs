@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use homing_base::{Address, Name, NodeId, Now, Wall};
+use homing_base::{Address, IpnsName, IpnsRecord, Name, NodeId, Now, Wall};
 use parking_lot::{Mutex, RwLock};
 use rusqlite::{Connection, ErrorCode};
 use tokio::sync::Semaphore;
@@ -29,12 +29,14 @@ use writer::{Work, Writer};
 
 use super::database::{Database, FromRow, Param};
 use super::generations::{self, LatestKey};
+use super::journal::{self, JournalEntry};
 use super::terms::Terms;
 use super::verified::{VerifiedCache, damaged};
-use super::write::{self, Answer};
+use super::write::{self, Answer, Signed};
 use super::{
-    Browse, Change, Count, Cursor, Filter, Hits, Outcome, Page, Put, Query, Registration, Storage,
-    StorageError, Summary, SweepCounts, Totals, Version, prepare, read,
+    Browse, Change, Count, Cursor, Deletions, Filter, Hits, Outcome, Page, Put, Query,
+    Registration, Storage, StorageError, Summary, SweepCounts, Totals, Version, deleted, prepare,
+    read,
 };
 use crate::entity::{Entity, StoredCard};
 use crate::listing::Listing;
@@ -160,6 +162,7 @@ impl Database for SqliteStorage {
 
     const NEXT_VERSION: &str =
         "SELECT coalesce(max(seq), 0) + 1 FROM sqlite_sequence WHERE name = 'history'";
+    const JOURNAL_END: &str = "SELECT seq FROM sqlite_sequence WHERE name = 'journal'";
 
     async fn query<T: FromRow>(&self, sql: &str, params: Vec<Param>) -> Outcome<Vec<T>> {
         let (sql, params) = (sql.to_owned(), rusqlite::params_from_iter(params));
@@ -275,8 +278,28 @@ impl Storage for SqliteStorage {
         self.write(write::Work::Card(*id, card, Box::new(listing))).await?.kept()
     }
 
-    async fn heartbeat(&self, id: &NodeId, at: Wall) -> Outcome<bool> {
-        self.writer.queue(Work::Heartbeat(*id, at)).await?.await?.kept()
+    async fn heartbeat(&self, id: &NodeId, at: Wall, signed: &[u8]) -> Outcome<bool> {
+        write::signed(self, Signed::Heartbeat(*id, at, signed.to_vec())).await
+    }
+
+    async fn put_reference(&self, record: IpnsRecord) -> Outcome<bool> {
+        write::signed(self, Signed::Reference(Box::new(record))).await
+    }
+
+    async fn reference(&self, name: &IpnsName) -> Outcome<Option<IpnsRecord>> {
+        journal::reference(self, name).await
+    }
+
+    async fn journal(&self, after: u64, limit: u32) -> Outcome<Vec<JournalEntry>> {
+        journal::after(self, after, limit).await
+    }
+
+    async fn journal_end(&self) -> Outcome<u64> {
+        journal::end(self).await
+    }
+
+    async fn deleted_servers(&self, which: Deletions, limit: u32) -> Outcome<Vec<Entity>> {
+        deleted::list(self, which, limit).await
     }
 
     async fn search(&self, now: Now, query: &Query) -> Outcome<Hits> {

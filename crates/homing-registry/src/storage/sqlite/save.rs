@@ -2,19 +2,22 @@
 //!
 //! Rows change immediately and the index after the commit.
 
-use homing_base::{NodeId, Wall};
+use homing_base::{IpnsRecord, NodeId, Wall};
 use rusqlite::{Connection, OptionalExtension, Params, params};
 
 use super::query::all;
-use crate::limits::{CARD_BYTES_MAX, CHANGES_MAX, EVIDENCE_MAX, GENERATIONS_MAX, HISTORY_MAX};
-use crate::storage::Outcome;
+use crate::limits::{
+    CARD_BYTES_MAX, CHANGES_MAX, DELETED_SERVERS_MAX, EVIDENCE_MAX, GENERATIONS_MAX, HISTORY_MAX,
+    REFERENCES_MAX,
+};
 use crate::storage::batch::{self, Batch, ENTITY_ROWS, EntityRow, FLOOR_ROWS, RowChanges, Sizes};
 use crate::storage::generations::{KEY_ROWS, TRIM};
 use crate::storage::index::{Change, IndexedEntity};
 use crate::storage::rows::{self, int};
 use crate::storage::terms::Terms;
 use crate::storage::verified::VerifiedCache;
-use crate::storage::write::{Answer, SWEEP_MAX, Work};
+use crate::storage::write::{Answer, SWEEP_MAX, Signed, Work};
+use crate::storage::{Outcome, deleted, journal};
 
 /// Selects the rows that a sweep at `$1` removes: `$2` expired ones and `$2` tombstones.
 const DUE: [&str; 2] = [
@@ -36,12 +39,20 @@ pub(super) struct Tables<'t> {
 impl Tables<'_> {
     /// Applies works that share a batch.
     pub(super) fn apply(&mut self, works: &[&Work<Terms>]) -> Outcome<Vec<Answer>> {
+        if let [Work::Signed(signed)] = works {
+            return Ok(vec![Answer::Kept(match signed {
+                Signed::Heartbeat(id, at, bytes) => self.heartbeat(id, *at, bytes)?,
+                Signed::Reference(record) => self.reference(record)?,
+            })]);
+        }
         let (connection, verified) = (self.connection, self.verified);
         let (mut entities, mut floors, mut keys) = (Vec::new(), Vec::new(), Vec::new());
         if let [Work::Sweep(now)] = works {
             let at = int(now.wall.0);
             self.known -= self.execute("DELETE FROM floors WHERE until <= ?1", [at])? as i64;
             self.execute(TRIM, [int(GENERATIONS_MAX)])?;
+            self.execute(journal::TRIM, [int(REFERENCES_MAX)])?;
+            self.execute(deleted::TRIM, [int(DELETED_SERVERS_MAX)])?;
             for due in DUE {
                 let sql = format!("{ENTITY_ROWS} WHERE e.seq IN ({due})");
                 entities.extend(all::<EntityRow>(
@@ -72,14 +83,34 @@ impl Tables<'_> {
         Ok(answers)
     }
 
-    pub(super) fn heartbeat(&mut self, id: &NodeId, at: Wall) -> Outcome<bool> {
+    fn heartbeat(&mut self, id: &NodeId, at: Wall, signed: &[u8]) -> Outcome<bool> {
         let sql = "UPDATE entities SET heartbeat = ?2
              WHERE node_id = ?1 AND withdrawn = 0 AND (heartbeat IS NULL OR heartbeat < ?2)
              RETURNING seq";
         let mut statement = self.connection.prepare_cached(sql)?;
         let seq = statement.query_row(params![id.0, int(at.0)], |row| row.get(0)).optional()?;
         self.updates.extend(seq.map(|seq| Change::Heartbeat { seq, at }));
+        if seq.is_some() {
+            self.enter(journal::ENTITY, id.0, Some(signed))?;
+        }
         Ok(seq.is_some())
+    }
+
+    fn reference(&self, record: &IpnsRecord) -> Outcome<bool> {
+        let key = record.name().key().0;
+        let stored = all(self.connection, self.verified, journal::OF_REFERENCE, [key])?;
+        let is_newer = journal::is_newer(record, &stored);
+        if is_newer {
+            self.enter(journal::REFERENCE, key, Some(record.bytes()))?;
+        }
+        Ok(is_newer)
+    }
+
+    /// Moves an entry to the end of the journal. Without `bytes`, it keeps those that it has.
+    fn enter(&self, kind: i16, subject: [u8; 32], bytes: Option<&[u8]>) -> Outcome<()> {
+        let sql = "INSERT OR REPLACE INTO journal (kind, subject, bytes) VALUES (?1, ?2,
+            coalesce(?3, (SELECT bytes FROM journal WHERE kind = ?1 AND subject = ?2), x''))";
+        self.execute(sql, (kind, subject, bytes)).map(drop)
     }
 
     /// Writes and deletes as much as the largest registration; less might fit on a full disk.
@@ -98,6 +129,11 @@ impl Tables<'_> {
     fn save(&mut self, mut changes: RowChanges<'_, Terms>) -> Outcome<()> {
         for row in &changes.entities {
             self.save_entity(row, changes.texts.remove(&row.seq).map(Option::unwrap_or_default))?;
+            self.enter(journal::ENTITY, row.node_id.0, None)?;
+        }
+        for it in &changes.deleted {
+            let values = (it.node_id.0, &it.name, &it.record, &it.listing, it.registered, it.at);
+            self.execute(deleted::INSERT, values)?;
         }
         for row in &changes.removed {
             self.remove(row)?;
@@ -228,6 +264,7 @@ impl Tables<'_> {
         ] {
             self.execute(sql, [row.seq])?;
         }
+        self.execute("DELETE FROM journal WHERE kind = 0 AND subject = ?1", [row.node_id.0])?;
         self.execute("DELETE FROM evidence WHERE node_id = ?1", [row.node_id.0]).map(drop)
     }
 }

@@ -81,6 +81,20 @@ CREATE TABLE IF NOT EXISTS generations (
   seen INTEGER NOT NULL) STRICT, WITHOUT ROWID;
 CREATE INDEX IF NOT EXISTS generations_by_seen ON generations (seen);
 ",
+    "
+-- One entry for each entity (kind 0) and IPNS name (1), renumbered at each change.
+-- bytes: the latest signed heartbeat, or the IPNS record.
+CREATE TABLE IF NOT EXISTS journal (
+  number INTEGER PRIMARY KEY AUTOINCREMENT, kind INTEGER NOT NULL, subject BLOB NOT NULL,
+  bytes BLOB NOT NULL, UNIQUE (kind, subject)) STRICT;
+CREATE INDEX IF NOT EXISTS journal_references ON journal (kind, number) WHERE kind = 1;
+INSERT OR IGNORE INTO journal (kind, subject, bytes) SELECT 0, node_id, x'' FROM entities;
+-- MCP servers as they were last listed. at: when they went.
+CREATE TABLE IF NOT EXISTS deleted_servers (
+  node_id BLOB NOT NULL, name TEXT NOT NULL, record BLOB NOT NULL, listing TEXT NOT NULL,
+  registered INTEGER NOT NULL, at INTEGER NOT NULL, PRIMARY KEY (node_id, name)) STRICT;
+CREATE INDEX IF NOT EXISTS deleted_servers_by_time ON deleted_servers (at);
+",
 ];
 
 /// Opens a connection for writing and brings the schema up to date.

@@ -8,7 +8,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
-use homing_base::{NodeId, Wall};
 use rusqlite::{Connection, TransactionBehavior};
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -24,7 +23,6 @@ use crate::storage::{Outcome, StorageError};
 /// A write request.
 pub(super) enum Work {
     Rows(write::Work<Terms>),
-    Heartbeat(NodeId, Wall),
     /// Tests whether writes work, without changing any data.
     Probe,
 }
@@ -183,7 +181,6 @@ impl Worker {
         let shares_batch = |work: &Work| work.rows().is_some_and(write::Work::shares_batch);
         for run in works.chunk_by(|a, b| shares_batch(a) && shares_batch(b)) {
             match run {
-                [Work::Heartbeat(id, at)] => answers.push(Answer::Kept(tables.heartbeat(id, *at)?)),
                 [Work::Probe] => answers.push(Answer::Kept(tables.probe()?)),
                 _ => {
                     let batch: Vec<_> = run.iter().filter_map(|work| work.rows()).collect();
