@@ -56,7 +56,7 @@ fn run() -> ExitCode {
     core_dumps::disable_for(&cli.command);
     commands::config::warn_about_typos();
     let serves = cli.command.serves();
-    let session = match session::Session::open(&cli.global, serves) {
+    let session = match session::Session::open(&cli.global, &cli.command) {
         Ok(session) => session,
         Err(error) => return output::fail(&error, cli.global.format()),
     };

@@ -10,7 +10,7 @@ use homing_node::home::Home;
 use homing_node::identity_file;
 use tokio::runtime::{Builder, Runtime};
 
-use crate::args::Global;
+use crate::args::{Command, Global};
 use crate::commands::{config, role};
 use crate::output::{self, Output};
 
@@ -32,30 +32,34 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    /// Opens the session. A command that `serves` a node also accepts its key as a credential.
-    pub(crate) fn open(global: &Global, serves: bool) -> Result<Self, ApiError> {
+    /// Opens the session. A command that serves a node also accepts its key as a credential.
+    pub(crate) fn open(global: &Global, command: &Command) -> Result<Self, ApiError> {
         let mut home = Home::locate(global.home.clone()).map_err(api_error)?;
         if let Some(file) = &global.identity {
             home = home.with_identity(std::path::absolute(file).unwrap_or_else(|_| file.clone()));
         }
-        if serves
+        if command.serves()
             && !home.names_identity()
             && let Some(file) = homing_node::systemd::credential("identity")
         {
             home = home.with_identity(file);
         }
-        // A background daemon is always given `--home`, even if its user needs none.
-        if !Home::locate(None).is_ok_and(|implied| implied.dir() == home.dir()) {
-            HomeFlag::install(home.dir());
-        }
-        Ok(Self {
+        let mut session = Self {
             home,
             home_given: global.home.is_some(),
             identity_given: global.identity.is_some(),
             out: Output::new(global.format(), global.color),
             timeout: global.timeout,
             client: std::cell::OnceCell::new(),
-        })
+        };
+        if let Some(home) = role::implied_home(&session, command)? {
+            session = session.with_home(home);
+        }
+        // A background daemon is always given `--home`, even if its user needs none.
+        if !Home::locate(None).is_ok_and(|implied| implied.dir() == session.home.dir()) {
+            HomeFlag::install(session.home.dir());
+        }
+        Ok(session)
     }
 
     /// Ends a command that has succeeded by printing its result, as [`Output::result`] does.

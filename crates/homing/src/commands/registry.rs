@@ -4,12 +4,16 @@
 //! daemon can take the role with `registry.enabled`.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use futures_util::future::join_all;
 use homing_api::agent::{Info, ServedRegistry};
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::{Address, Name, NodeId, RelayRef};
 use serde::Serialize;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 
 use super::Outcome;
 use super::join_flags::JoinFlags;
@@ -19,11 +23,16 @@ use crate::output::{self, Format, Output};
 use crate::render::fields;
 use crate::session::Session;
 
+/// How long a peer's TCP port gets to answer as a registry, which delays the start.
+const PROBE_TIME: Duration = Duration::from_secs(1);
+/// Enough for the headers and the body of that answer.
+const PROBE_BYTES_MAX: u64 = 8_192;
+
 /// Run an HTTP registry where clients can find agents without a daemon
 #[derive(Debug, Subcommand)]
 #[command(after_help = help_text!("registry"))]
 pub(crate) enum RegistryCommand {
-    /// Run a registry in the foreground and print its URL
+    /// Run a registry in the foreground and print its URL and ticket
     #[command(after_help = help_text!("registry-serve"))]
     Serve(ServeArgs),
 }
@@ -42,7 +51,7 @@ pub(crate) struct ServeArgs {
     /// Display name in catalogues
     #[arg(long, value_name = "TEXT")]
     title: Option<String>,
-    /// Another registry to include in searches; may be repeated
+    /// Copy and search a registry that has only a URL, without joining it; may be repeated
     #[arg(long, value_name = "URL")]
     registry: Vec<String>,
     /// The name to claim
@@ -51,7 +60,7 @@ pub(crate) struct ServeArgs {
     /// Relay URL as printed by `homing relay serve`; may be repeated
     #[arg(long, value_name = "URL")]
     relay: Vec<RelayRef>,
-    /// A peer to join through; may be repeated
+    /// Join another registry by the ticket that it prints, or any peer; may be repeated
     #[arg(long, value_name = "PEER")]
     peer: Vec<String>,
     #[command(flatten)]
@@ -80,7 +89,26 @@ struct Ready {
 
 pub(crate) async fn run(session: &Session, command: RegistryCommand) -> Outcome {
     let RegistryCommand::Serve(args) = command;
+    join_all(args.peer.iter().map(|peer| warn_about_http_port(peer))).await;
     role::serve(session, "registry", settings(&args), &args.join, print).await
+}
+
+/// Warns about a peer that is a registry's HTTP port. Its node may have that number for UDP too.
+async fn warn_about_http_port(peer: &str) {
+    let socket = peer.rsplit('@').next().unwrap_or(peer);
+    let is_registry = async {
+        let mut stream = TcpStream::connect(socket).await.ok()?;
+        stream.write_all(b"GET /v1/info HTTP/1.0\r\nhost: localhost\r\n\r\n").await.ok()?;
+        let mut answer = String::new();
+        stream.take(PROBE_BYTES_MAX).read_to_string(&mut answer).await.ok()?;
+        Some(answer.contains("homing.info/v1"))
+    };
+    if tokio::time::timeout(PROBE_TIME, is_registry).await == Ok(Some(true)) {
+        output::inform(&format!(
+            "warning: {peer} is a registry's HTTP port, which cannot be joined; pass --peer the \
+             ticket that it prints when it starts"
+        ));
+    }
 }
 
 pub(super) fn settings(args: &ServeArgs) -> Flags {
@@ -121,6 +149,10 @@ fn print(out: Output, info: &Info, _: &homing_api::agent::ConfigView) -> Result<
     }
     output::show(&format!("✓ registry running (pid {})\n{}", ready.pid, block(&ready)));
     output::inform(&format!("\ntry it:\n  curl {}/v1/entities\n", ready.url));
+    if let Some(ticket) = &ready.ticket {
+        // A wrapped ticket could not be pasted.
+        output::print(&format!("join it with:\n  homing registry serve --peer {ticket}\n"));
+    }
     Ok(())
 }
 

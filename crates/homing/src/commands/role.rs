@@ -1,18 +1,22 @@
 //! Runs an infrastructure node (`relay serve`, `registry serve`) in the foreground.
 //!
 //! Unless `--home` or `HOMING_HOME` is set, it uses `~/.homing-ROLE`, so an agent can run
-//! alongside.
+//! alongside. On a host without an agent, the commands that need no daemon use that home too.
 
 use homing_api::agent::{ConfigView, Info};
 use homing_api::hint::shell_path;
 use homing_api::{ApiError, Client, Code};
+use homing_home::backup::ROLES;
 use homing_node::home::Home;
 use homing_node::logs::LogTarget;
 
 use super::Outcome;
+use super::config::ConfigCommand;
 use super::daemon_run::{self, NodeOptions};
 use super::join_flags::{self, JoinFlags};
+use super::key::KeyCommand;
 use super::start::Flags;
+use crate::args::Command;
 use crate::output::{self, Output};
 use crate::session::{Session, api_error};
 
@@ -61,12 +65,85 @@ async fn announce(
     Ok(())
 }
 
+/// Returns the role's home if a command is meant for it: the command works on an existing home
+/// without its daemon, no home is named, and this host has that role but no agent.
+///
+/// Other commands never reach a role unasked, so that `down` cannot stop a relay and `up` makes an
+/// agent.
+pub(crate) fn implied_home(session: &Session, command: &Command) -> Result<Option<Home>, ApiError> {
+    let is_named = session.names_home()
+        || session.home.names_identity()
+        || std::env::var_os("HOMING_SOCKET").is_some_and(|it| !it.is_empty());
+    if is_named || !works_offline(command) {
+        return Ok(None);
+    }
+    let homes = ROLES.map(|role| (role, home_of(session, role)));
+    let present: Vec<_> = homes.iter().filter(|(_, home)| is_used(home)).collect();
+    let flag = |home: &Home| format!("--home {}", shell_path(home.dir()));
+    match present[..] {
+        [(role, home)] if !is_used(&session.home) => {
+            output::inform(&format!(
+                "note: this host has no agent; using the {role}'s {}",
+                flag(home)
+            ));
+            return Ok(Some(home.clone()));
+        }
+        [(_, relay), (_, registry)] if !is_used(&session.home) => {
+            let (relay, registry, agent) = (flag(relay), flag(registry), flag(&session.home));
+            return Err(ApiError::new(
+                Code::Usage,
+                "this host has a relay and a registry, but no agent",
+            )
+            .hint(format!("add {relay} or {registry}, or {agent} for a new agent")));
+        }
+        _ => {}
+    }
+    // A role's setting may be meant for one that runs beside the agent, or has yet to start.
+    if let Command::Config(ConfigCommand::Set { key, .. } | ConfigCommand::Get { key }) = command
+        && let Some((role, home)) =
+            homes.iter().find(|(role, _)| key.split('.').next() == Some(*role))
+    {
+        let flag = flag(home);
+        output::inform(&format!(
+            "note: this is the agent's setting; for `homing {role} serve`, add {flag}"
+        ));
+    }
+    Ok(None)
+}
+
+fn works_offline(command: &Command) -> bool {
+    match command {
+        // These make an agent's key, or cover the homes of the roles anyway.
+        Command::Key(
+            KeyCommand::Init
+            | KeyCommand::Import { .. }
+            | KeyCommand::Issue(_)
+            | KeyCommand::OwnerSecret { .. }
+            | KeyCommand::Restore(_)
+            | KeyCommand::Backup(_),
+        ) => false,
+        Command::Key(_)
+        | Command::Config(_)
+        | Command::Logs(_)
+        | Command::Audit(_)
+        | Command::Calls(_)
+        | Command::Doctor
+        | Command::SupportBundle(_) => true,
+        _ => false,
+    }
+}
+
+/// Returns whether a home has a key, or has run with one that is kept elsewhere.
+fn is_used(home: &Home) -> bool {
+    home.identity().exists() || home.database().exists()
+}
+
 /// Adds to the error about a missing daemon that a relay or registry runs beside the default home.
 pub(crate) fn running_instead(session: &Session, error: &ApiError) -> Option<ApiError> {
     if error.code != Code::DaemonNotRunning || session.names_home() {
         return None;
     }
-    let homes = ["relay", "registry"].map(|role| (role, home_of(session, role)));
+    let homes = ROLES.map(|role| (role, home_of(session, role)));
     let (role, home) = homes.iter().find(|(_, home)| home.holder().is_some())?;
     let usual = error.hint.as_ref()?;
     let dir = shell_path(home.dir());

@@ -1,27 +1,21 @@
-//! Tests `homing find` against a registry.
+//! Tests real registries: `homing find` against one, and the home that commands use on its host.
 
-use std::io::{Read, Write};
+mod mesh;
+mod support;
 
-use crate::support::Home;
-
-/// Starts a loopback registry and returns its home and URL.
-fn registry() -> (Home, String) {
-    let mut home = Home::new();
-    home.spawn(&["registry", "serve", "--listen", "127.0.0.1:0"]);
-    let info = home.until_ok(&["info"]);
-    let url = info["serving_registry"]["url"].as_str().unwrap().to_owned();
-    (home, url)
-}
+use self::support::Registry;
+use crate::support::{Home, finished};
 
 #[test]
 fn registered_agents_are_found_and_startup_errors_are_reported() {
-    let (home, url) = registry();
+    let registry = Registry::start(&[]);
+    let (home, listen) = (&registry.home, &registry.listen);
     let agent = Home::new();
     agent.json(&["key", "init"]);
     let record = agent.path("record.cose").display().to_string();
     agent.json(&["record", "new", "--name", "oracle", "--tag", "weather", "--to", &record]);
-    let listen = url.trim_start_matches("http://").to_owned();
-    assert_eq!(post(&listen, &std::fs::read(&record).unwrap()), "HTTP/1.1 201 Created");
+    let record = std::fs::read(&record).unwrap();
+    assert_eq!(registry.send("POST /v1/entities", "application/cose", &record).0, 201);
 
     let found = home.json(&["find", "weather"]);
     assert_eq!(found["schema"], "homing.found/v1");
@@ -29,24 +23,42 @@ fn registered_agents_are_found_and_startup_errors_are_reported() {
     let nobody = home.run(&["find", "submarines"]);
     assert_eq!((nobody.code, nobody.stdout.trim()), (0, "no matching agents found"));
     let other = Home::new();
-    let refused = other.failure(&["registry", "serve", "--listen", &listen]);
+    let refused = other.failure(&["registry", "serve", "--listen", listen]);
     assert_eq!(refused["code"], "port_in_use");
     let wrong = other.failure(&["registry", "serve", "--database", "mysql://x"]);
     assert_eq!(wrong["code"], "config_invalid");
 }
 
-/// Registers a record and returns the status line.
-fn post(to: &str, record: &[u8]) -> String {
-    let mut stream = std::net::TcpStream::connect(to).unwrap();
-    let length = record.len();
-    write!(
-        stream,
-        "POST /v1/entities HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/cose\r\n\
-         content-length: {length}\r\nconnection: close\r\n\r\n"
-    )
-    .unwrap();
-    stream.write_all(record).unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).unwrap();
-    answer.lines().next().unwrap_or_default().to_owned()
+#[test]
+fn commands_without_a_daemon_reach_the_role_of_a_host_that_has_no_agent() {
+    let host = Home::new();
+    let run = |args: &[&str]| {
+        let mut command = host.command(args);
+        finished(command.env_remove("HOMING_HOME").env("HOME", host.dir()).output().unwrap())
+    };
+    let init = |role: &str| {
+        let home = host.path(&format!(".homing-{role}")).display().to_string();
+        assert_eq!(run(&["--home", &home, "key", "init"]).code, 0);
+        run(&["--home", &home, "key", "show", "-o", "name"]).stdout
+    };
+    let early = run(&["config", "get", "registry.title"]);
+    assert!(early.stderr.contains(".homing-registry"), "{early:?}");
+
+    let key = init("registry");
+    let set = run(&["config", "set", "registry.title", "Renamed"]);
+    assert!(set.code == 0 && set.stderr.contains(".homing-registry"), "{set:?}");
+    let saved = std::fs::read_to_string(host.path(".homing-registry/config.toml")).unwrap();
+    assert!(saved.contains("Renamed") && !host.path(".homing").exists(), "{saved}");
+    assert_eq!(run(&["key", "show", "-o", "name"]).stdout, key);
+
+    init("relay");
+    let unclear = run(&["config", "set", "log.level", "debug"]);
+    assert!(unclear.code == 2 && unclear.stderr.contains(".homing-relay"), "{unclear:?}");
+
+    assert_eq!(run(&["key", "init"]).code, 0);
+    let own = run(&["key", "show", "-o", "name"]);
+    assert!(own.code == 0 && own.stdout != key, "{own:?}");
+    let beside = run(&["config", "set", "registry.title", "Other"]);
+    assert!(beside.stderr.contains(".homing-registry"), "{beside:?}");
+    assert!(host.path(".homing/config.toml").exists());
 }
