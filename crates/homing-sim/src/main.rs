@@ -130,9 +130,17 @@ fn main() -> anyhow::Result<ExitCode> {
         }
         Command::References { seed, keepers, helpers, turnover, lifetime_hours, days } => {
             let lifetime = std::time::Duration::from_secs(lifetime_hours * 3_600);
-            let owner_days = days;
-            let scenario =
-                ReferenceScenario { seed, keepers, helpers, turnover, lifetime, days, owner_days };
+            let (owner_days, asks_keepers) = (days, false);
+            let scenario = ReferenceScenario {
+                seed,
+                keepers,
+                helpers,
+                turnover,
+                lifetime,
+                days,
+                owner_days,
+                asks_keepers,
+            };
             println!("{:#?}", references::play(scenario));
             return Ok(ExitCode::SUCCESS);
         }

@@ -37,6 +37,8 @@ const READER: usize = 1;
 const FIRST_SERVER: usize = 2;
 /// How long a keeper stays offline.
 const ABSENCE: Duration = Duration::from_mins(10);
+/// The keepers that a reader is linked to, if it asks any.
+const KEEPERS_ASKED: usize = 3;
 /// Interval between lookups.
 const SAMPLE_MINUTES: usize = 30;
 
@@ -52,12 +54,14 @@ with_defaults! {
         pub helpers: usize = 0,
         /// Fraction of nodes that leave per hour.
         pub turnover: f64 = 0.2,
-        /// How long a record is valid.
+        /// How long a record is valid; zero for a lasting reference.
         pub lifetime: Duration = Duration::from_hours(12),
         /// Number of days to simulate.
         pub days: u64 = 30,
         /// Number of days on which the owner comes online for an hour.
         pub owner_days: u64 = 30,
+        /// Whether the reader also asks keepers, as a peer that they trust.
+        pub asks_keepers: bool = false,
     }
 }
 
@@ -372,13 +376,19 @@ impl Network {
         });
     }
 
-    /// Resolves the reference through the DHT with an empty cache.
+    /// Resolves the reference with an empty cache.
     fn sample(&mut self) {
         self.check_views();
         let (key, owner) = (self.nodes[READER].key.clone(), self.id(OWNER));
         self.drive(READER, |process, now| {
             let (settings, disk) = Default::default();
             process.references = References::new(settings, key, false, disk, [7; 32], now);
+        });
+        let is_asked = |it: &usize| self.scenario.asks_keepers && self.nodes[*it].process.is_some();
+        for keeper in self.keepers().filter(is_asked).take(KEEPERS_ASKED).collect::<Vec<_>>() {
+            self.link(READER, keeper);
+        }
+        self.drive(READER, |process, now| {
             let key = ReferenceKey::Bound { owner, name: name() };
             process.references.resolve(now, RequestId(1), key, Duration::from_secs(10));
         });

@@ -270,7 +270,7 @@ impl Requirements {
         let (failed, of, overhead, versions) = if strategy.is_reference() {
             (
                 ratio(row.failed.max(3), row.lookups).min(1.0),
-                "a simulated week with the owner online one hour a day",
+                "ten simulated days, of which the owner is away for the last eight",
                 (9.0, "little traffic beyond that of the underlying DHT".into()),
                 (6.0, "sequence numbers, plus a history if the audit log is enabled".into()),
             )

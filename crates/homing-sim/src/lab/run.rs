@@ -26,10 +26,11 @@ use crate::world::hex;
 const FORMAT: u32 = 1;
 /// Interval between progress checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Length of a reference trial.
-const REFERENCE_DAYS: u64 = 7;
+/// Length of a reference trial. It outlasts the owner's last record, since the DHT holds a valid
+/// one without keepers.
+const REFERENCE_DAYS: u64 = 10;
+const REFERENCE_OWNER_DAYS: u64 = 2;
 const REFERENCE_KEEPERS: usize = 12;
-const REFERENCE_LIFETIME: Duration = Duration::from_secs(2 * 86_400);
 
 /// The parameters of one trial.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
@@ -296,7 +297,7 @@ fn of_job(fleet: &Fleet, job: &Job) -> Fleet {
     Fleet { strategy: job.strategy, sessions, agents, records, ..fleet.clone() }
 }
 
-/// Simulates a reference for a week, with its owner online one hour a day.
+/// Simulates a lasting reference whose owner publishes on the first days, and then stays away.
 fn reference(job: &Job, fleet: &Fleet, stop: &Stop) -> Trial {
     let own = fleet.sessions.map_or(0.01, |s| s.turnover_per_hour());
     let turnover = job.turnover.unwrap_or(own).max(0.001);
@@ -309,9 +310,10 @@ fn reference(job: &Job, fleet: &Fleet, stop: &Stop) -> Trial {
         keepers,
         helpers,
         turnover,
-        lifetime: REFERENCE_LIFETIME,
+        lifetime: Duration::ZERO,
         days: REFERENCE_DAYS,
-        owner_days: REFERENCE_DAYS,
+        owner_days: REFERENCE_OWNER_DAYS,
+        asks_keepers: true,
     };
     let seen = references::play_until(scenario, &stop.now);
     let found = (seen.newest + seen.older) as usize;

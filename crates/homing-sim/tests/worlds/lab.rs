@@ -161,6 +161,27 @@ fn an_interrupted_trial_is_reported_but_not_saved() {
 }
 
 #[test]
+fn a_plan_scores_a_reference_higher_with_keepers() {
+    let wish = homing_sim::lab::plan::Requirements {
+        agents: 20,
+        lifetime: Span::seconds(6.0 * 3_600.0),
+        model: Model::Weibull,
+        audit: false,
+        content: true,
+        self_contained: false,
+        weights: Weights::defaults(false),
+    };
+    let (dir, stop) = (tempfile::tempdir().unwrap(), AtomicBool::new(false));
+    let run = Run::create(dir.path(), "plan", wish.fleet(), wish.jobs(), ().into()).unwrap();
+    let trials = run.play(&RunOptions { jobs: 1, stop: &stop, deadline: None }, &mut |_| {});
+    let candidates = wish.advice(&trials.unwrap()).unwrap().candidates;
+    let of = |strategy| candidates.iter().find(|it| it.strategy == strategy).unwrap();
+    let (kept, alone) = (of(Strategy::IpnsKept), of(Strategy::Ipns));
+    assert!(kept.scores[0].evidence.starts_with("0 of "), "{kept:?}");
+    assert!(kept.total > alone.total + 0.5, "{kept:?} {alone:?}");
+}
+
+#[test]
 fn a_reference_simulation_can_be_interrupted() {
     let results = homing_sim::references::play_until(Default::default(), &AtomicBool::new(true));
     assert_eq!(results.asked, 0);

@@ -168,8 +168,8 @@ fn page(done: &RunResults, rows: &[Row]) -> Page {
     page.charts(&charts(&done.trials));
     page.soft(
         "Dots show individual seeds and lines show their means. The latency, recovery and topology \
-         charts use the last turnover and seed. Reference strategies simulate a week with the \
-         owner online one hour a day, and report no network figures.",
+         charts use the last turnover and seed. Reference strategies simulate ten days with \
+         the owner away for the last eight, and report no network figures.",
     );
     page.heading("Figures");
     page.results(rows);
