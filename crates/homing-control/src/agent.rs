@@ -140,6 +140,9 @@ impl AgentHandle {
     /// peer, or by the records of a name's claimants.
     #[boxed]
     pub async fn detailed_error(&self, subject: &str, failure: &Failure) -> Option<ApiError> {
+        if let Some(error) = self.namesake_error(subject, failure).await {
+            return Some(error);
+        }
         let now = self.now();
         let view = match *failure {
             Failure::Superseded { .. } => {
@@ -170,6 +173,22 @@ impl AgentHandle {
             _ => return None,
         };
         problem::keys::of_peer(subject, &view)
+    }
+
+    /// Describes a failure to reach a peer by a name that another trusted peer claims too.
+    async fn namesake_error(&self, subject: &str, failure: &Failure) -> Option<ApiError> {
+        let (Failure::Offline { peer, .. }
+        | Failure::NoRoute { peer, .. }
+        | Failure::NotTrusted { peer, .. }
+        | Failure::Retired { peer }) = *failure
+        else {
+            return None;
+        };
+        let (now, Ok(PeerRef::Name(name))) = (self.now(), peer_ref(subject)) else { return None };
+        let view = self.query(move |agent| agent.peer(now, peer)).await.ok()?;
+        let namesake = view.trusted_namesake.filter(|_| view.name.as_ref() == Some(&name))?;
+        let error = problem::of_failure(self.node_id, subject, failure, now.wall);
+        Some(problem::with_namesake(error, &name, namesake))
     }
 
     /// Runs a command, unless its answer is published. The outer error means that the agent has

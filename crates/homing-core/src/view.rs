@@ -25,6 +25,8 @@ pub struct PeerView {
     /// The name it claims in its record, or in its request while the record is unknown. A fellow
     /// member is shown only under a name that it holds.
     pub name: Option<Name>,
+    /// Another trusted peer that claims the name that is remembered for this one.
+    pub trusted_namesake: Option<NodeId>,
     /// The state of trust.
     pub trust: TrustView,
     /// Its newest known record; may have expired.

@@ -34,6 +34,24 @@ pub(crate) fn ambiguous(
         .hint(format!("use a node ID, or choose one: {HOMING} name alias {name} NODE_ID"))
 }
 
+/// Adds that `name` means an earlier agent, while a trusted `namesake` claims it too.
+pub(crate) fn with_namesake(error: ApiError, name: &Name, namesake: NodeId) -> ApiError {
+    let (why, hint) = namesake_advice(name, namesake);
+    let before = error.why.as_ref().map(|why| format!("{why}; ")).unwrap_or_default();
+    error.why(before + &why).hint(hint)
+}
+
+/// Returns the cause and the next step for a name that is remembered for another than `namesake`.
+pub fn namesake_advice(name: &Name, namesake: NodeId) -> (String, String) {
+    let id = namesake.fmt_short();
+    (
+        format!(
+            "the name means the agent that had it first, but the trusted peer {id} claims it too"
+        ),
+        format!("if {id} has replaced that agent: {HOMING} name alias {name} {namesake}"),
+    )
+}
+
 /// Describes a failed command. `what` is its subject as the user typed it.
 pub fn of_failure(me: NodeId, what: &str, failure: &Failure, now: Wall) -> ApiError {
     match failure {

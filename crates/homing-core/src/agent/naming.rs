@@ -108,6 +108,22 @@ pub(super) fn claimed_name(state: &State, peer: NodeId) -> Option<&Name> {
     }
 }
 
+/// Lists the other identities that claim a pinned name, unless an alias has settled it.
+pub(super) fn rivals(state: &State, now: Now, name: &Name) -> impl Iterator<Item = NodeId> + use<> {
+    let names = &state.directory.names;
+    let pinned = names.pins().get(name).copied().filter(|_| !names.aliases().contains_key(name));
+    let claimants = pinned.map(|_| state.directory.known.claimants(now, name));
+    claimants.into_iter().flatten().filter(move |claimant| Some(*claimant) != pinned)
+}
+
+/// Returns a trusted peer that claims the name pinned to `peer`, as after the loss of a key.
+pub(super) fn trusted_namesake(state: &State, now: Now, peer: NodeId) -> Option<NodeId> {
+    let is_pinned = |name: &&Name| state.directory.names.pins().get(*name) == Some(&peer);
+    let name = claimed_name(state, peer).filter(is_pinned)?;
+    let trusted = rivals(state, now, name).filter(|it| state.statements.trust.is_mutual(now, *it));
+    trusted.max_by_key(|it| state.directory.known.record(*it).map(|record| record.issued))
+}
+
 /// Lists the claimants of `name`, from valid records, trusted peers' last records and requests.
 fn claims(state: &State, now: Now, name: &Name) -> Claims {
     let mut all = BTreeSet::from_iter(state.directory.known.claimants(now, name));

@@ -263,11 +263,8 @@ impl Agent {
     /// Returns whether another identity claims a pinned name that no alias has settled.
     #[must_use]
     pub fn has_contested_name(&self, now: Now) -> bool {
-        let (names, known) = (&self.state.directory.names, &self.state.directory.known);
-        names.pins().iter().any(|(name, pinned)| {
-            !names.aliases().contains_key(name)
-                && known.claimants(now, name).iter().any(|claimant| claimant != pinned)
-        })
+        let mut pins = self.state.directory.names.pins().keys();
+        pins.any(|name| naming::rivals(&self.state, now, name).next().is_some())
     }
 
     /// Lists every related or connected peer, ordered by node ID.
@@ -320,6 +317,7 @@ impl Agent {
             node_id: peer,
             alias: state.directory.names.alias_of(peer).cloned(),
             name: name.cloned(),
+            trusted_namesake: naming::trusted_namesake(state, now, peer),
             record: state.directory.known.record(peer).cloned(),
             links: connections.links.of(peer).filter_map(link_view).collect(),
             dialled_at: unanswered::of_peer(state, peer),

@@ -86,7 +86,7 @@ impl Names {
             return settled(*peer);
         }
         if let Some(pinned) = self.pins.get(name) {
-            return match claims.all.first() {
+            return match claims.trusted.first().or(claims.all.first()) {
                 Some(claimant) if !claims.all.contains(pinned) => Err(Failure::NameMoved {
                     name: name.clone(),
                     pinned: *pinned,

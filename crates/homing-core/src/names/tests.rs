@@ -57,7 +57,7 @@ fn a_pin_holds_against_newcomers_and_reports_a_move() {
     assert_eq!(resolve_locally(&names, &claims(&[], &[4, 5])), Ok(Some(id(4))));
     assert_eq!(resolve_locally(&names, &claims(&[], &[])), Ok(Some(id(4))));
     assert!(matches!(
-        resolve_locally(&names, &claims(&[5], &[5])),
+        resolve_locally(&names, &claims(&[5], &[3, 5])),
         Err(Failure::NameMoved { pinned, claimant, .. }) if pinned == id(4) && claimant == id(5)
     ));
 }

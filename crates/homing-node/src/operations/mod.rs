@@ -167,7 +167,10 @@ fn reason_if_asked(shared: &Shared, peer: &PeerView, now: Now, idle: bool) -> Op
         }
         PathKind::Offline => {
             let mut reason = why_offline(peer, &label, now.wall);
-            if shared.transport.relays().is_empty() {
+            if let Some((name, namesake)) = peer.name.as_ref().zip(peer.trusted_namesake) {
+                let (why, hint) = problem::namesake_advice(name, namesake);
+                (reason.text, reason.hint) = (format!("{}; {why}", reason.text), Some(hint));
+            } else if shared.transport.relays().is_empty() {
                 reason.hint = Some(problem::reintroduce(reason.hint.as_deref()));
             }
             Some(reason)

@@ -92,6 +92,7 @@ pub(super) fn standing(agent: &Agent, now: Now, view: &PeerView) -> Option<Fleet
         standing.warnings.push(words::name_claimed(&name, &fleet, holder));
         standing.name_holder = Some(NameHolder::new(fleet, holder));
     }
+    standing.warnings.extend(remembered_for_another(agent, now, view));
     if standing.ours == Some(GrantEffect::WithinPolicy) {
         let denied = access.denied_by_policy().join(", ");
         if !denied.is_empty() {
@@ -120,6 +121,19 @@ pub(super) fn standing(agent: &Agent, now: Now, view: &PeerView) -> Option<Fleet
     }
     let defers = effects.into_iter().flatten().any(|effect| effect != GrantEffect::BeyondPolicy);
     (defers || !standing.member_of.is_empty() || !standing.warnings.is_empty()).then_some(standing)
+}
+
+/// Warns that a trusted peer's name still leads to the agent that had it first.
+fn remembered_for_another(agent: &Agent, now: Now, view: &PeerView) -> Option<String> {
+    let (id, name) = (view.node_id, view.name.as_ref().filter(|_| view.trust.is_mutual)?);
+    let first = agent.resolve_locally(now, &PeerRef::Name(name.clone())).ok()?;
+    (first != id && agent.peer(now, first).trusted_namesake == Some(id)).then(|| {
+        format!(
+            "the name {name} still means {}, which had it first. If this agent replaces that one: \
+             homing name alias {name} {id}",
+            first.fmt_short()
+        )
+    })
 }
 
 /// Warns of each grant beyond the policy that a former member still has from this agent.

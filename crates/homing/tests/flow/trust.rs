@@ -312,3 +312,26 @@ fn a_grant_that_would_differ_from_its_request_is_refused() {
     let granted = b.json(&["api", "POST", "/v1/approve", "--data", &from_python]);
     assert_eq!(granted["limits"], json!([{"service": "mcp", "tools": ["search"]}]));
 }
+
+#[test]
+fn hints_lead_from_a_lost_key_to_its_approved_namesake() {
+    let (_relay, url) = relay();
+    let (planner, lost) = (agent("planner", &url), agent("worker", &url));
+    establish_trust(&planner, &lost, "worker");
+    planner.until_ok(PING);
+    drop(lost);
+    let worker = agent("worker", &url);
+    worker.until_ok(&["handshake", "planner"]);
+    pending_request(&planner);
+    let alias = format!("name alias worker {}", worker.node_id());
+    let approval = planner.run(&["approve", &worker.node_id()]);
+    assert!(approval.stderr.contains(&alias), "{approval:?}");
+
+    let error = planner.until_error(PING, "peer_offline");
+    assert!(error["hint"].as_str().unwrap().ends_with(&alias), "{error}");
+    let status = planner.json(&["status", "worker"]);
+    assert!(status["peers"][0]["hint"].as_str().unwrap().ends_with(&alias), "{status}");
+    planner.follow_hint(&error);
+    assert_eq!(planner.until_ok(PING)["peer"]["node_id"], worker.node_id());
+    assert!(!planner.run(&["trust", "list"]).stdout.contains("name alias"));
+}
