@@ -18,6 +18,7 @@ mod merge;
 mod own;
 mod pacing;
 mod recovery;
+mod renewal;
 mod resolve;
 mod resting;
 mod succession;
@@ -155,6 +156,8 @@ pub struct References {
     refused: u64,
     /// The next deadline, cached because the caller polls it after every input.
     due: Option<Mono>,
+    /// When the deadlines were last set by the wall clock.
+    clock_checked: Now,
 }
 
 impl References {
@@ -188,6 +191,7 @@ impl References {
             pacer: pacing::Pacer::default(),
             refused: 0,
             due: None,
+            clock_checked: now,
         };
         references.restore(stored, now);
         references.due = references.soonest();
@@ -217,6 +221,19 @@ impl References {
         let (own, kept) = self.due_by(Mono::MAX);
         self.own.edit(own, |own| hasten(&mut own.announce_at));
         self.known.edit(kept, |entry| hasten(&mut entry.announce_at));
+        self.due = self.soonest();
+    }
+
+    /// Catches up with a wall clock that may have jumped. Records expire by that clock, while the
+    /// deadlines here follow the monotonic one.
+    pub fn follow_clock(&mut self, now: Now) {
+        let last = std::mem::replace(&mut self.clock_checked, now);
+        self.hasten_renewals(now);
+        let gain = now.wall.since(last.wall).saturating_sub(now.mono.since(last.mono));
+        if gain >= self.settings.announce {
+            // The DHT's copies have aged as much.
+            self.replicate_again(now);
+        }
         self.due = self.soonest();
     }
 
@@ -294,6 +311,12 @@ impl References {
             return candidates.into_iter().map(Reference::unbound).max_by(|a, b| a.precedence(b));
         }
         candidates.into_iter().max_by(|a, b| a.precedence(b)).cloned()
+    }
+
+    /// Returns the name of this identity's reference that has an IPNS name.
+    #[must_use]
+    pub fn own_name(&self, ipns: homing_base::IpnsName) -> Option<&homing_base::ReferenceName> {
+        self.own_slots.get(&crate::io::ReferenceKey::Ipns(ipns).slot())
     }
 
     fn is_own(&self, slot: &Slot) -> bool {

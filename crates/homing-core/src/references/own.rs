@@ -14,7 +14,7 @@ use minicbor::bytes::ByteVec;
 use super::gossip::update;
 use super::limits::{
     AWAY_SHARE, HISTORY_MAX, KEEPERS_MAX, LIFETIME_LASTING, LIFETIME_MAX, LIFETIME_MIN, OWN_MAX,
-    RENEW_SHARE, SETTLE_TIME, START_WAIT, TTL_DEFAULT,
+    SETTLE_TIME, START_WAIT, TTL_DEFAULT,
 };
 use super::merge::{can_bind, ipns_slot, supersedes};
 use super::table::Row;
@@ -350,18 +350,6 @@ impl References {
         }
     }
 
-    /// Returns when the record is due for renewal.
-    fn renew_after(&mut self, now: Now, stored: &OwnReference) -> Option<Mono> {
-        if stored.reference.is_withdrawn() {
-            return None;
-        }
-        let interval = self.settings.renew.min(stored.lifetime / RENEW_SHARE);
-        let interval = self.jitter(interval);
-        let left = stored.reference.record.ends().since(now.wall);
-        let age = stored.lifetime.saturating_sub(left);
-        Some(now.mono.after(interval.saturating_sub(age)))
-    }
-
     /// Loads saved references and schedules overdue renewals right away.
     pub(super) fn restore_own(&mut self, stored: Vec<OwnReference>, now: Now) {
         for reference in stored {
@@ -382,9 +370,7 @@ impl References {
             let gone = own.stored.reference.is_withdrawn() && over;
             own.announce_at = (!gone).then(|| now.mono.after(START_WAIT));
             own.renew_at = renew_at;
-            let left = own.ends().since(now.wall);
-            let age = own.stored.lifetime.saturating_sub(left);
-            let usual = self.settings.renew.min(own.stored.lifetime / RENEW_SHARE);
+            let (age, usual) = (own.stored.age(now), own.stored.renewal_interval(&self.settings));
             own.away = (age > AWAY_SHARE * usual && renew_at.is_some()).then_some(age);
             self.own.insert(name, own);
         }

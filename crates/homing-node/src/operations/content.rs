@@ -9,7 +9,7 @@ use homing_api::documents::{
 };
 use homing_api::references::{ReferenceResolution, ResolveReference};
 use homing_api::{ApiError, Code, HOMING, Schema};
-use homing_base::{Cid, ContentId, Mono, NodeId, Service};
+use homing_base::{Cid, ContentId, IpnsName, Mono, NodeId, Service};
 use homing_transfer::content::folder::Overwrite;
 use homing_transfer::content::keepers::cid_in;
 use homing_transfer::content::{FetchSpec, FetchSummary, Label, Selection};
@@ -18,6 +18,8 @@ use crate::node::Node;
 
 /// The timeout for resolving a reference.
 const RESOLVE_MS: u64 = 10_000;
+/// The most references that lead to one content, as in kubo.
+const REFERENCE_DEPTH_MAX: usize = 32;
 /// How long keepers may take to find their relay again after its restart.
 const KEEPER_RETURN_MAX: Duration = Duration::from_secs(15);
 const KEEPER_RETURN_PAUSE: Duration = Duration::from_millis(500);
@@ -97,15 +99,8 @@ impl Node {
                     let spec = FetchSpec::of(content_id(what, &cid)?);
                     PlannedFetch { spec, reference: None, is_unconfirmed: false, began }
                 }
-                None => {
-                    let lookup =
-                        ResolveReference { reference: what.to_owned(), timeout_ms: RESOLVE_MS };
-                    self.plan_version(what, self.resolve_reference(lookup).await?, began)?
-                }
+                None => self.follow_references(what, began).await?,
             };
-        if let Some((_, name)) = plan.reference.as_ref().filter(|it| it.0 == self.node_id()) {
-            plan.is_unconfirmed = self.shared.content.may_be_outdated(name).await?;
-        }
         for holder in request.from {
             // Any one member of a tag may be the only one that has the content.
             match self.tagged(&holder, Service::CONTENT).await? {
@@ -118,6 +113,46 @@ impl Node {
         plan.spec.size_max = request.max_size_bytes;
         plan.spec.folder_to = request.folder_to.map(|path| (path.into(), overwrite));
         Ok(plan)
+    }
+
+    /// Resolves a reference, and then each IPNS name that it leads to.
+    async fn follow_references(&self, what: &str, began: Mono) -> Result<PlannedFetch, ApiError> {
+        let resolve = async |reference: String| {
+            self.resolve_reference(ResolveReference { reference, timeout_ms: RESOLVE_MS }).await
+        };
+        let mut found = resolve(what.to_owned()).await?;
+        let (mut followed, mut is_unconfirmed) = (Vec::new(), false);
+        loop {
+            is_unconfirmed |= !self.is_latest(&found).await?;
+            let Some(next) = ipns_name_in(&found.value) else {
+                let plan = self.plan_version(what, found, began)?;
+                return Ok(PlannedFetch { is_unconfirmed, ..plan });
+            };
+            followed.push(found.ipns.clone());
+            check_depth(what, &followed, &next.to_string())?;
+            found = resolve(self.spelling_of(next).await?).await.map_err(|error| {
+                let cause = error.why.as_ref().map(|why| format!("; {why}")).unwrap_or_default();
+                error.why(format!("{what} leads to /ipns/{next}{cause}"))
+            })?;
+        }
+    }
+
+    /// Spells an IPNS name as `NODEID/NAME` if it is one of this agent's, whose keepers are known.
+    async fn spelling_of(&self, ipns: IpnsName) -> Result<String, ApiError> {
+        let me = self.node_id();
+        let name = self.query(move |agent| agent.reference_state().own_name(ipns).cloned()).await?;
+        Ok(name.map_or_else(|| ipns.to_string(), |name| format!("{me}/{name}")))
+    }
+
+    /// Returns whether somebody who would know has confirmed that this is the latest version.
+    async fn is_latest(&self, found: &ReferenceResolution) -> Result<bool, ApiError> {
+        match (&found.owner, &found.name) {
+            (Some(owner), Some(name)) if owner.node_id == self.node_id() => {
+                Ok(!self.shared.content.may_be_outdated(name).await?)
+            }
+            (Some(owner), _) => Ok(has_answered(found, owner.node_id)),
+            (None, _) => Ok(!found.peers.is_empty() || found.agreed > 0),
+        }
     }
 
     /// Fetches content. A member waits for the keepers of its own reference, which may be reconnecting.
@@ -157,24 +192,14 @@ impl Node {
                 .why("that value is not a CID")
         })?;
         let mut spec = FetchSpec::of(content_id(what, &cid)?);
-        let owner = found.owner.map(|owner| owner.node_id);
+        let owner = found.owner.as_ref().map(|owner| owner.node_id);
         let is_own = owner == Some(self.node_id());
-        let peers: Vec<_> = found.peers.iter().map(|peer| peer.node_id).collect();
-        let is_confirmed = match owner {
-            Some(owner) => is_own || peers.contains(&owner),
-            None => !peers.is_empty() || found.agreed > 0,
-        };
-        spec.publisher = owner.filter(|_| !is_own).map(|owner| (owner, is_confirmed));
+        spec.publisher = owner.filter(|_| !is_own).map(|id| (id, has_answered(&found, id)));
         spec.label = Some(match found.name.clone().filter(|_| is_own) {
             Some(name) => Label::Own(name),
             None => Label::Read(what.to_owned()),
         });
-        Ok(PlannedFetch {
-            spec,
-            reference: owner.zip(found.name),
-            is_unconfirmed: !is_confirmed,
-            began,
-        })
+        Ok(PlannedFetch { spec, reference: owner.zip(found.name), is_unconfirmed: false, began })
     }
 
     #[homing_system::boxed]
@@ -230,6 +255,28 @@ impl Node {
         let (received_bytes, size_bytes) = (progress.received, progress.size);
         Ok(FetchProgress { schema: Schema::new(), cid, received_bytes, size_bytes, from })
     }
+}
+
+fn has_answered(found: &ReferenceResolution, id: NodeId) -> bool {
+    found.peers.iter().any(|peer| peer.node_id == id)
+}
+
+fn ipns_name_in(value: &str) -> Option<IpnsName> {
+    value.strip_prefix("/ipns/")?.trim_end_matches('/').parse().ok()
+}
+
+/// Refuses to go on to the IPNS name `next` in a loop, or after too many others.
+fn check_depth(what: &str, followed: &[String], next: &str) -> Result<(), ApiError> {
+    let why = if followed.iter().any(|name| name == next) {
+        format!("its references form a loop, which returns to /ipns/{next}")
+    } else if followed.len() >= REFERENCE_DEPTH_MAX {
+        format!("it leads through more than {REFERENCE_DEPTH_MAX} references")
+    } else {
+        return Ok(());
+    };
+    Err(ApiError::new(Code::Usage, format!("{what} leads to no content"))
+        .why(why)
+        .hint(format!("follow it step by step: {HOMING} resolve {what}")))
 }
 
 /// Checks that a CID is of the raw BLAKE3 kind used for content.

@@ -45,6 +45,27 @@ fn code(error: &Value) -> &str {
 }
 
 #[test]
+fn fetch_follows_references_to_other_ipns_names_but_not_in_a_loop() {
+    let (_relay, url) = relay();
+    let (a, b) = publisher_and_fetcher(&url);
+    let ipns = |published: Value| published["ipns"].as_str().unwrap().to_owned();
+    let model = ipns(a.json(&["publish", "model", "--file", &file(&a, "model.bin", b"weights")]));
+    let stable = ipns(a.json(&["publish", "stable", &model]));
+    let chosen = ipns(b.json(&["publish", "chosen", &format!("/ipns/{stable}/")]));
+    for (home, reference) in [(&b, "publisher/stable"), (&b, "chosen"), (&a, "stable")] {
+        let fetched = home.until_json(&["fetch", reference], |it| it["unconfirmed"] != true);
+        assert_eq!(std::fs::read(fetched["path"].as_str().unwrap()).unwrap(), b"weights");
+    }
+
+    a.json(&["ref", "withdraw", "model"]);
+    let error = a.failure(&["fetch", "stable"]);
+    assert!(code(&error) == "withdrawn" && error["why"].as_str().unwrap().contains(&model));
+    a.json(&["publish", "stable", &chosen]);
+    let error = b.until_error(&["fetch", "chosen"], "usage");
+    assert!(error["why"].as_str().unwrap().contains("loop"), "{error}");
+}
+
+#[test]
 fn a_file_published_under_a_reference_is_fetched_by_its_name_and_follows_it() {
     let (_relay, url) = relay();
     let (a, b) = publisher_and_fetcher(&url);

@@ -56,6 +56,15 @@ impl Part for Context<'_, ReferenceState> {
                 }
             }
             Change::RecordAccepted { record, .. } => self.note_epoch(record.node_id()),
+            Change::Resumed => {
+                let now = self.now;
+                self.own().machine.follow_clock(now);
+                // The input that has shown the jump may be a question about a reference.
+                if self.is_active() && self.instance.own.record().is_some() {
+                    self.feed(ReferencesInput::Wakeup);
+                    self.pump();
+                }
+            }
             Change::DhtRejoined => {
                 let now = self.now;
                 self.own().machine.replicate_again(now);

@@ -222,3 +222,11 @@ async fn a_holder_that_trickles_is_left_for_the_next_one() {
     assert!(std::fs::read(&fetched.path).unwrap() == content());
     assert!(fetched.from.iter().any(|peer| peer.label() == "honest") && fetched.blamed.is_empty());
 }
+
+#[test]
+fn a_chain_of_references_has_a_limit() {
+    let names: Vec<_> = (0..super::REFERENCE_DEPTH_MAX).map(|n| n.to_string()).collect();
+    assert!(super::check_depth("model", &names[1..], "next").is_ok());
+    let error = super::check_depth("model", &names, "next").unwrap_err();
+    assert!(error.why.unwrap().contains("more than 32"));
+}
