@@ -32,6 +32,8 @@ pub(crate) struct RunningLookup {
     pub replicas: Option<u32>,
     /// Unanswered queries.
     open: BTreeMap<u32, LinkId>,
+    /// The queries to neighbours that are no longer waited for. Their answers still count.
+    overdue: BTreeMap<u32, LinkId>,
     /// Neighbours asked so far.
     pub asked: Vec<NodeId>,
     /// The neighbour that returned a record.
@@ -84,6 +86,16 @@ impl Resolver {
         flight.into_iter().flat_map(|f| f.open.values().map(move |link| (*link, f.entered)))
     }
 
+    /// Lists the lookups that wait for neighbours, all of whose links pass `filter`.
+    pub(crate) fn waiting_only_for(&self, filter: impl Fn(LinkId) -> bool) -> Vec<LookupKey> {
+        let waits = |f: &RunningLookup| {
+            f.layer == Layer::Neighbours
+                && !f.open.is_empty()
+                && f.open.values().all(|link| filter(*link))
+        };
+        self.flights.iter().filter(|(_, f)| waits(f)).map(|(key, _)| key.clone()).collect()
+    }
+
     pub(crate) fn is_in_flight(&self, key: &LookupKey) -> bool {
         self.flights.contains_key(key)
     }
@@ -115,6 +127,7 @@ impl Resolver {
             found_in: None,
             replicas: None,
             open: BTreeMap::new(),
+            overdue: BTreeMap::new(),
             asked: Vec::new(),
             found_by: None,
             known: false,
@@ -137,7 +150,7 @@ impl Resolver {
         flight.close_layer(now);
         flight.layer = layer;
         flight.entered = now;
-        flight.open.clear();
+        flight.overdue.append(&mut flight.open);
         self.set_deadline(key, now.after(timeout));
     }
 
@@ -191,7 +204,7 @@ impl Resolver {
 
     /// Returns the key of a pending query.
     pub(crate) fn key_of(&self, link: LinkId, id: u32) -> Option<LookupKey> {
-        let asked = |f: &RunningLookup| f.open.get(&id) == Some(&link);
+        let asked = |f: &RunningLookup| f.open.get(&id).or(f.overdue.get(&id)) == Some(&link);
         self.flights.iter().find(|(_, f)| asked(f)).map(|(key, _)| key.clone())
     }
 
@@ -199,8 +212,9 @@ impl Resolver {
     pub(crate) fn on_answer(&mut self, key: &LookupKey, id: u32, peer: NodeId, found: bool) {
         if let Some(flight) = self.flight_mut(key) {
             flight.open.remove(&id);
+            let is_overdue = flight.overdue.remove(&id).is_some();
             if found && flight.found_in.is_none() {
-                flight.found_in = Some(flight.layer);
+                flight.found_in = Some(if is_overdue { Layer::Neighbours } else { flight.layer });
                 flight.found_by = Some(peer);
             }
         }

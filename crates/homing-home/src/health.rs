@@ -198,7 +198,7 @@ items! {
         "the DHT is converging slowly around this node",
         "check for churn or packet loss: " HOMING " dht stats";
     "dht_alone" Info after 60, None,
-        "this DHT server has no contacts",
+        "no other node of the DHT answers",
         "join through any running agent: " HOMING " up --peer TICKET; on that agent, `homing info \
             --ticket` prints the ticket";
     "store_damaged" Warning after 0, None,
@@ -454,7 +454,6 @@ impl Health {
             let rounds = c.ongoing_rounds.or(c.last_rounds).unwrap_or_default();
             format!("{rounds:.1} exchange rounds; expected at most {:.1}", c.bound_rounds)
         });
-        self.set("dht_alone", view.serving && view.contacts.is_empty(), String::new);
     }
 
     #[doc(hidden)]

@@ -94,6 +94,7 @@ impl Part for Context<'_, Lookups> {
     fn tick(&mut self) {
         let now = self.now.mono;
         let is_joining = is_joining(self);
+        self.pass_over_strangers();
         for key in self.own().resolver.take_ended(now, is_joining) {
             let has_found = self.lookups.resolver.has_found(&key);
             if !has_found && self.awaits_slow_neighbour(&key) {
@@ -124,6 +125,29 @@ impl Context<'_, Lookups> {
         if let Some(place) = place {
             places.insert(peer, place);
             neighbours.insert(place, peer);
+        }
+    }
+
+    /// Stops waiting for private seeds that have no trust with this agent, since they ignore it.
+    ///
+    /// They are asked all the same, because an agent that has moved does not know yet who trusts it.
+    /// For that reason, a lookup that cannot go on in the DHT keeps waiting.
+    fn pass_over_strangers(&mut self) {
+        let is_stranger = |link| {
+            let peer = self.connections.links.link(link).and_then(|link| link.peer());
+            peer.is_some_and(|peer| !self.connections.is_public(peer) && !self.is_admitted(peer))
+        };
+        for key in self.lookups.resolver.waiting_only_for(is_stranger) {
+            // The trust floor in this agent's own record is worth the wait.
+            if key == LookupKey::NodeId(self.me) || !dht::has_network(self) {
+                continue;
+            }
+            if self.lookups.resolver.has_found(&key) {
+                let now = self.now.mono;
+                self.own().resolver.set_deadline(&key, now);
+            } else {
+                self.continue_in_dht(&key);
+            }
         }
     }
 

@@ -7,8 +7,10 @@ use std::time::Duration;
 
 use homing_base::{Mono, Now};
 use homing_control::events::Events;
+use homing_control::problem::silence::Addresses;
 use homing_core::Agent;
-use homing_core::view::DhtView;
+use homing_core::view::{DhtContactView, DhtView};
+use homing_home::health::Health;
 
 /// The sampling interval while joining, when a user is likely to be waiting.
 const CHECK_INTERVAL_JOINING: Duration = Duration::from_secs(1);
@@ -48,4 +50,21 @@ impl DhtWatch {
             self.serving = Some(view.serving);
         }
     }
+}
+
+/// Sets `dht_alone`, with the addresses at which nothing answers.
+pub fn report_isolation(view: &DhtView, agent: &Agent, health: &Health) {
+    if view.contacts.iter().any(|contact| contact.failures == 0) {
+        return health.clear("dht_alone");
+    }
+    let seeds = agent.silent_seeds();
+    // A client without such peers has nothing to join, or is told that its relay is down.
+    let is_alone = view.serving || !seeds.is_empty();
+    let silent = Addresses::new(seeds.into_iter().chain(direct_addresses(&view.contacts)));
+    health.set("dht_alone", is_alone, || silent.map(|it| it.silence()).unwrap_or_default());
+}
+
+/// Lists each contact's `HOST:PORT`, if it has one.
+pub fn direct_addresses(contacts: &[DhtContactView]) -> impl Iterator<Item = String> {
+    contacts.iter().filter_map(|it| it.contact.place.direct).map(|address| address.to_string())
 }

@@ -11,7 +11,7 @@ use homing_control::events::Events;
 use homing_control::key_watch::{self, EpochWatch};
 use homing_control::reference_watch::ReferenceWatch;
 use homing_core::{Agent, Event};
-use homing_discovery::dht::watch::DhtWatch;
+use homing_discovery::dht::watch::{DhtWatch, report_isolation};
 use homing_home::health::Health;
 use homing_proof::rejections::RejectionWatch;
 use homing_proxy::missing::Missing;
@@ -80,6 +80,7 @@ impl Watches {
         self.is_sandboxed.store(agent.is_sandboxed(), Ordering::Relaxed);
         if let Some(view) = self.dht.check(agent, now) {
             self.health.on_dht(&view);
+            report_isolation(&view, agent, &self.health);
             self.dht.report_changes(&view, &self.events);
         }
         self.references.check(agent, &self.health, now);

@@ -35,7 +35,8 @@ impl Node {
             let rows = view.contacts.iter().map(|contact| {
                 let is_well = contact.failures == 0;
                 well += usize::from(is_well);
-                let peer = summary(agent, contact.contact.id, now);
+                let mut peer = summary(agent, contact.contact.id, now);
+                peer.name = peer.name.or_else(|| contact.stored_name.clone());
                 dht_peer(contact, peer, is_well && well <= k)
             });
             Some(rows.collect())

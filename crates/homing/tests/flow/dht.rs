@@ -2,6 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use homing_testing::clock::Clock;
+use homing_testing::{skip, until};
+use nix::sys::signal::Signal;
+use serde_json::Value;
+
+use crate::flow::stream_failures::signal;
 use crate::support::Home;
 
 fn ticket(home: &Home) -> String {
@@ -126,4 +132,46 @@ fn switched_off_it_says_so_and_no_socket_is_saved_by_it() {
     let sockets = |home: &Home| network_sockets(home.json(&["info"])["pid"].as_u64().unwrap());
     assert_eq!(sockets(&on), sockets(&off));
     assert!(sockets(&on) > 0);
+}
+
+/// Waits until one of `doctor`'s checks has this outcome, and returns all checks.
+fn until_checked(home: &Home, name: &str, outcome: &str) -> Vec<Value> {
+    until(&format!("the check {name} is {outcome}"), || {
+        let checks = home.json(&["doctor"])["checks"].as_array().unwrap().clone();
+        let found = checks.iter().any(|it| it["name"] == name && it["outcome"] == outcome);
+        if found { Ok(checks) } else { Err(checks) }
+    })
+}
+
+#[test]
+fn doctor_notices_at_once_that_no_contact_answers() {
+    let homes = chain(&["a", "b"]);
+    until_checked(&homes[1], "dht", "ok");
+    signal(&homes[0], Signal::SIGSTOP);
+    let doctor = homes[1].json(&["doctor"]);
+    signal(&homes[0], Signal::SIGCONT);
+    let check = |name: &str| {
+        doctor["checks"].as_array().unwrap().iter().find(|it| it["name"] == name).unwrap().clone()
+    };
+    assert_eq!([&check("dht")["outcome"], &check("reachable")["outcome"]], ["warn"; 2], "{doctor}");
+    assert!(check("dht")["detail"].as_str().unwrap().contains("UDP 127.0.0.1:"), "{doctor}");
+    until_checked(&homes[1], "dht", "ok");
+}
+
+#[test]
+fn an_agent_that_stays_alone_names_its_silent_peer() {
+    let mut clock = match Clock::new() {
+        Ok(clock) => clock,
+        Err(reason) => return skip("an_agent_that_stays_alone", reason),
+    };
+    let (mut home, silent) = (Home::new(), std::net::UdpSocket::bind("127.0.0.1:0").unwrap());
+    let peer = silent.local_addr().unwrap().to_string();
+    home.variables = clock.variables();
+    home.start(&["--listen", "127.0.0.1:0", "--peer", &peer]);
+    let item = until("dht_alone is shown", || {
+        clock.run_for(std::time::Duration::from_secs(20));
+        let health = home.json(&["status"])["health"].take();
+        health.as_array().unwrap().iter().find(|it| it["code"] == "dht_alone").cloned()
+    });
+    assert!(item["text"].as_str().unwrap().contains(&peer), "{item}");
 }

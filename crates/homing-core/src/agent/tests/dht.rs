@@ -68,6 +68,21 @@ fn an_agent_unknown_to_neighbours_is_found_by_id_address_and_name() {
 }
 
 #[test]
+fn a_newcomer_is_found_at_once_and_nobody_waits_for_a_seed_that_ignores_strangers() {
+    let mut world = World::new();
+    chain(&mut world, &[1, 2, 3, 4, 5]);
+    for (n, through) in [(10, 1), (11, 5), (12, 4)] {
+        client(&mut world, n, through);
+    }
+    world.run_for(secs(1));
+    for peer in [PeerRef::NodeId(id(11)), name("agent-12")] {
+        let before = world.now;
+        assert_eq!(resolved(&mut world, 10, peer).layer, Layer::Dht);
+        assert!(world.now.since(before) < crate::limits::LOOKUP_TIMEOUT / 2);
+    }
+}
+
+#[test]
 fn what_nobody_knows_is_not_found_in_a_few_seconds() {
     let mut world = World::new();
     chain(&mut world, &[1, 2, 3, 4, 5]);
@@ -421,4 +436,28 @@ fn a_linked_seed_that_missed_the_join_is_asked_again() {
     world.run_for(secs(10));
     assert_eq!(contacts(&world), 1);
     assert_eq!(world.agent(2).counters().links_proven, 1);
+}
+
+#[test]
+fn references_are_renewed_and_stored_again_after_steps_of_the_wall_clock() {
+    const DAY: u64 = 24 * 3_600;
+    let mut world = World::new();
+    chain(&mut world, &[1, 2, 3]);
+    let keys = [("short", Some(secs(DAY))), ("lasting", None)].map(|(name, lifetime)| {
+        let (name, value): (homing_base::ReferenceName, _) = (name.parse().unwrap(), "/a".into());
+        let key = ReferenceKey::Bound { owner: id(1), name: name.clone() };
+        let publish = ReferenceCommand::Publish { name, value, lifetime, ttl: None, keepers: None };
+        world.command(1, Command::Reference(publish)).unwrap();
+        key
+    });
+    world.run_for(secs(20));
+    for day in [2, 10] {
+        world.skew.extend([1, 2, 3].map(|n| (n, day * DAY as i64 * 1_000)));
+        for (reader, key) in [1, 3].into_iter().flat_map(|n| keys.clone().map(|key| (n, key))) {
+            let found = world.command(reader, Command::ResolveReference { key, timeout: secs(5) });
+            let Ok(Answer::ReferenceResolved(found)) = found else { panic!("{day}: {found:?}") };
+            assert!(found.reference.record.ends() > world.clock(reader).wall);
+            world.run_for(secs(20));
+        }
+    }
 }

@@ -359,9 +359,11 @@ impl Context<'_, DhtState> {
         let now = self.now.mono;
         let is_due = node(self).and_then(|node| node.put_at).is_some_and(|at| at <= now);
         let Some(record) = self.instance.own.record().filter(|_| is_due).cloned() else { return };
+        let is_member = self.fleets.has_joined();
         self.with_node(|node| {
-            // With an empty table the store does nothing; the next join schedules it again.
-            (node.put_at, node.put_last) = (None, Some(now));
+            // With an empty table the store does nothing; the next join schedules it again. That
+            // must not wait, unless a fleet finds this agent meanwhile.
+            (node.put_at, node.put_last) = (None, (is_member || node.is_joined()).then_some(now));
             for put in puts(&record, true) {
                 node.start(Purpose::Put, put);
             }
