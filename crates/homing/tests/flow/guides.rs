@@ -81,7 +81,7 @@ macro_rules! guides {
 }
 
 guides! {
-    a2a anchoring attestation audit cards clients console content expose fleet_keys fleets
+    a2a anchoring attestation audit cards clients console content dht expose fleet_keys fleets
     forward getting_started handshakes install keys lab mcp mcp_import messages models monitoring
     public_https registry relays replicas sandbox spot tool_rules troubleshooting tun whole_system
 }
