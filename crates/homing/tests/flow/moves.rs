@@ -36,8 +36,12 @@ fn an_agent_keeps_its_address_over_eleven_moves() {
 
 #[test]
 fn the_demo_moves_an_agent() {
-    let home = Home::new();
+    let (mut home, temporary) = (Home::new(), tempfile::tempdir().unwrap());
+    home.variables.push(("TMPDIR", temporary.path().into()));
     let told = home.json(&["demo"]);
+    assert!(told["dht_replicas"].as_u64() > Some(0) && told["proven_versions"] == 2, "{told}");
+    assert!(told["ipns"].as_str().unwrap().starts_with("k51"), "{told}");
+    assert_eq!(std::fs::read_dir(temporary.path()).unwrap().count(), 0);
     assert_eq!(told["schema"], "homing.demo/v1");
     assert_eq!((&told["same_address"], &told["trust_survived"]), (&true.into(), &true.into()));
     assert!(told["elapsed_ms"].is_number(), "{told}");

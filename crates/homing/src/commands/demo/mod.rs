@@ -1,9 +1,10 @@
 //! `homing demo`: moves an agent between loopback addresses, using real daemons.
 //!
 //! It starts a relay and two agents, establishes trust, kills one agent, restarts it elsewhere and
-//! pings it again. Everything runs in a temporary directory. The exit status is 0 only if every
-//! step succeeds.
+//! pings it again. It then finds the agent in the DHT, and proves the history of its saved state.
+//! Everything runs in a temporary directory. The exit status is 0 only if every step succeeds.
 
+mod layers;
 mod sandbox;
 mod steps;
 
@@ -24,6 +25,8 @@ struct Report {
     gap_ms: f64,
     silence_ms: f64,
     elapsed_ms: f64,
+    #[serde(flatten)]
+    layers: layers::Findings,
 }
 
 pub(crate) async fn run(session: &Session) -> Outcome {

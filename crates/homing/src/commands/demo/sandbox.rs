@@ -23,6 +23,7 @@ pub(super) struct Sandbox {
 impl Sandbox {
     pub(super) fn open() -> Result<Self, ApiError> {
         let dir = std::env::temp_dir().join(format!("homing-demo-{}", std::process::id()));
+        let dir = std::path::absolute(&dir).unwrap_or(dir);
         std::fs::create_dir(&dir).map_err(|e| internal_error(&dir.display().to_string(), &e))?;
         let program =
             std::env::current_exe().map_err(|e| internal_error("this program's path", &e))?;
@@ -66,16 +67,32 @@ impl Sandbox {
 
     /// Restores the key of the home directory `from` in a new one.
     pub(super) async fn restore_key(&self, from: &str, to: &str) -> Result<(), ApiError> {
-        let mut command = self.command(&self.home(to));
-        command.args(["key", "restore"]).arg(self.home(from).join("identity.json"));
-        let done = command.output().await.map_err(|e| internal_error(to, &e))?;
-        if !done.status.success() {
-            return Err(internal_error(to, &String::from_utf8_lossy(&done.stderr).trim()));
-        }
-        Ok(())
+        self.run(to, &format!("key restore ../{from}/identity.json")).await.map(drop)
     }
 
-    /// Builds a command that ignores the user's `HOMING_*` variables.
+    /// Returns the directory in which the commands of a host run.
+    pub(super) fn workdir(&self, name: &str) -> Result<PathBuf, ApiError> {
+        let dir = self.dir.join(format!("{name}-files"));
+        std::fs::create_dir_all(&dir).map_err(|e| internal_error(name, &e))?;
+        Ok(dir)
+    }
+
+    /// Runs a command on a host, and returns its JSON result. Spaces separate its arguments.
+    pub(super) async fn run(&self, name: &str, line: &str) -> Result<serde_json::Value, ApiError> {
+        let mut command = self.command(&self.home(name));
+        command.args(line.split(' ')).arg("--json").current_dir(self.workdir(name)?);
+        let what = format!("homing {line}");
+        let done = tokio::time::timeout(STEP_TIMEOUT, command.stdin(Stdio::null()).output()).await;
+        let done = done.map_err(|_| ApiError::new(Code::Timeout, format!("{what}: timed out")))?;
+        let done = done.map_err(|e| internal_error(&what, &e))?;
+        if !done.status.success() {
+            let said = [done.stderr, done.stdout].concat();
+            return Err(internal_error(&what, &String::from_utf8_lossy(&said).trim()));
+        }
+        serde_json::from_slice(&done.stdout).map_err(|e| internal_error(&what, &e))
+    }
+
+    /// Builds a command that ignores the user's `HOMING_*` variables, and sends no multicast.
     fn command(&self, home: &Path) -> Command {
         let mut command = Command::new(&self.program);
         for (name, _) in std::env::vars_os() {
@@ -83,7 +100,7 @@ impl Sandbox {
                 command.env_remove(name);
             }
         }
-        command.env("HOMING_HOME", home).kill_on_drop(true);
+        command.env("HOMING_HOME", home).env("HOMING_MULTICAST_DNS", "false").kill_on_drop(true);
         command
     }
 

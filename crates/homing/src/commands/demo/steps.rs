@@ -10,7 +10,7 @@ use homing_api::{ApiError, Client, Code};
 use tokio::time::Instant;
 
 use super::sandbox::{STEP_TIMEOUT, Sandbox, internal_error};
-use super::{Printer, Report};
+use super::{Printer, Report, layers};
 use crate::render::words;
 
 const PING_TIMEOUT: Duration = Duration::from_millis(1_800);
@@ -22,12 +22,15 @@ const PLACES: [&str; 2] = match cfg!(target_os = "linux") {
 };
 const MOVE: &str =
     if cfg!(target_os = "linux") { "from 127.0.0.2 to 127.0.0.3" } else { "to another port" };
+/// Each agent's flags, besides its address and its relay.
+const MY_AGENT: &[&str] = &["--hostname", "my-agent", "--log-keeper", "agent-b"];
+const AGENT_B: &[&str] = &["--hostname", "agent-b", "--keep-logs", "--set", "dht.server=never"];
 
 pub(super) async fn run(sandbox: &Sandbox, to: &Printer) -> Result<Report, ApiError> {
     let began = Instant::now();
     let relay = open_relay(sandbox, to).await?;
-    let a = start_agent(sandbox, to, "host-1", "my-agent", PLACES[0], &relay).await?;
-    start_agent(sandbox, to, "host-2", "agent-b", "127.0.0.1:0", &relay).await?;
+    let a = start_agent(sandbox, to, "host-1", MY_AGENT, PLACES[0], &relay).await?;
+    start_agent(sandbox, to, "host-2", AGENT_B, "127.0.0.1:0", &relay).await?;
     establish_trust(sandbox, to, &a).await?;
     let client = sandbox.client("host-2");
     let first =
@@ -35,10 +38,13 @@ pub(super) async fn run(sandbox: &Sandbox, to: &Printer) -> Result<Report, ApiEr
             .await?;
     to.inform("\nagent-b reaches it by name:");
     report_ping(to, &first);
+    let ipns = layers::save_state(sandbox, to).await?;
 
+    let moved_at = homing_node::clock::wall();
     let (moved, gap, silence) = move_agent(sandbox, to, &relay).await?;
     let same_address = moved.address == a.address && moved.node_id == a.node_id;
     let trust = sandbox.client("host-2").show_trust("my-agent").await?.entry.trust.state;
+    let layers = layers::resume(sandbox, to, &a, ipns, moved_at).await?;
     let report = Report {
         schema: "homing.demo/v1",
         address: moved.address,
@@ -47,6 +53,7 @@ pub(super) async fn run(sandbox: &Sandbox, to: &Printer) -> Result<Report, ApiEr
         gap_ms: gap.as_secs_f64() * 1_000.0,
         silence_ms: silence.as_secs_f64() * 1_000.0,
         elapsed_ms: began.elapsed().as_secs_f64() * 1_000.0,
+        layers,
     };
     check(&report)?;
     conclude(to, &report);
@@ -74,20 +81,21 @@ async fn start_agent(
     sandbox: &Sandbox,
     to: &Printer,
     host: &str,
-    name: &str,
+    own_flags: &[&str],
     listen: &str,
     relay: &str,
 ) -> Result<Info, ApiError> {
     let began = Instant::now();
-    let flags = ["--detached", "--hostname", name, "--listen", listen, "--relay", relay];
-    sandbox.start(host, &[&["daemon", "run"], flags.as_slice()].concat()).await?;
+    let flags = ["--detached", "--listen", listen, "--relay", relay];
+    sandbox.start(host, &[&["daemon", "run"], own_flags, flags.as_slice()].concat()).await?;
     let client = sandbox.client(host);
-    let what = format!("{name} is reachable");
+    let what = format!("the agent on {host} is reachable");
     let info =
         until(&what, async || client.info().await.map(|info| info.online.then_some(info))).await?;
     let took = words::millis(began.elapsed().as_secs_f64() * 1_000.0);
     let ip = listen.split(':').next().unwrap_or(listen);
-    to.inform(&format!("$ homing up --hostname {name} --relay \"$RELAY_URL\"  # on {ip}, {took}"));
+    let shown = own_flags.join(" ");
+    to.inform(&format!("$ homing up {shown} --relay \"$RELAY_URL\"  # on {ip}, {took}"));
     to.inform(&format!("  address  {}", info.address));
     to.inform(&format!("  node ID  {}", info.node_id));
     Ok(info)
@@ -136,7 +144,7 @@ async fn move_agent(
     to.inform("$ homing key restore identity.json  # on another host");
     let began = Instant::now();
     let watcher = sandbox.client("host-2");
-    let starting = start_agent(sandbox, to, "host-3", "my-agent", PLACES[1], relay);
+    let starting = start_agent(sandbox, to, "host-3", MY_AGENT, PLACES[1], relay);
     let pinging = answered_by_new(&watcher, sandbox);
     let (info, pong) = tokio::try_join!(starting, pinging)?;
     let (pong, at) = pong;
@@ -162,7 +170,7 @@ async fn answered_by_new(watcher: &Client, sandbox: &Sandbox) -> Result<(Pong, I
 }
 
 /// Polls until `look` returns a value or the time limit passes.
-async fn until<T>(
+pub(super) async fn until<T>(
     what: &str,
     look: impl AsyncFn() -> Result<Option<T>, ApiError>,
 ) -> Result<T, ApiError> {
@@ -197,7 +205,8 @@ fn conclude(to: &Printer, report: &Report) {
     to.inform(&format!(
         "\n✓ my-agent moved {MOVE} and is still {}\n\
          ✓ trust is still mutual; agent-b needed no changes\n\
-         ✓ first ping answered {:.0} ms after the new daemon started\n\n\
+         ✓ first ping answered {:.0} ms after the new daemon started\n\
+         ✓ its saved work kept its name, and the versions from both hosts are proven\n\n\
          To try this across machines, run `homing up` and \
          `homing fleet create research` on the first.",
         report.address, report.gap_ms
