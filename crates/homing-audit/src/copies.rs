@@ -1,8 +1,9 @@
 //! The copies that a keeper stores for other agents, in `<dir>/<node ID>/<begun>/`.
 //!
-//! Only old copies are deleted to make room, or an owner could flush out what it has just done. After
-//! a theft, the logs of earlier epochs take no more entries and leave the owner's quota free. An empty
-//! file `<node ID>/fleet-<ID>` remembers a fleet of the owner, which may later remove it.
+//! Only old copies are deleted to make room, or an owner could flush out what it has just done.
+//! After a theft, the logs of earlier epochs take no more entries and leave the owner's quota free.
+//! The file `<node ID>/fleet-<ID>` remembers a fleet that may later remove the owner, and its name
+//! there.
 
 use std::collections::BTreeMap;
 use std::iter::repeat;
@@ -176,12 +177,22 @@ impl Copies {
         Some((copy.page(first).ok()??, copy.conflict().ok()?))
     }
 
-    /// Remembers that the owner of some copies is a member of a fleet.
-    pub fn note_fleet(&self, owner: NodeId, fleet: FleetId) {
-        if !self.was_in(owner, fleet) {
+    /// Remembers that the owner of some copies is a member of a fleet, as `NAME.FLEET`.
+    pub fn note_fleet(&self, owner: NodeId, fleet: FleetId, name: &str) {
+        let path = self.fleet_file(owner, fleet);
+        if std::fs::read_to_string(&path).ok().is_none_or(|noted| noted != name) {
             // The next upload tries again.
-            let _ = std::fs::write(self.fleet_file(owner, fleet), "");
+            let _ = std::fs::write(path, name);
         }
+    }
+
+    /// Returns whether the owner last uploaded entries as `NAME` or `NAME.FLEET`.
+    #[must_use]
+    pub fn was_named(&self, owner: NodeId, name: &str) -> bool {
+        let dir = self.dir.join(owner.to_string());
+        let files = names::<String>(&dir).into_iter().filter(|file| file.starts_with("fleet-"));
+        let mut noted = files.filter_map(|file| std::fs::read_to_string(dir.join(file)).ok());
+        !name.is_empty() && noted.any(|it| it == name || it.split('.').next() == Some(name))
     }
 
     /// Returns whether the owner has uploaded entries as a member of a fleet.
@@ -194,8 +205,9 @@ impl Copies {
         self.dir.join(owner.to_string()).join(format!("fleet-{}", fleet.0.node_id()))
     }
 
-    /// Deletes the copy that has gone without an entry for longest, if that is more than `keep_for`,
-    /// and returns whether it has. An owner that has filled its own quota gives up one of its own.
+    /// Deletes the copy that has gone without an entry for longest, if that is more than
+    /// `keep_for`, and returns whether it has. An owner that has filled its own quota gives up one
+    /// of its own.
     pub fn make_room(
         &mut self,
         now: Now,

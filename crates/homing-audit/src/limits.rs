@@ -41,7 +41,8 @@ pub const COPY_OVERHEAD_BYTES: u64 = 32 * 1_024;
 pub const HEADS_LISTED_MAX: usize = 4;
 /// The newest copies of one agent that can be fetched from a keeper. Their sizes fit a message.
 pub const SIZES_LISTED_MAX: usize = 3_000;
-/// The latest versions of one reference whose entries its keepers store. Their sequences fit a frame.
+/// The latest versions of one reference whose entries its keepers store. Their sequences fit a
+/// frame.
 pub const VERSIONS_KEPT_MAX: usize = 512;
 /// The space for all such entries. Beyond it, a keeper's lists stop growing.
 pub const VERSIONS_BYTES_MAX: u64 = 256 * 1_024 * 1_024;

@@ -179,9 +179,10 @@ fn chart(entries: &[AuditEntry]) -> Markup {
 fn table(visit: &Visit, names: &Names, entries: &[AuditEntry]) -> Markup {
     let rows = html! { @for entry in entries {
         @let index = entry.index.to_string();
+        @let link = html! { a.name href={ "/audit/" (index) } { "Entry " (index) } };
         @let verdict = proofs::verdict("audit", &op::AUDIT_PROOF.replace("{index}", &index), "");
         tr id={ "entry-" (index) } data-claims { (ui::cells(&[
-            &signed_as("index", &entry.sequence.to_string(), html! { a.name href={ "/audit/" (index) } { "Entry " (index) } }),
+            &signed_as("index", &entry.sequence.to_string(), link),
             &signed_as("owner", &visit.node_id().to_string(), verdict),
             &signed_as("time", &entry.time.to_string(), format::time(entry.time)),
             &html! { span.tag { (signed("kind", field(entry, "kind"))) } },

@@ -137,7 +137,8 @@ impl Node {
         .await
     }
 
-    /// Compiles the proof of every place where this agent has lived, or a `peer` whose logs it may read.
+    /// Compiles the proof of every place where this agent has lived, or a `peer` whose logs it may
+    /// read.
     ///
     /// # Errors
     /// `not_found` if there is no log of that agent, or `audit_chain_broken`.
@@ -145,7 +146,8 @@ impl Node {
         self.shared.history.gather(peer, self.key_proofs(peer).await?).await
     }
 
-    /// Brings an agent's logs here. Returns its ID unless it is this one, and why some may be missing.
+    /// Brings an agent's logs here. Returns its ID unless it is this one, and why some may be
+    /// missing.
     async fn fetch_logs(
         &self,
         peer: Option<&str>,

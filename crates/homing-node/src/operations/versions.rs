@@ -63,15 +63,19 @@ impl Node {
         let logged = self.shared.content.logged_versions(owner, &name).await?;
         logged.into_iter().for_each(|version| list.add(&version.update));
         let (mut versions, problems) = list.finish();
-        let checks: Vec<_> =
-            versions.iter_mut().rev().take(CHECKED_MAX).map(|it| self.check_stored(it)).collect();
+        let checks: Vec<_> = versions
+            .iter_mut()
+            .rev()
+            .take(CHECKED_MAX)
+            .map(|it| self.check_stored(owner, it))
+            .collect();
         let _ = timeout(CHECK_TIMEOUT, join_all(checks)).await;
         Ok(ReferenceHistory { schema: Schema::new(), name: name.to_string(), versions, problems })
     }
 
-    async fn check_stored(&self, version: &mut ReferenceVersion) {
+    async fn check_stored(&self, owner: NodeId, version: &mut ReferenceVersion) {
         if let Some(cid) = content_in(&version.value).filter(|_| !version.withdrawn) {
-            version.stored = self.shared.content.is_stored(cid).await;
+            version.stored = self.shared.content.is_stored(owner, cid).await;
         }
     }
 
@@ -124,7 +128,8 @@ impl Node {
         let key = ReferenceKey::Bound { owner, name: name.clone() };
         let found = self.certain_reference(text, key, LOOKUP_TIMEOUT).await?;
         let (content, now) = (&self.shared.content, self.now());
-        // In a fleet, those who have answered the lookup are relays, and a tracker names the keepers.
+        // In a fleet, those who have answered the lookup are relays, and a tracker names the
+        // keepers.
         let mut peers = if content.has_fleet().await { Vec::new() } else { found.peers };
         let is_linked = self.query(move |it| !it.peer(now, owner).links.is_empty()).await?;
         peers.extend(is_linked.then_some(owner));
@@ -146,7 +151,8 @@ impl Node {
         self.query(move |agent| agent.reference_state().own_view(now, &name)).await
     }
 
-    /// Gets the latest version back before a host's first one, which names it as its previous value.
+    /// Gets the latest version back before a host's first one, which names it as its previous
+    /// value.
     pub(super) async fn inherit_before_publishing(
         &self,
         name: &ReferenceName,
@@ -170,7 +176,8 @@ impl Node {
         self.inherit(name, named, false).await
     }
 
-    /// Looks for lost entries of the newest references, whenever earlier logs or keepers may be back.
+    /// Looks for lost entries of the newest references, whenever earlier logs or keepers may be
+    /// back.
     pub(crate) async fn keep_inheriting(self) {
         let (mut recall, mut pause) = (self.shared.history.recall(), PAUSES.first);
         while self.shared.inherited.0.is_some() {
@@ -188,7 +195,8 @@ impl Node {
     }
 
     /// Gets the entries about a reference from its keepers, unless an earlier log has its latest
-    /// version, and logs those again that no log has. With `again`, an incomplete try does not count.
+    /// version, and logs those again that no log has. With `again`, an incomplete try does not
+    /// count.
     pub(super) async fn inherit(
         &self,
         name: &ReferenceName,
@@ -200,13 +208,12 @@ impl Node {
             return Ok(());
         };
         let (content, me) = (&self.shared.content, self.node_id());
-        let began_here = |first: &Version| first.previous.is_none() && !is_inherited(first);
-        let (Some(reference), false) =
-            (&view.reference, view.history.first().is_some_and(began_here))
-        else {
-            return Ok(());
-        };
+        let Some(reference) = &view.reference else { return Ok(()) };
         let mut inherited = inherited.lock().await;
+        let began_here = |first: &Version| first.previous.is_none() && !is_inherited(first);
+        if view.history.first().is_some_and(began_here) {
+            inherited.insert(name.clone(), true);
+        }
         if inherited.get(name).is_some_and(|is_whole| *is_whole || !again) {
             return Ok(());
         }
@@ -274,7 +281,8 @@ impl Node {
         self.until_signed(last.name, last.sequence).await
     }
 
-    /// Waits until the audit log has signed the entry of a version, if that is from `since` or later.
+    /// Waits until the audit log has signed the entry of a version, if that is from `since` or
+    /// later.
     pub(super) async fn until_logged(
         &self,
         view: &ReferenceView,

@@ -227,14 +227,15 @@ async fn history(session: &Session, name: &str) -> Outcome {
             .render()
     };
     let outcome = session.finish(&history, values, text);
-    let earlier = history.versions.iter().rev().skip(1).find(|v| v.stored == Some(true));
+    let earlier =
+        history.versions.iter().rev().nth(1).filter(|v| !v.withdrawn && v.stored != Some(false));
     if let Some(version) = earlier.filter(|_| session.out.format.is_text()) {
         let (value, is_own) = (&version.value, history.name == name.trim());
-        session.out.advise(&if is_own {
-            format!("go back to an earlier version: {HOMING} publish {name} {value}")
-        } else {
-            format!("get an earlier version: {HOMING} fetch {value}")
-        });
+        if is_own {
+            session.out.advise(&format!("go back one version: {HOMING} publish {name} {value}"));
+        } else if version.stored.is_some() {
+            session.out.advise(&format!("get the version before: {HOMING} fetch {value}"));
+        }
     }
     outcome
 }

@@ -42,6 +42,9 @@ impl Context<'_, Connections> {
         let link = Link::new(self.now.mono, up, !self.has_two_doors() || up.door == Door::Main);
         let welcome = introductions::hello_for(self, &link);
         self.own().links.insert(link);
+        if up.dial.is_none() && self.instance.own.replaced == Some(up.remote) {
+            self.own().taken_over = Some(up.remote);
+        }
         match self.instance.own.superseded().cloned() {
             _ if self.instance.stopped => self.close(up.link, ByeReason::Stopping),
             _ if crowded => self.close(up.link, ByeReason::Overload),

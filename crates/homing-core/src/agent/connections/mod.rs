@@ -53,6 +53,8 @@ pub(crate) struct Connections {
     pub lags: lags::Lags,
     /// When a relay's node last lagged.
     pub relay_lagged_at: Option<Mono>,
+    /// The run that this one has replaced, if it has shown since that it was still running.
+    pub taken_over: Option<InstanceId>,
     /// The peers that a change has named since the needs were last reviewed.
     changed: BTreeSet<NodeId>,
     /// The unrelated peers that have an ordinary link.

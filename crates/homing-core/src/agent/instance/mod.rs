@@ -6,9 +6,7 @@ use std::net::SocketAddr;
 
 use homing_base::limits::{CARD_URL_BYTES_MAX, SERVICES_MAX};
 use homing_base::record::CardRef;
-use homing_base::{
-    Generation, InstanceId, Mono, Rank, Record, Service, ServiceProtocols, StatementKind, Wall,
-};
+use homing_base::{Generation, Mono, Rank, Record, Service, ServiceProtocols, StatementKind, Wall};
 use tracing::{info, warn};
 
 use super::change::Change;
@@ -36,8 +34,6 @@ pub(crate) struct Instance {
     audited_endpoints: Option<Hash>,
     /// The last record of the run before this one, if that ran with another store.
     pub predecessor: Option<Record>,
-    /// The run that this one has replaced, if it has shown since that it was still running.
-    pub taken_over: Option<InstanceId>,
     /// The newest record of an earlier run that a relay or peer has returned, whatever its store.
     pub returned: Option<Box<Record>>,
     /// The rank of the newest record of an earlier run, stored or received.
@@ -63,7 +59,6 @@ impl Instance {
             drained: false,
             audited_endpoints: stored.own_record.as_ref().map(|record| endpoints_digest(record)),
             predecessor: None,
-            taken_over: None,
             returned: None,
             earlier_rank: stored.own_record.as_ref().map(Record::rank).unwrap_or_default(),
             latest_epoch: stored.own_record.as_ref().map(Record::epoch).unwrap_or_default(),

@@ -64,9 +64,6 @@ impl Context<'_, Instance> {
         if let Some(standby) = self.own().standby.as_mut().filter(|s| s.successor == instance) {
             standby.successor_answered = true;
         }
-        if self.is_active() && self.instance.own.replaced == Some(instance) {
-            self.own().taken_over = Some(instance);
-        }
     }
 
     pub(super) fn standby_deadline(&self) -> Option<Mono> {

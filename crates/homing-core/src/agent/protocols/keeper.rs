@@ -73,6 +73,6 @@ impl crate::Agent {
     /// Returns the run that this one has replaced, if that was still running afterwards.
     #[must_use]
     pub fn taken_over(&self) -> Option<InstanceId> {
-        self.state.instance.taken_over
+        self.state.connections.taken_over
     }
 }

@@ -44,7 +44,8 @@ pub fn open_logs(home: &Home, other: Option<NodeId>) -> Result<Logs, ApiError> {
     Logs::of(earlier, last).map_err(|error| read_error(&error))
 }
 
-/// Finds the agent with this address, node ID or prefix among `me` and those with copies in `home`.
+/// Finds the agent with this name, address, node ID or prefix among `me` and those with copies in
+/// `home`.
 ///
 /// # Errors
 /// `not_found`.
@@ -125,18 +126,18 @@ impl History {
 
     async fn owner_named(&self, agent: Option<&str>) -> Result<NodeId, ApiError> {
         let Some(agent) = agent else { return Ok(self.agent.node_id) };
-        let (me, copies, text) = (self.agent.node_id, self.copies.clone(), agent.to_owned());
-        let error = match blocking(move || kept_owner(me, &copies.lock(), &text)).await? {
-            Ok(owner) => return Ok(owner),
-            Err(error) => error,
-        };
         if let Ok(owner) = agent.parse() {
             return Ok(owner);
         }
+        // A name's present holder comes before one that has had it.
         if let Ok(peer) = peer_ref(agent) {
             self.agent.ask_fleets(&peer).await?;
         }
-        self.agent.holder(agent).await.ok_or(error)
+        if let Some(holder) = self.agent.holder(agent).await {
+            return Ok(holder);
+        }
+        let (me, copies, text) = (self.agent.node_id, self.copies.clone(), agent.to_owned());
+        blocking(move || kept_owner(me, &copies.lock(), &text)).await?
     }
 
     async fn add_witnessed(&self, owner: NodeId, to: &Mutex<Collection>) -> Result<(), ApiError> {
@@ -234,13 +235,20 @@ fn add_own_log(collection: &mut Collection, dir: &Path) -> Result<(), ReadError>
 fn kept_owner(me: NodeId, copies: &Copies, text: &str) -> Result<NodeId, ApiError> {
     let (owners, address) = (copies.owners(), text.parse::<Address>().ok());
     let is_meant = |id: &&NodeId| {
-        (text.len() >= 8 && id.to_string().starts_with(text)) || address == Some(Address::of(id))
+        (text.len() >= 8 && id.to_string().starts_with(text))
+            || address == Some(Address::of(id))
+            || copies.was_named(**id, text)
     };
     let found: Vec<NodeId> = owners.iter().chain([&me]).filter(is_meant).copied().collect();
     if let [owner] = found[..] {
         return Ok(owner);
     }
-    Err(not_kept(copies, text))
+    if found.is_empty() {
+        return Err(not_kept(copies, text));
+    }
+    let ids: Vec<_> = found.iter().take(OWNERS_SHOWN_MAX).map(NodeId::fmt_short).collect();
+    Err(ApiError::new(Code::AmbiguousName, format!("the logs of several agents match {text}"))
+        .hint(format!("use a node ID, such as {}", ids.join(", "))))
 }
 
 fn not_kept(copies: &Copies, agent: &str) -> ApiError {

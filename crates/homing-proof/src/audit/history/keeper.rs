@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use homing_api::ApiError;
-use homing_base::NodeId;
-use homing_base::fleet::FleetId;
+use homing_base::fleet::{FleetId, Membership};
+use homing_base::{NodeId, Now};
 use homing_control::agent::blocking;
+use homing_core::Agent;
 use homing_core::audit::history::wire::{
     Holdings, KeeperMessage, Refusal, Reply, Request, Warrant,
 };
@@ -78,7 +79,7 @@ impl History {
                 if !admits.await? {
                     return Ok(Reply::Refused(Refusal::NotAdmitted));
                 }
-                let joined = self.joined_by(owner).await?;
+                let joined = self.agent.query(move |agent| full_names(agent, now, owner)).await?;
                 let keep_for = self.config.keep_for;
                 let store = move || {
                     let mut copies = copies.lock();
@@ -88,7 +89,7 @@ impl History {
                     {
                         stored = copies.store(now.mono, owner, &upload);
                     }
-                    joined.into_iter().for_each(|fleet| copies.note_fleet(owner, fleet));
+                    joined.iter().for_each(|(fleet, name)| copies.note_fleet(owner, *fleet, name));
                     stored
                 };
                 blocking(store).await?.map_or_else(Reply::Refused, Reply::Stored)
@@ -112,12 +113,18 @@ impl History {
             return Ok(Err(Refusal::NotAdmitted));
         }
         let copies = self.copies.clone();
-        let was_member = self.joined_by(owner).await?.contains(&fleet)
+        let is_listed = move |it: &Agent| it.fleet_state().joined_by(owner).any(|id| id == fleet);
+        let was_member = self.agent.query(is_listed).await?
             || blocking(move || copies.lock().was_in(owner, fleet)).await?;
         Ok(if was_member { Ok(owner) } else { Err(Refusal::NotKeeping) })
     }
+}
 
-    async fn joined_by(&self, owner: NodeId) -> Result<Vec<FleetId>, ApiError> {
-        self.agent.query(move |agent| agent.fleet_state().joined_by(owner).collect()).await
-    }
+/// Lists an agent's fleets with its `NAME.FLEET` in each, which is empty if it has no name.
+fn full_names(agent: &Agent, now: Now, member: NodeId) -> Vec<(FleetId, String)> {
+    let full_name = |it: &Membership| {
+        Some(format!("{}.{}", it.name.as_ref()?, agent.fleet_ledger(it.fleet())?.name()))
+    };
+    let memberships = agent.memberships(now, member).into_iter().map(|entry| entry.membership);
+    memberships.map(|it| (it.fleet(), full_name(&it).unwrap_or_default())).collect()
 }

@@ -1,8 +1,8 @@
 //! One history across moves: copies of logs at keepers, and the link from a new log to the last.
 //!
-//! `upload` is the owner's side and `keeper` the other. `recall` gets copies back, for a new host or
-//! an administrator, and `gather` collects a history for a user.
-//! Nothing here runs while the log is unchanged, and nothing holds up the agent.
+//! `upload` is the owner's side and `keeper` the other. `recall` gets copies back, for a new host
+//! or an administrator, and `gather` collects a history for a user. Nothing here runs while the log
+//! is unchanged, and nothing holds up the agent.
 
 pub mod exchange;
 pub mod gather;

@@ -1,5 +1,6 @@
 //! Gets copies back from log keepers: an agent's earlier logs, or a member's for its administrator.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,12 +28,15 @@ const START_GRACE: Duration = Duration::from_secs(5);
 /// How long a command waits for the first search, and for one that follows a failure.
 const SEARCH_WAIT: Duration = Duration::from_secs(10);
 const RETRY_WAIT: Duration = Duration::from_secs(1);
-/// The pause before each page, which keeps a download below the link's 64 messages a second.
-const PAGE_PAUSE: Duration = Duration::from_millis(20);
+/// The pause before each page, which keeps a transfer below the link's 64 messages a second.
+pub(super) const PAGE_PAUSE: Duration = Duration::from_millis(20);
 /// The entries of one download, which wait in memory for the checkpoint that covers them all.
 const DOWNLOAD_BYTES_MAX: u64 = LOG_BYTES_MAX / 4;
 
 const UNLINKED: &str = "the fleet's relay, which keeps the logs, is unreachable";
+
+/// The size of each copy at each keeper.
+type Holders = BTreeMap<NodeId, BTreeMap<Wall, u64>>;
 
 impl History {
     /// Starts fetching the logs of earlier hosts. The home in which the key was made has none to
@@ -50,7 +54,8 @@ impl History {
         let (started, mut pause) = (self.agent.now().mono, PAUSES.first);
         loop {
             let is_early = self.agent.now().mono.since(started) < START_GRACE;
-            match self.recall_all().await {
+            let mut held = Holders::new();
+            match self.recall_all(&mut held).await {
                 Ok(()) => {
                     self.recall.send_replace(Recall::Complete);
                     pause = PAUSES.max;
@@ -62,6 +67,9 @@ impl History {
                     }
                     pause = PAUSES.after(pause);
                 }
+            }
+            for (keeper, sizes) in &held {
+                self.restock(*keeper, sizes).await;
             }
             let _ = timeout(pause, self.recall_now.notified()).await;
         }
@@ -101,11 +109,12 @@ impl History {
         }
     }
 
-    async fn recall_all(&self) -> Result<(), String> {
+    /// Adds what each keeper has to `held`.
+    async fn recall_all(&self, held: &mut Holders) -> Result<(), String> {
         let mut result = Ok(());
         for keeper in self.reach_own_keepers().await {
             let recalled = match keeper {
-                Ok(peer) => self.recall_from(peer).await.map_err(|why| blame(peer, &why)),
+                Ok(peer) => self.recall_from(peer, held).await.map_err(|why| blame(peer, &why)),
                 Err(why) => Err(why),
             };
             result = result.and(recalled);
@@ -152,18 +161,22 @@ impl History {
         let _ = timeout(REACH_TIMEOUT, reached).await;
     }
 
-    async fn recall_from(&self, peer: NodeId) -> Result<(), String> {
+    async fn recall_from(&self, peer: NodeId, held: &mut Holders) -> Result<(), String> {
         let own = self.own_log().ok_or("this agent's log is not open")?;
         // Every version answers this, and most agents have never moved.
         if self.exchange.list(peer, REPLY_TIMEOUT).await?.copies.iter().all(|log| *log == own) {
+            held.insert(peer, BTreeMap::new());
             return Ok(());
         }
         let (me, dir, mut result) = (self.agent.node_id, self.home.audit(), Ok(()));
-        for (log, size) in self.sizes(peer, None).await?.into_iter().rev() {
+        let sizes = self.sizes(peer, None).await?;
+        held.insert(peer, sizes.iter().copied().collect());
+        for (log, size) in sizes.into_iter().rev() {
             let stored = recalled_size(&dir, log).filter(|stored| log != own && *stored < size);
             let Some(stored) = stored else { continue };
             let (upload, _) = self.download(peer, log, stored, None).await?;
-            // What a thief may have written must not be anchored, or pass for this agent's versions.
+            // What a thief may have written must not be anchored, or pass for this agent's
+            // versions.
             if epoch_of(&upload.delegation) >= self.key.epoch() {
                 let dir = dir.clone();
                 let stored = blocking(move || store_recalled(&dir, me, &upload)).await;

@@ -1,23 +1,26 @@
 //! Sends new entries of this agent's log to each of its keepers.
 
+use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use homing_audit::{LogKeys, Reader};
-use homing_base::NodeId;
+use homing_audit::{LogKeys, Reader, earlier_logs};
 use homing_base::backoff::Backoff;
+use homing_base::{NodeId, Wall};
 use homing_control::agent::blocking;
 use homing_core::audit::history::Link;
 use homing_core::audit::history::wire::{Refusal, Reply, Request};
 use homing_core::audit::{Checkpoint, SignedNote, begun};
 use homing_home::config::Keeper;
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
-use super::History;
 use super::exchange::objection;
+use super::recall::PAGE_PAUSE;
+use super::{FIRST_ENTRY_WAIT, History, LINK_POLL};
 
 /// The pause after an upload, which batches entries, and after each of the first failures.
 const PAUSES: Backoff = Backoff::from_millis(200, 60_000);
@@ -41,6 +44,7 @@ impl History {
     /// Waits until a fleet of this agent trusts a relay, and returns whether one has. Joining and
     /// every change of a fleet are logged, so the log's head says when to look.
     async fn await_custody(&self, head: &mut Head) -> bool {
+        let started = self.agent.now().mono;
         loop {
             let is_found = self.agent.query(|it| it.fleet_state().in_custody().next().is_some());
             if is_found.await.unwrap_or(false) {
@@ -49,8 +53,11 @@ impl History {
                 head.mark_changed();
                 return true;
             }
-            if head.changed().await.is_err() {
-                return false;
+            // A new log has no head until it has heard from its keeper, or has given up on that.
+            let is_starting = self.agent.now().mono.since(started) < 2 * FIRST_ENTRY_WAIT;
+            tokio::select! {
+                changed = head.changed() => if changed.is_err() { return false },
+                () = sleep(LINK_POLL), if is_starting => {}
             }
         }
     }
@@ -67,8 +74,8 @@ impl History {
         self.flush(!self.config.follows_fleet).await;
     }
 
-    /// Uploads at once, and waits until each keeper has every signed entry. Unless it is to `insist`,
-    /// a keeper's failure ends the wait too.
+    /// Uploads at once, and waits until each keeper has every signed entry. Unless it is to
+    /// `insist`, a keeper's failure ends the wait too.
     pub async fn flush(&self, insist: bool) {
         let dir = self.home.audit();
         let Ok(Ok(size)) = blocking(move || Reader::open(&dir).map(|log| log.size())).await else {
@@ -162,6 +169,8 @@ impl History {
             Reply::Stored(stored) => {
                 // Only the silence of a node that does keep logs means anything.
                 self.link(Link::NoneFound);
+                // It may have been replaced, and then lacks the earlier logs too.
+                self.recall_now.notify_one();
                 Ok(stored)
             }
             other => Err(objection(&other)),
@@ -176,8 +185,41 @@ impl History {
         first: u64,
         end: u64,
     ) -> Result<Reply, String> {
-        let keys = LogKeys::new(&self.key, begun(&head.origin).ok_or("invalid origin")?);
-        let dir = self.home.audit();
+        let log = begun(&head.origin).ok_or("invalid origin")?;
+        self.store_from(peer, (log, self.home.audit()), first, end).await
+    }
+
+    /// Gives a keeper what it lacks of the earlier logs, as after the loss of its disk. Those that
+    /// it may have deleted for their age are left out.
+    pub(super) async fn restock(&self, peer: NodeId, theirs: &BTreeMap<Wall, u64>) {
+        for dir in earlier_logs(&self.home.audit()) {
+            let path = dir.clone();
+            let look = move || Reader::open(&path).map(|it| (begun(&it.key().name), it.size()));
+            let Ok(Ok((Some(log), size))) = blocking(look).await else { continue };
+            // A log from before a theft has another key.
+            if self.agent.now().wall.since(log) > self.config.keep_for || log.0 < self.key.epoch().0
+            {
+                return;
+            }
+            let mut stored = theirs.get(&log).copied().unwrap_or(0);
+            while stored < size {
+                sleep(PAGE_PAUSE).await;
+                match self.store_from(peer, (log, dir.clone()), stored, size).await {
+                    Ok(Reply::Stored(more)) if more > stored => stored = more,
+                    _ => return,
+                }
+            }
+        }
+    }
+
+    async fn store_from(
+        &self,
+        peer: NodeId,
+        (log, dir): (Wall, PathBuf),
+        first: u64,
+        end: u64,
+    ) -> Result<Reply, String> {
+        let keys = LogKeys::new(&self.key, log);
         let upload = blocking(move || Reader::open(&dir)?.upload(&keys, first, end)).await;
         let upload = upload.map_err(|error| error.message.clone())?.map_err(|e| e.to_string())?;
         self.exchange.ask(peer, Request::Store(upload), REPLY_TIMEOUT).await

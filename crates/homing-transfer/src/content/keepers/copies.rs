@@ -70,7 +70,7 @@ impl Content {
         if views.is_empty() {
             return Ok(None);
         }
-        let is_gone = match self.is_stored(cid).await {
+        let is_gone = match self.is_stored(self.me, cid).await {
             Some(is_stored) => !is_stored && (was_kept || views.iter().any(was_stored)),
             None => views.iter().any(was_stored),
         };

@@ -34,7 +34,7 @@ use crate::content::limits::{
 use crate::content::passing::Ask;
 use crate::content::role::{Content, service};
 use crate::content::serve::withhold;
-use crate::content::store::versions::{Label, Origin};
+use crate::content::store::versions::{Group, Label, Origin};
 use crate::content::wire::{Reply, Request, denial, read_frame, write_frame};
 
 const _: () = assert!(VERSIONS_KEPT_MAX * 9 + 64 < FRAME_BYTES_MAX);
@@ -295,12 +295,14 @@ impl Content {
         }
     }
 
-    /// Returns whether this agent or a running member has some content, if a tracker can say.
-    pub async fn is_stored(&self, cid: ContentId) -> Option<bool> {
-        if self.has_all(cid).await {
+    /// Returns whether this agent or a running member has a version's content. Nobody can say no
+    /// without a tracker, or while none of the owner's keepers is running.
+    pub async fn is_stored(&self, owner: NodeId, cid: ContentId) -> Option<bool> {
+        if self.has_all(cid).await || !self.holders_of(Subject::Content(cid)).await?.is_empty() {
             return Some(true);
         }
-        Some(!self.holders_of(Subject::Content(cid)).await?.is_empty())
+        let is_keeper = self.store.read_book(|book| book.count(Group::For(Some(owner))) > 0);
+        (is_keeper || !self.holders_of(Subject::KeeperOf(owner)).await?.is_empty()).then_some(false)
     }
 
     /// Finds the reference of which an earlier host has published some content as a version.

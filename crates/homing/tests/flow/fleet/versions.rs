@@ -113,7 +113,7 @@ fn every_version_is_listed_and_proven_after_moves_and_a_job_goes_back() {
         "default = 'deny'\n[[rule]]\nfrom = 'reader'\nto = 'admin'\nservices = ['content']",
     );
     reader.until_error(&["ref", "history", "worker/model"], "policy_denied");
-    for (home, name) in [(&fleet.admin, "worker"), (&fleet.relay, &id[..10])] {
+    for (home, name) in [(&fleet.admin, "worker"), (&fleet.relay, "worker.research")] {
         let entries = home.json(&["audit", "history", "model", "--of", name]);
         assert_chain(&entries, "entries", "/fact", &values);
         assert_eq!(proven_value(home, &entries["entries"][2], &["--of", name]), values[2]);
@@ -140,6 +140,13 @@ fn versions_that_were_saved_while_the_relay_was_down_outlive_their_host() {
     values.push(save(&second, 3));
     assert_chain(&second.json(&["ref", "history", "model"]), "versions", "", &values);
     assert_chain(&second.json(&["audit", "history", "model"]), "entries", "/fact", &values);
+
+    // A relay that has lost its copies gets those of the earlier host back too.
+    std::fs::remove_dir_all(fleet.relay.path("audit-copies")).unwrap();
+    second.json(&["restart"]);
+    fleet.relay.until_json(&["audit", "history", "--of", "worker"], |history| {
+        history["places"][1].is_object() && history["gaps"][0].is_null()
+    });
 
     fleet.relay.kill();
     second.json(&["restart"]);
