@@ -356,7 +356,13 @@ impl Resources {
         let registry_messages = broadcast::Sender::new(REGISTRY_MESSAGES_MAX);
         let registry = self.registry.map(|registry| {
             let updates = (gossiped.subscribe(), events.subscribe());
-            registry.serve(&dialer, updates, registry_messages.subscribe(), gossip_restored)
+            registry.serve(
+                &dialer,
+                &config.peers,
+                updates,
+                registry_messages.subscribe(),
+                gossip_restored,
+            )
         });
         let streams = dialer.streams.clone();
         let attester = Attester::start(&dialer, &config.attest, &home);

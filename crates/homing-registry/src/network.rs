@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use homing_base::fleet::Membership;
+use homing_base::fleet::{FleetId, Membership};
 use homing_base::{InstanceId, IpnsName, IpnsRecord, NodeId, Record, Service};
 pub use homing_http::Stream as Tunnel;
 use serde::{Deserialize, Serialize};
@@ -172,6 +172,11 @@ pub trait Network: Send + Sync + 'static {
     /// Lists the linked registries with their instances, the most wanted first.
     async fn linked_registries(&self) -> Vec<(NodeId, InstanceId)> {
         Vec::new()
+    }
+
+    /// Returns whether other registries decide which members of these fleets are shown.
+    async fn leaves_to_mesh(&self, _fleets: Vec<FleetId>) -> bool {
+        false
     }
 
     /// Sends a message of the mesh, and returns whether there is a link for it.

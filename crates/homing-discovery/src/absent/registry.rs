@@ -31,7 +31,14 @@ impl BoundRegistry {
     }
 
     /// Mirrors the method that starts the registry, and is unreachable in this build.
-    pub fn serve(self, _: &Dialer, _: impl Sized, _: impl Sized, _: impl Sized) -> RegistryRole {
+    pub fn serve(
+        self,
+        _: &Dialer,
+        _: impl Sized,
+        _: impl Sized,
+        _: impl Sized,
+        _: impl Sized,
+    ) -> RegistryRole {
         match self {}
     }
 }

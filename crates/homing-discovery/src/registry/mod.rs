@@ -24,6 +24,7 @@ use homing_api::shown::{self, Reader};
 use homing_api::streams::Protocol;
 use homing_api::{ApiError, Code};
 use homing_base::{IdentityKey, NodeId, Record, Service};
+use homing_core::io::PeerHint;
 use homing_home::config::{RegistryDatabase, RegistrySettings};
 use homing_home::home::Home;
 use homing_home::store::{self, StoreError};
@@ -106,6 +107,7 @@ impl BoundRegistry {
     pub fn serve(
         self,
         dialer: &Dialer,
+        peers: &[PeerHint],
         updates: (Receiver<Record>, Receiver<Event>),
         messages: Receiver<(NodeId, Vec<u8>)>,
         gossip_restored: JoinHandle<()>,
@@ -113,7 +115,7 @@ impl BoundRegistry {
         let (storage, agent, service) = (self.storage.clone(), &dialer.agent, self.service());
         let (announcer, announcing) =
             announcer::Announcer::new(storage.clone(), agent.clone(), gossip_restored);
-        let network = Arc::new(NodeNetwork::for_registry(dialer, announcer));
+        let network = Arc::new(NodeNetwork::for_registry(dialer, announcer, peers));
         let fetcher = FetcherConfig {
             allow_private: self.wanted.card_networks.clone(),
             ..FetcherConfig::default()

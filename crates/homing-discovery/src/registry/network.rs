@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use homing_api::{ApiError, Code};
-use homing_base::fleet::Membership;
+use homing_base::fleet::{FleetId, Membership};
 use homing_base::{InstanceId, IpnsName, IpnsRecord, NodeId, Record, Reference, Service};
 use homing_core::audit::Hash;
 use homing_core::audit::witness::{self, CosignError};
-use homing_core::io::{self, PeerRef};
+use homing_core::io::{self, PeerHint, PeerRef};
 use homing_core::view::PeerView;
 use homing_core::{Agent, Answer, Command, Failure};
 use homing_registry::entity::EntityKey;
@@ -35,6 +35,8 @@ const REFRESH_POLL: Duration = Duration::from_millis(250);
 pub struct NodeNetwork {
     dialer: Dialer,
     purpose: Purpose,
+    /// Whether the settings have the ticket of another registry.
+    has_joined: bool,
 }
 
 enum Purpose {
@@ -47,11 +49,14 @@ enum Purpose {
 impl NodeNetwork {
     /// Creates network access for the index of one search, which accepts no registrations.
     pub fn for_search(dialer: &Dialer, members: Arc<Members>) -> Self {
-        Self { dialer: dialer.clone(), purpose: Purpose::Search(members) }
+        Self { dialer: dialer.clone(), purpose: Purpose::Search(members), has_joined: false }
     }
 
-    pub(super) fn for_registry(dialer: &Dialer, announcer: Announcer) -> Self {
-        Self { dialer: dialer.clone(), purpose: Purpose::Registry(announcer) }
+    pub(super) fn for_registry(dialer: &Dialer, announcer: Announcer, peers: &[PeerHint]) -> Self {
+        let has_joined = peers
+            .iter()
+            .any(|it| matches!(it, PeerHint::Ticket { record, .. } if is_registry(record)));
+        Self { dialer: dialer.clone(), purpose: Purpose::Registry(announcer), has_joined }
     }
 
     /// Queries the agent, returning the default value if the node is stopping.
@@ -155,6 +160,17 @@ impl Network for NodeNetwork {
         self.look(Agent::linked_registries).await
     }
 
+    async fn leaves_to_mesh(&self, fleets: Vec<FleetId>) -> bool {
+        let now = self.dialer.agent.now();
+        let has_own_registry = move |agent: &Agent| {
+            let linked = agent.linked_registries().into_iter();
+            let records = linked.filter_map(|(peer, _)| agent.peer(now, peer).record);
+            records.flat_map(|it| Membership::of_record(&it)).any(|it| fleets.contains(&it.fleet()))
+        };
+        // Gossip can come before the link to a fleet's registry, which may be far along the chain.
+        self.has_joined || self.look(has_own_registry).await
+    }
+
     async fn send(&self, peer: NodeId, message: Vec<u8>) -> bool {
         let sent = self.dialer.agent.raw_command(Command::Registry { peer, message }).await;
         matches!(sent, Ok(Ok(Answer::Done { changed: true })))
@@ -243,8 +259,11 @@ impl Network for NodeNetwork {
 
 /// Returns whether the peer advertises the registry service.
 fn serves(peer: &PeerView) -> bool {
-    let services = peer.record.as_ref().map(|record| record.services.as_slice());
-    services.unwrap_or_default().iter().any(|service| service.as_str() == REGISTRY_SERVICE)
+    peer.record.as_ref().is_some_and(is_registry)
+}
+
+fn is_registry(record: &Record) -> bool {
+    record.services.iter().any(|service| service.as_str() == REGISTRY_SERVICE)
 }
 
 /// Returns the public description of a peer, which omits its addresses.

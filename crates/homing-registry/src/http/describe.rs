@@ -17,6 +17,12 @@ pub(super) fn stored(bytes: Vec<u8>, now: Now) -> StoredCard {
     StoredCard { sha256: sha2::Sha256::digest(&bytes).into(), bytes, fetched: now.wall }
 }
 
+/// Returns the card of the earlier entity if the new record has the same digest.
+pub(super) fn kept_card(record: &Record, earlier: Option<&Entity>) -> Option<StoredCard> {
+    let named = record.card.as_ref()?;
+    earlier?.card.as_ref().filter(|card| card.sha256 == named.sha256).cloned()
+}
+
 /// Derives the listing, including the owner only if the proof is valid at `now`.
 pub(super) fn listing(
     now: Now,

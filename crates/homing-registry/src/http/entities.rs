@@ -178,9 +178,12 @@ async fn keep(app: &Reader, now: Now, incoming: Incoming) -> Outcome {
         return Err(too_many("updates for this identity", ms));
     }
     let earlier = app.storage.entity(&id).await?;
+    let has_card = card.is_some();
+    let card = card.or_else(|| describe::kept_card(&record, earlier.as_ref()));
     let listing =
         describe::checked_listing(app, now, &record, card.as_ref(), earlier.as_ref()).await?;
-    let has_card = card.is_some();
+    // Without a card, storage keeps the listing, and need not write the card again.
+    let card = card.filter(|_| has_card || earlier.is_some_and(|it| it.listing != listing));
     let source = Source::Registered;
     let registration = Registration { record: record.clone(), listing, card, source };
     let put = app.storage.put(now, registration).await?;

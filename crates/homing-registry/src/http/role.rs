@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt};
 use homing_api::ApiError;
+use homing_base::fleet::Membership;
 use homing_base::{Mono, NodeId, Record};
 
 use super::audience::Audience;
@@ -106,10 +107,23 @@ impl Registry {
 
 /// Stores a verified record from the network, and queues its card if that is missing.
 pub(super) async fn store(app: &App, record: Record, source: Source) -> Outcome<()> {
+    if is_left_to_mesh(app, &record).await? {
+        return Ok(());
+    }
     store_with_card(app, record, None, source).await
 }
 
-/// Works like [`store`] for a record whose card may have come with it.
+/// Returns whether only another registry may introduce a member. Gossip also brings those that
+/// their fleet's registry does not publish, and a registry without a fleet would list them.
+async fn is_left_to_mesh(app: &App, record: &Record) -> Outcome<bool> {
+    let fleets: Vec<_> = Membership::of_record(record).iter().map(Membership::fleet).collect();
+    Ok(!fleets.is_empty()
+        && !app.members().await?.has_fleets()
+        && app.network.leaves_to_mesh(fleets).await
+        && app.storage.summaries(vec![record.node_id()]).await?.is_empty())
+}
+
+/// Stores a verified record that another registry shows, with its card if that has come too.
 pub(super) async fn store_with_card(
     app: &App,
     record: Record,
@@ -123,10 +137,7 @@ pub(super) async fn store_with_card(
         return Ok(());
     }
     let earlier = app.storage.entity(&id).await?;
-    // Keep the stored card if the new record has the same digest.
-    let named = record.card.as_ref().map(|named| named.sha256);
-    let card = card.or_else(|| earlier.as_ref().and_then(|it| it.card.clone()));
-    let card = card.filter(|card| Some(card.sha256) == named);
+    let card = card.or_else(|| describe::kept_card(&record, earlier.as_ref()));
     let adds_card = card.is_some() && earlier.as_ref().is_some_and(|it| it.card.is_none());
     let mut listing =
         describe::checked_listing(app, now, &record, card.as_ref(), earlier.as_ref()).await?;

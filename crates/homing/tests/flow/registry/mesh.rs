@@ -124,7 +124,7 @@ fn a_registry_that_has_only_a_url_is_copied_and_its_hits_can_be_opened() {
 }
 
 #[test]
-fn another_registry_gets_the_cards_of_published_members_only() {
+fn another_registry_shows_only_the_published_members() {
     let (_relay, url) = relay();
     let admin = agent("admin", &url);
     admin.json(&["fleet", "create", "research"]);
@@ -148,9 +148,11 @@ fn another_registry_gets_the_cards_of_published_members_only() {
     agree(&inside, &outside, &oracle, "hurricanes");
     outside.until(&shop.1, |entity| entity["summary"] == "shopword");
     assert!(outside.search(&json!({"query": "secretword", "federated": true})).is_empty());
-    let (status, body) = outside.get(&format!("{}/card", secret.1));
-    let body = String::from_utf8_lossy(&body);
-    assert!(status != 200 && !body.contains("denied"), "{body}");
+    // Its node has heard of every member, and a lookup does not bring one in either.
+    outside.home.until_ok(&["resolve", &secret.0.node_id()]);
+    assert_eq!(outside.get(&secret.1).0, 404);
+    assert_eq!(outside.get(&format!("{}/card", secret.1)).0, 404);
+    assert!(!outside.json("/v1/entities").to_string().contains("secret"));
 }
 
 #[test]

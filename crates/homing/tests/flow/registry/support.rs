@@ -123,7 +123,9 @@ impl Listed {
 }
 
 pub(super) fn card(description: &str) -> Vec<u8> {
-    let interface = |binding: &str| json!({"url": "https://oracle.example.com/", "protocolBinding": binding, "protocolVersion": "1.0"});
+    let url = "https://oracle.example.com/";
+    let interface =
+        |binding: &str| json!({"url": url, "protocolBinding": binding, "protocolVersion": "1.0"});
     let card = json!({
         "name": "Oracle", "description": description, "version": "1.0.0",
         "supportedInterfaces": [interface("JSONRPC"), interface("MCP")], "capabilities": {},
