@@ -56,7 +56,6 @@ use crate::cards::Cards;
 use crate::declared::{Declared, DeclaredCard};
 use crate::driver::{Driver, GOSSIPED_MAX, REGISTRY_MESSAGES_MAX};
 use crate::node::{Node, Shared};
-use crate::operations::versions::Inherited;
 use crate::requirements::StoredRequirements;
 use crate::restrictions::given_settings;
 use crate::services::{offer_services, start_services};
@@ -431,7 +430,7 @@ impl Resources {
             relay: self.relay,
             tun: self.tun,
             history,
-            inherited: Inherited::new(self.origin.is_first),
+            inherited: (!self.origin.is_first).then(Default::default),
             monitoring,
             home,
             config,

@@ -3,6 +3,7 @@
 //! Clones of a [`Node`] share one agent. It runs until [`Node::stop`] or a permanent store failure;
 //! [`Node::stopped`] reports which.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -71,7 +72,9 @@ pub(crate) struct Shared {
     /// The anchoring backlog of the audit log.
     pub(crate) anchored: AnchorWatch,
     pub(crate) history: Arc<History>,
-    pub(crate) inherited: crate::operations::versions::Inherited,
+    /// The references for which this run has looked for lost audit entries, and whether all keepers
+    /// have answered. It is `None` in the home where the key was made.
+    pub(crate) inherited: Option<tokio::sync::Mutex<BTreeMap<homing_base::ReferenceName, bool>>>,
     pub(crate) store_counts: Arc<StoreCounts>,
     pub(crate) relay: Option<Arc<RelayRole>>,
     pub(crate) registry: Option<RegistryRole>,

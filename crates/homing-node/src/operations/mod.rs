@@ -38,7 +38,7 @@ mod shares;
 mod standing;
 mod tools;
 mod trust;
-pub(crate) mod versions;
+mod versions;
 
 use homing_api::documents::PeerStatus;
 use homing_api::network::NetworkFacts;

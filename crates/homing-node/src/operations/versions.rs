@@ -17,7 +17,6 @@ use homing_core::io::{ReferenceKey, ReferenceView, Version};
 use homing_core::writes::Subject;
 use homing_proof::audit::Recall;
 use homing_transfer::content::keepers::{Keepers, content_in};
-use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
 
 use super::references::reference_name;
@@ -35,16 +34,6 @@ const INHERITED_MAX: usize = 256;
 /// How long a log may hold an entry back, which it does for ten seconds after a start at most.
 const SIGNING_WAIT: Duration = Duration::from_secs(12);
 const SIGNING_POLL: Duration = Duration::from_millis(20);
-
-/// The references for which this run has looked for lost entries, and whether all have answered.
-/// It is `None` in the home where the key was made.
-pub(crate) struct Inherited(Option<Mutex<BTreeMap<ReferenceName, bool>>>);
-
-impl Inherited {
-    pub(crate) fn new(is_first_home: bool) -> Self {
-        Self((!is_first_home).then(Mutex::default))
-    }
-}
 
 impl Node {
     /// Lists the versions of a reference of this agent, or of one whose content it may fetch.
@@ -158,7 +147,7 @@ impl Node {
         name: &ReferenceName,
         keepers: Option<&Keepers>,
     ) -> Result<(), ApiError> {
-        let Some(inherited) = &self.shared.inherited.0 else { return Ok(()) };
+        let Some(inherited) = &self.shared.inherited else { return Ok(()) };
         if inherited.lock().await.contains_key(name) {
             return Ok(());
         }
@@ -180,7 +169,7 @@ impl Node {
     /// back.
     pub(crate) async fn keep_inheriting(self) {
         let (mut recall, mut pause) = (self.shared.history.recall(), PAUSES.first);
-        while self.shared.inherited.0.is_some() {
+        while self.shared.inherited.is_some() {
             if timeout(pause, recall.changed()).await.is_err() {
                 pause = PAUSES.after(pause);
             }
@@ -203,7 +192,7 @@ impl Node {
         mut keepers: Vec<NodeId>,
         again: bool,
     ) -> Result<(), ApiError> {
-        let (Some(inherited), Some(view)) = (&self.shared.inherited.0, self.own_view(name).await?)
+        let (Some(inherited), Some(view)) = (&self.shared.inherited, self.own_view(name).await?)
         else {
             return Ok(());
         };

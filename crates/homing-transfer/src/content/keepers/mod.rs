@@ -21,7 +21,7 @@ mod recall;
 mod spread;
 pub(super) mod state;
 mod value;
-pub(super) mod versions;
+mod versions;
 pub mod wire;
 
 pub use self::copies::KeeperState;

@@ -1,11 +1,14 @@
 //! What owners and keepers remember about copies. A restart finds all of it out again.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use homing_api::ApiError;
+use homing_audit::{KeptVersions, VersionIndex};
 use homing_base::{Mono, NodeId, Reference, Wall};
+use homing_home::home::Home;
 use parking_lot::Mutex;
 
 use super::list::Keepers;
@@ -131,4 +134,16 @@ pub(crate) struct Recovery {
     pub(super) counted: Mono,
     /// The names that keepers have from a stolen key.
     pub(super) disowned: BTreeSet<String>,
+}
+
+/// The versions in this agent's own logs, and those that it has been given.
+pub(crate) struct Versions {
+    pub(super) index: VersionIndex,
+    pub(super) kept: KeptVersions,
+}
+
+impl Versions {
+    pub(crate) fn new(home: &Path) -> Self {
+        Self { index: VersionIndex::new(&Home::at(home).audit()), kept: KeptVersions::new(home) }
+    }
 }

@@ -6,18 +6,16 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
 use homing_api::{ApiError, Code};
 use homing_audit::limits::VERSIONS_KEPT_MAX;
-use homing_audit::{KeptVersions, LoggedVersion, VersionIndex};
+use homing_audit::{LoggedVersion, VersionIndex};
 use homing_base::{ContentId, IpnsName, NodeId, ReferenceName, cbor};
 use homing_control::agent::blocking;
 use homing_core::audit::{Fact, SignedEntry, UnverifiedEntry};
 use homing_core::io::ReferenceView;
-use homing_home::home::Home;
 use homing_retry::CallLimit;
 use homing_streams::streams::Stream;
 use minicbor::bytes::ByteVec;
@@ -25,6 +23,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::time::timeout;
 
 use super::spread::Version;
+use super::state::Versions;
 use super::value::content_of;
 use super::wire::{NO_CONTENT, Step};
 use crate::content::holdings::Subject;
@@ -38,18 +37,6 @@ use crate::content::store::versions::{Group, Label, Origin};
 use crate::content::wire::{Reply, Request, denial, read_frame, write_frame};
 
 const _: () = assert!(VERSIONS_KEPT_MAX * 9 + 64 < FRAME_BYTES_MAX);
-
-/// The entries in this agent's own logs, and those that it has been given.
-pub(crate) struct Versions {
-    index: VersionIndex,
-    kept: KeptVersions,
-}
-
-impl Versions {
-    pub(crate) fn new(home: &Path) -> Self {
-        Self { index: VersionIndex::new(&Home::at(home).audit()), kept: KeptVersions::new(home) }
-    }
-}
 
 /// What has come of asking for the versions of a reference.
 #[derive(Default)]
