@@ -137,8 +137,6 @@ pub struct DhtView {
 pub struct DhtContactView {
     /// The node ID and location.
     pub contact: Contact<Reach>,
-    /// The name that it claims, if only the DHT's store has its record.
-    pub stored_name: Option<Name>,
     /// The length of the ID prefix shared with this node, which is the bucket index.
     pub bucket: usize,
     /// Smoothed round trip.

@@ -11,7 +11,7 @@ use homing_api::dht::{
 use homing_api::{ApiError, Schema, Stamp};
 use homing_base::{NodeId, Record};
 use homing_control::agent::{expect_answer, peer_ref};
-use homing_control::events::summary;
+use homing_control::events::{summary, summary_of};
 use homing_control::problem;
 use homing_core::dht::{Intervals, Mode, Reach, Step};
 use homing_core::io::{DhtKey, PeerRef};
@@ -35,8 +35,8 @@ impl Node {
             let rows = view.contacts.iter().map(|contact| {
                 let is_well = contact.failures == 0;
                 well += usize::from(is_well);
-                let mut peer = summary(agent, contact.contact.id, now);
-                peer.name = peer.name.or_else(|| contact.stored_name.clone());
+                // Most contacts are strangers, whose names `summary` leaves out.
+                let peer = summary_of(&agent.peer(now, contact.contact.id));
                 dht_peer(contact, peer, is_well && well <= k)
             });
             Some(rows.collect())

@@ -5,20 +5,15 @@ use homing_base::{Now, Wall};
 use super::records_in;
 use crate::agent::state::State;
 use crate::dht::limits::LOOKUPS_MAX;
-use crate::dht::{Distance, Item, Outcome, Reach, Report, Slot};
+use crate::dht::{Distance, Item, Outcome, Reach, Report};
 use crate::io::{Answer, DhtContactView, DhtKey, DhtLookup, DhtView, Failure};
 
 /// Describes the DHT; `None` if it is disabled.
 pub(crate) fn view(state: &State, now: Now) -> Option<DhtView> {
     let dht = state.dht.node.as_deref()?;
     let machine = &dht.machine;
-    let stored_name = |id| match machine.values().find(&Slot::agent(id), now).next()? {
-        Item::Agent(record) if state.directory.known.record(id).is_none() => record.name.clone(),
-        _ => None,
-    };
     let contact = |entry: &crate::dht::table::Entry<Reach>| DhtContactView {
         contact: entry.contact.clone(),
-        stored_name: stored_name(entry.contact.id),
         bucket: Distance::between(&state.me, &entry.contact.id).common_bits().min(255),
         rtt: entry.rtt.smoothed(),
         heard: Wall(now.wall.0.saturating_sub(now.mono.since(entry.heard).as_millis() as u64)),
