@@ -152,7 +152,7 @@ keys! {
     "registry.database" Text "" "postgres://USER@HOST/DATABASE; unset: SQLite in the home";
     "registry.public_url" Text "" "public URL of the registry; unset: derived from registry.listen";
     "registry.title" Text "Homing registry" "the registry's title in catalogues";
-    "registry.peers" List "" "URLs of other registries to search";
+    "registry.peers" List "" "URLs of registries to copy and search without joining them";
     "registry.publish" List "" "members of the registry's fleets that anyone may see: tag:TAG, or * for all";
     "registry.cors_origins" List "" "web origins allowed to read the registry's responses";
     "registry.allowed_hosts" List "" "Host headers to accept besides localhost, IP addresses and the public URL";

@@ -16,7 +16,7 @@ pub(super) const CHOICE_INTERVAL: Duration = Duration::from_secs(5);
 pub(super) const ITEMS_MAX: u32 = 64;
 /// The bytes of a card in one reply, and those after which a reply takes no more items.
 pub(super) const PART_BYTES: usize = 48 * 1_024;
-/// How long a reply waits for a change. An idle mesh sends one request in this time.
+/// How long a reply waits for a change.
 pub(super) const HOLD_TIME: Duration = Duration::from_secs(15);
 /// The replies that may wait; further requests are answered at once.
 pub(super) const HELD_MAX: usize = 128;
@@ -24,6 +24,8 @@ pub(super) const HELD_MAX: usize = 128;
 pub(super) const REQUESTS_MAX: usize = 2 * HELD_MAX;
 /// How long a reply may take, besides [`HOLD_TIME`].
 pub(super) const REPLY_TIME: Duration = Duration::from_secs(10);
+/// How often a request of about 20 bytes is repeated over a link until its reply comes.
+pub(super) const REPEAT_INTERVAL: Duration = Duration::from_secs(3);
 /// How long a client's request for a card waits for the other registries.
 pub(super) const CARD_TIME: Duration = Duration::from_secs(3);
 /// The pause before each request, which keeps a follower at half of the default rate limit.

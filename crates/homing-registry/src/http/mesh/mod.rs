@@ -13,7 +13,7 @@ mod peers;
 mod source;
 pub mod wire;
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot, watch};
 
 pub(super) use self::follow::card_from_any;
-use self::limits::{HELD_MAX, HOLD_TIME, REPLY_TIME, REQUEST_PAUSE, REQUESTS_MAX};
+use self::limits::{HELD_MAX, HOLD_TIME, REPEAT_INTERVAL, REPLY_TIME, REQUEST_PAUSE, REQUESTS_MAX};
 pub(super) use self::source::post;
 use self::wire::{Message, Reply, Request};
 use super::exchange::{self, Peer};
@@ -41,7 +41,8 @@ pub(super) struct Mesh {
     answering: Mutex<HashSet<Peer>>,
     awaited: Mutex<BTreeMap<(NodeId, u64), oneshot::Sender<Reply>>>,
     last_number: AtomicU64,
-    requests: Arc<Semaphore>,
+    /// The requests over links that are being answered, by sender and number.
+    requests: Mutex<BTreeSet<(NodeId, u64)>>,
     held: Semaphore,
 }
 
@@ -53,7 +54,7 @@ impl Mesh {
             awaited: Mutex::default(),
             // A reply that was meant for an earlier run must not match.
             last_number: AtomicU64::new(clock::now().wall.0 << 10),
-            requests: Arc::new(Semaphore::new(REQUESTS_MAX)),
+            requests: Mutex::default(),
             held: Semaphore::new(HELD_MAX),
         }
     }
@@ -76,13 +77,16 @@ impl Registry {
                 {
                     return app.metrics.limited();
                 }
-                let Ok(slot) = Arc::clone(&app.mesh.requests).try_acquire_owned() else { return };
+                let mut requests = app.mesh.requests.lock();
+                if requests.len() >= REQUESTS_MAX || !requests.insert((peer, number)) {
+                    return;
+                }
                 let app = Arc::clone(app);
                 tokio::spawn(async move {
                     if let Ok(reply) = source::answer(&app, request).await {
                         app.network.send(peer, Message::Reply(number, reply).encode()).await;
                     }
-                    drop(slot);
+                    app.mesh.requests.lock().remove(&(peer, number));
                 });
             }
             Err(error) => {
@@ -122,15 +126,18 @@ async fn over_link(
     number: u64,
     message: Vec<u8>,
 ) -> Result<Reply, String> {
-    let (sender, reply) = oneshot::channel();
+    let (sender, mut reply) = oneshot::channel();
     {
         let mut awaited = app.mesh.awaited.lock();
         // A request that has been given up leaves its sender behind.
         awaited.retain(|_, waiting| !waiting.is_closed());
         awaited.insert((peer, number), sender);
     }
-    if !app.network.send(peer, message).await {
-        return Err("there is no link".to_owned());
+    // A request or its reply is lost when a link is replaced, or when the other is busy.
+    while app.network.send(peer, message.clone()).await {
+        if let Ok(reply) = tokio::time::timeout(REPEAT_INTERVAL, &mut reply).await {
+            return reply.map_err(|error| error.to_string());
+        }
     }
-    reply.await.map_err(|error| error.to_string())
+    Err("there is no link".to_owned())
 }
