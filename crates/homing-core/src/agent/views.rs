@@ -590,12 +590,6 @@ impl Agent {
         self.state.references.holders.remembered_since()
     }
 
-    /// Lists the linked registries that exchange registrations, with their instances.
-    #[must_use]
-    pub fn linked_registries(&self) -> Vec<(NodeId, InstanceId)> {
-        super::protocols::registry::linked(&self.state)
-    }
-
     /// Returns the latest known version of a reference, even if it has expired.
     #[must_use]
     pub fn known_reference(&self, key: &ReferenceKey) -> Option<Reference> {
