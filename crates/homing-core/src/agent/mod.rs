@@ -41,7 +41,7 @@ pub mod writes;
 
 use std::time::Duration;
 
-use homing_base::{IdentityKey, Mono, NodeId, Now};
+use homing_base::{IdentityKey, InstanceId, Mono, NodeId, Now};
 
 use crate::io::{DialId, Input, Output, ServiceRequirements, Settings, Stored};
 use crate::limits::{CHANGES_MAX, CLOCK_JUMP_MAX, LAG_MEMORY, LATE_MAX, STALL_MIN};
@@ -123,6 +123,12 @@ impl Agent {
     #[must_use]
     pub fn silent_seeds(&self) -> Vec<String> {
         unanswered::of_seeds(&self.state)
+    }
+
+    /// Lists the linked registries that exchange registrations, with their instances.
+    #[must_use]
+    pub fn linked_registries(&self) -> Vec<(NodeId, InstanceId)> {
+        protocols::registry::linked(&self.state)
     }
 
     /// Returns whether the gateway may lead only to agents.

@@ -8,7 +8,6 @@ use std::collections::BTreeSet;
 use homing_base::{InstanceId, Mono, NodeId};
 
 use super::{Budget, Protocol};
-use crate::agent::Agent;
 use crate::agent::change::Change;
 use crate::agent::context::{Context, Outcome, Part};
 use crate::agent::state::{Setup, State};
@@ -40,17 +39,13 @@ fn link_to(state: &State, peer: NodeId) -> Option<&Link> {
     state.connections.usable_link(peer).filter(is_marked)
 }
 
-impl Agent {
-    /// Lists the linked registries with their instances. Those that this node has chosen come first.
-    #[must_use]
-    pub fn linked_registries(&self) -> Vec<(NodeId, InstanceId)> {
-        let state = &self.state;
-        let peers = state.connections.links.peers();
-        let mut all: Vec<_> =
-            peers.filter_map(|peer| Some((peer, link_to(state, peer)?.proven?.instance))).collect();
-        all.sort_by_key(|(peer, _)| (!state.dialer.is_seed(*peer), !state.registry.wants(*peer)));
-        all
-    }
+/// Lists the linked registries with their instances. Those that this node has chosen come first.
+pub(crate) fn linked(state: &State) -> Vec<(NodeId, InstanceId)> {
+    let peers = state.connections.links.peers();
+    let mut all: Vec<_> =
+        peers.filter_map(|peer| Some((peer, link_to(state, peer)?.proven?.instance))).collect();
+    all.sort_by_key(|(peer, _)| (!state.dialer.is_seed(*peer), !state.registry.wants(*peer)));
+    all
 }
 
 impl Part for Context<'_, RegistryState> {
