@@ -120,7 +120,7 @@ async fn prove(sandbox: &Sandbox, to: &Printer, a: &Info) -> Result<usize, ApiEr
             .map_err(|e| internal_error("the proof", &e))?;
         let proven = sandbox.run("auditor", "verify proof.json").await?;
         if text(&proven, "owner")? != a.node_id.to_string()
-            || !proven["entry"].to_string().contains(value)
+            || proven["entry"]["fact"]["value"] != *value
         {
             return Err(ApiError::new(
                 Code::Internal,
