@@ -71,8 +71,29 @@ impl EvmAnchor {
             journal.start_interval(now_ms)?;
         }
         round.sent += 1;
-        self.chain.send(&sent.raw).await?;
+        self.broadcast(journal, &sent).await
+    }
+
+    /// Gives a transaction to the node. It is no error if another process was faster.
+    async fn broadcast(
+        &self,
+        journal: &mut Journal,
+        sent: &SentTransaction,
+    ) -> Result<(), AnchorError> {
+        match self.chain.send(&sent.raw).await {
+            Err(error @ AnchorError::Refused { .. }) => {
+                if !self.is_known(sent).await? {
+                    let is_overtaken = self.chain.nonce("latest").await? > sent.nonce;
+                    return if is_overtaken { Ok(()) } else { Err(error) };
+                }
+            }
+            result => result?,
+        }
         Ok(journal.accept(sent.subject)?)
+    }
+
+    async fn is_known(&self, sent: &SentTransaction) -> Result<bool, AnchorError> {
+        self.chain.knows(B256::from(sent.hashes.last().copied().unwrap_or_default())).await
     }
 
     /// Returns the data not yet anchored at `head`. `before` is this nonce's earlier transaction.
@@ -110,12 +131,11 @@ impl EvmAnchor {
         sent: &SentTransaction,
         round: &mut Round,
     ) -> Result<(), AnchorError> {
-        let newest = sent.hashes.last().copied().unwrap_or_default();
-        if !self.chain.knows(B256::from(newest)).await? {
-            round.sent += 1;
-            self.chain.send(&sent.raw).await?;
+        if self.is_known(sent).await? {
+            return Ok(journal.accept(sent.subject)?);
         }
-        Ok(journal.accept(sent.subject)?)
+        round.sent += 1;
+        self.broadcast(journal, sent).await
     }
 
     /// Returns the current fees, raised for a replacement, or `None` if they exceed the limit.

@@ -130,7 +130,8 @@ impl Journal {
         if self.newest_point()?.is_some_and(|(newest, _)| newest.size >= point.size) {
             return Ok(());
         }
-        let insert = "INSERT INTO points (size, root, note, added_ms) VALUES (?1, ?2, ?3, ?4)";
+        let insert =
+            "INSERT OR IGNORE INTO points (size, root, note, added_ms) VALUES (?1, ?2, ?3, ?4)";
         self.run(insert, params![int(point.size), point.root, note, int(now_ms)])?;
         // Keep the anchored checkpoints, plus the last thousand for comparing roots.
         let sql = "DELETE FROM points WHERE size NOT IN (SELECT size FROM points ORDER BY size DESC LIMIT 1000)
@@ -169,10 +170,15 @@ impl Journal {
         updates: &[(u64, Update)],
         now_ms: u64,
     ) -> Result<(), JournalError> {
-        let read = self.entries_read()?;
-        let new = updates.iter().filter(|(entry, _)| *entry >= read);
-        let new = new.map(|(entry, update)| (Some(*entry), *update)).collect();
-        self.insert_updates(new, Some(entries.max(read)), now_ms)
+        // The daemon and a command may find the same updates at the same time.
+        self.run("BEGIN IMMEDIATE", [])?;
+        let queued = self.entries_read().and_then(|read| {
+            let new = updates.iter().filter(|(entry, _)| *entry >= read);
+            let new = new.map(|(entry, update)| (Some(*entry), *update)).collect();
+            self.insert_updates(new, Some(entries.max(read)), now_ms)?;
+            self.run("COMMIT", [])
+        });
+        queued.inspect_err(|_| drop(self.run("ROLLBACK", [])))
     }
 
     fn insert_updates(
@@ -188,7 +194,7 @@ impl Journal {
         }
         let path = self.path.clone();
         let failed = |e| sqlite(&path, e);
-        let transaction = self.connection.transaction().map_err(failed)?;
+        let transaction = self.connection.savepoint().map_err(failed)?;
         for (number, (entry, update)) in (next..).zip(&new) {
             let insert =
                 "INSERT INTO updates (number, entry, body, added_ms) VALUES (?1, ?2, ?3, ?4)";

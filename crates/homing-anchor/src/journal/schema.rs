@@ -4,7 +4,7 @@ use std::io;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-use rusqlite::{Connection, OptionalExtension};
+use rusqlite::{Connection, OptionalExtension, TransactionBehavior};
 
 use super::{Journal, JournalError, sqlite};
 
@@ -45,9 +45,15 @@ pub(super) fn prepare(journal: &mut Journal) -> Result<(), JournalError> {
     db.pragma_update(None, "synchronous", "FULL").map_err(failed)?;
     // On macOS, a plain `fsync` leaves the data in the disk's cache.
     db.pragma_update(None, "fullfsync", true).map_err(failed)?;
-    let transaction = db.transaction().map_err(failed)?;
-    let version: i64 =
-        transaction.query_row("PRAGMA user_version", [], |r| r.get(0)).map_err(failed)?;
+    let version_of =
+        |db: &Connection| db.query_row("PRAGMA user_version", [], |r| r.get::<_, i64>(0));
+    // The daemon and a command may create the tables at the same time.
+    let behavior = match version_of(db).map_err(failed)? {
+        0 => TransactionBehavior::Immediate,
+        _ => TransactionBehavior::Deferred,
+    };
+    let transaction = db.transaction_with_behavior(behavior).map_err(failed)?;
+    let version = version_of(&transaction).map_err(failed)?;
     if version > VERSION {
         return Err(JournalError::Newer { path });
     }

@@ -153,7 +153,8 @@ impl Lineage {
         (self.earlier, self.settled) = (Vec::new(), JournalStats::default());
         (self.values, self.gaps) = (Values::default(), Vec::new());
         for dir in trusted_earlier_logs(&self.home) {
-            match self.open_log(&dir, now) {
+            // Another process may have been creating the journal.
+            match self.open_log(&dir, now).or_else(|_| self.open_log(&dir, now)) {
                 Ok(log) => self.earlier.push(log),
                 Err(error) => self.gaps.push((now, with_causes(&error))),
             }

@@ -34,6 +34,8 @@ struct System {
     registries: Vec<(Home, String)>,
     /// The boot script's flags.
     flags: Vec<String>,
+    /// The `config.toml` in the hosts' image.
+    settings: String,
 }
 
 fn home(clock: &Clock) -> Home {
@@ -77,20 +79,20 @@ impl System {
         std::fs::write(&account, KEY).unwrap();
         std::fs::set_permissions(&account, std::fs::Permissions::from_mode(0o600)).unwrap();
         let (rpc, account) = (chain.url(), account.display().to_string());
-        let (deployer, mut flags) = (Home::new(), Vec::new());
+        let deployer = Home::new();
         let settings = [("kind", "evm"), ("mode", "update"), ("chain_id", "31337")];
         for (key, value) in settings.into_iter().chain([("url", &*rpc), ("key_file", &*account)]) {
             deployer.json(&["config", "set", &format!("audit.anchor.{key}"), value]);
-            flags.push(format!("--set=audit.anchor.{key}={value}"));
         }
         let contract = text(&deployer.json(&["audit", "anchor", "deploy"])["contract"]);
+        deployer.json(&["config", "set", "audit.anchor.contract", &contract]);
+        let settings = std::fs::read_to_string(deployer.path("config.toml")).unwrap();
         let key = text(&hub.until_ok(&["attest"])["own"]["claims"][0]["measurements"]["ak"]);
-        flags.extend([
-            format!("--set=audit.anchor.contract={contract}"),
+        let flags = vec![
             format!("--expose=vault=--require tpm --measurement ak={key} -- echo the-secret"),
             format!("--join={token}"),
             "--hostname=trainer".to_owned(),
-        ]);
+        ];
         until_confirmed(&stranger);
         let system = Self {
             clock,
@@ -103,12 +105,14 @@ impl System {
             stranger,
             registries,
             flags,
+            settings,
         };
         Some(system)
     }
 
     fn boot(&self, previous: Option<&Home>) -> Home {
         let mut host = home(&self.clock);
+        host.configure(&self.settings).unwrap();
         if let Some(previous) = previous {
             host.copy_key_of(previous).unwrap();
         }
