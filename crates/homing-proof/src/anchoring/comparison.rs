@@ -11,7 +11,7 @@ use homing_base::Wall;
 use homing_core::audit::entry::ReferenceUpdate;
 use homing_core::audit::history::ProvenVersions;
 
-use super::update_of;
+use super::log::update_of;
 
 /// How many of the following versions are searched for one that the copy of a log lacks.
 const REPEATS_MAX: usize = 1_024;

@@ -17,9 +17,8 @@ use homing_core::audit::{Checkpoint, SignedNote, UnverifiedEntry, begun, epoch_o
 use homing_home::config::{AnchorConfig, AnchorKind};
 use homing_home::home::Home;
 use homing_system::{boxed, clock};
-use tokio::time::Instant;
 
-use super::{
+use super::log::{
     Anchoring, AnchoringError, POLL, anchors_updates, existing_journal, feed_updates, journal_path,
 };
 
@@ -181,10 +180,10 @@ impl Lineage {
     pub(super) async fn round(&mut self, now: Wall) -> Result<Round, AnchoringError> {
         let mut total = Round { again: IDLE_INTERVAL, ..Round::default() };
         if self.is_held {
-            total.again = POLL;
+            (total.held, total.again) = (Some(DeferralReason::EarlierLogs), POLL);
             // Checkpoints of different logs have no order.
             if self.anchors_updates() {
-                return Ok(Round { held: Some(DeferralReason::EarlierLogs), ..total });
+                return Ok(total);
             }
         }
         let (mut at, mut failure) = (0, None);
@@ -236,7 +235,7 @@ impl Lineage {
     /// [`AnchoringError`].
     #[boxed]
     pub async fn flush(&mut self, goal: Goal, limit: Duration) -> Result<Progress, AnchoringError> {
-        let began = Instant::now();
+        let began = clock::instant();
         let mut last_sent = began;
         loop {
             let now = clock::wall();
@@ -258,7 +257,7 @@ impl Lineage {
                 return Ok(Progress { is_done, held: round.held.filter(|_| !is_final) });
             }
             if round.sent > 0 || continues {
-                last_sent = Instant::now();
+                last_sent = clock::instant();
             }
             let pause = match goal {
                 Goal::Final => (last_sent.elapsed() / 2).clamp(FLUSH_POLL_MIN, FLUSH_POLL_MAX),

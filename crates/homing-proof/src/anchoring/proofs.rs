@@ -11,7 +11,7 @@ use homing_core::audit::limits::BUNDLE_BYTES_MAX;
 use homing_core::audit::{Checkpoint, ProofBundle, SignedNote, TlogProof};
 use homing_home::config::AnchorKind;
 
-use super::{AnchoringError, existing_journal};
+use super::log::{AnchoringError, existing_journal};
 
 /// Returns the size of the log's largest checkpoint on a chain, or zero.
 ///

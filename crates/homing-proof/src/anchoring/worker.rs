@@ -18,7 +18,8 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tracing::{debug, info, warn};
 
-use super::{AnchoringError, Goal, Lineage, POLL, anchors_updates};
+use super::lineage::{Goal, Lineage};
+use super::log::{AnchoringError, POLL, anchors_updates};
 use crate::audit::{AuditLog, Recall, witnesses};
 
 /// The longest pause while waiting for finality or for an error to clear.

@@ -341,7 +341,7 @@ impl Mover {
 
     fn export(&self, name: &str) -> String {
         let bundle = self.relay.path(name).display().to_string();
-        self.host.json(&["audit", "history", "--bundle", &bundle]);
+        self.host.until_ok(&["audit", "history", "--bundle", &bundle]);
         bundle
     }
 
