@@ -42,6 +42,7 @@ mod restrictions;
 mod services;
 mod start_error;
 mod supervisor;
+mod wiring;
 
 pub use builder::{Builder, StartError};
 pub use homing_proxy::exposure::HeldExposure;
