@@ -271,7 +271,7 @@ type AuditCosignature struct {
 
 // AuditEntry is an entry of an audit log whose signature has been verified.
 type AuditEntry struct {
-	// The position in the log, from 0.
+	// The entry's number, from 0. A list counts through all logs of the agent, and a proof in one.
 	Index uint64 `json:"index"`
 	// When the entry was signed, by the author's clock.
 	Time time.Time `json:"time"`
@@ -279,7 +279,7 @@ type AuditEntry struct {
 	Subject string `json:"subject"`
 	// The identity that signed the entry.
 	Author string `json:"author"`
-	// The position among the author's entries, from 0.
+	// The position among the author's entries in one log, from 0.
 	Sequence uint64 `json:"sequence"`
 	// The entry's hash in the Merkle tree.
 	Leaf string `json:"leaf"`
@@ -299,10 +299,16 @@ type AuditHistory struct {
 type AuditLog struct {
 	// The matching entries. A page can be empty although more pages follow.
 	Entries []AuditEntry `json:"entries"`
-	// The number of entries in the whole log.
+	// The number of entries in all logs of the agent.
 	Size uint64 `json:"size"`
 	// The start of the next page; unset on the last page.
 	Next *uint64 `json:"next,omitzero"`
+	// The agent that peer has named.
+	Owner string `json:"owner,omitzero"`
+	// The prefixes that subject stands for.
+	Subjects []string `json:"subjects,omitzero"`
+	// The reasons why the list may be incomplete.
+	Problems []string `json:"problems,omitzero"`
 }
 
 // AuditProof is a self-contained proof of one entry, in the format that homing verify reads.
@@ -2604,8 +2610,10 @@ type Reference struct {
 type ReferenceHistory struct {
 	// The name that the owner gave the reference.
 	Name string `json:"name"`
-	// Up to 256 versions, oldest first; the audit log has the full history.
+	// Up to 10,000 versions from all hosts of the owner, oldest first.
 	Versions []ReferenceVersion `json:"versions"`
+	// The reasons why the list may be incomplete.
+	Problems []string `json:"problems,omitzero"`
 }
 
 // ReferenceList is the response to GET /v1/references.
@@ -2680,6 +2688,8 @@ type ReferenceVersion struct {
 	IPNS string `json:"ipns"`
 	// Whether this version withdrew the reference.
 	Withdrawn bool `json:"withdrawn"`
+	// Whether this agent or a running member has its content; checked for the latest few.
+	Stored *bool `json:"stored,omitzero"`
 }
 
 // RelayLink is the state of this node's connection to a relay.

@@ -272,7 +272,7 @@ export interface AuditCosignature {
 /** An entry of an audit log whose signature has been verified. */
 export interface AuditEntry {
   schema: "homing.audit_entry/v1";
-  /** The position in the log, from 0. */
+  /** The entry's number, from 0. A list counts through all logs of the agent, and a proof in one. */
   index: number;
   /** When the entry was signed, by the author's clock. */
   time: string;
@@ -280,7 +280,7 @@ export interface AuditEntry {
   subject: string;
   /** The identity that signed the entry. */
   author: string;
-  /** The position among the author's entries, from 0. */
+  /** The position among the author's entries in one log, from 0. */
   sequence: number;
   /** The entry's hash in the Merkle tree. */
   leaf: string;
@@ -302,10 +302,16 @@ export interface AuditLog {
   schema: "homing.audit_log/v1";
   /** The matching entries. A page can be empty although more pages follow. */
   entries: Array<AuditEntry>;
-  /** The number of entries in the whole log. */
+  /** The number of entries in all logs of the agent. */
   size: number;
   /** The `start` of the next page; `null` on the last page. */
   next: number | null;
+  /** The agent that `peer` has named. */
+  owner?: string | null;
+  /** The prefixes that `subject` stands for. */
+  subjects?: Array<string>;
+  /** The reasons why the list may be incomplete. */
+  problems?: Array<string>;
 }
 
 /** A self-contained proof of one entry, in the format that `homing verify` reads. */
@@ -2645,8 +2651,10 @@ export interface ReferenceHistory {
   schema: "homing.reference_history/v1";
   /** The name that the owner gave the reference. */
   name: string;
-  /** Up to 256 versions, oldest first; the audit log has the full history. */
+  /** Up to 10,000 versions from all hosts of the owner, oldest first. */
   versions: Array<ReferenceVersion>;
+  /** The reasons why the list may be incomplete. */
+  problems?: Array<string>;
 }
 
 /** The response to `GET /v1/references`. */
@@ -2724,6 +2732,8 @@ export interface ReferenceVersion {
   ipns: string;
   /** Whether this version withdrew the reference. */
   withdrawn: boolean;
+  /** Whether this agent or a running member has its content; checked for the latest few. */
+  stored?: boolean | null;
 }
 
 /** The state of this node's connection to a relay. */

@@ -386,6 +386,8 @@ export interface Operations {
       since?: string;
       /** Lists the newest entries first. */
       reverse?: boolean;
+      /** The name, address or node ID of the peer. */
+      peer?: string;
     };
     result: models.AuditLog;
   };
@@ -394,6 +396,8 @@ export interface Operations {
     input: {
       /** The entry's position in the log. */
       index: number;
+      /** The name, address or node ID of the peer. */
+      peer?: string;
     };
     result: models.AuditProof;
   };
@@ -410,7 +414,7 @@ export interface Operations {
     };
     result: models.AuditConsistency;
   };
-  /** Prove every place where this agent has lived, or a peer whose logs it keeps */
+  /** Prove every place where this agent has lived, or a peer whose logs it may read */
   audit_history: {
     input: {
       /** The name, address or node ID of the peer. */

@@ -677,7 +677,8 @@ class AuditEntry(Model):
 
     schema = "homing.audit_entry/v1"
     index: int
-    """The position in the log, from 0."""
+    """The entry's number, from 0. A list counts through all logs of the agent, and a proof in
+    one."""
     time: datetime
     """When the entry was signed, by the author's clock."""
     subject: str
@@ -685,7 +686,7 @@ class AuditEntry(Model):
     author: str
     """The identity that signed the entry."""
     sequence: int
-    """The position among the author's entries, from 0."""
+    """The position among the author's entries in one log, from 0."""
     leaf: str
     """The entry's hash in the Merkle tree."""
     fact: dict[str, Any]
@@ -711,9 +712,15 @@ class AuditLog(Model):
     entries: list[AuditEntry]
     """The matching entries. A page can be empty although more pages follow."""
     size: int
-    """The number of entries in the whole log."""
+    """The number of entries in all logs of the agent."""
     next: int | None = None
     """The `start` of the next page; `None` on the last page."""
+    owner: str | None = None
+    """The agent that `peer` has named."""
+    subjects: list[str] = dataclasses.field(default_factory=list)
+    """The prefixes that `subject` stands for."""
+    problems: list[str] = dataclasses.field(default_factory=list)
+    """The reasons why the list may be incomplete."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -2879,7 +2886,9 @@ class ReferenceHistory(Model):
     name: str
     """The name that the owner gave the reference."""
     versions: list[ReferenceVersion]
-    """Up to 256 versions, oldest first; the audit log has the full history."""
+    """Up to 10,000 versions from all hosts of the owner, oldest first."""
+    problems: list[str] = dataclasses.field(default_factory=list)
+    """The reasons why the list may be incomplete."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -2959,6 +2968,8 @@ class ReferenceVersion(Model):
     """The IPNS name at the time."""
     withdrawn: bool
     """Whether this version withdrew the reference."""
+    stored: bool | None = None
+    """Whether this agent or a running member has its content; checked for the latest few."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
