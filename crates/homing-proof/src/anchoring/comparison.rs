@@ -72,6 +72,12 @@ pub fn versions(logs: &[ProvenVersions]) -> Vec<(&ProvenVersions, u64, &Referenc
     all
 }
 
+/// Names a version by its value, since `audit log` numbers entries differently after a move.
+fn describe(update: &ReferenceUpdate) -> String {
+    let value = if update.value.is_empty() { "the withdrawal" } else { &update.value };
+    format!("{value} of {}", update.name)
+}
+
 fn updates(log: &ProvenVersions) -> &[(u64, ReferenceUpdate)] {
     log.updates.as_deref().unwrap_or_default()
 }
@@ -113,8 +119,7 @@ impl Comparison {
         for log in logs.iter().filter(|log| log.updates.is_none()) {
             self.gaps.push(format!("the versions in log {} are not listed", log.begun.0));
         }
-        for (log, index, update) in versions(logs) {
-            let entry = || format!("entry {index} of log {}", log.begun.0);
+        for (_, _, update) in versions(logs) {
             let before = latest.insert(&update.name, update).map(|it| it.value.as_str());
             match (before, update.previous.as_deref()) {
                 // A withdrawal has no value.
@@ -122,11 +127,11 @@ impl Comparison {
                 (before, Some(previous)) if before == Some(previous) => {}
                 (_, Some(previous)) => self.gaps.push(format!(
                     "a version is missing: {} replaces {previous}, which is not the one before it",
-                    entry()
+                    describe(update)
                 )),
                 (Some(_), None) => self.warnings.push(format!(
                     "{} names no previous value, so its host did not know the earlier versions",
-                    entry()
+                    describe(update)
                 )),
             }
         }
@@ -168,7 +173,10 @@ impl Comparison {
         }
         if count_anchored > updates.len() as u64 {
             let (chain, own) = (words::count(count_anchored, "version"), updates.len());
-            self.gaps.push(format!("the chain has {chain} of log {begun}, but the file has {own}"));
+            self.gaps.push(format!(
+                "the chain has {chain} of log {begun}, but the file has {own}, so it is out of \
+                 date or cut off"
+            ));
         }
         if size_anchored > log.size {
             let text = format!(
@@ -179,10 +187,10 @@ impl Comparison {
             if is_last { self.warnings.push(text) } else { self.gaps.push(text) }
         }
         let is_absent = |index: &u64| !self.anchors.contains_key(&(log.begun, *index));
-        let absent: Vec<u64> = updates.iter().map(|(index, _)| *index).filter(is_absent).collect();
-        if let Some(first) = absent.first() {
+        let absent: Vec<_> = updates.iter().filter(|(index, _)| is_absent(index)).collect();
+        if let Some((_, first)) = absent.first() {
             let count = words::count(absent.len(), "version");
-            self.gaps.push(format!("not on the chain: {count}, from entry {first} of log {begun}"));
+            self.gaps.push(format!("not on the chain: {count}, from {} on", describe(first)));
         }
     }
 

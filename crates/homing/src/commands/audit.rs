@@ -147,8 +147,11 @@ async fn history(session: &Session, of: Option<&str>, subject: &str) -> Outcome 
     let mut found = Vec::new();
     scan(&mut selection, &mut 0, |_| true, |view| found.push(view))?;
     if found.is_empty() {
-        let why =
-            "peer and reference names need a running daemon; node IDs and IPNS names always work";
+        let why = if subject.contains('/') {
+            "for the reference of another agent, pass only its name, and the agent with --of"
+        } else {
+            "peer and reference names need a running daemon; node IDs and IPNS names always work"
+        };
         let of = of.map(|agent| format!(" --of {agent}")).unwrap_or_default();
         return Err(ApiError::new(Code::NotFound, format!("no entries found for {subject}"))
             .why(selection.problems.first().map_or(why, String::as_str))

@@ -116,7 +116,10 @@ impl Unsent {
     pub(crate) fn warn(&self) {
         let what = match &self.0 {
             Ok(0) => return,
-            Ok(count) => format!("{} not sent to the chain", words::count(count, "update")),
+            Ok(count) => {
+                let count = words::count(count, "update");
+                format!("{count} not sent to the chain, or not yet found there")
+            }
             Err(error) => format!("updates may be missing from the chain: {}", with_causes(error)),
         };
         output::inform(&format!(

@@ -137,7 +137,10 @@ pub(super) async fn check(
         let message = format!("this proof contains no anchor that {option} can check");
         return Err(ApiError::new(Code::NotFound, message)
             .why("--rpc and --contract check a chain, and --tsa-ca checks a time stamp")
-            .hint("ask the log's owner to run `homing audit anchor now` and send a new proof"));
+            .hint(
+                "ask the log's owner to run `homing audit anchor now` and send a new proof; a \
+                 proof from a log keeper has no anchors, so ask that for the agent's history",
+            ));
     }
     Ok(views)
 }
@@ -215,7 +218,8 @@ async fn on_chain(
 
 fn unchecked(error: AnchorError) -> ApiError {
     match error {
-        AnchorError::Evidence(error) => broken(error.to_string()),
+        AnchorError::Evidence(error) => broken(error.to_string())
+            .hint("check --contract and --rpc; if both are right, do not rely on this proof"),
         other => {
             let why = with_causes(&other);
             ApiError::new(failed(&other.into()).code, "the chain could not be asked").why(why).hint(

@@ -57,7 +57,7 @@ impl Agent {
     fn parse(text: &str) -> Result<Self, &'static str> {
         let address = || text.parse().map(Self::Address);
         let agent = text.parse().map(Self::NodeId).or_else(|_| address());
-        agent.map_err(|_| "expected an agent's address, or its node ID in full")
+        agent.map_err(|_| "expected an address, or a node ID in full")
     }
 }
 

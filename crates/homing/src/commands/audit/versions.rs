@@ -97,8 +97,8 @@ pub(super) fn judge(
         return Err(ApiError::new(Code::AuditChainBroken, "the history is not proven complete")
             .why(output::escape(&words::abridged(failures.into_iter(), GAPS_SHOWN_MAX).join("; ")))
             .hint(
-                "ask the agent's owner to run `homing audit anchor now --wait 30m`, and to send a \
-                 new bundle",
+                "ask the agent's owner to run `homing audit anchor now --wait 30m`, on a new host \
+                 if the last one is gone, and to send a new bundle",
             ));
     }
     if records.is_some_and(<[_]>::is_empty) {
