@@ -190,7 +190,7 @@ impl Comparison {
         let absent: Vec<_> = updates.iter().filter(|(index, _)| is_absent(index)).collect();
         if let Some((_, first)) = absent.first() {
             let count = words::count(absent.len(), "version");
-            self.gaps.push(format!("not on the chain: {count}, from {} on", describe(first)));
+            self.gaps.push(format!("not on the chain: {count}; the first is {}", describe(first)));
         }
     }
 
