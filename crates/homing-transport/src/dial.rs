@@ -13,6 +13,7 @@ use iroh::endpoint::{ConnectOptions, Connection};
 use iroh::{EndpointAddr, EndpointId, TransportAddr};
 
 use crate::https::RelayNode;
+use crate::lifetime::stranded;
 use crate::links::NewLink;
 use crate::relays::loopback;
 use crate::shared::Shared;
@@ -89,6 +90,25 @@ async fn reach_anyone(
 
 /// Connects one of our doors to an endpoint, trying all of the endpoint's addresses at once.
 pub(crate) async fn reach(
+    shared: &Arc<Shared>,
+    endpoint: InstanceId,
+    from: Door,
+    relays: &[RelayRef],
+    direct: &[SocketAddr],
+    alpn: &[u8],
+) -> Result<(Connection, Door), DialError> {
+    let attempt = || Box::pin(shake_hands(shared, endpoint, from, relays, direct, alpn));
+    if from == Door::Main {
+        tokio::select! {
+            biased;
+            reached = attempt() => return reached,
+            () = Box::pin(stranded::make_way(shared, endpoint, direct)) => {}
+        }
+    }
+    attempt().await
+}
+
+async fn shake_hands(
     shared: &Arc<Shared>,
     endpoint: InstanceId,
     from: Door,

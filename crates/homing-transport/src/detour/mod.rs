@@ -13,7 +13,6 @@
 
 pub(crate) mod entry;
 mod left_paths;
-mod pathless;
 mod peer;
 mod punches;
 mod readings;

@@ -19,7 +19,6 @@ use tracing::{debug, info};
 
 use super::entry::{self, Entry};
 use super::left_paths::LeftPaths;
-use super::pathless::Pathless;
 use super::readings::{meter_of, peers_path, route_of};
 use super::selector::Rank;
 use super::send;
@@ -60,7 +59,6 @@ struct Watcher {
     /// The meters of the paths from which data is kept back.
     being_left: Vec<Meter>,
     left_paths: LeftPaths,
-    pathless: Pathless,
     /// The task behind the entry.
     forwarder: Option<Tasks>,
     /// When the entry closes, once it is unused.
@@ -79,7 +77,6 @@ pub(super) async fn run(shared: Arc<Shared>, endpoint: EndpointId, peer: Arc<Pee
         ranks: Vec::new(),
         being_left: Vec::new(),
         left_paths: LeftPaths::default(),
-        pathless: Pathless::default(),
         forwarder: None,
         entry_until: None,
     };
@@ -140,9 +137,6 @@ impl Watcher {
         self.free_stranded_data(now, &open);
         // A stranger's link carries no stream, and is simply dialled again.
         if self.shared.admission.holds(instance_of(self.endpoint)) {
-            if actions.contains(&Action::Move) {
-                self.pathless.on_move(&open);
-            }
             for action in actions {
                 self.perform(now, action, &open);
             }
@@ -293,7 +287,6 @@ impl Watcher {
     fn perform(&self, now: Mono, action: Action, open: &[Connection]) {
         debug!(endpoint = %self.endpoint.fmt_short(), route = ?self.route, ?action, "choosing a path");
         let signal = |signal| send(&self.shared, self.endpoint, Frame::Signal(signal));
-        let punches = &self.shared.detours.punches;
         let is_dialler = open.iter().any(|it| it.side().is_client());
         if action == Action::Move {
             // QUIC learns from the punch's probes what was lost before them, but not after.
@@ -310,8 +303,8 @@ impl Watcher {
             Action::Move | Action::Search | Action::KeepOpen if !is_dialler => {}
             // The peer may only be overloaded, and a crowd's vain punches would make that worse.
             Action::Search if self.has_only_possible_path() => {}
-            Action::Move => punches.moves.notify_one(),
-            Action::Search | Action::KeepOpen => punches.searches.notify_one(),
+            Action::Move => self.shared.detours.punches.moves.notify_one(),
+            Action::Search | Action::KeepOpen => self.shared.detours.search(),
         }
     }
 }

@@ -48,6 +48,11 @@ impl Detours {
         self.peer(endpoint)?.choice.lock().fault()
     }
 
+    /// Has iroh probe the addresses of its peers soon, in case another direct path works.
+    pub(crate) fn search(&self) {
+        self.punches.searches.notify_one();
+    }
+
     pub(super) fn peer(&self, endpoint: EndpointId) -> Option<Arc<Peer>> {
         self.peers.lock().get(&endpoint).cloned()
     }

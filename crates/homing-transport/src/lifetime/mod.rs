@@ -6,6 +6,7 @@
 //! See `docs/design/calls.md`.
 
 pub(crate) mod evidence;
+pub(crate) mod stranded;
 mod verdict;
 
 use std::net::SocketAddr;

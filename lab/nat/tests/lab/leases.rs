@@ -1,10 +1,10 @@
 //! Agents without a relay whose addresses change.
 
 use std::thread::sleep;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use homing_lab::agent::Agent;
+use homing_lab::agent::{Agent, Lines};
 use homing_lab::ipv6::Families;
 use homing_lab::topology::{Host, Lab};
 
@@ -15,6 +15,7 @@ use crate::world::{introduce, ms, until};
 
 pub(crate) const SCENARIOS: &[Scenario] = &[
     Scenario { name: "leases_change_for_a_writer_and_its_member", needs_binary: true, run: fleet },
+    Scenario { name: "leases_change_under_a_connection", needs_binary: true, run: connected },
     Scenario { name: "leases_are_swapped", needs_binary: true, run: swapped },
     Scenario { name: "leases_come_late_for_a_pair_on_ipv6", needs_binary: true, run: late },
     Scenario { name: "leases_of_one_host_need_no_multicast", needs_binary: true, run: one_host },
@@ -22,6 +23,8 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
 ];
 
 const FIXED_PORT: [&str; 2] = ["--listen", "0.0.0.0:4000"];
+/// Half of the time after which a silent connection ends by itself.
+const REPLACEMENT_LIMIT: Duration = Duration::from_secs(65);
 const COUNT_MULTICAST: &str = "add table ip watch
     add counter ip watch mdns
     add counter ip watch joins
@@ -67,6 +70,31 @@ fn fleet(notes: &mut Notes) -> Result<()> {
     a.start(&[], &[])?;
     b.start(&[], &[])?;
     notes.add(format!("met again after {}", reach(&a, &b)?));
+    Ok(())
+}
+
+/// The connections of earlier calls lead to addresses that nobody has any more.
+fn connected(notes: &mut Notes) -> Result<()> {
+    let lab = Lab::new()?;
+    let (mut here, mut there) = (lab.host(lab.public())?, lab.host(lab.public())?);
+    let (a, token) = founder(&here, &[])?;
+    let b = running(&there, "second", &["--join", &token])?;
+    let serve = |agent| Lines::listen(agent, &["cat", "--exec", "cat"]);
+    let _services = (serve(&a)?, serve(&b)?);
+    let call_both_ways = || {
+        [(&b, &a), (&a, &b)].into_iter().try_for_each(|(from, to)| {
+            let what = format!("{} calls {}", from.name(), to.name());
+            until(&what, || Ok(from.run(&["connect", to.name(), "cat"])?.ok())).map(drop)
+        })
+    };
+    call_both_ways()?;
+    here.readdress()?;
+    there.readdress()?;
+    let changed = Instant::now();
+    call_both_ways()?;
+    let took = changed.elapsed();
+    notes.add(format!("calls both ways after {}", ms(took)));
+    ensure!(took < REPLACEMENT_LIMIT, "the calls took {}", ms(took));
     Ok(())
 }
 

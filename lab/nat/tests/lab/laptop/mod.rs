@@ -23,18 +23,11 @@ use crate::members::{GATEWAY, invite, sockets, wait};
 use crate::public::MCP_SERVER;
 use crate::world::{Machine, World, introduce, ms, until_direct};
 
-pub(crate) const SCENARIOS: &[Scenario] = &[
-    Scenario {
-        name: "timed::an_assistant_works_through_a_laptops_day",
-        needs_binary: true,
-        run: both_pairs,
-    },
-    Scenario {
-        name: "a_connection_without_a_path_gives_way_to_a_new_one",
-        needs_binary: true,
-        run: without_a_path,
-    },
-];
+pub(crate) const SCENARIOS: &[Scenario] = &[Scenario {
+    name: "timed::an_assistant_works_through_a_laptops_day",
+    needs_binary: true,
+    run: days,
+}];
 
 const CALL_LIMIT: Duration = Duration::from_secs(3);
 const NIGHT: Duration = Duration::from_secs(9 * 3_600);
@@ -50,12 +43,6 @@ const SIGN_IN: Duration = Duration::from_secs(20);
 const DOWNLOAD: Duration = Duration::from_secs(6);
 /// Longer than iroh keeps a silent relayed path.
 const RELAY_OUTAGE: Duration = Duration::from_secs(45);
-/// Half of the time after which a silent connection ends by itself.
-const REPLACEMENT_LIMIT: Duration = Duration::from_secs(65);
-/// Keeps a punch from reaching the entry of a detour.
-const NO_DETOUR: &str = "table inet entries {
-    chain block { type filter hook input priority 0; iifname lo meta l4proto udp drop; }
-}\n";
 
 /// Fields drop in order: processes before their namespaces and their clocks.
 struct Day {
@@ -68,13 +55,14 @@ struct Day {
     slowest: Duration,
 }
 
-fn both_pairs(notes: &mut Notes) -> Result<()> {
+fn days(notes: &mut Notes) -> Result<()> {
     clock()?;
     side_by_side(
         notes,
         &[
             ("members", &|notes| Day::begin(as_members)?.run(notes)),
             ("handshake", &|notes| Day::begin(by_handshake)?.run(notes)),
+            ("no path left", &without_a_path),
         ],
     )
 }
@@ -85,11 +73,10 @@ fn without_a_path(notes: &mut Notes) -> Result<()> {
     day.world.relays[0].kill();
     sleep(RELAY_OUTAGE);
     day.world.relays[0].restart()?;
-    day.laptop.host.namespace().nft(NO_DETOUR)?;
     let firewall = day.world.lab.router(PortRestricted, day.world.lab.public())?;
     day.sign_in_at_a_hotel(firewall.wan())?;
     day.call(notes, "losing every path")?;
-    ensure!(day.slowest < REPLACEMENT_LIMIT, "the call took {}", ms(day.slowest));
+    ensure!(day.slowest < CALL_LIMIT, "the call took {}", ms(day.slowest));
     Ok(())
 }
 

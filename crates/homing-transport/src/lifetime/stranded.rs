@@ -1,0 +1,136 @@
+//! Closes the connections that keep a dial from reaching a peer which is known to be there.
+//!
+//! iroh sends every handshake along the path that it last selected for the peer, until the last
+//! connection has closed. A silent connection is kept for over two minutes, so after a change of
+//! address it can hold up all dials for that long. Silence alone is no reason to close it, because its
+//! streams are to outlast an outage. The peer must also answer on a way that the connection lacks.
+
+use std::collections::BTreeMap;
+use std::future::pending;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use homing_base::InstanceId;
+use homing_system::clock;
+use iroh::endpoint::{Connection, Path};
+use tokio::time::sleep;
+
+use super::probe;
+use crate::activity::{acknowledgements, signs_of_life};
+use crate::shared::Shared;
+use crate::stream::RESET_REFUSED;
+use crate::{in_use, spans, whois};
+
+/// The time in which most handshakes finish, and most connections answer a probe.
+const HEAD_START: Duration = Duration::from_millis(500);
+/// The time between two probes.
+const PERIOD: Duration = Duration::from_millis(250);
+/// How long a connection may stay silent once its peer has answered. That is time for a detour.
+const PATIENCE: Duration = Duration::from_secs(4);
+/// The same for one that has no path left. QUIC punches only from a path, so no detour can save it.
+const PATIENCE_WITHOUT_PATH: Duration = Duration::from_millis(500);
+
+/// Runs beside a handshake with `endpoint` at the addresses `direct`. It returns only if connections
+/// were in its way and have closed, so that the handshake is worth starting again.
+pub(crate) async fn make_way(shared: &Shared, endpoint: InstanceId, direct: &[SocketAddr]) {
+    let suspects = Suspects::of(shared, endpoint);
+    if suspects.probe_silent().is_empty() {
+        return pending().await;
+    }
+    sleep(HEAD_START).await;
+    if suspects.probe_silent().is_empty() {
+        return pending().await;
+    }
+    tokio::select! {
+        () = until_a_link_answers(shared, endpoint) => {}
+        () = until_another_address_answers(shared, endpoint, direct) => {}
+    }
+    shared.detours.search();
+    suspects.close_silent().await;
+    // One that has answered leads to the peer, and so does the handshake.
+    if !shared.streams.connections_with(endpoint).is_empty() {
+        pending::<()>().await;
+    }
+}
+
+/// Waits until either of the peer's doors answers on a link, and no connection has a relayed path.
+async fn until_a_link_answers(shared: &Shared, endpoint: InstanceId) {
+    let has_relayed_path = |it: &Connection| it.paths().iter().any(|path| Path::is_relay(&path));
+    loop {
+        let mut links = Vec::new();
+        if !shared.streams.connections_with(endpoint).iter().any(has_relayed_path) {
+            let doors = shared.admission.siblings(endpoint).into_iter().chain([endpoint]);
+            links.extend(doors.flat_map(|door| shared.links.connections_with(door)));
+        }
+        let count = || links.iter().map(acknowledgements).sum::<u64>();
+        let before = count();
+        for link in &links {
+            probe(shared, link);
+        }
+        sleep(PERIOD).await;
+        if count() > before {
+            return;
+        }
+    }
+}
+
+/// Waits until the endpoint has proven its key at one of `direct`, if no connection leads to any.
+async fn until_another_address_answers(
+    shared: &Shared,
+    endpoint: InstanceId,
+    direct: &[SocketAddr],
+) {
+    let leads_there =
+        |it: &Connection| in_use::direct_address(it).is_some_and(|used| direct.contains(&used));
+    // A peer that is silent where it is dialled may be overloaded, and is spared a second handshake.
+    let may_have_moved = !shared.streams.connections_with(endpoint).iter().any(leads_there);
+    if !may_have_moved || !whois::ask(direct).await.is_ok_and(|(found, _)| found == endpoint) {
+        pending::<()>().await;
+    }
+}
+
+/// The connections with an endpoint at the start of a dial, with their signs of life by ID.
+struct Suspects<'a> {
+    shared: &'a Shared,
+    endpoint: InstanceId,
+    signs: BTreeMap<usize, u64>,
+}
+
+impl<'a> Suspects<'a> {
+    fn of(shared: &'a Shared, endpoint: InstanceId) -> Self {
+        let open = shared.streams.connections_with(endpoint);
+        let signs = open.iter().map(|it| (it.stable_id(), signs_of_life(it))).collect();
+        Self { shared, endpoint, signs }
+    }
+
+    /// Probes those that are still open and silent, and returns them.
+    fn probe_silent(&self) -> Vec<Connection> {
+        let mut open = self.shared.streams.connections_with(self.endpoint);
+        open.retain(|it| self.signs.get(&it.stable_id()) == Some(&signs_of_life(it)));
+        for connection in &open {
+            probe(self.shared, connection);
+        }
+        open
+    }
+
+    /// Closes each one that does not answer in time.
+    async fn close_silent(&self) {
+        let began = clock::since_boot();
+        loop {
+            let mut silent = self.probe_silent();
+            let waited = clock::since_boot().since(began);
+            for connection in silent.extract_if(.., |it| waited >= patience(it)) {
+                spans::close(&connection, RESET_REFUSED, "the peer answers only elsewhere");
+            }
+            if silent.is_empty() {
+                return;
+            }
+            drop(silent);
+            sleep(PERIOD).await;
+        }
+    }
+}
+
+fn patience(connection: &Connection) -> Duration {
+    if in_use::path(&connection.paths()).is_some() { PATIENCE } else { PATIENCE_WITHOUT_PATH }
+}
