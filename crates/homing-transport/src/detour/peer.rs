@@ -37,6 +37,9 @@ use crate::tasks::Tasks;
 /// How long an entry outlasts its last path. QUIC would repeat the packets that are still on their way
 /// through the relay only after three timeouts.
 const ENTRY_LINGER: Duration = Duration::from_secs(2);
+/// A question fills a TCP segment, because a small one would pass an MTU black hole that stops the
+/// detour. The vain move would then keep QUIC from finding a smaller packet size for seconds.
+const QUESTION_BYTES: usize = 1_500;
 
 /// Fires when the meter of a path in use rings.
 #[derive(Default)]
@@ -274,10 +277,10 @@ impl Watcher {
         self.ranks = ranks;
     }
 
-    fn send_burst(&self, now: Mono, questions: u64) {
+    fn ask(&self, now: Mono, questions: u64, bytes: usize) {
         for nth in 0..questions {
             let mut frame = Frame::Signal(Signal::Ask(now.0)).encode();
-            frame.resize(PADDING_BYTES, 0);
+            frame.resize(bytes, 0);
             // The peer takes packets that end alike for copies.
             frame.extend((now.0 + nth).to_be_bytes());
             self.shared.relays.send_packet(self.endpoint, frame.into());
@@ -286,7 +289,6 @@ impl Watcher {
 
     fn perform(&self, now: Mono, action: Action, open: &[Connection]) {
         debug!(endpoint = %self.endpoint.fmt_short(), route = ?self.route, ?action, "choosing a path");
-        let signal = |signal| send(&self.shared, self.endpoint, Frame::Signal(signal));
         let is_dialler = open.iter().any(|it| it.side().is_client());
         if action == Action::Move {
             // QUIC learns from the punch's probes what was lost before them, but not after.
@@ -296,9 +298,11 @@ impl Watcher {
             ports::show_again(&self.shared, &self.shared.detours.tasks, instance_of(self.endpoint));
         }
         match action {
-            Action::Ask => signal(Signal::Ask(now.0)),
-            Action::Burst(questions) => self.send_burst(now, questions),
-            Action::Tell(fault, length) => signal(Signal::Stay(fault, length)),
+            Action::Ask => self.ask(now, 1, QUESTION_BYTES),
+            Action::Burst(questions) => self.ask(now, questions, PADDING_BYTES),
+            Action::Tell(fault, length) => {
+                send(&self.shared, self.endpoint, Frame::Signal(Signal::Stay(fault, length)));
+            }
             // In QUIC, only the dialler of a connection opens paths.
             Action::Move | Action::Search | Action::KeepOpen if !is_dialler => {}
             // The peer may only be overloaded, and a crowd's vain punches would make that worse.
