@@ -174,10 +174,11 @@ impl History {
         for (log, size) in sizes.into_iter().rev() {
             let stored = recalled_size(&dir, log).filter(|stored| log != own && *stored < size);
             let Some(stored) = stored else { continue };
-            let (upload, _) = self.download(peer, log, stored, None).await?;
+            let (page, _) = self.read(peer, log, stored, None).await?;
             // What a thief may have written must not be anchored, or pass for this agent's
             // versions.
-            if epoch_of(&upload.delegation) >= self.key.epoch() {
+            if epoch_of(&page.delegation) >= self.key.epoch() {
+                let upload = self.read_rest(peer, log, stored, None, page).await?;
                 let dir = dir.clone();
                 let stored = blocking(move || store_recalled(&dir, me, &upload)).await;
                 result =
@@ -233,7 +234,8 @@ impl History {
             if stored >= size && Some(log) != latest {
                 continue;
             }
-            let (upload, conflict) = self.download(peer, log, stored, Some(warrant)).await?;
+            let (page, conflict) = self.read(peer, log, stored, Some(warrant)).await?;
+            let upload = self.read_rest(peer, log, stored, Some(warrant), page).await?;
             let (now, copies) = (self.agent.now().mono, self.copies.clone());
             let store = move || {
                 let mut copies = copies.lock();
@@ -268,16 +270,15 @@ impl History {
         }
     }
 
-    /// Reads a copy from entry `first` up to the checkpoint that comes with the first page. Also
-    /// returns a checkpoint that contradicts the copy.
-    async fn download(
+    /// Extends the page `all`, which begins at entry `first`, up to its checkpoint.
+    async fn read_rest(
         &self,
         peer: NodeId,
         log: Wall,
         first: u64,
         warrant: Option<&Warrant>,
-    ) -> Result<(Upload, Option<String>), String> {
-        let (mut all, conflict) = self.read(peer, log, first, warrant).await?;
+        mut all: Upload,
+    ) -> Result<Upload, String> {
         let note = SignedNote::parse(&all.checkpoint).ok();
         let head = note.and_then(|note| Checkpoint::parse(&note.text).ok());
         let head = head.filter(|head| begun(&head.origin) == Some(log));
@@ -292,9 +293,10 @@ impl History {
             all.entries.extend(page.entries);
         }
         all.entries.truncate(usize::try_from(count).unwrap_or(usize::MAX));
-        Ok((all, conflict))
+        Ok(all)
     }
 
+    /// Reads one page of a copy, and a checkpoint that contradicts the copy.
     async fn read(
         &self,
         peer: NodeId,
