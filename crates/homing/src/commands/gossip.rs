@@ -4,6 +4,7 @@ use clap::Subcommand;
 use homing_api::gossip::GossipStats;
 
 use super::Outcome;
+use crate::output;
 use crate::render::{fields, traffic, words};
 use crate::session::Session;
 
@@ -19,6 +20,12 @@ pub(crate) enum GossipCommand {
 pub(crate) async fn run(session: &Session, command: GossipCommand) -> Outcome {
     let GossipCommand::Stats = command;
     let stats = session.client()?.gossip_stats().await?;
+    if stats.enabled && stats.peers == 0 && !session.out.format.is_json() {
+        output::inform(
+            "note: gossip needs a link to a trusted or public node; an ordinary member of a fleet \
+             leaves it to its relay",
+        );
+    }
     session.finish(&stats, || vec![stats.entries.to_string()], || stats_text(&stats))
 }
 

@@ -168,7 +168,8 @@ async fn new(session: &Session, args: NewArgs) -> Outcome {
         let url = args.url.unwrap_or_else(|| WELL_KNOWN_PATH.to_owned());
         if url.starts_with('/') {
             output::inform(
-                "warning: without a daemon, nothing serves the card at a path; pass a web URL to --url",
+                "note: without a daemon, send the card to a registry along with the record, \
+                 or pass a web URL to --url",
             );
         }
         content.card = Some(CardRef { url, sha256: card.sha256() });

@@ -11,6 +11,7 @@ use homing_node::home::Home;
 use homing_node::logs::LogTarget;
 
 use super::Outcome;
+use super::audit::AuditCommand;
 use super::config::ConfigCommand;
 use super::daemon_run::{self, NodeOptions};
 use super::join_flags::{self, JoinFlags};
@@ -121,7 +122,9 @@ fn works_offline(command: &Command) -> bool {
             | KeyCommand::OwnerSecret { .. }
             | KeyCommand::Restore(_)
             | KeyCommand::Backup(_),
-        ) => false,
+        )
+        // An exported log needs no home.
+        | Command::Audit(AuditCommand::Verify { dir: Some(_), .. }) => false,
         Command::Key(_)
         | Command::Config(_)
         | Command::Logs(_)

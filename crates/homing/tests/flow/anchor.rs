@@ -279,6 +279,8 @@ fn a_stop_while_the_chain_is_away_keeps_the_updates() {
     drop(chain);
     owner.json(&["publish", "model", &cid(0)]);
     until("the health item", || reports(&owner, "anchor_backlog"));
+    let status = owner.run(&["audit", "anchor", "status"]);
+    assert!(status.stderr.contains("not reaching the chain\n  1 update waiting: "), "{status:?}");
     let stopped = owner.run(&["down", "--json"]);
     assert!(stopped.stderr.contains("1 update not sent to the chain"), "{stopped:?}");
     assert_eq!(serde_json::from_str::<Value>(&stopped.stdout).unwrap()["unanchored"], 1);

@@ -23,8 +23,8 @@ use crate::session::Session;
 
 const NOT_ANCHORED: &str = "the audit log could not be anchored";
 const NOTHING_LOST: &str = "nothing was lost, so it is safe to retry; see docs/guides/anchoring.md";
-/// How long a stop waits for a daemon to name its settings.
-const SETTINGS_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a command that can do without the daemon waits for it.
+const DAEMON_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AnchorCommand {
@@ -48,10 +48,22 @@ pub(super) async fn run(session: &Session, command: &AnchorCommand) -> Outcome {
     let held = match command {
         AnchorCommand::Deploy => return deploy::run(session, &config).await,
         AnchorCommand::Now { wait } => now(session, &config, *wait).await?,
-        AnchorCommand::Status => None,
+        AnchorCommand::Status => {
+            warn_of_obstacles(session).await;
+            None
+        }
     };
     let view = StatusView::read(session, &config, held)?;
     session.finish(&view, || vec![view.anchored.to_string()], || view.text())
+}
+
+/// Repeats what the running daemon says about anchoring, since the journals keep no errors.
+async fn warn_of_obstacles(session: &Session) {
+    let Ok(client) = session.client() else { return };
+    let Ok(Ok(info)) = timeout(DAEMON_TIMEOUT, client.info()).await else { return };
+    for item in info.health.iter().filter(|item| item.code.starts_with("anchor_")) {
+        output::inform(&format!("warning: {}\n  {}", item.title, item.text));
+    }
 }
 
 fn configured(session: &Session) -> Result<AnchorConfig, ApiError> {
@@ -91,7 +103,7 @@ impl Unsent {
     /// Asks the running daemon whether it anchors each update. Its flags may not be saved.
     pub(crate) async fn is_possible(session: &Session) -> bool {
         let Ok(client) = session.client() else { return false };
-        let Ok(Ok(config)) = timeout(SETTINGS_TIMEOUT, client.config()).await else {
+        let Ok(Ok(config)) = timeout(DAEMON_TIMEOUT, client.config()).await else {
             let settings = resolved(session, &Vec::new()).ok().filter(|it| it.audit.enabled);
             let anchor = settings.and_then(|settings| settings.anchor);
             return anchor.is_some_and(|it| it.updates && it.kind == AnchorKind::Evm);
