@@ -183,6 +183,29 @@ fn on_a_full_disk_new_links_and_streams_work_and_a_revocation_takes_effect() {
 }
 
 #[test]
+fn a_crash_before_a_revocation_is_saved_leaves_the_other_peers_trusted() {
+    if !in_namespace(CAN_MOUNT) {
+        return;
+    }
+    let mut b = home_on_small_disk();
+    let a = peer_of(&mut b);
+    let mut c = Home::new();
+    start(&mut c, "c", &["--peer", b.run(&["info", "--ticket"]).stdout.trim()]);
+    establish_trust(&c, &b, "b");
+    a.until_ok(&["ping", "b", "-c", "1"]);
+    truncate_wal(&b);
+    fill(&b, 0);
+    assert_eq!(b.failure(&["trust", "revoke", "c", "--yes"])["code"], "disk_full");
+    // The answer follows whatever was sent for the revocation.
+    a.until_ok(&["ping", "b", "-c", "1"]);
+    b.kill();
+    free(&b);
+    start(&mut b, "b", &[]);
+    a.until_ok(&["ping", "b", "-c", "1"]);
+    assert_eq!(b.json(&["trust", "show", "a"])["trust"]["state"], "mutual");
+}
+
+#[test]
 fn transfers_up_and_doctor_report_missing_space() {
     if !in_namespace(CAN_MOUNT) {
         return;

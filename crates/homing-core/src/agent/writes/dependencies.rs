@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use homing_base::{MessageId, NodeId};
+use homing_base::{MessageId, NodeId, Record};
 
 use crate::fleets::wire::{Exchange, FleetMessage};
 use crate::io::{FleetCommand, LinkId, MessageCommand, MessageEvent, MessageWrite, ReferenceWrite};
@@ -32,6 +32,8 @@ pub enum Subject {
     Everything,
     /// This agent's record.
     OwnRecord,
+    /// The trust floor in that record.
+    TrustFloor,
     /// Any trust statement, or offer of one.
     Statements,
     /// The statement with these bytes.
@@ -79,6 +81,8 @@ pub(super) struct Unsaved {
     positions: BTreeMap<Subject, u64>,
     /// The latest statement of each pair, so that a peer cannot fill `positions` during an outage.
     statements: BTreeMap<(NodeId, NodeId), Subject>,
+    /// This agent's latest record, saved or not.
+    own: Option<Record>,
 }
 
 impl Unsaved {
@@ -89,7 +93,13 @@ impl Unsaved {
 
     pub(super) fn on_write(&mut self, write: &Write, position: u64) {
         let subject = match write {
-            Write::OwnRecord(_) => Subject::OwnRecord,
+            Write::OwnRecord(record) => {
+                let before = self.own.replace(record.clone());
+                if before.is_some_and(|before| record.trust_floor > before.trust_floor) {
+                    self.mark(Subject::TrustFloor, position);
+                }
+                Subject::OwnRecord
+            }
             Write::Statement(statement) => {
                 let pair = (statement.from.node_id(), statement.to);
                 let subject = Subject::Statement(statement.bytes().to_vec());
@@ -156,7 +166,7 @@ impl Unsaved {
             }
             (Output::Send { link, message }, _) => {
                 let order = self.order(*link, None).and(self.order(*link, protocol_of(message)));
-                order.and(self.of_message(message))
+                order.and(self.of_message(message)).and(self.of_floor(message))
             }
             (Output::Notify(event), _) => subject_of(event)
                 .map_or_else(Need::default, |subject| self.need(&subject, Wait::UntilFault)),
@@ -200,6 +210,19 @@ impl Unsaved {
             Message::Audit(_) => self.promise([Subject::Witnessed]),
             _ => Need::default(),
         }
+    }
+
+    /// Holds a raised trust floor until the grants that were reissued with it are saved. If a crash
+    /// lost them, the floor would come back from a peer and revoke every stored grant.
+    fn of_floor(&self, message: &Message) -> Need {
+        let need = self.need(&Subject::TrustFloor, Wait::UntilSaved);
+        // No link opens without the record, and calls must go on.
+        if need.position(Wait::UntilSaved) == 0 || matches!(message, Message::Hello(_)) {
+            return Need::default();
+        }
+        let (own, sent) = (self.own.as_ref().map(Record::bytes), message.encode());
+        let is_shown = own.is_some_and(|own| sent.windows(own.len()).any(|it| it == own));
+        if is_shown { need } else { Need::default() }
     }
 
     /// Searches for the public key that every encoded reference contains (`spec/17-references.md`).

@@ -90,6 +90,27 @@ fn an_outage_holds_back_only_messages_that_depend_on_unsaved_writes() {
 }
 
 #[test]
+fn an_outage_holds_back_a_trust_floor_until_the_reissued_grants_are_saved() {
+    let mut raised = AgentRecord::clone(&record(1, 3));
+    raised.trust_floor = Some(NOW.wall);
+    let raised = raised.sign(&key(1)).unwrap();
+    let shown = |record: &Record| send(1, Message::Records(vec![record.bytes().to_vec().into()]));
+    let mut queue = WriteQueue::default();
+    for own in [record(1, 1), record(1, 2)] {
+        queue.add(NOW.mono, vec![Write::OwnRecord(own.clone())]);
+        fail(&mut queue);
+        assert!(queue.filter(shown(&own), None).is_some());
+    }
+    let reissued = statement(1, key(2).node_id(), 2);
+    queue.add(NOW.mono, vec![Write::Statement(reissued), Write::OwnRecord(raised.clone())]);
+    fail(&mut queue);
+    assert!(queue.filter(shown(&raised), None).is_none());
+    assert!(queue.filter(shown(&record(2, 1)), None).is_some());
+    queue.begin(NOW.mono);
+    assert_eq!(kinds(queue.on_saved()), ["records"]);
+}
+
+#[test]
 fn an_outage_bounds_its_backlog_without_dropping_or_reordering_promises() {
     let mut queue = WriteQueue::default();
     let peer = key(2).node_id();
