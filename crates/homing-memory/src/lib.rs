@@ -39,8 +39,8 @@ thread_local! {
 ///
 /// # Errors
 /// If the system refuses a resource that the runtime needs.
-pub fn releasing_runtime() -> std::io::Result<Runtime> {
-    let runtime = Builder::new_multi_thread().enable_all().on_thread_park(release).build()?;
+pub fn releasing_runtime(mut builder: Builder) -> std::io::Result<Runtime> {
+    let runtime = builder.on_thread_park(release).build()?;
     let metrics = runtime.metrics();
     let workers = metrics.num_workers();
     runtime.spawn(async move {

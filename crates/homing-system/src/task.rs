@@ -7,8 +7,24 @@ use std::io;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use tokio::runtime::Builder;
 use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 use tracing::{Instrument, Span};
+
+/// The threads of a runtime. Each has memory of its own, and a daemon mostly waits.
+const WORKERS_MAX: usize = 4;
+
+/// Prepares a runtime with a thread for each core, up to four, unless `TOKIO_WORKER_THREADS` is set.
+#[must_use]
+pub fn runtime() -> Builder {
+    let mut builder = Builder::new_multi_thread();
+    if std::env::var_os("TOKIO_WORKER_THREADS").is_none() {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        builder.worker_threads(cores.min(WORKERS_MAX));
+    }
+    builder.enable_all();
+    builder
+}
 
 /// Spawns a task on the current runtime.
 pub fn spawn<T: Send + 'static>(future: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {

@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use homing_base::Mono;
-use homing_system::clock;
+use homing_system::{clock, task};
 use parking_lot::Mutex;
-use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::runtime::{Handle, Runtime};
 use tokio::time::sleep;
 use tracing::debug;
 
@@ -65,7 +65,7 @@ impl Crowd {
     fn threads(self: &Arc<Self>) -> Option<Arc<Threads>> {
         let mut threads = self.threads.lock();
         if threads.is_none() {
-            let built = Builder::new_multi_thread().thread_name("crowd").enable_all().build();
+            let built = task::runtime().thread_name("crowd").build();
             let runtime =
                 built.inspect_err(|error| debug!(%error, "no threads for a crowd")).ok()?;
             runtime.spawn(supervise(Arc::downgrade(self)).boxed());

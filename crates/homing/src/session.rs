@@ -180,7 +180,8 @@ pub(crate) fn outdated_daemon(error: &ApiError) -> Option<ApiError> {
 /// Builds a single-threaded runtime for a client, or a multi-threaded one for a node.
 pub(crate) fn runtime(serves: bool) -> Result<Runtime, ApiError> {
     let for_client = || Builder::new_current_thread().enable_all().build();
-    let runtime = if serves { homing_memory::releasing_runtime() } else { for_client() };
+    let for_node = || homing_memory::releasing_runtime(homing_system::task::runtime());
+    let runtime = if serves { for_node() } else { for_client() };
     runtime
         .map_err(|e| ApiError::new(Code::Internal, format!("cannot start the async runtime: {e}")))
 }
