@@ -384,8 +384,8 @@ impl Transport {
         *self.shared.streams.lease(endpoint).slot.early.lock() = early::EarlyWindow::default();
     }
 
-    /// Returns whether a connection has been silent since a suspend or a long outage. A request on
-    /// one of its kept streams could be lost.
+    /// Returns whether a connection is retired, or has been silent since a suspend or a long outage.
+    /// A request on one of its kept streams could be lost.
     #[doc(hidden)]
     pub fn is_doubted(&self, connection: &iroh::endpoint::Connection) -> bool {
         self.shared.streams.is_doubted(connection)

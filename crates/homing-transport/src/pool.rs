@@ -36,6 +36,7 @@ struct Pooled {
     connection: Connection,
     /// Fires when new streams no longer take it.
     retired: Arc<Notify>,
+    is_retired: bool,
     doubt: Doubt,
 }
 
@@ -105,7 +106,8 @@ impl Streams {
         let entry = endpoints.entry(remote_of(connection)).or_default();
         entry.connections.retain(|it| alive(&it.connection));
         let doubt = Doubt { reviewed: clock::since_boot(), acknowledgements: None };
-        entry.connections.push(Pooled { connection: connection.clone(), retired, doubt });
+        let connection = connection.clone();
+        entry.connections.push(Pooled { connection, retired, is_retired: false, doubt });
         entry.connections.len()
     }
 
@@ -131,12 +133,14 @@ impl Streams {
             && let Some(index) =
                 entry.connections.iter().position(|it| it.connection.stable_id() == id)
         {
-            let Pooled { connection, retired, doubt } = entry.connections.swap_remove(index);
+            let Pooled { connection, retired, is_retired, doubt } =
+                entry.connections.swap_remove(index);
             let weak = connection.weak_handle();
             drop(connection);
             entry.connections.extend(weak.upgrade().map(|connection| Pooled {
                 connection,
                 retired,
+                is_retired,
                 doubt,
             }));
         }
@@ -145,11 +149,12 @@ impl Streams {
     /// Makes new streams dial another connection. This one lasts as long as its open streams.
     pub(crate) fn retire(&self, connection: &Connection) {
         let is_same = |other: &Connection| other.stable_id() == connection.stable_id();
-        let endpoints = self.endpoints.lock();
-        let Some(entry) = endpoints.get(&remote_of(connection)) else { return };
-        if let Some(pooled) = entry.connections.iter().find(|it| is_same(&it.connection)) {
+        let mut endpoints = self.endpoints.lock();
+        let Some(entry) = endpoints.get_mut(&remote_of(connection)) else { return };
+        if let Some(pooled) = entry.connections.iter_mut().find(|it| is_same(&it.connection)) {
             let mut outgoing = entry.slot.outgoing.lock();
             outgoing.take_if(|held| held.upgrade().is_some_and(|it| is_same(&it)));
+            pooled.is_retired = true;
             pooled.retired.notify_one();
         }
     }
@@ -159,7 +164,8 @@ impl Streams {
         self.with_pooled(connection, Pooled::raise_doubt);
     }
 
-    /// Returns whether an open connection has had no acknowledgement since a doubt or a pause.
+    /// Returns whether an open connection is retired, or has had no acknowledgement since a doubt or
+    /// a pause.
     pub(crate) fn is_doubted(&self, connection: &Connection) -> bool {
         self.with_pooled(connection, Pooled::is_doubted).unwrap_or(false)
     }
@@ -187,7 +193,7 @@ impl Pooled {
             self.raise_doubt();
         }
         self.doubt.acknowledgements.take_if(|count| acknowledgements(&self.connection) > *count);
-        self.doubt.acknowledgements.is_some()
+        self.is_retired || self.doubt.acknowledgements.is_some()
     }
 }
 

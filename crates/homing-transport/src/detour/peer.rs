@@ -29,6 +29,7 @@ use crate::choice::agreement::Agreement;
 use crate::choice::direct::{Action, Route};
 use crate::choice::headroom::PADDING_BYTES;
 use crate::doors::instance_of;
+use crate::lifetime;
 use crate::pool::alive;
 use crate::ports;
 use crate::shared::Shared;
@@ -123,6 +124,9 @@ pub(super) async fn run(shared: Arc<Shared>, endpoint: EndpointId, peer: Arc<Pee
 impl Watcher {
     fn review(&mut self, connections: &[WeakConnectionHandle]) {
         let open: Vec<_> = connections.iter().filter_map(WeakConnectionHandle::upgrade).collect();
+        for connection in &open {
+            lifetime::retire_if_pathless(&self.shared, connection);
+        }
         let route = open.iter().find_map(route_of).unwrap_or(self.route);
         let now = clock::since_boot();
         let own = if let Route::Direct(address) = route { Some(address) } else { None };

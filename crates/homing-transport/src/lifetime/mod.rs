@@ -27,7 +27,7 @@ use crate::link_handle::LinkHandle;
 use crate::shared::Shared;
 use crate::stream::RESET_REFUSED;
 use crate::tasks::Tasks;
-use crate::{activity, limits, path, pauses, queries, spans};
+use crate::{activity, in_use, limits, path, pauses, queries, spans};
 
 /// Looks after a pooled connection until it closes. `retired` fires when it gets no more streams.
 pub(crate) fn watch(shared: &Arc<Shared>, connection: &Connection, retired: Arc<Notify>) {
@@ -178,11 +178,26 @@ pub(crate) async fn confirm_or_retire(shared: &Shared, connection: &Connection) 
             sleep(limits::STREAM_DOUBT_TIMEOUT / 10).await;
         }
     };
-    let is_silent = timeout(limits::STREAM_DOUBT_TIMEOUT, answered).await.is_err();
+    if timeout(limits::STREAM_DOUBT_TIMEOUT, answered).await.is_err() {
+        retire(shared, connection, "it is silent");
+    }
+}
+
+/// Makes new streams dial another connection if a change of network has closed this one's only path.
+///
+/// QUIC opens a new path to the same address, and sends on it before any other. Unless the peer
+/// answers there, iroh does not know of that path, and so cannot leave it until it times out.
+pub(crate) fn retire_if_pathless(shared: &Shared, connection: &Connection) {
+    if connection.side().is_client() && in_use::path(&connection.paths()).is_none() {
+        retire(shared, connection, "it has lost its only path");
+    }
+}
+
+fn retire(shared: &Shared, connection: &Connection, reason: &str) {
     // A retired connection lasts as long as its streams, and a host takes only so many.
     let open = shared.streams.connections_with(remote_of(connection)).len();
-    if is_silent && open <= limits::STREAM_CONNECTIONS_MAX / 2 {
-        debug!(connection = spans::connection_id(connection), "retiring a silent connection");
+    if (1..=limits::STREAM_CONNECTIONS_MAX / 2).contains(&open) {
+        debug!(connection = spans::connection_id(connection), reason, "retiring a connection");
         shared.streams.retire(connection);
     }
 }

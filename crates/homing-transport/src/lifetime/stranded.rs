@@ -27,7 +27,7 @@ const HEAD_START: Duration = Duration::from_millis(500);
 const PERIOD: Duration = Duration::from_millis(250);
 /// How long a connection may stay silent once its peer has answered. That is time for a detour.
 const PATIENCE: Duration = Duration::from_secs(4);
-/// The same for one that has no path left. QUIC punches only from a path, so no detour can save it.
+/// The same for one that has lost its only path. A punch saves that at once, or not at all.
 const PATIENCE_WITHOUT_PATH: Duration = Duration::from_millis(500);
 
 /// Runs beside a handshake with `endpoint` at the addresses `direct`. It returns only if connections

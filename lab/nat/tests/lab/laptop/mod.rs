@@ -62,19 +62,21 @@ fn days(notes: &mut Notes) -> Result<()> {
         &[
             ("members", &|notes| Day::begin(as_members)?.run(notes)),
             ("handshake", &|notes| Day::begin(by_handshake)?.run(notes)),
-            ("no path left", &without_a_path),
+            ("one path, portal", &|notes| with_one_path(notes, Day::sign_in_behind_a_firewall)),
+            ("one path, no punch", &|notes| with_one_path(notes, Day::move_behind_a_symmetric_nat)),
         ],
     )
 }
 
-fn without_a_path(notes: &mut Notes) -> Result<()> {
+/// Changes the network after an outage of the relay has left the connection only its direct path.
+fn with_one_path(notes: &mut Notes, change: fn(&mut Day) -> Result<()>) -> Result<()> {
     // Only a dialler closes its paths, and between members that could be either side.
     let mut day = Day::begin(by_handshake)?;
     day.world.relays[0].kill();
     sleep(RELAY_OUTAGE);
     day.world.relays[0].restart()?;
-    let firewall = day.world.lab.router(PortRestricted, day.world.lab.public())?;
-    day.sign_in_at_a_hotel(firewall.wan())?;
+    sleep(SETTLING);
+    change(&mut day)?;
     day.call(notes, "losing every path")?;
     ensure!(day.slowest < CALL_LIMIT, "the call took {}", ms(day.slowest));
     Ok(())
@@ -128,8 +130,7 @@ impl Day {
         self.sign_in_at_a_hotel(portal.address())?;
         self.call(notes, "a portal with a certificate of its own")?;
         drop(tls_server);
-        let firewall = self.world.lab.router(PortRestricted, self.world.lab.public())?;
-        self.sign_in_at_a_hotel(firewall.wan())?;
+        self.sign_in_behind_a_firewall()?;
         self.call(notes, "a portal that drops packets")?;
         let vpn = self.world.lab.router(Symmetric, self.world.lab.public())?;
         self.laptop.host.connect_vpn(vpn.lan())?;
@@ -179,6 +180,19 @@ impl Day {
         sleep(SIGN_IN);
         hotel.sign_in()?;
         self.laptop.routers = vec![hotel];
+        Ok(())
+    }
+
+    fn sign_in_behind_a_firewall(&mut self) -> Result<()> {
+        let firewall = self.world.lab.router(PortRestricted, self.world.lab.public())?;
+        self.sign_in_at_a_hotel(firewall.wan())
+    }
+
+    fn move_behind_a_symmetric_nat(&mut self) -> Result<()> {
+        let router = self.world.lab.router(Symmetric, self.world.lab.public())?;
+        self.laptop.host.move_to(router.lan())?;
+        self.laptop.routers = vec![router];
+        sleep(ASSOCIATION);
         Ok(())
     }
 
