@@ -44,7 +44,7 @@ pub(super) struct Member {
     pub pending_name: Option<Name>,
     /// The membership that it had before it joined again, in case it has lost its store.
     pub displaced: Option<Membership>,
-    /// Its confirmed membership from before it made the same claim anew. A client can hear of the
+    /// Its confirmed membership from before it made the same claim again. A client can hear of the
     /// new one before it has refilled a carrier, which needs this one to give the name back.
     pub earlier: Option<Membership>,
     pub used: Mono,

@@ -60,7 +60,7 @@ impl HistoryBundle {
         bundle.with_versions(Vec::new(), compiler)
     }
 
-    /// Replaces the versions, and seals the bundle anew.
+    /// Replaces the versions, and seals the bundle again.
     #[must_use]
     pub fn with_versions(mut self, versions: Vec<LogVersions>, compiler: &IdentityKey) -> Self {
         self.versions = versions;
