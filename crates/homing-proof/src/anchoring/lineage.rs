@@ -277,6 +277,12 @@ impl Lineage {
         Ok(total)
     }
 
+    /// Counts what waits in the journals. A round can do nothing for an update that the log still
+    /// holds back, so one must follow when that arrives.
+    pub(super) fn queued(&self) -> Result<u64, AnchoringError> {
+        self.logs().map(|log| Ok(log.anchoring.waiting()?.entries)).sum()
+    }
+
     /// Counts the entries or updates that are not in a block.
     pub(super) fn unrecorded(&self) -> Result<u64, AnchoringError> {
         self.logs().map(AnchoredLog::unrecorded).sum()

@@ -185,13 +185,13 @@ impl Worker {
         let (now, recall) = (self.clock.now(), self.recall.borrow().clone());
         lineage.hold_until(if recall == Recall::Complete { Wall(0) } else { self.hold_until })?;
         lineage.feed(now.wall)?;
-        self.schedule.on_backlog(now.mono, lineage.waiting()?.entries, self.config.interval);
+        self.schedule.on_backlog(now.mono, lineage.queued()?, self.config.interval);
         if self.schedule.due <= now.mono {
             let round = match lineage.round(now.wall).await {
                 Err(error @ AnchoringError::Anchor(AnchorError::Journal(_))) => return Err(error),
                 round => self.report(round),
             };
-            self.schedule.on_round(self.clock.mono(), &round, lineage.waiting()?.entries);
+            self.schedule.on_round(self.clock.mono(), &round, lineage.queued()?);
         }
         self.stats.send_replace(Some(lineage.waiting()?));
         if lineage.anchors_updates() {
