@@ -9,7 +9,9 @@ use homing_base::{IpnsName, IpnsRecord, NodeId, Record, UnverifiedRecord};
 use tracing::{debug, info, warn};
 
 use super::ask;
-use super::limits::{CARD_TIME, FULL_PASS_INTERVAL, ITEMS_MAX, PART_BYTES, RETRY_PAUSE};
+use super::limits::{
+    CARD_TIME, FOLLOWED_MAX, FULL_PASS_INTERVAL, ITEMS_MAX, PART_BYTES, RETRY_PAUSE,
+};
 use super::wire::{Item, Reply, Request};
 use crate::entity::{Source, StoredCard};
 use crate::http::exchange::Peer;
@@ -147,7 +149,14 @@ async fn card_from(app: &App, peer: &Peer, record: &Record) -> Result<Option<Sto
 
 /// Asks the other registries for a card whose record has come first.
 pub(in crate::http) async fn card_from_any(app: &App, record: &Record) -> Option<StoredCard> {
-    let peers: Vec<Peer> = app.mesh.answering.lock().iter().cloned().collect();
+    // Gossip can bring a record from a new link before its follower has started.
+    let linked = app.network.linked_registries().await.into_iter().take(FOLLOWED_MAX);
+    let mut peers: Vec<Peer> = app.mesh.answering.lock().iter().cloned().collect();
+    for peer in linked.map(|(id, _)| Peer::Node(id)) {
+        if !peers.contains(&peer) {
+            peers.push(peer);
+        }
+    }
     let mut asked: FuturesUnordered<_> =
         peers.iter().map(|peer| card_from(app, peer, record)).collect();
     let first = async {
