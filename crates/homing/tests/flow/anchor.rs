@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::flow::audit::reports;
 use crate::flow::fleet::{invite, text};
-use crate::support::{Home, agent, relay};
+use crate::support::{Home, agent, finished, relay};
 
 /// The gas needed to deploy `contracts/HomingAnchor.json`; see docs/figures.md.
 const DEPLOY_GAS: u64 = 304_779;
@@ -268,6 +268,33 @@ fn a_backlog_is_sent_in_one_interval_and_a_stop_sends_the_rest() {
     assert_eq!(events(&chain), 5);
     owner.json(&["down"]);
     until("the last updates are on the chain", || events(&chain) == 8);
+}
+
+#[test]
+fn an_update_that_a_restarted_log_holds_back_reaches_the_chain_unasked() {
+    let Some(chain) = start_chain("an update after a restart") else { return };
+    let (_relay, url) = relay();
+    let mut owner = pausing_publisher(&chain, &url, 1);
+    until_anchored(&owner, &chain, 1);
+    owner.kill();
+    set(&owner, &[("interval", "1s")]);
+    run_daemon(&mut owner, &url);
+    owner.json(&["publish", "model", &cid(0)]);
+    until("the update is on the chain", || events(&chain) == 2);
+}
+
+#[test]
+fn another_shell_sees_the_anchor_that_the_daemon_was_started_with() {
+    let owner = Home::new();
+    let mut up = owner.command(&["up", "--listen", "127.0.0.1:0"]);
+    let variables = [("KIND", "evm"), ("MODE", "update"), ("URL", "http://127.0.0.1:1")];
+    up.envs(variables.map(|(name, value)| (format!("HOMING_AUDIT_ANCHOR_{name}"), value)));
+    assert_eq!(finished(up.output().unwrap()).code, 0);
+    let status = owner.until_ok(&["audit", "anchor", "status"]);
+    let error = owner.failure(&["audit", "anchor", "now"]);
+    owner.json(&["down"]);
+    assert_eq!(status["mode"], "update");
+    assert!(text(&error["hint"]).contains("HOMING_AUDIT_ANCHOR_URL"), "{error}");
 }
 
 #[test]

@@ -4,10 +4,12 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use homing_anchor::AnchorError;
+use homing_api::agent::Origin;
 use homing_api::{ApiError, Code, HOMING, Stamp};
 use homing_base::time::parse_duration;
 use homing_base::{Wall, with_causes};
 use homing_node::audit_error::read_error;
+use homing_node::config::keys::Key;
 use homing_node::config::{AnchorConfig, AnchorKind};
 use homing_proof::anchoring::{AnchoringError, Goal, Lineage, Progress, backlog, unsent_updates};
 use serde::Serialize;
@@ -15,7 +17,9 @@ use serde_json::Value;
 use tokio::time::timeout;
 
 use super::deploy;
-use crate::commands::config::resolved;
+use crate::commands::config::{plain, resolved};
+use crate::commands::last_start::is_redacted;
+use crate::commands::start::Flags;
 use crate::commands::{Outcome, key};
 use crate::output;
 use crate::render::{fields, words};
@@ -44,7 +48,7 @@ pub(crate) enum AnchorCommand {
 }
 
 pub(super) async fn run(session: &Session, command: &AnchorCommand) -> Outcome {
-    let config = configured(session)?;
+    let config = configured(session, command).await?;
     let held = match command {
         AnchorCommand::Deploy => return deploy::run(session, &config).await,
         AnchorCommand::Now { wait } => now(session, &config, *wait).await?,
@@ -66,13 +70,37 @@ async fn warn_of_obstacles(session: &Session) {
     }
 }
 
-fn configured(session: &Session) -> Result<AnchorConfig, ApiError> {
-    let config = resolved(session, &Vec::new())?;
-    config.anchor.ok_or_else(|| {
+/// Returns the anchor of this shell's settings, or else the one that the daemon was started with.
+async fn configured(session: &Session, command: &AnchorCommand) -> Result<AnchorConfig, ApiError> {
+    if let Some(anchor) = resolved(session, &Vec::new())?.anchor {
+        return Ok(anchor);
+    }
+    let Some(anchor) = resolved(session, &daemons_settings(session).await)?.anchor else {
         let text = "the audit log is not anchored: audit.anchor.kind is not set";
-        ApiError::new(Code::ConfigInvalid, text)
-            .hint(format!("{HOMING} config set audit.anchor.kind evm"))
-    })
+        return Err(ApiError::new(Code::ConfigInvalid, text)
+            .hint(format!("{HOMING} config set audit.anchor.kind evm")));
+    };
+    if anchor.url.is_none() && !matches!(command, AnchorCommand::Status) {
+        return Err(ApiError::new(
+            Code::ConfigInvalid,
+            "audit.anchor.url is not set in this shell",
+        )
+        .why("the daemon was started with the anchor's settings, and does not reveal that one")
+        .hint("set HOMING_AUDIT_ANCHOR_URL, then run the command again"));
+    }
+    Ok(anchor)
+}
+
+/// Lists the anchor's settings that the running daemon has from flags and variables, and reveals.
+async fn daemons_settings(session: &Session) -> Flags {
+    let Ok(client) = session.client() else { return Vec::new() };
+    let Ok(Ok(config)) = timeout(DAEMON_TIMEOUT, client.config()).await else { return Vec::new() };
+    let given = config.values.iter().filter(|it| {
+        it.key.starts_with("audit.anchor.")
+            && matches!(it.origin, Origin::Env | Origin::Flag)
+            && !is_redacted(it)
+    });
+    given.filter_map(|it| Some((Key::find(&it.key)?.name, plain(&it.value)))).collect()
 }
 
 /// Sends pending entries and, with `wait`, waits for finality. Returns the reason for any hold.
