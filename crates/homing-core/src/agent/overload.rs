@@ -146,6 +146,8 @@ pub(super) fn is_busy(state: &State, now: Mono, peer: NodeId, since: Mono) -> bo
     }
     is_congested(state, now, since)
         || awaits_seed(state)
+        // A relay with a crowd is hardly probed, so a late lookup may be its only sign of overload.
+        || state.fleets.machine.is_seed_late(now, peer)
         || awaits_hub(state, now, peer)
         || is_dialling(state, now, peer, since)
 }

@@ -44,6 +44,29 @@ fn the_link_to_a_slow_relay_lasts_until_its_connection_is_lost() {
 }
 
 #[test]
+fn a_known_member_is_not_offline_while_a_crowded_relay_owes_an_answer() {
+    let (mut fleet, link) = with_silent_relay();
+    fleet.world.dark.clear();
+    fleet.open_stream(WORKER);
+    fleet.world.kill(DB);
+    fleet.world.run_for(secs(3_600));
+    let call = |fleet: &mut Fleet| {
+        let (peer, service) = ("postgres.research".parse().unwrap(), "5432".parse().unwrap());
+        fleet.world.command(WORKER, Command::Connect { peer, service, timeout: millis(1_700) })
+    };
+    let message = Box::new(crate::message::Message::Pace(10_000));
+    fleet.world.input(WORKER, Input::Message { link, message });
+    fleet.world.dark.insert(RELAY);
+    for _ in 0..3 {
+        let outcome = call(&mut fleet);
+        assert!(matches!(outcome, Err(Failure::Busy { .. })), "{outcome:?}");
+    }
+    fleet.world.dark.clear();
+    fleet.world.run_for(secs(60));
+    assert!(matches!(call(&mut fleet), Err(Failure::Offline { .. })));
+}
+
+#[test]
 fn a_member_is_not_unknown_while_the_link_to_the_relay_is_being_restored() {
     let (mut fleet, link) = with_silent_relay();
     fleet.world.input(WORKER, Input::LinkDown { link, reason: "lost".into() });
