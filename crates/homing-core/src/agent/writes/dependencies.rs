@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use homing_base::{MessageId, NodeId, Record};
+use homing_base::{MessageId, NodeId, Record, cbor};
 
 use crate::fleets::wire::{Exchange, FleetMessage};
 use crate::io::{FleetCommand, LinkId, MessageCommand, MessageEvent, MessageWrite, ReferenceWrite};
@@ -94,8 +94,12 @@ impl Unsaved {
     pub(super) fn on_write(&mut self, write: &Write, position: u64) {
         let subject = match write {
             Write::OwnRecord(record) => {
-                let before = self.own.replace(record.clone());
-                if before.is_some_and(|before| record.trust_floor > before.trust_floor) {
+                let is_raised = match self.own.replace(record.clone()) {
+                    Some(before) => record.trust_floor > before.trust_floor,
+                    // A run's first record may also just repeat the stored floor.
+                    None => self.positions.contains_key(&Subject::Statements),
+                };
+                if is_raised {
                     self.mark(Subject::TrustFloor, position);
                 }
                 Subject::OwnRecord
@@ -220,8 +224,10 @@ impl Unsaved {
         if need.position(Wait::UntilSaved) == 0 || matches!(message, Message::Hello(_)) {
             return Need::default();
         }
-        let (own, sent) = (self.own.as_ref().map(Record::bytes), message.encode());
-        let is_shown = own.is_some_and(|own| sent.windows(own.len()).any(|it| it == own));
+        // Every record since the raise contains these bytes, in whichever message it travels.
+        let floor = self.own.as_ref().and_then(|own| own.trust_floor).map(|it| cbor::encode(&it));
+        let sent = message.encode();
+        let is_shown = floor.is_some_and(|floor| sent.windows(floor.len()).any(|it| it == floor));
         if is_shown { need } else { Need::default() }
     }
 

@@ -1,3 +1,5 @@
+use std::time::Duration;
+
 use homing_base::statement::SignedStatement;
 use homing_base::{
     AgentRecord, IdentityKey, InstanceId, NodeId, Now, Record, Seq, Statement, StatementKind,
@@ -91,23 +93,29 @@ fn an_outage_holds_back_only_messages_that_depend_on_unsaved_writes() {
 
 #[test]
 fn an_outage_holds_back_a_trust_floor_until_the_reissued_grants_are_saved() {
-    let mut raised = AgentRecord::clone(&record(1, 3));
-    raised.trust_floor = Some(NOW.wall);
-    let raised = raised.sign(&key(1)).unwrap();
+    let [raised, later] = [3, 4].map(|sequence| {
+        let mut raised = AgentRecord::clone(&record(1, sequence));
+        raised.trust_floor = Some(NOW.wall.after(Duration::from_millis(7)));
+        raised.sign(&key(1)).unwrap()
+    });
     let shown = |record: &Record| send(1, Message::Records(vec![record.bytes().to_vec().into()]));
-    let mut queue = WriteQueue::default();
-    for own in [record(1, 1), record(1, 2)] {
-        queue.add(NOW.mono, vec![Write::OwnRecord(own.clone())]);
+    for earlier in [vec![], vec![record(1, 1), record(1, 2)]] {
+        let mut queue = WriteQueue::default();
+        for own in earlier {
+            queue.add(NOW.mono, vec![Write::OwnRecord(own.clone())]);
+            fail(&mut queue);
+            assert!(queue.filter(shown(&own), None).is_some());
+        }
+        let reissued = statement(1, key(2).node_id(), 2);
+        queue.add(NOW.mono, vec![Write::Statement(reissued), Write::OwnRecord(raised.clone())]);
+        queue.add(NOW.mono, vec![Write::OwnRecord(later.clone())]);
         fail(&mut queue);
-        assert!(queue.filter(shown(&own), None).is_some());
+        assert!(queue.filter(shown(&raised), None).is_none());
+        assert!(queue.filter(shown(&later), None).is_none());
+        assert!(queue.filter(shown(&record(2, 1)), None).is_some());
+        queue.begin(NOW.mono);
+        assert_eq!(kinds(queue.on_saved()), ["records", "records"]);
     }
-    let reissued = statement(1, key(2).node_id(), 2);
-    queue.add(NOW.mono, vec![Write::Statement(reissued), Write::OwnRecord(raised.clone())]);
-    fail(&mut queue);
-    assert!(queue.filter(shown(&raised), None).is_none());
-    assert!(queue.filter(shown(&record(2, 1)), None).is_some());
-    queue.begin(NOW.mono);
-    assert_eq!(kinds(queue.on_saved()), ["records"]);
 }
 
 #[test]
