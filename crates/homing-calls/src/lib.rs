@@ -35,8 +35,8 @@ use parking_lot::{Condvar, Mutex, RwLock};
 use tokio::sync::{broadcast, oneshot};
 
 use self::limits::{
-    FLUSH_WAIT_MAX, FOLLOW_BACKLOG, LINGER, LONG_TEXT_BYTES_MAX, QUEUE_CALLS_MAX, TAGS_MAX,
-    TEXT_BYTES_MAX,
+    FLUSH_WAIT_MAX, FOLLOW_BACKLOG, LONG_TEXT_BYTES_MAX, QUEUE_CALLS_MAX, TAGS_MAX, TEXT_BYTES_MAX,
+    WRITE_INTERVAL,
 };
 use self::writer::Writer;
 
@@ -64,6 +64,8 @@ struct Queue {
     calls: Vec<Call>,
     jobs: Vec<(Job, oneshot::Sender<std::io::Result<()>>)>,
     is_open: bool,
+    /// Whether the writer sleeps until the next call.
+    is_idle: bool,
 }
 
 enum Job {
@@ -125,8 +127,8 @@ impl CallLog {
         let mut queue = self.queue.lock();
         if queue.is_open && queue.calls.len() < QUEUE_CALLS_MAX {
             queue.calls.push(call);
-            // In between, the writer is collecting and must not be woken.
-            if queue.calls.len() == 1 || queue.calls.len() == QUEUE_CALLS_MAX / 4 {
+            // Otherwise the writer is collecting, and comes back by itself.
+            if std::mem::take(&mut queue.is_idle) || queue.calls.len() == QUEUE_CALLS_MAX / 4 {
                 self.wake.notify_one();
             }
             return;
@@ -197,20 +199,22 @@ impl CallLog {
         answer.await.unwrap_or(Ok(()))
     }
 
-    /// Waits for work or until `timeout`, and takes all there is.
-    fn take(&self, timeout: Option<Duration>) -> Queue {
+    /// Waits for work or until `timeout`, and takes all there is. A single call is taken at once.
+    /// After a write, calls are collected, so that a steady caller wakes no thread.
+    fn take(&self, has_written: bool, timeout: Option<Duration>) -> Queue {
         let mut queue = self.queue.lock();
         let is_urgent = |queue: &Queue| {
             !queue.is_open || !queue.jobs.is_empty() || queue.calls.len() >= QUEUE_CALLS_MAX / 4
         };
+        if has_written && !is_urgent(&queue) {
+            self.wake.wait_for(&mut queue, WRITE_INTERVAL);
+        }
         if queue.calls.is_empty() && !is_urgent(&queue) {
+            queue.is_idle = true;
             match timeout {
                 Some(timeout) => _ = self.wake.wait_for(&mut queue, timeout),
                 None => self.wake.wait(&mut queue),
             }
-        }
-        if !queue.calls.is_empty() && !is_urgent(&queue) {
-            self.wake.wait_for(&mut queue, LINGER);
         }
         let empty = Queue { is_open: queue.is_open, ..Queue::default() };
         std::mem::replace(&mut *queue, empty)

@@ -4,8 +4,10 @@ use std::time::Duration;
 
 /// Records that may wait for the disk: three seconds of 10,000 calls a second. More are dropped.
 pub(crate) const QUEUE_CALLS_MAX: usize = 32_768;
-/// How long the writer collects records before it writes them together.
-pub(crate) const LINGER: Duration = Duration::from_millis(50);
+/// How long the writer collects records after a write. A crash loses at most these.
+pub(crate) const WRITE_INTERVAL: Duration = Duration::from_millis(200);
+/// How long a check of the disk's free space holds. The reserve is far more than the log writes in it.
+pub(crate) const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a query waits for the queue to be written.
 pub(crate) const FLUSH_WAIT_MAX: Duration = Duration::from_millis(500);
 /// The pause between attempts while the disk cannot be written.

@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -22,6 +22,7 @@ use crate::batch::{Batch, Part};
 use crate::files::{self, Segment, if_present};
 use crate::limits::{
     BATCH_AGE_MAX, BATCH_PARTS_MAX, CHUNK_BYTES, IDS_RESERVED, SEGMENT_BYTES_MAX, SEGMENTS_PER_LOG,
+    SPACE_CHECK_INTERVAL,
 };
 
 /// Hands a fact to the audit log without waiting.
@@ -45,6 +46,9 @@ pub(crate) struct Store {
     appended: usize,
     /// The length of the active segment after the last write.
     length: u64,
+    /// That segment, and its inode.
+    active: Option<(File, u64)>,
+    space_check_due: Wall,
     seal_due: Option<Wall>,
 }
 
@@ -93,6 +97,8 @@ impl Store {
             last_id,
             appended: 0,
             length: 0,
+            active: None,
+            space_check_due: started,
             seal_due: None,
             state,
             segments,
@@ -229,8 +235,11 @@ impl Store {
         if lines.is_empty() {
             return Ok(());
         }
-        disk::check_space(&self.home, lines.len() as u64).map_err(io::Error::other)?;
         let now = self.now();
+        if now >= self.space_check_due {
+            disk::check_space(&self.home, lines.len() as u64).map_err(io::Error::other)?;
+            self.space_check_due = now.after(SPACE_CHECK_INTERVAL);
+        }
         if last >= self.state.reserved || self.state.begun_ms.is_none() {
             let before = (self.state.reserved, self.state.begun_ms);
             self.state.reserved = self.next_id.saturating_add(IDS_RESERVED);
@@ -240,11 +249,12 @@ impl Store {
                 return Err(error);
             }
         }
-        let mut file = self.open_active()?;
+        let (mut file, inode) = self.take_active()?;
         if let Err(error) = file.write_all(lines) {
             let _ = file.set_len(self.length);
             return Err(error);
         }
+        self.active = Some((file, inode));
         self.length += lines.len() as u64;
         self.appended += count;
         self.last_id = last;
@@ -252,8 +262,18 @@ impl Store {
         Ok(())
     }
 
-    /// Opens the active segment and removes a torn line. It is not kept open, so that it may be
-    /// deleted or moved at any time.
+    /// Returns the file of the last write, unless that has been deleted, moved or cut since.
+    fn take_active(&mut self) -> io::Result<(File, u64)> {
+        let found = files::active(&self.home).metadata().map(|it| (it.ino(), it.len())).ok();
+        if let Some(active) = self.active.take().filter(|it| found == Some((it.1, self.length))) {
+            return Ok(active);
+        }
+        let file = self.open_active()?;
+        let inode = file.metadata()?.ino();
+        Ok((file, inode))
+    }
+
+    /// Opens the active segment and removes a torn line.
     fn open_active(&mut self) -> io::Result<File> {
         let mut options = OpenOptions::new();
         options.read(true).append(true).create(true).mode(0o600);
@@ -298,7 +318,7 @@ impl Store {
         } else {
             std::fs::remove_file(active)?;
         }
-        (self.length, self.state.begun_ms) = (0, None);
+        (self.length, self.active, self.state.begun_ms) = (0, None, None);
         self.prune()
     }
 

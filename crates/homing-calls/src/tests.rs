@@ -105,6 +105,23 @@ fn a_crash_loses_only_the_torn_line_and_repeats_no_id() {
 }
 
 #[test]
+fn the_log_goes_on_in_a_new_file_when_its_own_is_moved_deleted_or_emptied() {
+    let home = tempfile::tempdir().unwrap();
+    let (mut store, active) = (Store::open(home.path(), LARGE, None), files::active(home.path()));
+    let changes: [fn(&Path) -> std::io::Result<()>; 3] = [
+        |path| std::fs::rename(path, path.with_extension("old")),
+        |path| std::fs::remove_file(path),
+        |path| std::fs::write(path, ""),
+    ];
+    append(&mut store, [call("web")]);
+    for (id, change) in (2..).zip(changes) {
+        change(&active).unwrap();
+        append(&mut store, [call("web")]);
+        assert_eq!(ids(home.path(), &json!({})), [id]);
+    }
+}
+
+#[test]
 fn the_oldest_calls_make_room_and_the_rest_of_their_batch_stays_provable() {
     let (home, facts) = (tempfile::tempdir().unwrap(), Facts::default());
     let mut store = Store::open(home.path(), SMALL, commit(&facts));

@@ -39,9 +39,11 @@ impl Writer {
 
     /// Runs until the queue is closed. A log that is switched off still ages.
     pub(crate) fn run(mut self) {
+        let mut has_written = false;
         loop {
             let timeout = if self.is_failing { Some(RETRY_INTERVAL) } else { self.store.due_in() };
-            let work = self.log.take(timeout);
+            let work = self.log.take(has_written, timeout);
+            has_written = !work.calls.is_empty();
             let written = self.write(work.calls);
             let maintained = self.store.maintain();
             self.report(written.and(maintained));

@@ -19,6 +19,8 @@ impl Node {
     pub async fn metrics(&self) -> Result<String, ApiError> {
         let now = self.shared.clock.now();
         self.check_key().await?;
+        // Calls are counted when they are written.
+        self.shared.calls.flush().await;
         let (counters, peers) =
             self.query(move |agent| (agent.counters().clone(), agent.peers(now))).await?;
         let mut text = Text { prefix: "homing_", ..Text::default() };
