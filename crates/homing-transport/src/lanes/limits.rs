@@ -16,8 +16,10 @@ pub(super) const ACK_BYTES: u64 = WINDOW_BYTES / 4;
 pub(super) const RECORDS_PER_KEY: u64 = 1 << 18;
 /// A stream asks for a lane after this much traffic, so that short ones do not pay for opening it.
 pub(super) const BUSY_BYTES: u64 = 512 << 10;
-/// Each read or write counts as this many bytes more, so 32 round trips make a stream busy too.
-pub(super) const OPERATION_BYTES: u64 = 8 << 10;
+/// So many reads and writes make it ask too: 32 round trips.
+pub(super) const BUSY_OPERATIONS: u32 = 64;
+/// If they take longer, a direct path is cheaper than a lane, which uses QUIC at every [`TICK`].
+pub(super) const BUSY_OPERATIONS_TIME: Duration = Duration::from_secs(1);
 /// A direct path with a longer round trip stays on QUIC, whose BBR copes better with loss.
 pub(super) const RTT_MAX: Duration = Duration::from_millis(4);
 /// So does one that has a loss more often than once in this many packets.

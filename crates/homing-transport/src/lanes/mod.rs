@@ -12,6 +12,7 @@
 
 mod addresses;
 mod control;
+mod demand;
 mod flow;
 pub mod fuzzing;
 pub mod limits;
@@ -51,6 +52,7 @@ use crate::shared::Shared;
 use crate::spans;
 use crate::stream::{read_frame, write_frame};
 use control::Control;
+use demand::Demand;
 use flow::Flow;
 use limits::{LANES_MAX, PACKETS_PER_LOSS_MIN, REFUSAL_PAUSE, RTT_MAX, STALL, TICKS_TO_SUCCESS};
 use reasons::NoLane;
@@ -121,8 +123,14 @@ impl Drop for Candidate {
 }
 
 impl LaneSource for Candidate {
-    fn ask(&self, switch: &Arc<Switch>) -> bool {
+    fn ask(&self, switch: &Arc<Switch>, demand: Demand) -> bool {
         let Some(shared) = self.shared.upgrade().filter(|_| !self.is_hosted) else { return false };
+        let is_relayed = || {
+            path::view(&self.connection, &shared).is_some_and(|it| matches!(it.via, Via::Relay(_)))
+        };
+        if demand == Demand::Low && !is_relayed() {
+            return false;
+        }
         if let Err(reason) = self.check(&shared) {
             self.log_obstacle(reason);
             return false;

@@ -12,13 +12,15 @@ use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Waker, ready};
 
 use bytes::{Buf, BufMut, BytesMut};
+use homing_system::clock;
 use iroh::endpoint::{ReadError, SendStream, WriteError};
 use parking_lot::Mutex;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 
+use super::demand::{Demand, Usage};
 use super::flow::{Flow, Turn};
-use super::limits::{BUSY_BYTES, OPERATION_BYTES, RECORD_BYTES_MAX};
+use super::limits::RECORD_BYTES_MAX;
 use super::reasons::Fallback;
 pub use crate::received::Received;
 use crate::windows::bulk::Origin;
@@ -38,7 +40,7 @@ pub struct Switch {
 /// Where a stream gets its lanes.
 pub(super) trait LaneSource: Any + Send + Sync {
     /// Starts to open a lane if that is likely to help, and returns whether it has.
-    fn ask(&self, switch: &Arc<Switch>) -> bool;
+    fn ask(&self, switch: &Arc<Switch>, demand: Demand) -> bool;
 }
 
 #[derive(Default)]
@@ -49,8 +51,7 @@ pub(super) struct State {
     quic_received: u64,
     /// Plaintext that did not fit the reader's buffer.
     unread: BytesMut,
-    /// The traffic on QUIC since the stream last asked for a lane.
-    traffic: u64,
+    usage: Usage,
     pub is_asking: bool,
     pub phase: Phase,
     /// Whether a lane has ended with bytes missing, which only the peer's failure can cause.
@@ -218,10 +219,10 @@ impl Switch {
 
     /// Asks for a lane once the stream is busy.
     fn count(self: &Arc<Self>, state: &mut State, bytes: usize) {
-        state.traffic += bytes as u64 + OPERATION_BYTES;
-        if state.traffic >= BUSY_BYTES && !state.is_asking {
-            state.traffic = 0;
-            state.is_asking = self.source.get().is_some_and(|source| source.ask(self));
+        if let Some(demand) = state.usage.add(bytes, clock::since_boot)
+            && !state.is_asking
+        {
+            state.is_asking = self.source.get().is_some_and(|source| source.ask(self, demand));
         }
     }
 }
