@@ -2,7 +2,7 @@
 //!
 //! iroh asks every 20 to 26 s, each time with a new QUIC connection. Only a link without a direct path
 //! needs the answer. A main door with no such link *rests*: it keeps its last external addresses and
-//! asks every five minutes.
+//! asks once an hour.
 //! A node with one door publishes its addresses and never rests.
 
 use std::net::SocketAddr;
