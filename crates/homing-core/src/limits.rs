@@ -28,6 +28,9 @@ pub const SOFTWARE_CHARS_MAX: usize = 64;
 pub const SILENCE_PROBE: Duration = Duration::from_millis(800);
 /// Time from the probe until the link is declared dead, for 2 s of silence in total.
 pub const SILENCE_GRACE: Duration = Duration::from_millis(1_200);
+/// Silence after which a link is probed if all its peer's streams are silent. QUIC would send a
+/// keep-alive at 5 s, so a longer time would save little.
+pub const SILENCE_HELD: Duration = Duration::from_millis(4_500);
 /// Silence after which a link that is not in use is probed. The transport's own keep-alives end a
 /// broken connection sooner, so this only finds a peer whose agent no longer answers.
 pub const SILENCE_QUIET: Duration = Duration::from_secs(60);

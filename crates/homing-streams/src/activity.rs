@@ -24,6 +24,10 @@ use homing_system::clock;
 /// sends a request that cannot be repeated only on a stream that was active more recently.
 pub(crate) const QUIET: Duration = Duration::from_secs(2);
 
+/// The time without bytes from which the core is told that a stream is silent. It then goes on
+/// probing the link at the fast rate for 30 s.
+pub(crate) const SILENCE: Duration = Duration::from_secs(15);
+
 /// A read or write of this size is part of a large message, and not a ping or a notification.
 const BULK_BYTES_MIN: usize = 4 << 10;
 
@@ -74,12 +78,20 @@ impl Activity {
         Arc::new(Self { moved_at: AtomicU64::new(clock::since_boot().0), ..Self::default() })
     }
 
-    pub(crate) fn on_bytes(&self, by_caller: bool, count: usize) {
+    /// Notes that bytes have moved, and returns the silence before them.
+    pub(crate) fn on_bytes(&self, by_caller: bool, count: usize) -> Duration {
         self.caller_spoke_last.store(by_caller, Relaxed);
-        self.touch();
+        let now = clock::since_boot();
+        let silence = now.since(Mono(self.moved_at.swap(now.0, Relaxed)));
         if count >= BULK_BYTES_MIN {
             self.on_work();
         }
+        silence
+    }
+
+    /// Returns the time since bytes last moved.
+    pub(crate) fn silence(&self, now: Mono) -> Duration {
+        now.since(Mono(self.moved_at.load(Relaxed)))
     }
 
     fn on_work(&self) {
@@ -162,7 +174,7 @@ impl Activity {
 
     /// Returns the time until the stream has been silent for [`QUIET`].
     pub(crate) fn until_quiet(&self) -> Duration {
-        QUIET.saturating_sub(clock::since_boot().since(Mono(self.moved_at.load(Relaxed))))
+        QUIET.saturating_sub(self.silence(clock::since_boot()))
     }
 
     pub(crate) fn has_open_response(&self) -> bool {

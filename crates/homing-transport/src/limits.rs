@@ -89,7 +89,8 @@ pub(crate) const STREAM_EXIT_GRACE: Duration = Duration::from_secs(11);
 /// The time without an acknowledgement from which a connection without a link is pinged.
 pub(crate) const STREAM_PING_AFTER: Duration = Duration::from_secs(2);
 /// The longest time between a killed peer's last message and its departure from a relay. A link in
-/// use has a message every 0.8 s, and a relay's shortest timeout is 2 s.
+/// use has a message every 0.8 s, and a relay's shortest timeout is 2 s. That one needs a full send
+/// buffer, and the next takes over 10 s, so the link of silent streams may be given longer.
 pub(crate) const DEPARTURE_GAP_MAX: Duration = Duration::from_millis(1_100);
 /// How long a departure is remembered at least.
 pub(crate) const DEPARTURE_MEMORY: Duration = Duration::from_secs(30);
@@ -181,8 +182,8 @@ pub(crate) const KEEP_ALIVE_PUBLIC: Duration = Duration::from_millis(4_850);
 pub(crate) const KEEP_ALIVE_BATCH: usize = 32;
 /// How long the main door goes on asking for its external address after its last relayed link.
 pub(crate) const DISCOVERY_LINGER: Duration = Duration::from_secs(10);
-/// How often it asks after that.
-pub(crate) const DISCOVERY_PERIOD_IDLE: Duration = Duration::from_secs(300);
+/// How often it asks after that. Each time costs 11 kB, and a link that needs the answer asks anyway.
+pub(crate) const DISCOVERY_PERIOD_IDLE: Duration = Duration::from_secs(3_600);
 /// How often to check whether the machine was suspended, if the kernel does not say so.
 pub const SUSPEND_CHECK_PERIOD: Duration = Duration::from_secs(1);
 /// The shortest pause that counts as a suspend. NAT mappings survive anything shorter.

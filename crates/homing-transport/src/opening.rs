@@ -214,7 +214,7 @@ impl Opening<'_> {
             if signs_of_life(connection) == signs && !is_busy {
                 // In an outage, a new connection would fail too.
                 if self.is_linked() || !self.has_time() {
-                    self.shared.streams.retire(connection);
+                    lifetime::retire(self.shared, connection, "it has not answered a stream");
                 }
                 return Err(StreamError::Broken(self.no_answer()));
             }
@@ -233,10 +233,8 @@ impl Opening<'_> {
         links.iter().filter(is_prompt).map(acknowledgements).sum()
     }
 
-    /// Returns whether either of the peer's doors has a link.
     fn is_linked(&self) -> bool {
-        let others = self.shared.admission.siblings(self.endpoint);
-        others.into_iter().chain([self.endpoint]).any(|door| self.shared.links.reaches(door))
+        !self.shared.links_with_either_door(self.endpoint).is_empty()
     }
 
     fn has_time(&self) -> bool {

@@ -2,8 +2,10 @@
 
 use std::sync::{Arc, OnceLock};
 
+use homing_base::InstanceId;
 use homing_core::io::EndpointFacts;
 use homing_system::opaque::Opaque;
+use iroh::endpoint::Connection;
 use iroh::unstable_net_report::NetReport;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
@@ -60,5 +62,11 @@ impl State {
     /// Sends an event, waiting if the queue is full. Returns `false` if the receiver is gone.
     pub(crate) async fn emit(&self, event: TransportEvent) -> bool {
         self.events.send(event).await.is_ok()
+    }
+
+    /// Returns the connections of the links with an endpoint, and with its agent's other door.
+    pub(crate) fn links_with_either_door(&self, endpoint: InstanceId) -> Vec<Connection> {
+        let doors = self.admission.siblings(endpoint).into_iter().chain([endpoint]);
+        doors.flat_map(|door| self.links.connections_with(door)).collect()
     }
 }

@@ -45,7 +45,12 @@ pub enum FleetCommand {
         after: Option<NodeId>,
     },
     /// Reports the peers with open streams, members or not, so that their links stay up and in use.
-    InUse(Vec<NodeId>),
+    InUse {
+        /// All such peers.
+        peers: Vec<NodeId>,
+        /// Those whose streams have all been silent for a while.
+        silent: Vec<NodeId>,
+    },
     /// Reports the ports behind this agent's services, so that rules about ports apply to them.
     ExposedPorts(ExposedPorts),
 }

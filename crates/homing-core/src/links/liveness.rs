@@ -2,7 +2,8 @@
 //!
 //! A link is *in use* until a time that its owner keeps extending, and then until it is next heard.
 //! Otherwise it is *quiet* and rarely probed. Any received message ends a silence, but does not put
-//! the link in use. Only a probe that stays unanswered makes a link dead.
+//! the link in use. A link that only silent streams keep in use is probed less often. Only a probe
+//! that stays unanswered makes a link dead.
 //!
 //! The interval grows with the number of links in use at either end, to stay within
 //! [`PROBES_PER_SECOND_MAX`]. After a local network change, a link must answer a probe
@@ -19,8 +20,8 @@ use homing_base::Mono;
 
 use crate::limits::{
     BUSY_MAX, IN_USE_BRIEFLY, LAG_GRACE, LAG_MEMORY, LAG_MIN, LAG_PAUSE_MAX, PACE_MAX, PACE_MEMORY,
-    PROBES_PER_SECOND_MAX, SILENCE_GRACE, SILENCE_GRACE_MAX, SILENCE_PROBE, SILENCE_QUIET, TRIAL,
-    TRIAL_MAX,
+    PROBES_PER_SECOND_MAX, SILENCE_GRACE, SILENCE_GRACE_MAX, SILENCE_HELD, SILENCE_PROBE,
+    SILENCE_QUIET, TRIAL, TRIAL_MAX,
 };
 
 /// The extra time that the accepting side waits before probing. One probe proves liveness to both
@@ -41,6 +42,8 @@ pub(crate) struct Liveness {
     overtaken: Option<(u64, Mono)>,
     is_acceptor: bool,
     in_use_until: Mono,
+    /// From then on, only silent streams keep the link in use.
+    active_until: Mono,
     /// The pause between probes that the peer has asked for with its latest answer.
     pub pace: Duration,
     /// A silence that begins after this ignores that request.
@@ -121,6 +124,7 @@ impl Liveness {
             overtaken: None,
             is_acceptor: false,
             in_use_until: now.after(IN_USE_BRIEFLY),
+            active_until: now.after(IN_USE_BRIEFLY),
             pace: Duration::ZERO,
             paced_until: Mono::default(),
             probed_by_peer: None,
@@ -147,6 +151,12 @@ impl Liveness {
 
     /// Keeps the link in use at least until then. If it has been silent, a probe is due at once.
     pub(crate) fn use_until(&mut self, until: Mono) {
+        self.active_until = self.active_until.max(until);
+        self.hold_until(until);
+    }
+
+    /// Does the same for silent streams, which can wait longer for the news of a dead peer.
+    pub(crate) fn hold_until(&mut self, until: Mono) {
         self.in_use_until = self.in_use_until.max(until);
     }
 
@@ -162,7 +172,7 @@ impl Liveness {
     }
 
     pub(crate) fn is_used_until(&self, until: Mono) -> bool {
-        self.in_use_until >= until
+        self.active_until >= until
     }
 
     pub(crate) fn is_in_use(&self) -> bool {
@@ -303,6 +313,8 @@ impl Liveness {
     fn probe_at(&self, links: usize) -> Mono {
         let (silence, delay) = if self.is_in_use() {
             let own = probe_after(links) + self.lag(self.since).min(LAG_PAUSE_MAX);
+            let is_active = self.since < self.active_until || self.trial.is_some();
+            let own = if is_active { own } else { own.max(SILENCE_HELD) };
             (if self.since < self.paced_until { own.max(self.pace) } else { own }, ACCEPTOR_DELAY)
         } else {
             (SILENCE_QUIET, ACCEPTOR_DELAY_QUIET)

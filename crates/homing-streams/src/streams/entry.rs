@@ -13,12 +13,12 @@ use homing_mcp::observe::shared::Readings;
 use homing_transport::lanes::Switch;
 use homing_transport::reset::ResetCause;
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tracing::debug;
 
 use super::ending::{Ending, gone};
 use super::outcomes::{Facts, Outcome};
-use crate::activity::{Activity, Load};
+use crate::activity::{Activity, Load, SILENCE};
 use crate::calls::{CallSource, RunningCall, Tap, is_recorded};
 
 /// What the holder of a stream shares with the table of all streams.
@@ -36,6 +36,8 @@ pub(crate) struct Entry {
     pub(crate) received: AtomicU64,
     pub(crate) sent: AtomicU64,
     pub(super) activity: Arc<Activity>,
+    /// Is told when the stream ends a silence.
+    resumed: Arc<Notify>,
     pub(super) switch: Weak<Switch>,
     pub(super) calls: Arc<CallSource>,
     pub(super) end: Mutex<Option<Result<(), ApiError>>>,
@@ -75,6 +77,7 @@ impl Entry {
         protocol: Protocol,
         calls: Arc<CallSource>,
         switch: Weak<Switch>,
+        resumed: Arc<Notify>,
     ) -> Self {
         let (incoming, is_recorded) =
             (calls.direction == Direction::In, is_recorded(&calls.service));
@@ -90,6 +93,7 @@ impl Entry {
             received: AtomicU64::new(0),
             sent: AtomicU64::new(0),
             activity: Activity::new(),
+            resumed,
             switch,
             end: Mutex::new(None),
             ending: Ending::default(),
@@ -220,13 +224,19 @@ impl Entry {
             if is_first && !self.tap.lock().sees_requests() {
                 self.calls.report(Served);
             }
-            self.activity.on_bytes(self.incoming, bytes);
+            self.on_bytes(self.incoming, bytes);
         }
     }
 
     pub(super) fn on_sent(&self, bytes: usize) {
         self.sent.fetch_add(bytes as u64, Ordering::Relaxed);
-        self.activity.on_bytes(!self.incoming, bytes);
+        self.on_bytes(!self.incoming, bytes);
+    }
+
+    fn on_bytes(&self, by_caller: bool, count: usize) {
+        if self.activity.on_bytes(by_caller, count) >= SILENCE {
+            self.resumed.notify_one();
+        }
     }
 
     /// Returns the bytes received and sent.

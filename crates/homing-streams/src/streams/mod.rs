@@ -273,6 +273,8 @@ pub struct Streams {
     pub access_changed: Notify,
     /// Signals that a peer has got its first open stream, or lost its last.
     peers_changed: Notify,
+    /// Signals that a silent stream has carried bytes.
+    resumed: Arc<Notify>,
 }
 
 impl Streams {
@@ -296,6 +298,7 @@ impl Streams {
             permit_changes: AtomicU64::new(0),
             access_changed: Notify::new(),
             peers_changed: Notify::new(),
+            resumed: Arc::default(),
         })
     }
 
@@ -319,7 +322,9 @@ impl Streams {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let endpoint = InstanceId(*connection.remote_id().as_bytes());
         let switch = Arc::default();
-        let entry = Arc::new(Entry::new(id, endpoint, protocol, calls, Arc::downgrade(&switch)));
+        let resumed = self.resumed.clone();
+        let entry = Entry::new(id, endpoint, protocol, calls, Arc::downgrade(&switch), resumed);
+        let entry = Arc::new(entry);
         let mut tables = self.tables();
         let ledger = tables.ledger(service, entry.incoming);
         entry.calls.work.get_or_init(|| StreamWork {

@@ -27,7 +27,17 @@ fn outgoing() -> (Arc<Entry>, Arc<Streams>) {
     let party = Party::new((peer, Vec::new()), permit);
     let calls =
         streams.source(party, &"web".parse().unwrap(), Direction::Out, None, tracing::Span::none());
-    (Arc::new(Entry::new(1, InstanceId([3; 32]), Protocol::Bytes, calls, Weak::new())), streams)
+    (
+        Arc::new(Entry::new(
+            1,
+            InstanceId([3; 32]),
+            Protocol::Bytes,
+            calls,
+            Weak::new(),
+            Arc::default(),
+        )),
+        streams,
+    )
 }
 
 /// Passes requests and responses over a stream in small pieces. Returns the requests' records.

@@ -4,33 +4,52 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use homing_base::NodeId;
 use homing_core::Command;
 use homing_core::io::FleetCommand;
-use homing_system::boxed;
+use homing_system::{boxed, clock};
+use tokio::time::sleep;
 
 use super::Streams;
 use super::peers::Total;
+use crate::activity::SILENCE;
 
 /// The delay of a report to the core; well below the time after which it closes an idle link.
 const REPORT_DELAY: Duration = Duration::from_secs(3);
+/// The same once a silent stream carries bytes again, and so needs to know soon if its peer is gone.
+const RESUME_DELAY: Duration = Duration::from_millis(100);
 
 impl Streams {
     /// Keeps the core informed of the peers that have open streams, whose links it must keep. It
     /// knows of a short stream from the call that opened it.
     #[boxed]
     pub async fn report_peers(self: Arc<Self>) {
-        let mut reported = Vec::new();
+        let mut reported = (Vec::new(), Vec::new());
         loop {
-            self.peers_changed.notified().await;
-            tokio::time::sleep(REPORT_DELAY).await;
-            let mut peers: Vec<NodeId> = self.tables().peers.open.keys().copied().collect();
-            peers.retain(|peer| *peer != self.agent.node_id);
-            if peers != reported {
-                reported.clone_from(&peers);
-                let _ = self.agent.raw_command(Command::Fleet(FleetCommand::InUse(peers))).await;
+            tokio::select! {
+                () = self.peers_changed.notified().then(|()| sleep(REPORT_DELAY)) => {}
+                () = self.resumed.notified().then(|()| sleep(RESUME_DELAY)) => {}
+                () = sleep(SILENCE), if !reported.0.is_empty() => {}
+            }
+            let current = self.open_and_silent_peers();
+            if current != reported {
+                reported.clone_from(&current);
+                let (peers, silent) = current;
+                let report = FleetCommand::InUse { peers, silent };
+                let _ = self.agent.raw_command(Command::Fleet(report)).await;
             }
         }
+    }
+
+    fn open_and_silent_peers(&self) -> (Vec<NodeId>, Vec<NodeId>) {
+        let (now, streams) = (clock::since_boot(), &self.tables().peers);
+        let mut peers: Vec<NodeId> = streams.open.keys().copied().collect();
+        peers.retain(|peer| *peer != self.agent.node_id);
+        let is_silent =
+            |peer: &NodeId| streams.of(Some(*peer)).all(|it| it.activity.silence(now) >= SILENCE);
+        let silent = peers.iter().copied().filter(is_silent).collect();
+        (peers, silent)
     }
 
     /// Returns whether a stream with `peer` has opened since [`Self::next_id`] was `first`.

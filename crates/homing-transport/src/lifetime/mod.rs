@@ -102,7 +102,7 @@ impl Monitor {
         }
         let pause = pauses::check();
         let vouched_until = if pause.ended > began { pause.began } else { clock::since_boot() };
-        self.history.restart(vouched_until, link.heard_at(), counts(&connection));
+        self.history.restart(vouched_until, link.heard(), counts(&connection));
         Some(())
     }
 
@@ -160,7 +160,7 @@ impl Monitor {
     /// Returns the newest link on which the peer has spoken. The core does not probe any other.
     fn link(&self, shared: &Shared) -> Option<LinkHandle> {
         let ids = shared.links.ids_with(self.endpoint).into_iter();
-        ids.filter_map(|id| shared.links.handle(id)).rfind(|it| it.heard_at() > it.connected_at)
+        ids.filter_map(|id| shared.links.handle(id)).rfind(|it| it.heard().at > it.connected_at)
     }
 
     /// Returns the connection if it is open. Otherwise this takes it out of the pool.
@@ -193,7 +193,8 @@ pub(crate) fn retire_if_pathless(shared: &Shared, connection: &Connection) {
     }
 }
 
-fn retire(shared: &Shared, connection: &Connection, reason: &str) {
+/// Makes new streams dial another connection, unless the peer has many already.
+pub(crate) fn retire(shared: &Shared, connection: &Connection, reason: &str) {
     // A retired connection lasts as long as its streams, and a host takes only so many.
     let open = shared.streams.connections_with(remote_of(connection)).len();
     if (1..=limits::STREAM_CONNECTIONS_MAX / 2).contains(&open) {

@@ -2,8 +2,8 @@
 //!
 //! iroh sends every handshake along the path that it last selected for the peer, until the last
 //! connection has closed. A silent connection is kept for over two minutes, so after a change of
-//! address it can hold up all dials for that long. Silence alone is no reason to close it, because its
-//! streams are to outlast an outage. The peer must also answer on a way that the connection lacks.
+//! address it can hold up all dials for that long. Streams must survive an outage, so a silent
+//! connection is closed only if the peer answers on a path that the connection does not have.
 
 use std::collections::BTreeMap;
 use std::future::pending;
@@ -59,8 +59,7 @@ async fn until_a_link_answers(shared: &Shared, endpoint: InstanceId) {
     loop {
         let mut links = Vec::new();
         if !shared.streams.connections_with(endpoint).iter().any(has_relayed_path) {
-            let doors = shared.admission.siblings(endpoint).into_iter().chain([endpoint]);
-            links.extend(doors.flat_map(|door| shared.links.connections_with(door)));
+            links = shared.links_with_either_door(endpoint);
         }
         let count = || links.iter().map(acknowledgements).sum::<u64>();
         let before = count();

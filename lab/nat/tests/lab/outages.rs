@@ -1,21 +1,26 @@
 //! Tests that open streams outlast delay, a paused peer and long outages, as plain TCP does.
 
+use std::io::{ErrorKind, Read};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use homing_lab::agent::Lines;
 use homing_lab::impair::{Effect, Packets};
+use homing_lab::nat::Nat::PortRestricted;
+use homing_lab::topology::Place::Behind;
 
 use crate::detours::leave_and_return;
 use crate::harness::{Notes, Scenario, side_by_side};
+use crate::lanes::{connect, expose};
 use crate::testbed::{Layout, Span, Testbed};
 use crate::workload::PAUSE_LIMIT;
-use crate::world::ms;
+use crate::world::{World, metric, ms, until};
 
 pub(crate) const SCENARIOS: &[Scenario] = &[
     Scenario { name: "streams_outlast_a_paused_peer", needs_binary: true, run: paused_peer },
     Scenario { name: "streams_outlast_delay_spikes", needs_binary: true, run: delay_spikes },
+    Scenario { name: "a_silent_stream_is_quiet_yet_sees_a_kill", needs_binary: true, run: silent },
     Scenario { name: "timed::streams_outlast_long_outages", needs_binary: true, run: long_outages },
     Scenario {
         name: "timed::streams_resume_if_only_the_direct_path_returns",
@@ -149,4 +154,28 @@ fn relay_then_direct_path(notes: &mut Notes) -> Result<()> {
     thread::sleep(RELAY_RETURN);
     leave_and_return(notes, &mut bed, Span::AAndB, Effect::Drop)?;
     bed.work.finish_within(notes, PAUSE_LIMIT)
+}
+
+fn silent(_: &mut Notes) -> Result<()> {
+    let world = World::with_relays(1)?;
+    let (a, mut b) = world.pair(Behind(PortRestricted), Behind(PortRestricted))?;
+    let (mut client, _server, _forward) = connect(&a, &expose(&b)?)?;
+    let probes = || -> Result<u64> {
+        let count = |way| metric(&a.agent, &format!("messages_{way}_total{{kind=\"ping\"}}"));
+        Ok(count("sent")? + count("received")?)
+    };
+    thread::sleep(Duration::from_secs(65));
+    let before = probes()?;
+    thread::sleep(Duration::from_secs(18));
+    let after = probes()?;
+    ensure!((2..=7).contains(&(after - before)), "{} probes in 18 s", after - before);
+
+    // The relay's word then comes long after the peer's last message.
+    until("the next probe", || Ok(probes()? > after))?;
+    thread::sleep(Duration::from_secs(3));
+    b.agent.kill()?;
+    client.set_read_timeout(Some(Duration::from_secs(40)))?;
+    let read = client.read(&mut [0]).map_err(|error| error.kind());
+    ensure!(read == Err(ErrorKind::ConnectionReset), "the stream was not reset: {read:?}");
+    Ok(())
 }

@@ -45,12 +45,13 @@ impl Context<'_, Connections> {
     /// Keeps a link in use while its peer has open streams or waiting commands.
     pub(super) fn use_if_busy(&mut self, id: LinkId) {
         let Some((peer, _)) = self.connections.caller_on(id) else { return };
-        if self.fleets.has_streams(peer) || self.requests.needs_link(peer) {
-            let until = self.now.mono.after(time_in_use(self, peer));
-            if let Some(link) = self.link_mut(id) {
-                link.liveness.use_until(until);
-            }
+        let is_active = self.fleets.has_active_streams(peer) || self.requests.needs_link(peer);
+        if !is_active && !self.fleets.has_streams(peer) {
+            return;
         }
+        let until = self.now.mono.after(time_in_use(self, peer));
+        let Some(link) = self.link_mut(id) else { return };
+        if is_active { link.liveness.use_until(until) } else { link.liveness.hold_until(until) }
     }
 
     /// Notes that the link's endpoint has left its relay, or that the relay was lost.

@@ -265,7 +265,7 @@ fn an_idle_link_is_probed_once_a_minute_even_if_the_peer_probes_it_often() {
     world.run_for(secs(600));
     assert!((9..=11).contains(&(probes_sent(&world, 1) + probes_sent(&world, 2))));
 
-    world.command(2, Command::Fleet(FleetCommand::InUse(vec![id(1)]))).unwrap();
+    world.command(2, Command::Fleet(in_use(&[id(1)]))).unwrap();
     world.run_for(secs(60));
     assert!(probes_sent(&world, 2) > 60);
     assert!(probes_sent(&world, 1) <= 11);
@@ -274,11 +274,35 @@ fn an_idle_link_is_probed_once_a_minute_even_if_the_peer_probes_it_often() {
 #[test]
 fn a_dead_peer_with_open_streams_is_noticed_in_two_seconds() {
     let mut world = idle_friends();
-    world.command(1, Command::Fleet(FleetCommand::InUse(vec![id(2)]))).unwrap();
+    world.command(1, Command::Fleet(in_use(&[id(2)]))).unwrap();
     world.run_for(secs(100));
     world.dark.insert(2);
     world.run_for(millis(2_050));
     assert_eq!(world.links(1, 2), 0);
+}
+
+#[test]
+fn silent_streams_have_their_link_probed_less_often_until_they_resume() {
+    let report = |world: &mut World, silent| {
+        world
+            .command(1, Command::Fleet(FleetCommand::InUse { peers: vec![id(2)], silent }))
+            .unwrap()
+    };
+    for (resumes, noticed_within) in [(false, 5_750), (true, 1_250)] {
+        let mut world = idle_friends();
+        report(&mut world, vec![id(2)]);
+        world.log.clear();
+        world.run_for(secs(90));
+        assert!((19..=21).contains(&probes_sent(&world, 1)), "{}", probes_sent(&world, 1));
+
+        world.dark.insert(2);
+        if resumes {
+            world.run_for(secs(1));
+            report(&mut world, Vec::new());
+        }
+        world.run_for(millis(noticed_within));
+        assert_eq!(world.links(1, 2), 0);
+    }
 }
 
 #[test]

@@ -10,7 +10,7 @@ use crate::message::Message;
 /// Builds two friends with a stream between them, freezes the second, and returns the first one's link.
 fn frozen_friend() -> (World, LinkId) {
     let mut world = World::friends();
-    world.command(1, Command::Fleet(FleetCommand::InUse(vec![id(2)]))).unwrap();
+    world.command(1, Command::Fleet(in_use(&[id(2)]))).unwrap();
     world.run_for(secs(5));
     let link = world.view(1, 2).unwrap().links[0].link;
     // Unlike a kill, this closes no link.

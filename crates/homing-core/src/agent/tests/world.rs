@@ -477,6 +477,11 @@ pub(super) fn revoke(whom: u8) -> Command {
     Command::Revoke { peer: PeerRef::NodeId(id(whom)) }
 }
 
+/// Reports streams with these peers that carry bytes.
+pub(super) fn in_use(peers: &[NodeId]) -> FleetCommand {
+    FleetCommand::InUse { peers: peers.to_vec(), silent: Vec::new() }
+}
+
 pub(super) fn ping(whom: u8) -> Command {
     Command::Ping { peer: PeerRef::NodeId(id(whom)), timeout: millis(1_900) }
 }

@@ -245,7 +245,7 @@ impl Mesh {
         }
         for (run, peers) in in_use.iter().filter(|(run, peers)| before.get(run) != Some(peers)) {
             let peers = peers.iter().copied().collect();
-            self.command(*run, Command::Fleet(FleetCommand::InUse(peers)));
+            self.command(*run, Command::Fleet(FleetCommand::InUse { peers, silent: Vec::new() }));
         }
         self.calls.in_use = in_use;
     }

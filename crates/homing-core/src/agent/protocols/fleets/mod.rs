@@ -61,6 +61,8 @@ pub(crate) struct FleetState {
     review: contacts::Review,
     /// The peers with open streams.
     in_use: BTreeSet<NodeId>,
+    /// Those of them whose streams are all silent.
+    silent: BTreeSet<NodeId>,
     wanted: wanted::Wanted,
     publishers: publishers::Publishers,
     commands: lookups::MemberCommands,
@@ -101,6 +103,7 @@ impl FleetState {
             claims: claims::Claims::default(),
             review: contacts::Review::default(),
             in_use: BTreeSet::new(),
+            silent: BTreeSet::new(),
             wanted: wanted::Wanted::default(),
             publishers: publishers::Publishers::default(),
             commands: lookups::MemberCommands::default(),
@@ -118,6 +121,11 @@ impl FleetState {
     /// Returns whether the shell has reported open streams with the peer.
     pub(crate) fn has_streams(&self, peer: NodeId) -> bool {
         self.in_use.contains(&peer)
+    }
+
+    /// Returns whether one of those has carried bytes lately.
+    pub(crate) fn has_active_streams(&self, peer: NodeId) -> bool {
+        self.has_streams(peer) && !self.silent.contains(&peer)
     }
 
     /// Returns whether this run may not have heard yet who was removed before it began.
@@ -364,8 +372,8 @@ impl Context<'_, FleetState> {
                 machine.set_exposed_ports(ports);
                 Ok(false)
             }
-            FleetCommand::InUse(peers) => {
-                self.set_in_use(peers.into_iter().collect());
+            FleetCommand::InUse { peers, silent } => {
+                self.set_in_use(peers.into_iter().collect(), silent.into_iter().collect());
                 Ok(false)
             }
         };

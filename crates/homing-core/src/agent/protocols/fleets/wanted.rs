@@ -84,9 +84,10 @@ impl Context<'_, FleetState> {
         }
     }
 
-    /// Takes the peers that the shell has open streams with.
-    pub(super) fn set_in_use(&mut self, peers: BTreeSet<NodeId>) {
-        let changed = &peers ^ &self.fleets.in_use;
+    /// Takes the peers that the shell has open streams with, and those whose streams are silent.
+    pub(super) fn set_in_use(&mut self, peers: BTreeSet<NodeId>, silent: BTreeSet<NodeId>) {
+        let changed = &(&peers ^ &self.fleets.in_use) | &(&silent ^ &self.fleets.silent);
+        self.own().silent = silent;
         self.own().wanted.interrupted.retain(|peer| peers.contains(peer));
         self.own().in_use = peers;
         for peer in changed {

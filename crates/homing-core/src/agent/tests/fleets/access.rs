@@ -24,10 +24,10 @@ fn links_last_only_while_they_are_in_use() {
     fleet.world.run_for(secs(5));
     assert_eq!(fleet.world.links(WORKER, DB), 0);
     fleet.open_stream(WORKER);
-    fleet.command(WORKER, FleetCommand::InUse(vec![id(DB)])).unwrap();
+    fleet.command(WORKER, in_use(&[id(DB)])).unwrap();
     fleet.world.run_for(secs(30));
     assert_eq!(fleet.world.links(WORKER, DB), 1);
-    fleet.command(WORKER, FleetCommand::InUse(Vec::new())).unwrap();
+    fleet.command(WORKER, in_use(&[])).unwrap();
     fleet.world.run_for(secs(30));
     assert_eq!(fleet.world.links(WORKER, DB), 0);
     assert!(!fleet.has_severed(DB, WORKER));

@@ -172,7 +172,7 @@ fn a_killed_job_is_not_dialled_or_asked_about_and_is_soon_forgotten() {
     fleet.world.log.clear();
     fleet.open_stream(JOB);
     assert_eq!(fleet.count(DB, |it| matches!(it, Output::PermitsChanged { peer: None })), 0);
-    fleet.command(DB, FleetCommand::InUse(vec![id(JOB)])).unwrap();
+    fleet.command(DB, in_use(&[id(JOB)])).unwrap();
     fleet.world.run_for(secs(3));
     fleet.world.dark.insert(JOB);
     fleet.world.log.clear();
@@ -185,7 +185,7 @@ fn a_killed_job_is_not_dialled_or_asked_about_and_is_soon_forgotten() {
     };
     assert_eq!(fleet.count(DB, is_search), 0);
     assert!(!fleet.has_severed(DB, JOB), "a stream can outlast an outage");
-    fleet.command(DB, FleetCommand::InUse(Vec::new())).unwrap();
+    fleet.command(DB, in_use(&[])).unwrap();
     fleet.world.run_for(secs(85));
     assert!(fleet.world.view(DB, JOB).is_none());
 }
@@ -314,7 +314,7 @@ fn a_publisher_forgets_a_listener_that_has_gone() {
 fn a_caller_is_redialled_only_after_an_outage_on_this_side() {
     let (mut fleet, _) = Fleet::for_jobs();
     fleet.open_stream(WORKER);
-    fleet.command(DB, FleetCommand::InUse(vec![id(WORKER)])).unwrap();
+    fleet.command(DB, in_use(&[id(WORKER)])).unwrap();
     fleet.world.run_for(secs(3));
     fleet.world.kill(WORKER);
     fleet.world.log.clear();
