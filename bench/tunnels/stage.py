@@ -46,11 +46,13 @@ class Stage:
             words, input=stdin, check=True, capture_output=True, text=True, timeout=600
         ).stdout.strip()
 
-    def start(self, where: str, *command: object) -> None:
+    def start(self, where: str, *command: object) -> int:
+        """Starts a program that runs until the end, and returns its process ID."""
         words = [*inside(where), *map(str, command)]
         with open(self.dir / f"{len(self.children)}.log", "w") as log:
             child = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         self.children.append(child)
+        return child.pid
 
     def file(self, name: str, text: str) -> Path:
         (self.dir / name).write_text(text)
