@@ -80,7 +80,7 @@ pub fn other_languages(root: &Path, lints: Lints, report: &mut Report) {
     }
 }
 
-/// Checks that the lints and xtask use each dependency with the features of the tests.
+/// Checks that `cargo run`, the lints and xtask use each dependency with the features of the tests.
 /// Otherwise cargo compiles it again, along with everything that depends on it.
 fn features(root: &Path) -> Result<Tally> {
     let variants = |selection: &[&str], edges: &str| -> Result<BTreeSet<String>> {
@@ -90,16 +90,19 @@ fn features(root: &Path) -> Result<Tally> {
         let outside = tree.lines().filter(|line| !line.contains(" (/"));
         Ok(outside.map(|line| line.trim_end_matches(" (*)").to_owned()).collect())
     };
-    let tested = variants(&["--workspace"], "normal,build,dev")?;
-    for selection in [&PROGRAM[..], &["--package", "xtask"]] {
-        let other = variants(selection, "normal,build")?;
-        let repeated: Vec<_> = other.difference(&tested).collect();
-        ensure!(
-            repeated.is_empty(),
-            "the tests use {repeated:?} with more features than `{}`; \
-             turn them on in the manifest of homing-testing or xtask",
-            selection.join(" ")
-        );
+    // The first list alone would take a macro's copy of a crate for the program's.
+    for edges in ["normal,build", "normal,no-proc-macro"] {
+        let tested = variants(&["--workspace"], &format!("{edges},dev"))?;
+        for selection in [&[][..], &PROGRAM, &["--package", "xtask"]] {
+            let other = variants(selection, edges)?;
+            let repeated: Vec<_> = other.difference(&tested).collect();
+            ensure!(
+                repeated.is_empty(),
+                "the tests use {repeated:?} with more features than `cargo build {}`; \
+                 turn them on in the manifest of homing-testing or xtask",
+                selection.join(" ")
+            );
+        }
     }
     Ok(Tally::one(true))
 }
