@@ -36,7 +36,6 @@ use tokio::sync::{broadcast, oneshot};
 
 use self::limits::{
     FLUSH_WAIT_MAX, FOLLOW_BACKLOG, LONG_TEXT_BYTES_MAX, QUEUE_CALLS_MAX, TAGS_MAX, TEXT_BYTES_MAX,
-    WRITE_INTERVAL,
 };
 use self::writer::Writer;
 
@@ -199,18 +198,13 @@ impl CallLog {
         answer.await.unwrap_or(Ok(()))
     }
 
-    /// Waits for work or until `timeout`, and takes all there is. A single call is taken at once.
-    /// After a write, calls are collected, so that a steady caller wakes no thread.
-    fn take(&self, has_written: bool, timeout: Option<Duration>) -> Queue {
+    /// Waits for work or until `timeout`, and takes all there is. While it `collects`, calls alone do
+    /// not end the wait, so that a steady caller wakes no thread.
+    fn take(&self, collects: bool, timeout: Option<Duration>) -> Queue {
         let mut queue = self.queue.lock();
-        let is_urgent = |queue: &Queue| {
-            !queue.is_open || !queue.jobs.is_empty() || queue.calls.len() >= QUEUE_CALLS_MAX / 4
-        };
-        if has_written && !is_urgent(&queue) {
-            self.wake.wait_for(&mut queue, WRITE_INTERVAL);
-        }
-        if queue.calls.is_empty() && !is_urgent(&queue) {
-            queue.is_idle = true;
+        let calls_max = if collects { QUEUE_CALLS_MAX / 4 } else { 1 };
+        if queue.is_open && queue.jobs.is_empty() && queue.calls.len() < calls_max {
+            queue.is_idle = !collects;
             match timeout {
                 Some(timeout) => _ = self.wake.wait_for(&mut queue, timeout),
                 None => self.wake.wait(&mut queue),

@@ -230,6 +230,11 @@ impl Store {
         Some(self.segments.front()?.begun.after(self.config.max_age))
     }
 
+    /// Closes the active segment, so that deleting it frees its space.
+    pub(crate) fn release_file(&mut self) {
+        self.active = None;
+    }
+
     /// Appends `count` lines, the last of which has the ID `last`.
     fn write(&mut self, lines: &[u8], count: usize, last: u64) -> io::Result<()> {
         if lines.is_empty() {

@@ -10,7 +10,7 @@ use homing_home::health::Health;
 use homing_system::clock;
 
 use crate::flood::Refusals;
-use crate::limits::RETRY_INTERVAL;
+use crate::limits::{RETRY_INTERVAL, WRITE_INTERVAL};
 use crate::store::{Commit, Store};
 use crate::{CallLog, Job};
 
@@ -42,9 +42,13 @@ impl Writer {
         let mut has_written = false;
         loop {
             let timeout = if self.is_failing { Some(RETRY_INTERVAL) } else { self.store.due_in() };
+            let timeout = if has_written { Some(WRITE_INTERVAL) } else { timeout };
             let work = self.log.take(has_written, timeout);
             has_written = !work.calls.is_empty();
             let written = self.write(work.calls);
+            if !has_written || written.is_err() {
+                self.store.release_file();
+            }
             let maintained = self.store.maintain();
             self.report(written.and(maintained));
             for (job, reply) in work.jobs {

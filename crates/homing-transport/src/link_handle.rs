@@ -1,11 +1,9 @@
 //! Ends a link, and closes its connection unless streams share that.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use homing_base::Mono;
-use homing_core::limits::SILENCE_PROBE;
-use homing_core::message::{ByeReason, Message};
+use homing_core::message::ByeReason;
 use homing_system::clock;
 use iroh::endpoint::{Connection, VarInt};
 use parking_lot::Mutex;
@@ -24,37 +22,24 @@ use crate::types::ALPN_SHARED;
 pub(crate) struct LinkHandle {
     pub(crate) connection: Connection,
     pub(crate) connected_at: Mono,
-    heard: Arc<Mutex<Heard>>,
+    heard_at: Arc<Mutex<Mono>>,
     has_ended: watch::Sender<bool>,
-}
-
-/// What a link has received so far.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Heard {
-    /// When the latest message arrived.
-    pub(crate) at: Mono,
-    /// The silence before the latest probe or its answer.
-    pub(crate) probe_interval: Duration,
 }
 
 impl LinkHandle {
     pub(crate) fn new(connection: Connection) -> Self {
         let connected_at = clock::since_boot();
-        let heard = Arc::new(Mutex::new(Heard { at: connected_at, ..Heard::default() }));
-        Self { connection, connected_at, heard, has_ended: watch::Sender::new(false) }
+        let heard_at = Arc::new(Mutex::new(connected_at));
+        Self { connection, connected_at, heard_at, has_ended: watch::Sender::new(false) }
     }
 
-    pub(crate) fn on_message(&self, message: &Message) {
-        let (now, mut heard) = (clock::since_boot(), self.heard.lock());
-        let silence = now.since(std::mem::replace(&mut heard.at, now));
-        // If the probes of both sides cross, the second follows the first at once.
-        if matches!(message, Message::Ping(_) | Message::Pong(_)) && silence >= SILENCE_PROBE / 2 {
-            heard.probe_interval = silence;
-        }
+    pub(crate) fn on_message(&self) {
+        *self.heard_at.lock() = clock::since_boot();
     }
 
-    pub(crate) fn heard(&self) -> Heard {
-        *self.heard.lock()
+    /// Returns when the latest message arrived.
+    pub(crate) fn heard_at(&self) -> Mono {
+        *self.heard_at.lock()
     }
 
     /// Ends the link without flushing it.

@@ -168,7 +168,7 @@ impl Links {
 
     /// Returns when the latest message arrived on any open link.
     pub(crate) fn heard_at(&self) -> Option<Mono> {
-        self.table().values().map(|link| link.handle.heard().at).max()
+        self.table().values().map(|link| link.handle.heard_at()).max()
     }
 
     /// Ends every link with an endpoint at once.
@@ -282,7 +282,7 @@ async fn read(
         let input = match next {
             Ok(Some(bytes)) => match Message::decode(&bytes) {
                 Ok(message) => {
-                    handle.on_message(&message);
+                    handle.on_message();
                     // A peer sends these before it has heard from us.
                     let is_unprompted =
                         matches!(message, Message::Hello(_) | Message::Candidates(_));

@@ -51,7 +51,7 @@ pub(crate) fn join_link(shared: &Arc<Shared>, endpoint: InstanceId) -> Option<Li
     let link =
         ids.filter_map(|id| shared.links.handle(id)).rfind(|it| is_usable(&it.connection))?;
     // The peer may have dropped it while this process was paused.
-    if link.heard().at < pauses::check().ended {
+    if link.heard_at() < pauses::check().ended {
         return None;
     }
     // A connection that is in the pool already has been retired.

@@ -3,13 +3,12 @@
 use std::time::Duration;
 
 use homing_base::Mono;
-use homing_core::limits::{SILENCE_GRACE, SILENCE_HELD, SILENCE_PROBE};
+use homing_core::limits::{SILENCE_GRACE, SILENCE_PROBE};
 
 use crate::limits::{
     DEPARTURE_GAP_MAX, PAUSE_MIN, STREAM_CHECK_PERIOD, STREAM_EXIT_GRACE, STREAM_LINGER,
     STREAM_OUTAGE_MAX, STREAM_PING_AFTER, STREAM_WAKE_GRACE,
 };
-use crate::link_handle::Heard;
 
 /// A connection's totals since its start.
 #[derive(Clone, Copy, Debug, Default)]
@@ -55,8 +54,6 @@ pub(super) struct History {
     /// The check before the latest acknowledgement, which may be older than a pause that followed.
     outage_began: Mono,
     heard_at: Mono,
-    /// The silence that was usual on the link.
-    probe_interval: Duration,
     silent: Duration,
     unacknowledged: Duration,
     /// The time since the first acknowledgement that followed the last stream data.
@@ -68,12 +65,12 @@ impl History {
         Self { checked_at: now, outage_began: now, ..Self::default() }
     }
 
-    /// Starts again, after a link that has ended.
-    pub(super) fn restart(&mut self, now: Mono, heard: Heard, counts: Counts) {
-        let (heard_at, probe_interval) = (heard.at.max(self.heard_at), heard.probe_interval);
+    /// Starts again, after a link that last heard the peer at `heard_at`.
+    pub(super) fn restart(&mut self, now: Mono, heard_at: Mono, counts: Counts) {
+        let heard_at = heard_at.max(self.heard_at);
         // A link that has lagged ends late, which must not put off the verdict as well.
         let silent = now.since(heard_at).saturating_sub(SILENCE_PROBE + SILENCE_GRACE);
-        *self = Self { counts, heard_at, probe_interval, silent, ..Self::new(now) };
+        *self = Self { counts, heard_at, silent, ..Self::new(now) };
     }
 
     /// Takes the counts once in every [`STREAM_CHECK_PERIOD`].
@@ -90,7 +87,7 @@ impl History {
         self.unacknowledged += STREAM_CHECK_PERIOD;
         if counts.signs_of_life != before.signs_of_life {
             self.silent = Duration::ZERO;
-            (self.heard_at, self.probe_interval) = (now, Duration::ZERO);
+            self.heard_at = now;
         }
         let previous = std::mem::replace(&mut self.checked_at, now);
         let is_acknowledged = counts.acknowledgements != before.acknowledgements;
@@ -135,10 +132,8 @@ impl History {
     fn shows_exit(&self, evidence: Evidence) -> bool {
         // A kernel closes the connections of a killed process as that falls silent. A relay also
         // drops a peer that is paused or cut off, but only after a timeout.
-        let slowdown = self.probe_interval.min(SILENCE_HELD).saturating_sub(SILENCE_PROBE);
         let is_sudden = |left: Mono| {
-            left.since(self.heard_at) <= DEPARTURE_GAP_MAX + slowdown
-                && self.heard_at.since(left) <= DEPARTURE_GAP_MAX
+            left.since(self.heard_at).max(self.heard_at.since(left)) <= DEPARTURE_GAP_MAX
         };
         evidence.is_superseded
             || evidence.is_port_closed
@@ -175,18 +170,6 @@ mod tests {
         for evidence in [left_at(3_000), left_at(7_000)] {
             assert_eq!(after(&[(5, DATA), (120, SILENCE)], evidence), Verdict::Doubtful);
         }
-    }
-
-    #[test]
-    fn a_link_that_was_probed_rarely_may_have_missed_the_peers_last_seconds() {
-        let shows_exit = |probe_interval, left| {
-            let mut history = History::default();
-            history.restart(Mono(6_000_000), Heard { at: Mono(0), probe_interval }, SILENCE);
-            history.shows_exit(left_at(left))
-        };
-        assert!(shows_exit(SILENCE_HELD, 4_500));
-        assert!(!shows_exit(SILENCE_PROBE, 4_500));
-        assert!(!shows_exit(Duration::from_secs(60), 13_000));
     }
 
     #[test]
