@@ -14,7 +14,7 @@ pub(crate) fn start_services(node: &Node) {
     let (relay, health) = (shared.relay.clone(), shared.health.clone());
     agent.spawn(crate::capacity::watch(agent.clone(), relay, health));
     agent.spawn(shared.databases.clone().run());
-    agent.spawn(shared.streams.clone().report_peers());
+    agent.spawn(shared.streams.clone().report_peers(shared.transport.clone()));
     shared.streams.take_decided(&shared.transport);
     let files = Files {
         dialer: dialer.clone(),

@@ -170,6 +170,7 @@ impl Transport {
             lanes: lanes::table::Lanes::default(),
             links: Links::default(),
             streams: Streams::default(),
+            silent: lifetime::evidence::SilentPeers::default(),
             own: own_endpoints::OwnEndpoints::default(),
             windows: Arc::default(),
             ports: Ports::default(),
@@ -376,6 +377,12 @@ impl Transport {
         if !self.shared.facts.borrow().online {
             self.shared.relays.called.send_replace(());
         }
+    }
+
+    /// Notes the peers whose streams are all silent, and whose links the core probes rarely.
+    #[doc(hidden)]
+    pub fn set_silent_peers(&self, peers: &[NodeId]) {
+        self.shared.silent.set(homing_system::clock::since_boot(), peers);
     }
 
     /// Sends no more bytes early to a host that owes an acknowledgement, until it promises again.

@@ -16,6 +16,7 @@ use crate::detour::table::Detours;
 use crate::doors::Doors;
 use crate::greetings::Greetings;
 use crate::lanes::table::Lanes;
+use crate::lifetime::evidence::SilentPeers;
 use crate::links::Links;
 use crate::own_endpoints::OwnEndpoints;
 use crate::pool::Streams;
@@ -44,6 +45,7 @@ pub(crate) struct State {
     pub(crate) lanes: Lanes,
     pub(crate) links: Links,
     pub(crate) streams: Streams,
+    pub(crate) silent: SilentPeers,
     pub(crate) own: OwnEndpoints,
     pub(crate) windows: Arc<Windows>,
     pub(crate) ports: Ports,

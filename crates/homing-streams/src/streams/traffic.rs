@@ -9,6 +9,7 @@ use homing_base::NodeId;
 use homing_core::Command;
 use homing_core::io::FleetCommand;
 use homing_system::{boxed, clock};
+use homing_transport::Transport;
 use tokio::time::sleep;
 
 use super::Streams;
@@ -24,7 +25,7 @@ impl Streams {
     /// Keeps the core informed of the peers that have open streams, whose links it must keep. It
     /// knows of a short stream from the call that opened it.
     #[boxed]
-    pub async fn report_peers(self: Arc<Self>) {
+    pub async fn report_peers(self: Arc<Self>, transport: Transport) {
         let mut reported = (Vec::new(), Vec::new());
         loop {
             tokio::select! {
@@ -36,6 +37,7 @@ impl Streams {
             if current != reported {
                 reported.clone_from(&current);
                 let (peers, silent) = current;
+                transport.set_silent_peers(&silent);
                 let report = FleetCommand::InUse { peers, silent };
                 let _ = self.agent.raw_command(Command::Fleet(report)).await;
             }

@@ -4,11 +4,30 @@ use std::collections::HashMap;
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
 
-use homing_base::Mono;
+use homing_base::{Mono, NodeId};
 use iroh::EndpointId;
 use parking_lot::Mutex;
 
 use crate::limits::{DEPARTURE_MEMORY, DEPARTURES_MAX};
+
+/// Until when each peer had only silent streams. That is [`Mono::MAX`] while it lasts.
+#[derive(Debug, Default)]
+pub(crate) struct SilentPeers(Mutex<HashMap<NodeId, Mono>>);
+
+impl SilentPeers {
+    pub(crate) fn set(&self, now: Mono, peers: &[NodeId]) {
+        let mut table = self.0.lock();
+        table.retain(|_, until| {
+            *until = now.min(*until);
+            now.since(*until) < DEPARTURE_MEMORY
+        });
+        table.extend(peers.iter().map(|peer| (*peer, Mono::MAX)));
+    }
+
+    pub(crate) fn until(&self, peer: NodeId) -> Option<Mono> {
+        self.0.lock().get(&peer).copied()
+    }
+}
 
 /// When endpoints have left a relay, as one connection to that relay was told.
 #[derive(Debug, Default)]

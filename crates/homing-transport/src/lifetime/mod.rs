@@ -102,7 +102,7 @@ impl Monitor {
         }
         let pause = pauses::check();
         let vouched_until = if pause.ended > began { pause.began } else { clock::since_boot() };
-        self.history.restart(vouched_until, link.heard(), counts(&connection));
+        self.history.restart(vouched_until, link.heard_at(), counts(&connection));
         Some(())
     }
 
@@ -128,6 +128,7 @@ impl Monitor {
         let verdict = self.history.check(clock::since_boot(), counts(&connection), || Evidence {
             is_port_closed: self.address.is_some_and(evidence::is_closed_here),
             left_relay_at: shared.relays.departure_of(connection.remote_id()),
+            silent_until: shared.admission.peer_of(endpoint).and_then(|it| shared.silent.until(it)),
             is_superseded: shared.streams.draining().contains(&endpoint),
         });
         let expects_streams = self.retired.is_some() && shared.links.reaches(endpoint);
@@ -160,7 +161,7 @@ impl Monitor {
     /// Returns the newest link on which the peer has spoken. The core does not probe any other.
     fn link(&self, shared: &Shared) -> Option<LinkHandle> {
         let ids = shared.links.ids_with(self.endpoint).into_iter();
-        ids.filter_map(|id| shared.links.handle(id)).rfind(|it| it.heard().at > it.connected_at)
+        ids.filter_map(|id| shared.links.handle(id)).rfind(|it| it.heard_at() > it.connected_at)
     }
 
     /// Returns the connection if it is open. Otherwise this takes it out of the pool.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use homing_base::Mono;
-use homing_core::limits::{SILENCE_GRACE, SILENCE_PROBE};
+use homing_core::limits::{SILENCE_GRACE, SILENCE_HELD, SILENCE_PROBE};
 
 use crate::limits::{
     DEPARTURE_GAP_MAX, PAUSE_MIN, STREAM_CHECK_PERIOD, STREAM_EXIT_GRACE, STREAM_LINGER,
@@ -27,6 +27,8 @@ pub(super) struct Evidence {
     pub(super) is_port_closed: bool,
     /// When a relay said that its connection had ended.
     pub(super) left_relay_at: Option<Mono>,
+    /// Until when all its streams were silent, so that its link may have been probed rarely.
+    pub(super) silent_until: Option<Mono>,
 }
 
 /// The outcome of one check.
@@ -132,8 +134,11 @@ impl History {
     fn shows_exit(&self, evidence: Evidence) -> bool {
         // A kernel closes the connections of a killed process as that falls silent. A relay also
         // drops a peer that is paused or cut off, but only after a timeout.
+        let was_held = evidence.silent_until >= Some(self.heard_at);
+        let slowdown = if was_held { SILENCE_HELD - SILENCE_PROBE } else { Duration::ZERO };
         let is_sudden = |left: Mono| {
-            left.since(self.heard_at).max(self.heard_at.since(left)) <= DEPARTURE_GAP_MAX
+            left.since(self.heard_at) <= DEPARTURE_GAP_MAX + slowdown
+                && self.heard_at.since(left) <= DEPARTURE_GAP_MAX
         };
         evidence.is_superseded
             || evidence.is_port_closed
@@ -170,6 +175,18 @@ mod tests {
         for evidence in [left_at(3_000), left_at(7_000)] {
             assert_eq!(after(&[(5, DATA), (120, SILENCE)], evidence), Verdict::Doubtful);
         }
+    }
+
+    #[test]
+    fn the_link_of_silent_streams_may_have_missed_the_peers_last_seconds() {
+        let verdict = |left, silent_until| {
+            let evidence = Evidence { silent_until: Some(silent_until), ..left_at(left) };
+            after(&[(5, DATA), (11, SILENCE)], evidence)
+        };
+        assert_eq!(verdict(9_500, Mono::MAX), Verdict::Exited);
+        assert_eq!(verdict(9_500, Mono(10_000_000)), Verdict::Exited, "a write after the kill");
+        assert_eq!(verdict(9_500, Mono(1_000_000)), Verdict::Doubtful);
+        assert_eq!(verdict(15_000, Mono::MAX), Verdict::Doubtful);
     }
 
     #[test]

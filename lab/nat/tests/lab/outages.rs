@@ -164,15 +164,16 @@ fn silent(_: &mut Notes) -> Result<()> {
         let count = |way| metric(&a.agent, &format!("messages_{way}_total{{kind=\"ping\"}}"));
         Ok(count("sent")? + count("received")?)
     };
-    thread::sleep(Duration::from_secs(65));
-    let before = probes()?;
-    thread::sleep(Duration::from_secs(18));
-    let after = probes()?;
-    ensure!((2..=7).contains(&(after - before)), "{} probes in 18 s", after - before);
-
-    // The relay's word then comes long after the peer's last message.
-    until("the next probe", || Ok(probes()? > after))?;
-    thread::sleep(Duration::from_secs(3));
+    thread::sleep(Duration::from_secs(35));
+    // The kill falls into the first long pause, seconds after the peer's last message.
+    let (mut count, mut probed_at) = (probes()?, Instant::now());
+    until("the probes slow down", || {
+        let latest = probes()?;
+        if latest > std::mem::replace(&mut count, latest) {
+            probed_at = Instant::now();
+        }
+        Ok(probed_at.elapsed() > Duration::from_millis(2_500))
+    })?;
     b.agent.kill()?;
     client.set_read_timeout(Some(Duration::from_secs(40)))?;
     let read = client.read(&mut [0]).map_err(|error| error.kind());

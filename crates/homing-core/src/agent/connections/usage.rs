@@ -1,4 +1,4 @@
-//! Decides which links are in use, and so are probed at the fast rate.
+//! Decides which links are in use, and so are probed within seconds.
 //!
 //! Streams, commands and requests put a link in use. Probes, answers and periodic maintenance do
 //! not, so that two idle agents never keep each other awake.
