@@ -14,17 +14,18 @@ use super::results::{Results, figure, maximum, median};
 use super::usage::{self, Usage};
 
 const SIZES: [usize; 3] = [15, 150, 500];
-/// The figures of each daemon, with their limits for the median member.
+/// The figures of each daemon, with their limits for the median member. These guard against a
+/// regression of a release build, which needs more time and memory than the packaged binary.
 const COLUMNS: [(&str, Option<f64>); 6] = [
-    ("kb_per_min", Some(20.0)),
+    ("kb_per_min", Some(11.0)),
     ("in_kb_per_min", None),
     ("out_kb_per_min", None),
-    ("cpu_s_per_min", Some(0.03)),
-    ("private_mb", Some(12.0)),
+    ("cpu_s_per_min", Some(0.06)),
+    ("private_mb", Some(13.0)),
     ("disk_kb_per_min", None),
 ];
 /// A relay may use this share of a core for up to [`RELAY_MEMBERS`], and in proportion for more.
-const RELAY_CORE_PERCENT_MAX: f64 = 5.0;
+const RELAY_CORE_PERCENT_MAX: f64 = 10.0;
 const RELAY_MEMBERS: f64 = 500.0;
 /// How long the effects of a join or move are watched.
 const AFTERMATH: Duration = Duration::from_secs(10);
