@@ -247,9 +247,13 @@ impl Agent {
     fn on_attestation(&mut self, command: AttestationCommand) -> Outcome {
         match command {
             AttestationCommand::Decide(service, required) => {
-                return self.part::<Authorization>().decide(&service, required.as_ref());
+                let outcome = self.part::<Authorization>().decide(&service, required.as_ref());
+                // Only the record stores that a lost requirement has been given up, and an answer
+                // waits only for the writes before it.
+                self.apply_changes();
+                self.part::<Instance>().publish_if_due();
+                return outcome;
             }
-
             AttestationCommand::Publish(digest) => self.part::<Instance>().set_evidence(digest),
             AttestationCommand::Report(report) => {
                 self.part::<Requests>().own().changed.insert(report.challenge.peer);

@@ -172,7 +172,7 @@ impl Context<'_, Instance> {
         self.own().own.attestation = digest;
     }
 
-    fn publish_if_due(&mut self) {
+    pub(crate) fn publish_if_due(&mut self) {
         self.own().own.has_pointer = self.uses_public_relay();
         let Some(facts) = facts_to_publish(self) else { return };
         let own = &self.instance.own;

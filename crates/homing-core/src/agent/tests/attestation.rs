@@ -65,6 +65,38 @@ fn status(world: &World) -> EvidenceStatus {
 }
 
 #[test]
+fn a_lost_requirement_that_was_given_up_stays_so_after_a_crash_at_any_later_point() {
+    let decide = |required: Option<&str>| {
+        let required = required.map(|it| it.parse().unwrap());
+        Command::Attestation(AttestationCommand::Decide("vault".parse().unwrap(), required))
+    };
+    let has_loss = |world: &World| world.agent(1).lost_restrictions().has_other_services;
+    let mut answered = 0;
+    for outputs in 1..8 {
+        let mut world = World::new();
+        world.start(1, settings(1, 0));
+        world.command(1, decide(Some("tdx"))).unwrap();
+        // The next run has the record, but not the file with the requirement.
+        world.kill(1);
+        world.start(1, settings(1, 1));
+        let marks = world.disks[&1].own_record.as_ref().unwrap().restriction_marks();
+        assert!(has_loss(&world) && !marks.is_empty());
+
+        world.crash_after = Some((1, outputs));
+        let request = world.begin(1, decide(None));
+        if world.crash_after.take().is_some() {
+            world.kill(1);
+        }
+        world.start(1, settings(1, 2));
+        if world.replies.contains_key(&request) {
+            answered += 1;
+            assert!(!has_loss(&world), "crashed after {outputs} outputs");
+        }
+    }
+    assert!(answered > 0);
+}
+
+#[test]
 fn first_calls_in_both_directions_wait_for_the_verdict() {
     for (mrtd, allowed) in [(1, true), (2, false)] {
         let mut world = requiring_tdx();
