@@ -115,6 +115,46 @@ fn a_member_follows_the_list_and_links_to_one_relay_in_use() {
 }
 
 #[test]
+fn a_search_makes_members_dial_their_fellows_only_if_no_other_relay_is_connected() {
+    let members = 20..32;
+    let ping = |n| Command::Ping { peer: PeerRef::NodeId(id(n)), timeout: secs(15) };
+    for has_spare in [true, false] {
+        let (mut fleet, token) = Fleet::with_relays();
+        fleet.list(&[SECOND], &[]);
+        for n in members.clone() {
+            fleet.start_with(n, &token);
+            fleet.set_connected(n, &preferred(n));
+        }
+        fleet.world.run_for(secs(15));
+        let moving: Vec<u8> = members.clone().filter(|n| preferred(*n)[0] == FIRST).collect();
+        let [caller, bystander, .., callee] = moving[..] else { panic!("too few: {moving:?}") };
+        fleet.world.command(caller, ping(bystander)).unwrap();
+
+        fleet.world.log.clear();
+        fleet.world.lag = millis(300);
+        fleet.world.kill(FIRST);
+        if !has_spare {
+            fleet.world.kill(SECOND);
+        }
+        fleet.world.run_for(millis(400));
+        let call = fleet.world.begin(caller, ping(callee));
+        for n in [caller, bystander, callee] {
+            fleet.set_connected(n, if has_spare { &[SECOND] } else { &[] });
+        }
+        fleet.world.run_for(secs(2));
+        let dialled = fleet.world.log.iter().filter_map(|(who, output)| match output {
+            Output::Dial { target: DialTarget::Relay(_), .. } => None,
+            Output::Dial { target, .. } if *who == bystander => Some(target),
+            _ => None,
+        });
+        let dialled: Vec<_> = dialled.collect();
+        assert_eq!(dialled.is_empty(), has_spare, "{dialled:?}");
+        fleet.world.run_for(secs(13));
+        assert!(!has_spare || fleet.world.replies[&call].is_ok());
+    }
+}
+
+#[test]
 fn a_member_also_links_to_the_next_relay_if_the_node_of_the_first_fails() {
     let (mut fleet, token) = Fleet::with_relays();
     fleet.list(&[SECOND], &[]);
