@@ -125,13 +125,7 @@ impl Drop for Candidate {
 impl LaneSource for Candidate {
     fn ask(&self, switch: &Arc<Switch>, demand: Demand) -> bool {
         let Some(shared) = self.shared.upgrade().filter(|_| !self.is_hosted) else { return false };
-        let is_relayed = || {
-            path::view(&self.connection, &shared).is_some_and(|it| matches!(it.via, Via::Relay(_)))
-        };
-        if demand == Demand::Low && !is_relayed() {
-            return false;
-        }
-        if let Err(reason) = self.check(&shared) {
+        if let Err(reason) = self.check(&shared, demand) {
             self.log_obstacle(reason);
             return false;
         }
@@ -160,15 +154,13 @@ impl Candidate {
     }
 
     /// Checks that a lane is worth offering.
-    fn check(&self, shared: &Shared) -> Result<(), NoLane> {
+    fn check(&self, shared: &Shared, demand: Demand) -> Result<(), NoLane> {
         if shared.lanes.pause(remote_of(&self.connection)).is_some() {
             Err(NoLane::Paused)
         } else if shared.lanes.count() == LANES_MAX {
             Err(NoLane::NodeLimit)
-        } else if !self.suits(shared) {
-            Err(NoLane::Path)
         } else {
-            Ok(())
+            self.check_path(shared, demand)
         }
     }
 
@@ -179,22 +171,25 @@ impl Candidate {
         }
     }
 
-    /// Returns whether TCP is likely to do better than the stream's path.
-    fn suits(&self, shared: &Shared) -> bool {
+    /// Checks that TCP is likely to do better than the stream's path.
+    fn check_path(&self, shared: &Shared, demand: Demand) -> Result<(), NoLane> {
         let paths = self.connection.paths();
         let used = in_use::path(&paths);
         match (path::view(&self.connection, shared).map(|view| view.via), used) {
             // A relay is reached over TCP too, by a longer way.
-            (Some(Via::Relay(_)), _) => true,
+            (Some(Via::Relay(_)), _) => Ok(()),
+            _ if demand == Demand::Low => Err(NoLane::LowDemand),
             (Some(Via::Direct(_)), Some(used)) => {
                 // Queues and busy processors lengthen the smoothed round trip, and an outage loses
                 // many packets in one event.
                 let (controller, stats) =
                     (self.connection.congestion_state(used.id()), used.stats());
-                controller.and_then(shortest_round_trip).unwrap_or(stats.rtt) <= RTT_MAX
-                    && stats.congestion_events * PACKETS_PER_LOSS_MIN <= stats.sent_packets
+                let suits = controller.and_then(shortest_round_trip).unwrap_or(stats.rtt)
+                    <= RTT_MAX
+                    && stats.congestion_events * PACKETS_PER_LOSS_MIN <= stats.sent_packets;
+                suits.then_some(()).ok_or(NoLane::Path)
             }
-            _ => false,
+            _ => Err(NoLane::Path),
         }
     }
 

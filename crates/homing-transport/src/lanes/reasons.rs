@@ -11,6 +11,8 @@ pub(super) enum NoLane {
     PeerLimit,
     #[error("the path is distant, loses packets or uses a predicted port")]
     Path,
+    #[error("the stream carries too little to gain from a lane")]
+    LowDemand,
     #[error("the stream has ended or may not use lanes")]
     UnknownStream,
     #[error("the peer is no longer admitted")]
