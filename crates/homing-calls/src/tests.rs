@@ -219,6 +219,22 @@ async fn a_failing_disk_is_counted_and_reported_until_it_works() {
     assert_eq!((found[0].id, &found[0].service), (2, &format!("{}…", "é".repeat(62))));
 }
 
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn an_idle_log_closes_its_file_so_that_deleting_it_frees_the_space() {
+    let home = tempfile::tempdir().unwrap();
+    let log = Arc::new(CallLog::default());
+    let _writing = log.start(home.path(), LARGE, None, Arc::default());
+    log.record(call("web"));
+    // The second round of the writer has no calls.
+    for _ in 0..2 {
+        log.ask(Job::Flush).await.unwrap();
+    }
+    let active = files::active(home.path()).canonicalize().unwrap();
+    let mut open = std::fs::read_dir("/proc/self/fd").unwrap().flatten();
+    assert!(!open.any(|fd| std::fs::read_link(fd.path()).is_ok_and(|path| path == active)));
+}
+
 /// `HOMING_TEST_CALLS=10000000 cargo test --release -p homing-calls many_calls -- --nocapture`
 /// runs this at full size, and also checks the time.
 #[test]

@@ -39,14 +39,14 @@ impl Writer {
 
     /// Runs until the queue is closed. A log that is switched off still ages.
     pub(crate) fn run(mut self) {
-        let mut has_written = false;
+        let mut had_calls = false;
         loop {
             let timeout = if self.is_failing { Some(RETRY_INTERVAL) } else { self.store.due_in() };
-            let timeout = if has_written { Some(WRITE_INTERVAL) } else { timeout };
-            let work = self.log.take(has_written, timeout);
-            has_written = !work.calls.is_empty();
+            let timeout = if had_calls { Some(WRITE_INTERVAL) } else { timeout };
+            let work = self.log.take(had_calls, timeout);
+            had_calls = !work.calls.is_empty();
             let written = self.write(work.calls);
-            if !has_written || written.is_err() {
+            if !had_calls || written.is_err() {
                 self.store.release_file();
             }
             let maintained = self.store.maintain();
