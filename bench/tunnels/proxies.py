@@ -10,7 +10,7 @@ from functools import partial
 
 from loads import ANSWER, EVENTS
 from stage import ADDR, A, B, Stage, retry
-from ways import WEB
+from ways import WEB, certificate
 
 POLICY = """default = "deny"
 
@@ -75,13 +75,6 @@ def homing(stage: Stage, program: str, *settings: str) -> Pair:
     b.json("expose", EVENTS, "--name", "events", "--http")
     b.json("mcp", "expose", "--url", f"http://127.0.0.1:{WEB}/mcp")
     return working(stage, Pair(port, "/@b/", [a.process.pid, b.process.pid]))
-
-
-def certificate(stage: Stage, port: int) -> str:
-    path = f"{stage.dir}/{port}.pem"
-    key = ["-newkey", "ed25519", "-nodes", "-keyout", f"{path}.key"]
-    stage.run(A, "openssl", "req", "-x509", *key, "-out", path, "-subj", "/CN=bench")
-    return path
 
 
 def haproxy(stage: Stage) -> Pair:

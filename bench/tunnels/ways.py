@@ -93,10 +93,16 @@ def ssh(stage: Stage, sshd: str) -> Way:
     return Way("127.0.0.1", port, lambda file: partial(scp, file))
 
 
+def certificate(stage: Stage, port: int) -> str:
+    path = f"{stage.dir}/{port}.pem"
+    key = ["-newkey", "ed25519", "-nodes", "-keyout", f"{path}.key"]
+    stage.run(A, "openssl", "req", "-x509", *key, "-out", path, "-subj", "/CN=bench")
+    return path
+
+
 def haproxy(stage: Stage, program: str) -> Way:
-    port, cert = stage.ports(), stage.dir / "cert.pem"
-    key = ["-newkey", "ed25519", "-nodes", "-keyout", f"{cert}.key"]
-    stage.run(A, "openssl", "req", "-x509", *key, "-out", cert, "-subj", "/CN=bench")
+    port = stage.ports()
+    cert = certificate(stage, port)
     tls = "ssl ssl-min-ver TLSv1.3 ciphersuites TLS_AES_128_GCM_SHA256"
     for name in A, B:
         lines = ["global", "maxconn 500", "defaults", "mode tcp"]
