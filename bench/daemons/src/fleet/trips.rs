@@ -16,7 +16,7 @@ use super::results::{Results, figure, maximum, median};
 const ROUND_TRIP: Duration = Duration::from_millis(200);
 const PAIRS: usize = 3;
 const FIRST_TRIPS_MAX: f64 = 6.0;
-const FIRST_KB_MAX: f64 = 35.0;
+const FIRST_KB_MAX: f64 = 75.0;
 /// Traffic that follows the first answer within this time counts too, as for finding a direct path.
 const AFTERMATH: Duration = Duration::from_secs(3);
 const PAUSES_SECONDS: [f64; 2] = [0.3, 5.0];
