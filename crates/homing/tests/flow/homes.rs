@@ -3,7 +3,8 @@
 //! `fixtures/home-v6` holds the first release's formats and a throwaway key, and `home-v7` adds a
 //! fleet. `home-protected` has a working key, the backup of its root, and an owner secret.
 //! `home-0.3.0` has services with every option, a retag, a folder, a backup of all its keys, and a
-//! short token of another fleet.
+//! short token of another fleet. `home-0.4.0` has services with variables, a query and an
+//! exclusion, two shares, a reference that lasts, and a registry with a journal.
 //!
 //! Never regenerate them; add another fixture when a format changes.
 
@@ -162,6 +163,33 @@ fn the_options_of_services_and_a_folder_are_read_back() {
     let model = home.path("model");
     assert_eq!(home.json(&["fetch", FOLDER, "--to", model.to_str().unwrap()])["files"], 2);
     assert_eq!(std::fs::read_to_string(model.join("layers/0.txt")).unwrap(), "weights\n");
+}
+
+#[tokio::test]
+async fn variables_shares_and_a_registrys_journal_are_read_back() {
+    let written = Now { wall: Wall(1_798_892_901_000), ..WRITTEN };
+    let mut home = fixture("home-0.4.0");
+    let registry = SqliteStorage::open(home.path("registry.db")).unwrap();
+    assert_eq!(registry.by_name(written, &"oracle".parse().unwrap()).await.unwrap().len(), 1);
+    assert!(!registry.journal(0, 99).await.unwrap().is_empty());
+    drop(registry);
+    assert_eq!(home.json(&["audit", "verify"])["entries"], 4);
+
+    let saved = std::fs::read_to_string(home.path("services.json")).unwrap();
+    let saved = saved.replace("/tmp/fixture", home.dir().to_str().unwrap());
+    std::fs::write(home.path("services.json"), saved).unwrap();
+    std::fs::set_permissions(home.path("variables"), PermissionsExt::from_mode(0o600)).unwrap();
+    start(&mut home, "keeper", &[]);
+
+    assert_eq!(home.run(&["connect", "keeper", "vars"]).stdout, "one two /\n");
+    let list = home.json(&["expose", "list"]);
+    assert_eq!(list["services"][0]["exclude"], json!(["*.log"]));
+    assert_eq!(list["services"][2]["target"]["url"], "http://127.0.0.1:9/api?tenant=…");
+    let lent = &home.json(&["share", "list"])["lent"];
+    assert_eq!(lent[0]["limits"][0]["paths"], json!(["=/status"]));
+    assert_eq!(lent[1]["service"], "vars");
+    let model = home.path("model");
+    assert_eq!(home.json(&["fetch", "model", "--to", model.to_str().unwrap()])["files"], 1);
 }
 
 #[test]
