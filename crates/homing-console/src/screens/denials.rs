@@ -90,7 +90,7 @@ fn sentence(visit: &Visit, first: &Denial<'_>, group: &[Denial<'_>]) -> Markup {
         }
         p.muted {
             "denied to " (peers::few(visit, group.iter().map(|denial| &denial.edge.from)))
-            @if let Some(rule) = rule { " by " (untrusted(rule)) }
+            @if let Some(rule) = rule { " (" (untrusted(rule)) ")" }
             @if group.len() > 1 { " · " a href=(with_query("/map", &query)) { "show each" } }
         }
     }

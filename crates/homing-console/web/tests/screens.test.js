@@ -84,7 +84,7 @@ test("the overview and the list count the same agents, without relays or strange
       assert.deepEqual(await page.locator("#agent-table .name").allInnerTexts(), names);
     });
   }
-  await page.setViewportSize({ width: 1360, height: 900 });
+  await page.setViewportSize({ width: 1260, height: 900 });
   assert(await page.locator("#agent-table").evaluate((box) => box.scrollWidth <= box.clientWidth));
 });
 
@@ -179,7 +179,7 @@ test("a long table scrolls with few rows in the document, and has pages without 
   const page = await browser.signIn(hub);
   await page.goto("/agents");
   await sees(page, "1 of 1 agent online");
-  await page.getByRole("link", { name: "Others 450" }).click();
+  await page.getByRole("link", { name: "Relays and strangers 450" }).click();
   await page.waitForURL(/untrusted/);
   await page.getByRole("link", { name: crowdName(1) }).press("ArrowDown");
   await sees(page.locator(":focus"), crowdName(2));

@@ -26,7 +26,7 @@ test("the card of a member without a link is shown", async () => {
 test("the overview counts the denials of the whole fleet, and names the tool", async () => {
   const page = await open("/");
   await sees(page.locator(".tiles > div", { hasText: "in the fleet" }), /^7$/);
-  await sees(rowOf(page, "Denied calls", "delete_all"), "to worker-1, worker-2 by research default");
+  await sees(rowOf(page, "Denied calls", "delete_all"), "to worker-1, worker-2 (research default)");
 });
 
 test("the map groups by tag, shows failures, and explains the tool that was denied", async () => {

@@ -154,7 +154,7 @@ fn filters(visit: &Visit, fleet: Option<&str>, rows: &[Row<'_>], others: usize) 
             @for (label, names, passes) in FILTERS {
                 (chip(label, names, rows.iter().filter(|row| passes(row)).count()))
             }
-            (chip("Others", &[OTHERS], others))
+            (chip("Relays and strangers", &[OTHERS], others))
         }
     } }
 }
