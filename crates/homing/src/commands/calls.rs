@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
-use homing_api::calls::{Call, CallList, CallQuery, Direction, one_row_each};
+use homing_api::calls::{Call, CallList, CallOutcome, CallQuery, Direction, one_row_each};
 use homing_api::hint::shell_path;
 use homing_api::{Code, HOMING, Stamp};
 use homing_node::call_query::Filter;
@@ -188,8 +188,8 @@ fn table(calls: &[Call]) -> String {
         .column("RESULT", result)
         .column("BYTES", bytes)
         .column("TOOK", took)
-        .column("RULE", reason)
-        .optional(&["BYTES", "TOOK", "RULE"])
+        .column("WHY", reason)
+        .optional(&["BYTES", "TOOK", "WHY"])
         .render_or("no calls\n")
 }
 
@@ -243,8 +243,11 @@ fn result(call: &Call) -> String {
     format!("{}{status}", call.outcome.label())
 }
 
+/// Names the error of a call that has failed, and otherwise the rule that has decided.
 fn reason(call: &Call) -> String {
-    one_line(call.rule.as_deref().or(call.error.as_deref()).unwrap_or_default())
+    let (rule, error) = (call.rule.as_deref(), call.error.as_deref());
+    let reason = if call.outcome == CallOutcome::Failed { error.or(rule) } else { rule.or(error) };
+    one_line(reason.unwrap_or_default())
 }
 
 fn bytes(call: &Call) -> String {

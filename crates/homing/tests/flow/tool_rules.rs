@@ -280,6 +280,7 @@ fn a_stdio_session_is_recorded_and_follows_changes_of_its_rule() {
     assert_eq!(ask(&call(1, "test_error_handling"))["result"]["isError"], true);
     let failed = &records(&b, &[], "tool", "test_error_handling", 1)[0];
     assert!(failed["outcome"] == "failed" && failed["error"] == "tool_error", "{failed}");
+    assert!(b.run(&["calls", "--failed"]).stdout.contains("tool_error"));
 
     approve(&b, &a, &["mcp"], &["--tool", "search"]);
     assert_eq!(ask(&request(2, "tools/list", json!({})))["result"]["tools"], json!([]));

@@ -63,6 +63,11 @@ pub(super) async fn run(session: &Session, args: &CallArgs) -> Outcome {
             args.tool,
             shell_quote(&args.server)
         ));
+        let service = args.server.split_once('/').map_or(super::SERVICE, |(_, service)| service);
+        session.out.advise(&format!(
+            "to read what the server printed, on its host: homing logs --service {}",
+            shell_quote(service)
+        ));
         return Ok(Code::AgentFailed.exit());
     }
     Ok(OK)

@@ -148,7 +148,9 @@ fn commands_share_a_session_and_calls_pass_on_numbers_progress_and_cancellation(
         let call = |arguments| ["mcp", "call", server, "echo", arguments];
         let done = caller.run(&call("{\n\"n\": 18446744073709551617}"));
         assert!(done.stdout.contains(r#""n": 18446744073709551617"#), "{done:?}");
-        assert_eq!(caller.run(&call(r#"{"fail": true}"#)).code, 1);
+        let failed = caller.run(&call(r#"{"fail": true}"#));
+        let advice = server.replace("host/", "logs --service ");
+        assert!(failed.code == 1 && failed.stderr.contains(&advice), "{failed:?}");
         assert_eq!(caller.failure(&call("[]"))["code"], "usage");
         assert_eq!(caller.json(&call("{}"))["result"]["structuredContent"]["calls"], 3);
         let echo = json!({ "server": server, "tool": "echo" });
