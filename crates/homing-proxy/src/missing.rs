@@ -99,8 +99,8 @@ impl Missing {
         let state = self.state.lock();
         let services = state.missing.services.iter().map(|name| {
             format!(
-                "service {name} (to restore: {HOMING} expose TARGET --name {name}; to dismiss: \
-                 {HOMING} expose rm {name})"
+                "service {name} (to restore: {HOMING} expose TARGET --name {name}, or mcp expose \
+                 for an MCP server; to dismiss: {HOMING} expose rm {name})"
             )
         });
         let card = state.missing.card.then(|| {

@@ -266,7 +266,7 @@ fn not_trusted(what: &str, state: TrustState) -> ApiError {
         ),
         TrustState::RejectedByPeer | TrustState::RevokedByPeer => (
             format!("{what} has rejected or revoked trust, or ended its share"),
-            format!("ask again: {handshake}"),
+            format!("ask its owner for a new share, or ask for trust: {handshake}"),
         ),
         TrustState::RejectedByUs | TrustState::RevokedByUs => (
             format!("you have rejected or revoked trust in {what}"),

@@ -466,7 +466,7 @@ impl fmt::Display for FleetChange {
             Self::IssuerTrusted { invitation, issuer } => {
                 write!(f, "issuer {issuer} trusted for invitation {}", short_key(invitation))
             }
-            Self::Delegated { key } => write!(f, "delegate {} added", short_key(key)),
+            Self::Delegated { key } => write!(f, "key {} may sign for the fleet", short_key(key)),
             Self::Dismissed { key } => write!(f, "delegate {} dismissed", short_key(key)),
             Self::Rotated { key } => write!(f, "key rotated to {}", short_key(key)),
         }

@@ -39,6 +39,9 @@ pub(crate) async fn run(session: &Session, args: &ServicesArgs) -> Outcome {
         Err(error) if error.code == Code::NotFound && !borrowed.is_empty() => {
             FleetServices { schema: Schema::new(), services: Vec::new(), complete: true }
         }
+        Err(error) if error.code == Code::NotFound && args.fleet.is_none() => {
+            return Err(error.why("it has borrowed no such service either, or the share has ended"));
+        }
         list => list?,
     };
     if list.services.is_empty() {
