@@ -166,7 +166,7 @@ fn the_options_of_services_and_a_folder_are_read_back() {
 }
 
 #[tokio::test]
-async fn variables_shares_and_a_registrys_journal_are_read_back() {
+async fn variables_shares_and_the_journal_of_a_registry_are_read_back() {
     let written = Now { wall: Wall(1_798_892_901_000), ..WRITTEN };
     let mut home = fixture("home-0.4.0");
     let registry = SqliteStorage::open(home.path("registry.db")).unwrap();
