@@ -393,6 +393,6 @@ fn shrink(record: &mut AgentRecord) -> bool {
     shorter || (record.relays.len() > 1 && record.relays.pop().is_some())
 }
 
-fn half_life(record: &Record) -> Duration {
+pub(crate) fn half_life(record: &Record) -> Duration {
     record.expires.since(record.issued) / 2
 }

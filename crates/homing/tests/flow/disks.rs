@@ -188,7 +188,7 @@ fn a_crash_before_a_revocation_is_saved_leaves_the_other_peers_trusted() {
         return;
     }
     let mut b = home_on_small_disk();
-    let a = peer_of(&mut b);
+    let mut a = peer_of(&mut b);
     let mut c = Home::new();
     start(&mut c, "c", &["--peer", b.run(&["info", "--ticket"]).stdout.trim()]);
     establish_trust(&c, &b, "b");
@@ -196,7 +196,10 @@ fn a_crash_before_a_revocation_is_saved_leaves_the_other_peers_trusted() {
     truncate_wal(&b);
     fill(&b, 0);
     assert_eq!(b.failure(&["trust", "revoke", "c", "--yes"])["code"], "disk_full");
-    // The answer follows whatever was sent for the revocation.
+    // The answer follows whatever was sent for the revocation, also on a new link.
+    a.until_ok(&["ping", "b", "-c", "1"]);
+    a.kill();
+    start(&mut a, "a", &[]);
     a.until_ok(&["ping", "b", "-c", "1"]);
     b.kill();
     free(&b);

@@ -10,7 +10,9 @@ use homing_base::{MessageId, NodeId, Record, cbor};
 
 use crate::fleets::wire::{Exchange, FleetMessage};
 use crate::io::{FleetCommand, LinkId, MessageCommand, MessageEvent, MessageWrite, ReferenceWrite};
+use crate::message::Hello;
 use crate::messages::wire::{self as mail, Mail};
+use crate::records::own::half_life;
 use crate::references::wire::{self as notes, ReferenceMessage};
 use crate::{Agent, Answer, Command, Event, Message, Output, Write};
 
@@ -83,6 +85,8 @@ pub(super) struct Unsaved {
     statements: BTreeMap<(NodeId, NodeId), Subject>,
     /// This agent's latest record, saved or not.
     own: Option<Record>,
+    /// Its last record before an unsaved trust floor.
+    before_floor: Option<Record>,
 }
 
 impl Unsaved {
@@ -94,14 +98,20 @@ impl Unsaved {
     pub(super) fn on_write(&mut self, write: &Write, position: u64) {
         let subject = match write {
             Write::OwnRecord(record) => {
-                let is_raised = match self.own.replace(record.clone()) {
+                let before = self.own.replace(record.clone());
+                let is_raised = match &before {
                     Some(before) => record.trust_floor > before.trust_floor,
                     // A run's first record may also just repeat the stored floor.
                     None => self.positions.contains_key(&Subject::Statements),
                 };
                 if is_raised {
+                    if !self.positions.contains_key(&Subject::TrustFloor) {
+                        self.before_floor = before;
+                    }
                     self.mark(Subject::TrustFloor, position);
                 }
+                // It has to last until the next record, because there is no clock here.
+                self.before_floor.take_if(|it| it.expires < record.issued.after(half_life(record)));
                 Subject::OwnRecord
             }
             Write::Statement(statement) => {
@@ -146,6 +156,15 @@ impl Unsaved {
     pub(super) fn on_saved(&mut self, saved: u64) {
         self.positions.retain(|_, position| *position > saved);
         self.statements.retain(|_, subject| self.positions.contains_key(&*subject));
+    }
+
+    /// Puts the earlier record into a `Hello` that would show an unsaved trust floor. Returns the
+    /// record that it had, and what that waits for.
+    pub(super) fn hide_floor(&self, hello: &mut Hello) -> Option<(Need, Message)> {
+        let need = self.need(&Subject::TrustFloor, Wait::UntilSaved);
+        let earlier = self.before_floor.as_ref().filter(|_| need.position(Wait::UntilSaved) > 0)?;
+        let record = std::mem::replace(&mut hello.record, earlier.bytes().to_vec());
+        Some((need, Message::Records(vec![record.into()])))
     }
 
     pub(super) fn need(&self, subject: &Subject, wait: Wait) -> Need {
@@ -220,7 +239,7 @@ impl Unsaved {
     /// lost them, the floor would come back from a peer and revoke every stored grant.
     fn of_floor(&self, message: &Message) -> Need {
         let need = self.need(&Subject::TrustFloor, Wait::UntilSaved);
-        // No link opens without the record, and calls must go on.
+        // No link opens without a record, so `hide_floor` gives that an earlier one.
         if need.position(Wait::UntilSaved) == 0 || matches!(message, Message::Hello(_)) {
             return Need::default();
         }

@@ -138,12 +138,13 @@ impl WriteQueue {
 
     /// Returns `output` if it may be performed now, and otherwise holds it. For a reply, `wait`
     /// comes from [`reply_wait`].
-    pub fn filter(&mut self, output: Output, wait: Option<Wait>) -> Option<Output> {
+    pub fn filter(&mut self, mut output: Output, wait: Option<Wait>) -> Option<Output> {
         if self.saved == self.latest {
             return Some(output);
         }
         let need = self.unsaved.need_of(&output, wait);
         if need.position(self.least_wait()) <= self.saved {
+            self.hide_floor(&mut output);
             return Some(output);
         }
         let is_outage = self.least_wait() != Wait::UntilStall;
@@ -256,7 +257,23 @@ impl WriteQueue {
     fn release(&mut self) -> Vec<Held> {
         let wait = self.least_wait();
         let ready = self.held.extract_if(.., |(need, _)| need.position(wait) <= self.saved);
-        ready.map(|(_, held)| held).collect()
+        let mut ready: Vec<Held> = ready.map(|(_, held)| held).collect();
+        for held in &mut ready {
+            if let Held::Output(output) = held {
+                self.hide_floor(output);
+            }
+        }
+        ready
+    }
+
+    /// Lets a link open without an unsaved trust floor, which follows once it is saved.
+    fn hide_floor(&mut self, output: &mut Output) {
+        if let Output::Send { link, message: Message::Hello(hello) } = output
+            && let Some((need, message)) = self.unsaved.hide_floor(hello)
+            && self.held.len() < HELD_MAX
+        {
+            self.held.push((need, Held::Output(Box::new(Output::Send { link: *link, message }))));
+        }
     }
 
     /// Returns whether the latest commit has failed.

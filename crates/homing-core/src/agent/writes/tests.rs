@@ -7,7 +7,7 @@ use homing_base::{
 
 use super::*;
 use crate::io::LinkId;
-use crate::message::{ByeReason, TrustSync};
+use crate::message::{ByeReason, Hello, MESH_VERSION, TrustSync};
 
 const NOW: Now = Now { mono: Mono(0), wall: Wall(1_795_230_000_000) };
 
@@ -116,6 +116,54 @@ fn an_outage_holds_back_a_trust_floor_until_the_reissued_grants_are_saved() {
         queue.begin(NOW.mono);
         assert_eq!(kinds(queue.on_saved()), ["records", "records"]);
     }
+}
+
+#[test]
+fn a_link_that_opens_in_an_outage_gets_a_trust_floor_only_once_it_is_saved() {
+    let earlier = record(1, 1);
+    let raised = |sequence, issued| {
+        let mut raised = AgentRecord::new(key(1).public(), earlier.instance, Seq(sequence), issued);
+        raised.trust_floor = Some(NOW.wall.after(Duration::from_millis(sequence)));
+        raised.sign(&key(1)).unwrap()
+    };
+    let hello = |record: &Record| {
+        let hello = Hello {
+            version: MESH_VERSION,
+            record: record.bytes().to_vec(),
+            proof: None,
+            public: None,
+            software: None,
+            dht: None,
+            brief: None,
+            leaf: None,
+            availability: None,
+            certificates: None,
+            early: None,
+            pace: None,
+        };
+        send(1, Message::Hello(hello))
+    };
+    let shows = |output: &Output, record: &Record| match output {
+        Output::Send { message: Message::Hello(hello), .. } => hello.record == record.bytes(),
+        _ => false,
+    };
+    let mut queue = WriteQueue::default();
+    queue.add(NOW.mono, vec![Write::OwnRecord(earlier.clone())]);
+    let [first, second] = [2, 3].map(|sequence| raised(sequence, NOW.wall));
+    queue.add(NOW.mono, vec![Write::OwnRecord(first.clone())]);
+    assert!(queue.filter(hello(&first), None).is_none());
+    queue.begin(NOW.mono);
+    let released = queue.on_failed(NOW.mono, StorageFault::Full, Vec::new());
+    assert!(matches!(&released[..], [Held::Output(it)] if shows(it, &earlier)));
+    queue.add(NOW.mono, vec![Write::OwnRecord(second.clone())]);
+    assert!(shows(&queue.filter(hello(&second), None).unwrap(), &earlier));
+
+    // Calls must go on even if the outage outlasts the earlier record.
+    let renewed = raised(4, earlier.expires);
+    queue.add(NOW.mono, vec![Write::OwnRecord(renewed.clone())]);
+    assert!(shows(&queue.filter(hello(&renewed), None).unwrap(), &renewed));
+    queue.begin(NOW.mono);
+    assert_eq!(kinds(queue.on_saved()), ["records", "records"]);
 }
 
 #[test]
