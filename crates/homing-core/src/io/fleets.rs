@@ -467,7 +467,7 @@ impl fmt::Display for FleetChange {
                 write!(f, "issuer {issuer} trusted for invitation {}", short_key(invitation))
             }
             Self::Delegated { key } => write!(f, "key {} may sign for the fleet", short_key(key)),
-            Self::Dismissed { key } => write!(f, "delegate {} dismissed", short_key(key)),
+            Self::Dismissed { key } => write!(f, "key {} may no longer sign", short_key(key)),
             Self::Rotated { key } => write!(f, "key rotated to {}", short_key(key)),
         }
     }

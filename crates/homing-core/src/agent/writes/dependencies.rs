@@ -110,7 +110,8 @@ impl Unsaved {
                     }
                     self.mark(Subject::TrustFloor, position);
                 }
-                // It has to last until the next record, because there is no clock here.
+                // The queue has no wall clock, so it keeps the earlier record only if that stays
+                // valid until the next renewal.
                 self.before_floor.take_if(|it| it.expires < record.issued.after(half_life(record)));
                 Subject::OwnRecord
             }
@@ -239,7 +240,7 @@ impl Unsaved {
     /// lost them, the floor would come back from a peer and revoke every stored grant.
     fn of_floor(&self, message: &Message) -> Need {
         let need = self.need(&Subject::TrustFloor, Wait::UntilSaved);
-        // No link opens without a record, so `hide_floor` gives that an earlier one.
+        // A link cannot open without a `Hello`, so `hide_floor` swaps its record instead.
         if need.position(Wait::UntilSaved) == 0 || matches!(message, Message::Hello(_)) {
             return Need::default();
         }

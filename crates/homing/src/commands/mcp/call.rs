@@ -63,10 +63,10 @@ pub(super) async fn run(session: &Session, args: &CallArgs) -> Outcome {
             args.tool,
             shell_quote(&args.server)
         ));
-        let service = args.server.split_once('/').map_or(super::SERVICE, |(_, service)| service);
+        // Only the host knows whether the server is a command or a URL.
         session.out.advise(&format!(
-            "to read what the server printed, on its host: homing logs --service {}",
-            shell_quote(service)
+            "if Homing runs the server, read its output on its host: homing logs --service {}",
+            args.server.parse::<super::Target>()?.service
         ));
         return Ok(Code::AgentFailed.exit());
     }

@@ -182,4 +182,6 @@ fn the_end_of_one_share_leaves_the_others_and_their_streams() {
     assert!(echoes(&back));
     assert_open(&bob, &ada, &[]);
     assert_open(&ada, &bob, &["llm"]);
+    let nothing = bob.failure(&["services"]).to_string();
+    assert!(nothing.contains("the share has ended"), "{nothing}");
 }
