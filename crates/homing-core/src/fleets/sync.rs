@@ -105,13 +105,17 @@ impl Fleets {
     }
 
     /// Goes on waiting in the fleets that have lost their last seed, because one is on its way.
-    pub(crate) fn extend_handovers(&mut self, now: Now) {
+    /// Returns whether there is such a fleet.
+    pub(crate) fn extend_handovers(&mut self, now: Now) -> bool {
+        let mut is_extended = false;
         for fleet in self.fleets.values_mut() {
             let has_lost_seed = !fleet.had_seed && fleet.handover_ends > Mono::default();
             if has_lost_seed && fleet.handover_ends <= now.mono {
                 fleet.handover_ends = now.mono.after(HANDOVER);
+                is_extended = true;
             }
         }
+        is_extended
     }
 
     fn unwatch(&mut self, source: NodeId) {

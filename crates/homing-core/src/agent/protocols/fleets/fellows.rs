@@ -22,6 +22,14 @@ pub(crate) fn without_relay(state: &State) -> impl Iterator<Item = FleetId> {
     machine.ids(None).filter(move |id| relies_on_relay && machine.carriers(*id).next().is_none())
 }
 
+/// Returns whether this member has just lost one of the fleet's relays, and has another to link to.
+pub(crate) fn is_changing_relays(state: &State, id: FleetId) -> bool {
+    let machine = &state.fleets.machine;
+    machine.ledger(id).is_some_and(|it| it.relays().len() > 1)
+        && state.instance.is_relayed()
+        && !machine.judges_alone(state.now, id)
+}
+
 /// Returns whether a peer's addresses are worth keeping although it is not a contact.
 pub(crate) fn is_fellow(state: &State, peer: NodeId) -> bool {
     state.access(state.now, peer).on_return().is_member()

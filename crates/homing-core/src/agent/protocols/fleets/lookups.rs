@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use homing_base::{Address, Mono, NodeId};
 
-use super::FleetState;
+use super::{FleetState, without_relay};
 use crate::agent::change::Change;
 use crate::agent::context::Context;
 use crate::agent::naming::{self, fleet_of, lookup_key};
@@ -32,6 +32,8 @@ pub(super) struct MemberCommands {
     running: BTreeSet<(LookupKey, RequestId)>,
     /// When each of the others stops waiting.
     pub deadlines: Deadlines<RequestId>,
+    /// How many fleets had no relay at the last tick.
+    fleets_without_relay: usize,
 }
 
 struct MemberCommand {
@@ -133,6 +135,13 @@ fn is_located(state: &State, reference: &PeerRef) -> bool {
     })
 }
 
+/// Returns whether that is so, or the peer has addresses to try without a relay.
+fn can_be_dialled(state: &State, reference: &PeerRef) -> bool {
+    is_located(state, reference)
+        || naming::resolve(state, state.now, reference, 0)
+            .is_ok_and(|found| state.connections.last_addresses.contains_key(&found.peer))
+}
+
 /// Returns whether a peer is being waited for while the relay has a crowd. The relay tells of its
 /// stop or move, so a question in each period of the call would only add to the load.
 fn is_waiting_in_crowd(state: &State, reference: &PeerRef) -> bool {
@@ -193,8 +202,32 @@ impl Context<'_, FleetState> {
         };
         if machine.ids(None).any(|id| !machine.expects_seed(now, id))
             && (overload::awaits_seed(self) || self.dialer.seed_peers().any(is_returning))
+            && self.own().machine.extend_handovers(now)
         {
-            self.own().machine.extend_handovers(now);
+            // A relay that has fallen silent looks the same, so only commands that need it wait on.
+            let all = self.fleets.commands.all.iter();
+            let ready = all.filter(|(_, command)| can_be_dialled(self, &command.reference));
+            for request in ready.map(|(request, _)| *request).collect::<Vec<_>>() {
+                self.resume_command(request);
+            }
+        }
+    }
+
+    /// Asks the other members on behalf of the commands that began while a relay was still linked.
+    /// An idle member learns only from such a command that its relay has fallen silent.
+    pub(super) fn search_after_relay_loss(&mut self) {
+        let count = without_relay(self).count();
+        if count <= std::mem::replace(&mut self.own().commands.fleets_without_relay, count) {
+            return;
+        }
+        let members = self.fleets.commands.all.values().map(|command| Change::Search {
+            fleet: fleet_of(&command.reference).cloned(),
+            sought: Sought::Member(lookup_key(&command.reference)),
+            until: command.ends,
+        });
+        let tags = self.fleets.replica_commands.values().map(|it| it.search(self.now.mono));
+        for search in members.chain(tags).collect::<Vec<_>>() {
+            self.emit(search);
         }
     }
 

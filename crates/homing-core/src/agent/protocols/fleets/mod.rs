@@ -35,7 +35,7 @@ use crate::fleets::{Fleets, FleetsOutput, Interest, PeerInfo};
 use crate::io::{Answer, Batch, Failure, FleetCommand, LinkId, RequestId, Write};
 use crate::message::Message;
 pub(crate) use claims::has_unchecked_claim;
-pub(crate) use fellows::{is_fellow, without_relay};
+pub(crate) use fellows::{is_changing_relays, is_fellow, without_relay};
 pub(crate) use replicas::{is_listing, replica_changes};
 pub(crate) use silence::{has_just_restarted, is_vouched_for};
 pub(crate) use wanted::{is_seeking_fellows, is_worth_a_search, wants_member};
@@ -248,6 +248,7 @@ impl Part for Context<'_, FleetState> {
         self.own().needs_tick = false;
         self.update_peers();
         self.await_returning_relay();
+        self.search_after_relay_loss();
         self.spare_slow_relay();
         self.review_silence();
         self.own().machine.handle_wakeup(now);

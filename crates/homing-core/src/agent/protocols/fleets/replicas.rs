@@ -31,6 +31,14 @@ pub(super) struct ReplicaCommand {
     pub deadline: Mono,
 }
 
+impl ReplicaCommand {
+    /// Returns the search that finds the replicas without a relay.
+    pub(super) fn search(&self, now: Mono) -> Change {
+        let TagRef { fleet, tag } = self.tag.clone();
+        Change::Search { fleet, sought: Sought::Tag(tag), until: now.after(SEARCH_PAUSE_SLOW_MAX) }
+    }
+}
+
 impl Context<'_, FleetState> {
     /// Queues the command for the tick that follows it.
     pub(crate) fn find_replicas(
@@ -44,11 +52,10 @@ impl Context<'_, FleetState> {
             let limit = Failure::Limit { what: "commands in progress", max: COMMANDS_MAX };
             return self.finish(request, Err(limit));
         }
-        let sought = Sought::Tag(tag.tag.clone());
-        let until = self.now.mono.after(SEARCH_PAUSE_SLOW_MAX);
-        self.emit(Change::Search { fleet: tag.fleet.clone(), sought, until });
         let deadline = self.now.mono.after(HANDOVER.min(timeout / 2));
-        self.own().replica_commands.insert(request, ReplicaCommand { tag, service, deadline });
+        let command = ReplicaCommand { tag, service, deadline };
+        self.emit(command.search(self.now.mono));
+        self.own().replica_commands.insert(request, command);
     }
 
     /// Reports changes before it answers, so that an answer is not taken for outdated.

@@ -115,12 +115,8 @@ fn is_time_for_fellows(state: &State, id: FleetId) -> bool {
         // A relay that has refused is not waited for.
         return overload::is_cut_off(state, None) && !overload::awaits_first_seed(state);
     }
-    let machine = &state.fleets.machine;
-    // A relay's members all move to the next one together, and further dials would hold them up.
-    let is_changing_relays =
-        machine.ledger(id).is_some_and(|it| it.relays().len() > 1) && state.instance.is_relayed();
-    machine.judges_alone(state.now, id)
-        || (state.now.mono < state.fleets.wanted.fellows_until && !is_changing_relays)
+    state.fleets.machine.judges_alone(state.now, id)
+        || state.now.mono < state.fleets.wanted.fellows_until
 }
 
 /// Takes the successors whose addresses are known, until enough of them pass on searches. Each one

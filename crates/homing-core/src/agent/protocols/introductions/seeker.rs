@@ -97,13 +97,17 @@ impl Context<'_, IntroductionState> {
         if is_over || !self.is_active() || fleets::without_relay(self).all(|id| id != fleet) {
             return;
         }
-        if !is_reached && now.since(search.began) >= SEARCH_MIN {
-            self.emit(Change::FellowsNeeded);
-        }
-        let id = self.rng().token();
-        let message = Search { id, fleet, sought, endpoint: self.settings.main, path: Vec::new() };
-        if self.is_new_search(id) && self.spread(message) {
-            search.asked.get_or_insert(now);
+        // A relay's members all move to the next one together. A search would hold them up, because
+        // each passes it on and dials its fellows.
+        if !fleets::is_changing_relays(self, fleet) {
+            if !is_reached && now.since(search.began) >= SEARCH_MIN {
+                self.emit(Change::FellowsNeeded);
+            }
+            let (id, endpoint) = (self.rng().token(), self.settings.main);
+            let message = Search { id, fleet, sought, endpoint, path: Vec::new() };
+            if self.is_new_search(id) && self.spread(message) {
+                search.asked.get_or_insert(now);
+            }
         }
         // A search is work for every member, and the others may be as far behind as this one.
         let is_behind =

@@ -201,14 +201,15 @@ fn calls_and_ephemeral_members_outlast_the_gap_after_a_relay_dies() {
     fleet.world.kill(SECOND);
     let since = fleet.world.log.len();
     let call = |to| Command::Ping { peer: name(to), timeout: secs(5) };
-    let pending = fleet.world.begin(FAR, call("postgres"));
-    fleet.world.run_for(millis(500));
-    let later = fleet.world.begin(21, call("postgres"));
-    fleet.world.run_for(secs(1));
+    let pending = fleet.world.begin(21, call("postgres"));
+    fleet.world.run_for(millis(900));
+    // A member without a call waits for the next relay.
     let is_dial_to_member = |(who, output): &(u8, Output)| {
         *who == FAR && matches!(output, Output::Dial { target: DialTarget::Endpoint { .. }, .. })
     };
     assert!(!fleet.world.log[since..].iter().any(is_dial_to_member));
+    let later = fleet.world.begin(FAR, call("postgres"));
+    fleet.world.run_for(millis(600));
     assert!(listed(&mut fleet, ADMIN, 21).is_some_and(|entry| entry.holds_name));
     // Those who are known do not wait for a relay, in either direction.
     assert_eq!(fleet.connect(FAR, "worker-1.research", "ping"), Ok(id(WORKER)));

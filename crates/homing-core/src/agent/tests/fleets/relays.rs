@@ -4,6 +4,8 @@ use homing_base::RelayRef;
 use homing_base::fleet::rank_relays;
 
 use super::*;
+use crate::Message;
+use crate::introductions::IntroductionMessage;
 
 const FIRST: u8 = 9;
 const SECOND: u8 = 10;
@@ -149,8 +151,49 @@ fn a_search_makes_members_dial_their_fellows_only_if_no_other_relay_is_connected
         });
         let dialled: Vec<_> = dialled.collect();
         assert_eq!(dialled.is_empty(), has_spare, "{dialled:?}");
+        let has_searched = fleet.world.log.iter().any(|(_, output)| {
+            let Output::Send { message: Message::Introduction(bytes), .. } = output else {
+                return false;
+            };
+            matches!(IntroductionMessage::decode(bytes), Ok(IntroductionMessage::Search(_)))
+        });
+        assert_eq!(has_searched, !has_spare);
         fleet.world.run_for(secs(13));
         assert!(!has_spare || fleet.world.replies[&call].is_ok());
+    }
+}
+
+#[test]
+fn the_call_that_finds_the_relays_silent_reaches_a_member_that_it_never_met() {
+    let ping = |n| Command::Ping { peer: PeerRef::NodeId(id(n)), timeout: secs(30) };
+    for listed in [&[FIRST][..], &[FIRST, SECOND]] {
+        let (mut fleet, token) = Fleet::with_relays();
+        if listed.contains(&SECOND) {
+            fleet.list(&[SECOND], &[]);
+        }
+        for n in 20..32 {
+            fleet.start_with(n, &token);
+            let mut connected = preferred(n).to_vec();
+            connected.retain(|relay| listed.contains(relay));
+            fleet.set_connected(n, &connected);
+        }
+        fleet.world.run_for(secs(15));
+
+        // The transport does not notice, and goes on reporting the relays as connected.
+        fleet.world.dark.extend(listed);
+        let known = &fleet.world.agent(20).state.connections.last_addresses;
+        let (fellows, others): (Vec<u8>, Vec<u8>) =
+            (21..32).partition(|n| known.contains_key(&id(*n)));
+        assert!(!fellows.is_empty() && (listed.len() > 1 || !others.is_empty()));
+        let calls = [fellows, others]
+            .map(|all| all.into_iter().map(|n| fleet.world.begin(20, ping(n))).collect::<Vec<_>>());
+        for (calls, wait) in calls.iter().zip([secs(6), secs(14)]) {
+            fleet.world.run_for(wait);
+            for call in calls {
+                let reply = fleet.world.replies.get(call);
+                assert!(reply.is_some_and(Result::is_ok), "{listed:?}, {wait:?}: {reply:?}");
+            }
+        }
     }
 }
 
