@@ -1,4 +1,4 @@
-//! Ten members on one network lose their only relay, reboot, and go on calling each other.
+//! The members on one network lose their only relay, reboot, and go on calling each other.
 
 use std::time::{Duration, Instant};
 
@@ -24,6 +24,11 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         name: "timed::ten_members_lose_their_relay_and_have_no_multicast",
         needs_binary: true,
         run: without_multicast,
+    },
+    Scenario {
+        name: "timed::the_calls_that_find_the_only_relay_silent_succeed",
+        needs_binary: true,
+        run: silent_relay,
     },
 ];
 
@@ -132,6 +137,26 @@ fn story(notes: &mut Notes, multicast: bool, readdressed: usize) -> Result<()> {
             said.is_ok_and(|said| said.stdout.contains("only directly"))
         })?;
     }
+    Ok(())
+}
+
+/// Nothing tells the idle members, so the first calls have to find out. None of them is repeated.
+fn silent_relay(notes: &mut Notes) -> Result<()> {
+    let world = World::with_relays(1)?;
+    let router = world.lab.router(PortRestricted, world.lab.public())?;
+    let admin = Member::start(&world, &router, "m0", None, false)?;
+    let join = |n| Member::start(&world, &router, &format!("m{n}"), Some(admin.agent()), false);
+    let members: Vec<_> = (1..=MEMBERS).map(join).collect::<Result<_>>()?;
+    // The relay takes a moment to tell each member where its fellows are.
+    std::thread::sleep(Duration::from_secs(1));
+    world.relay_hosts[0].cable(false)?;
+
+    // The last to join knows only its fellows.
+    let (caller, began) = (members[MEMBERS - 1].agent(), Instant::now());
+    in_parallel(1..MEMBERS, |n| {
+        caller.json(&["ping", &format!("m{n}.lab"), "-c", "1", "--timeout", "20s"]).map(drop)
+    })?;
+    notes.add(format!("the slowest call took {}", ms(began.elapsed())));
     Ok(())
 }
 
