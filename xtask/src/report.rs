@@ -215,6 +215,8 @@ fn heading(name: &str) -> String {
 fn is_expected(skip: &str) -> bool {
     EXPECTED_SKIPS.iter().any(|expected| skip.starts_with(expected))
         || (!cfg!(target_os = "linux") && skip.contains("needs Linux"))
+        // `compat` skips the tests of a gap that the chosen release does not have.
+        || skip.contains("the old release")
 }
 
 #[cfg(test)]
@@ -230,6 +232,7 @@ mod tests {
         assert_eq!(report.total(true).to_string(), "0 passed, 1 failed, 1 skipped");
         let named = "  CI must not skip browser tests: chromium is not installed";
         assert_eq!(report.failures(true), ["failed: browser tests", named]);
+        assert!(is_expected("limits: the old release applies them"));
     }
 
     #[test]
