@@ -66,6 +66,8 @@ pub(crate) struct OwnRecord {
     /// The digest of this instance's published evidence.
     pub attestation: Option<[u8; 32]>,
     started: Mono,
+    /// When this run first had a link, and could learn which instance it replaces.
+    first_linked: Option<Mono>,
     published: Option<Mono>,
     /// The instance that ran before this one, which may still be signing records.
     pub replaced: Option<InstanceId>,
@@ -122,6 +124,7 @@ impl OwnRecord {
             has_pointer: false,
             had_pointer: false,
             started: now.mono,
+            first_linked: None,
             published: None,
             adoptions: 0,
             replaced: stored.map(|record| record.instance),
@@ -170,6 +173,10 @@ impl OwnRecord {
         self.outbid = true;
     }
 
+    pub(crate) fn on_linked(&mut self, now: Mono) {
+        self.first_linked.get_or_insert(now);
+    }
+
     /// Raises the floor; `true` if it rose.
     pub(crate) fn raise_floor(&mut self, to: Option<Wall>) -> bool {
         let rises = to > self.floor;
@@ -202,8 +209,11 @@ impl OwnRecord {
             return OwnRecordOutcome::Old;
         }
         let age = now.mono.since(self.started);
+        // A takeover expects a running instance, which may renew its record while this one starts.
+        let begun =
+            if settings.takeover { self.first_linked.unwrap_or(now.mono) } else { self.started };
         let is_later_run = self.replaced != Some(seen.instance)
-            && now.wall.since(seen.issued) < age
+            && now.wall.since(seen.issued) < now.mono.since(begun)
             && seen.issued <= now.wall.after(SUCCESSOR_SKEW_MAX);
         let early = age < ADOPT_WINDOW && !is_later_run;
         if self.superseded.is_none() && early && self.adoptions < ADOPTIONS_MAX {

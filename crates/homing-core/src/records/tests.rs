@@ -175,3 +175,17 @@ fn a_higher_sequence_is_outbid_early_and_obeyed_late() {
     let lower = record(1, 5, Wall(WALL), None);
     assert_eq!(fresh().on_seen(at(1), &lower, &settings), OwnRecordOutcome::Old);
 }
+
+#[test]
+fn a_takeover_outbids_a_record_that_was_renewed_before_its_first_link() {
+    let (settings, facts) = (Settings { takeover: true, ..settings() }, EndpointFacts::default());
+    for (issued, outcome) in [(1, OwnRecordOutcome::Outbid), (3, OwnRecordOutcome::Superseded)] {
+        let mut own = OwnRecord::new(at(0), &settings, &key(1), None);
+        let signed = own.sign(at(0), &key(1), &settings, &facts, None).unwrap();
+        own.keep(at(0), signed);
+        own.on_linked(at(2).mono);
+        own.on_linked(at(4).mono);
+        let other = record(1, at(issued).wall.0, at(issued).wall, None);
+        assert_eq!(own.on_seen(at(4), &other, &settings), outcome);
+    }
+}

@@ -85,6 +85,10 @@ impl Part for Context<'_, Instance> {
     fn on_change(&mut self, change: &Change) {
         match change {
             Change::Started => self.audit_new_key(),
+            Change::LinkUp { .. } => {
+                let now = self.now.mono;
+                self.own().own.on_linked(now)
+            }
             Change::RecordFound { record, .. } if record.node_id() == self.me => {
                 self.on_own_seen(record);
                 self.note_predecessor(record);
