@@ -43,11 +43,17 @@ impl Transport {
         self.shared.relays.connected()
     }
 
+    /// Returns whether this node has relays, and reaches none of them.
+    #[doc(hidden)]
+    pub fn has_lost_relays(&self) -> bool {
+        self.shared.relays.are_unreachable()
+    }
+
     /// Returns whether this node reaches no relay and hears no peer, which overload does not explain.
     #[doc(hidden)]
     pub fn is_cut_off(&self) -> bool {
         let is_long_ago = |at| clock::since_boot().since(at) >= limits::CUT_OFF_AFTER;
-        self.shared.relays.are_unreachable() && self.shared.links.heard_at().is_none_or(is_long_ago)
+        self.has_lost_relays() && self.shared.links.heard_at().is_none_or(is_long_ago)
     }
 
     /// Returns the MTU towards the relay if UDP fails and that MTU is too small for QUIC.

@@ -27,6 +27,10 @@ use set::ReplicaSet;
 pub use set::Lease;
 pub(crate) use set::ReplicaSets;
 
+/// How long a call waits for the other members to find a tag while no relay is reachable. Nobody
+/// can then say that the tag is unknown.
+const SEARCH_MAX: Duration = Duration::from_secs(15);
+
 impl Dialer {
     /// Opens a stream to a service of any member that has the tag.
     pub(crate) async fn connect_to_tag(
@@ -70,9 +74,13 @@ impl Dialer {
         let clock = self.agent.clock;
         let set = self.replica_set(tag, service);
         loop {
-            let mut attempt = call.attempt(clock.mono());
+            let began = clock.mono();
+            let mut attempt = call.attempt(began);
             while let Err(error) = self.refresh(&set, attempt.period(clock.mono())).await {
-                let is_slow = error.code == Code::Timeout && !self.transport.is_cut_off();
+                let is_hopeless = self.transport.is_cut_off()
+                    || (self.transport.has_lost_relays()
+                        && clock.mono().since(began) >= SEARCH_MAX);
+                let is_slow = error.code == Code::Timeout && !is_hopeless;
                 let setback = if is_slow { Setback::Busy } else { Setback::Final };
                 sleep(attempt.on_setback(clock.mono(), setback).ok_or(error)?).await;
             }
