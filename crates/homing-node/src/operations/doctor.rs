@@ -106,7 +106,7 @@ impl Node {
             failed("peers connect to the newer instance of this identity")
         } else if let Some(why) = health.text_of("relay_unreachable") {
             let extent = if peers.is_some_and(has_linked_agent) { "only directly" } else { "no" };
-            Check::new("reachable", Outcome::Fail, format!("{extent}: {why}"))
+            Check::new("reachable", Outcome::Fail, format!("{extent}: relay {why}"))
                 .hint(format!("{HOMING} netcheck"))
         } else if facts.relays.is_empty() && facts.direct.is_empty() {
             failed("this machine has no network address").hint("connect it to a network")

@@ -295,6 +295,12 @@ pub(super) async fn report_start(session: &Session, args: &StartArgs) -> Outcome
     if let Some(obstacle) = obstacle {
         output::inform(&format!("note: {obstacle}"));
     }
+    if args.takeover && !session.client()?.info().await?.online {
+        output::inform(&format!(
+            "warning: the takeover waits for a relay; keep the old instance running until this \
+             shows one as connected: {HOMING} netcheck"
+        ));
+    }
     let declared = args.declarations();
     if !declared.is_empty() {
         // A supervised daemon has its own environment and flags.

@@ -82,7 +82,10 @@ pub(crate) async fn check_complete(
             .why("no relay or administrator has given the whole list")
             .hint(format!("see why, then retry: {HOMING} status")));
     }
-    output::inform("note: no relay or member gave the whole list, so some may be missing");
+    output::inform(
+        "note: no relay or member gave the whole list, so some may be missing, or run although \
+         they are shown as offline",
+    );
     Ok(())
 }
 

@@ -1,5 +1,7 @@
 //! A fleet's only relay is lost without a backup, or gets another certificate.
 
+use std::time::{Duration, Instant};
+
 use homing_testing::{ReservedPort, until};
 use serde_json::json;
 
@@ -45,6 +47,28 @@ fn members_follow_a_new_relay_only_once_the_fleet_has_signed_it() {
     assert_eq!(laptop.json(&["fleet", "show"])["delegates"].as_array().unwrap().len(), 1);
     assert_eq!(laptop.json(&["fleet", "relay", "trust", &old])["changed"], false);
     ping(&join(Home::new(), "newcomer", &token), "running.research");
+}
+
+#[test]
+fn without_the_relay_an_unknown_tag_fails_and_a_takeover_says_that_it_waits() {
+    let port = ReservedPort::any();
+    let (mut relay, url) = relay_at(&port, Home::new());
+    let admin = Home::new();
+    let (token, _) = entrust(&admin, &url);
+    let [caller, worker] = ["caller", "worker"].map(|name| join(Home::new(), name, &token));
+    ping(&caller, "worker.research");
+    relay.kill();
+
+    // A link to another member is no sign that the list is on its way.
+    ping(&caller, "worker.research");
+    let began = Instant::now();
+    assert_eq!(caller.failure(&["connect", "tag:nobody", "web"])["code"], "timeout");
+    assert!(began.elapsed() < Duration::from_secs(60));
+
+    let next = Home::new();
+    std::fs::copy(worker.path("identity.json"), next.path("identity.json")).unwrap();
+    let up = next.run(&[&["up", "--join", &token, "--takeover"], &LOOPBACK[..]].concat());
+    assert!(up.stderr.contains("the takeover waits for a relay"), "{up:?}");
 }
 
 #[test]
