@@ -28,10 +28,11 @@ pub struct Fleet<'a> {
     /// The binary of the members with odd numbers, if it is another.
     mixed: Option<PathBuf>,
     token: String,
-    pub relays: Vec<Relay>,
     /// The member with the fleet's key, which is not one of `members`.
     pub admin: Member,
     pub members: Vec<Member>,
+    /// These stop last. Otherwise hundreds of members would dial each other and hold up the end.
+    pub relays: Vec<Relay>,
 }
 
 pub struct Member {
@@ -68,9 +69,9 @@ impl<'a> Fleet<'a> {
             binary: binary.to_owned(),
             mixed,
             token,
-            relays,
             admin,
             members: Vec::new(),
+            relays,
         })
     }
 
