@@ -65,6 +65,9 @@ pub(crate) enum Route {
 pub(crate) enum Action {
     /// Ask the peer through the relay whether it is there.
     Ask,
+    /// Have it check its relays, by way of the direct path. Only a sender sees that path's fault, and
+    /// only the peer can reopen a connection to the relay that its NAT has forgotten.
+    Alert,
     /// Ask it so many times at once, with padding.
     Burst(u64),
     /// Tell it to stay on the detour for so long. A stay of no length ends the running one.
@@ -109,6 +112,7 @@ struct Doubt {
     since: Mono,
     next_ask: Mono,
     next_search: Mono,
+    has_alerted: bool,
     /// When the relay brought the first answer, and its round trip.
     answer: Option<(Mono, Duration)>,
     /// When the path is left if the fault stays, once there is an answer.
@@ -261,6 +265,7 @@ impl Choice {
             since: now,
             next_ask: now,
             next_search,
+            has_alerted: false,
             answer: None,
             leave_at: None,
         });
@@ -280,6 +285,11 @@ impl Choice {
                 self.leave(now, fault, rtt);
             }
             return;
+        }
+        // A silent path would not carry the alert.
+        if age >= ASK_PAUSE_MIN && fault != PathFault::Silent && !doubt.has_alerted {
+            doubt.has_alerted = true;
+            self.actions.push(Action::Alert);
         }
         if now >= doubt.next_ask {
             doubt.next_ask = now.after((age / 4).clamp(ASK_PAUSE_MIN, ASK_PAUSE_MAX));

@@ -32,6 +32,7 @@ use crate::doors::instance_of;
 use crate::lifetime;
 use crate::pool::alive;
 use crate::ports;
+use crate::queries::handover;
 use crate::shared::Shared;
 use crate::tasks::Tasks;
 
@@ -291,6 +292,16 @@ impl Watcher {
         }
     }
 
+    /// Hands over a question. The peer does not answer that, but learns that its relay has not
+    /// brought it.
+    fn alert(&self, now: Mono) {
+        let connections = self.shared.streams.connections_with(instance_of(self.endpoint));
+        if let Some(carrier) = connections.into_iter().next() {
+            let question = Frame::Signal(Signal::Ask(now.0)).encode();
+            self.shared.detours.tasks.spawn(handover::send(carrier, vec![question]));
+        }
+    }
+
     fn perform(&self, now: Mono, action: Action, open: &[Connection]) {
         debug!(endpoint = %self.endpoint.fmt_short(), route = ?self.route, ?action, "choosing a path");
         let is_dialler = open.iter().any(|it| it.side().is_client());
@@ -303,6 +314,7 @@ impl Watcher {
         }
         match action {
             Action::Ask => self.ask(now, 1, QUESTION_BYTES),
+            Action::Alert => self.alert(now),
             Action::Burst(questions) => self.ask(now, questions, PADDING_BYTES),
             Action::Tell(fault, length) => {
                 send(&self.shared, self.endpoint, Frame::Signal(Signal::Stay(fault, length)));

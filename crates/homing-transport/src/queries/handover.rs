@@ -54,6 +54,8 @@ pub(super) async fn receive(shared: &Shared, connection: &Connection, mut recv: 
             exempt(&EXEMPTIONS, clock::since_boot(), path.id());
         }
         shared.relays.deliver_packet(connection.remote_id(), &packet);
+        // The relay has not brought this packet, so a NAT may have forgotten the connection to it.
+        shared.relays.expect_caller();
     }
 }
 

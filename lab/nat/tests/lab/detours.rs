@@ -34,6 +34,11 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         needs_binary: true,
         run: stranded_pairs,
     },
+    Scenario {
+        name: "timed::streams_leave_a_path_that_is_throttled_one_way_after_the_routers_restart",
+        needs_binary: true,
+        run: forgotten_relays,
+    },
 ];
 
 /// A quarter of what the workload sends.
@@ -99,6 +104,25 @@ fn stranded_pairs(notes: &mut Notes) -> Result<()> {
             ("small packets only", &|notes| stranded(notes, SMALL_PACKETS_ONLY)),
         ],
     )
+}
+
+fn forgotten_relays(notes: &mut Notes) -> Result<()> {
+    side_by_side(
+        notes,
+        &[
+            ("towards the caller", &|notes| forgotten_relay(notes, BToA)),
+            ("towards the host", &|notes| forgotten_relay(notes, AToB)),
+        ],
+    )
+}
+
+/// The NATs forget both idle connections to the relay, and only one side has a reason to use its own.
+fn forgotten_relay(notes: &mut Notes, span: Span) -> Result<()> {
+    let mut bed = Testbed::start(TwoNats)?;
+    bed.flush_nats()?;
+    until_carried_by(&bed, "direct")?;
+    leave_and_return(notes, &mut bed, span, THROTTLED)?;
+    bed.work.finish_within(notes, PAUSE_LIMIT)
 }
 
 /// The NATs forget the direct path while it is unused, and the relay cannot help to punch it again.

@@ -127,6 +127,21 @@ fn a_bad_path_is_left_with_its_reason_and_taken_again_once_it_heals() {
 }
 
 #[test]
+fn a_peer_that_the_relay_does_not_reach_is_alerted_once_if_the_path_still_carries_something() {
+    let cases = [
+        (Path::Throttled, Path::Dead, 1),
+        (Path::BlackHole, Path::Dead, 1),
+        (Path::Dead, Path::Dead, 0),
+        (Path::Throttled, Path::Good, 0),
+    ];
+    for (direct, relayed, alerts) in cases {
+        let mut world = World::new();
+        world.run(60, direct, relayed);
+        assert_eq!(world.count(Action::Alert), alerts, "{direct:?} beside {relayed:?}");
+    }
+}
+
+#[test]
 fn a_dead_path_is_left_for_a_good_one_whatever_came_before() {
     let states = || Path::ALL.into_iter().flat_map(|a| Path::ALL.map(|b| (a, b)));
     for (first, second) in states().flat_map(|a| states().map(move |b| (a, b))) {
