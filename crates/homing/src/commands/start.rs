@@ -279,7 +279,7 @@ async fn start_or_update(session: &Session, args: &StartArgs) -> Outcome {
     if !changed {
         note_unapplied(session).await?;
     }
-    report(session, args.join.complete(session, false).await?, changed).await
+    report(session, args, args.join.complete(session, false).await?, changed).await
 }
 
 /// Completes `--join` for a daemon that this command has started, and prints its state.
@@ -290,16 +290,10 @@ pub(super) async fn report_start(session: &Session, args: &StartArgs) -> Outcome
         Some(name) => super::fleet::own_name::obstacle(session, name).await.unwrap_or_default(),
         None => None,
     };
-    let outcome = report(session, fleet, true).await?;
+    let outcome = report(session, args, fleet, true).await?;
     expose_flags::report(session, args).await?;
     if let Some(obstacle) = obstacle {
         output::inform(&format!("note: {obstacle}"));
-    }
-    if args.takeover && !session.client()?.info().await?.online {
-        output::inform(&format!(
-            "warning: the takeover waits for a relay; keep the old instance running until this \
-             shows one as connected: {HOMING} netcheck"
-        ));
     }
     let declared = args.declarations();
     if !declared.is_empty() {
@@ -315,7 +309,12 @@ pub(super) async fn report_start(session: &Session, args: &StartArgs) -> Outcome
 }
 
 /// Prints the state of the running daemon, the fleet that it has joined and any warnings.
-async fn report(session: &Session, fleet: Option<JoinedFleet>, changed: bool) -> Outcome {
+async fn report(
+    session: &Session,
+    args: &StartArgs,
+    fleet: Option<JoinedFleet>,
+    changed: bool,
+) -> Outcome {
     let info = wait_until_online(session).await?;
     info::expect_key_in_force(&info)?;
     let head = match changed {
@@ -352,6 +351,12 @@ async fn report(session: &Session, fleet: Option<JoinedFleet>, changed: bool) ->
         if let Some(error) = &link.error {
             session.out.advise(&format!("warning: cannot use relay {}: {error}", link.label));
         }
+    }
+    if changed && args.takeover && state.info.iter().any(|info| !info.online) {
+        output::inform(&format!(
+            "warning: the takeover waits for a relay; keep the old instance running until this \
+             shows one as connected: {HOMING} netcheck"
+        ));
     }
     for item in state.info.iter().flat_map(|info| &info.health) {
         let notable = item.severity != Severity::Info || item.code == "key_group_readable";
