@@ -26,4 +26,4 @@ pub use attempt::{Attempt, Setback};
 pub use call::{Call, Fate, Loss, Recipient, Verdict};
 pub use call_limit::CallLimit;
 pub use first_bytes::FirstBytes;
-pub use limits::FIRST_BYTES_MAX;
+pub use limits::{FIRST_BYTES_MAX, SEARCH_MAX};

@@ -14,7 +14,7 @@ use homing_api::{ApiError, Code};
 use homing_base::fleet::TagRef;
 use homing_base::{NodeId, Service};
 use homing_core::{Answer, Command};
-use homing_retry::{Call, CallLimit, Recipient, Setback};
+use homing_retry::{Call, CallLimit, Recipient, SEARCH_MAX, Setback};
 use homing_system::{boxed, task};
 use homing_transport::reset::ResetCause;
 use tokio::time::{sleep, timeout};
@@ -26,10 +26,6 @@ use set::ReplicaSet;
 
 pub use set::Lease;
 pub(crate) use set::ReplicaSets;
-
-/// How long a call waits for the other members to find a tag while no relay is reachable. Nobody
-/// can then say that the tag is unknown.
-const SEARCH_MAX: Duration = Duration::from_secs(15);
 
 impl Dialer {
     /// Opens a stream to a service of any member that has the tag.
