@@ -8,7 +8,8 @@
 //!    otherwise                                ──► superseded, until that instance stops
 //! a later generation of this identity's key   ──► superseded for good
 //! ```
-//! `sequence = max(previous + 1, unix ms)`. The trust floor only rises.
+//! A takeover's run counts from its first link, because the old instance may renew its record until
+//! then. `sequence = max(previous + 1, unix ms)`. The trust floor only rises.
 
 use std::time::Duration;
 

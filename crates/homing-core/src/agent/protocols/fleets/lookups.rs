@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use homing_base::fleet::FleetId;
 use homing_base::{Address, Mono, NodeId};
 
 use super::{FleetState, without_relay};
@@ -32,8 +33,8 @@ pub(super) struct MemberCommands {
     running: BTreeSet<(LookupKey, RequestId)>,
     /// When each of the others stops waiting.
     pub deadlines: Deadlines<RequestId>,
-    /// How many fleets had no relay at the last tick.
-    fleets_without_relay: usize,
+    /// The fleets that had no relay at the last tick.
+    fleets_without_relay: BTreeSet<FleetId>,
 }
 
 struct MemberCommand {
@@ -127,19 +128,22 @@ fn depends_on_seed(state: &State, reference: &PeerRef) -> bool {
 
 /// Returns whether a command can go on without an answer, because its peer and a route are known.
 fn is_located(state: &State, reference: &PeerRef) -> bool {
-    naming::resolve(state, state.now, reference, 0).is_ok_and(|found| {
-        let has_route = found.peer == state.me
-            || state.connections.links.is_connected(found.peer)
-            || state.directory.known.valid(state.now, found.peer).is_some();
-        found.settled && has_route
-    })
+    naming::resolve(state, state.now, reference, 0)
+        .is_ok_and(|found| found.settled && has_route(state, found.peer))
 }
 
 /// Returns whether that is so, or the peer has addresses to try without a relay.
 fn can_be_dialled(state: &State, reference: &PeerRef) -> bool {
-    is_located(state, reference)
-        || naming::resolve(state, state.now, reference, 0)
-            .is_ok_and(|found| state.connections.last_addresses.contains_key(&found.peer))
+    naming::resolve(state, state.now, reference, 0).is_ok_and(|found| {
+        (found.settled && has_route(state, found.peer))
+            || state.connections.last_addresses.contains_key(&found.peer)
+    })
+}
+
+fn has_route(state: &State, peer: NodeId) -> bool {
+    peer == state.me
+        || state.connections.links.is_connected(peer)
+        || state.directory.known.valid(state.now, peer).is_some()
 }
 
 /// Returns whether a peer is being waited for while the relay has a crowd. The relay tells of its
@@ -216,8 +220,11 @@ impl Context<'_, FleetState> {
     /// Asks the other members on behalf of the commands that began while a relay was still linked.
     /// An idle member learns only from such a command that its relay has fallen silent.
     pub(super) fn search_after_relay_loss(&mut self) {
-        let count = without_relay(self).count();
-        if count <= std::mem::replace(&mut self.own().commands.fleets_without_relay, count) {
+        let fleets: BTreeSet<_> = without_relay(self).collect();
+        let before = &mut self.own().commands.fleets_without_relay;
+        let has_lost_one = !fleets.is_subset(before);
+        *before = fleets;
+        if !has_lost_one {
             return;
         }
         let members = self.fleets.commands.all.values().map(|command| Change::Search {
