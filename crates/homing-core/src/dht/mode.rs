@@ -13,8 +13,8 @@
 //!            kademlia  │  as it is             │  clusters of 16, from 256 nodes on of 64
 //! ```
 //! The gap between the thresholds and a hold time prevent flapping. Clusters start to pay off at
-//! about one turnover per hour (`docs/design/dht.md`). The thresholds are lower because failures
-//! are detected late, which inflates the measured session two- to threefold.
+//! about one turnover per hour. The thresholds are lower because failures are detected late, which
+//! inflates the measured session two- to threefold.
 
 use std::time::Duration;
 
