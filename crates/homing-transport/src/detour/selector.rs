@@ -22,8 +22,10 @@ pub(super) enum Rank {
     /// The direct path that the peer has selected.
     Followed,
     Direct,
-    Detour,
+    /// It beats a detour that is merely still open, because that has not answered. Leaving would
+    /// also end the doubt, so that the traffic would go back and forth.
     Doubted,
+    Detour,
     /// A direct path that has just been left for another.
     Avoided,
     /// It comes last, because iroh does not close a direct path in its favour.
@@ -88,5 +90,16 @@ impl PathSelector for Selector {
             selection.set(&best);
         }
         selection
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_doubted_path_gives_way_to_a_direct_one_but_to_a_detour_only_during_a_stay() {
+        let rivals = [Rank::Direct, Rank::PreferredDetour, Rank::Detour, Rank::Relay];
+        assert_eq!(rivals.map(|rival| rival < Rank::Doubted), [true, true, false, false]);
     }
 }
