@@ -38,6 +38,8 @@ pub(super) struct TagWatch {
     paging: Option<Paging>,
     /// Whether a seed has listed the members, or has had its time.
     is_listed: bool,
+    /// Whether a seed has really done so.
+    is_answered: bool,
     /// Whether a listed member was not valid, which a change of the ledger may cure.
     is_incomplete: bool,
 }
@@ -189,6 +191,13 @@ impl Fleets {
         self.tag_watch(id, tag).is_some_and(|watch| !watch.is_listed && watch.paging.is_some())
     }
 
+    /// Returns the same, even if the seed has had its time. Calls then go to the members that are
+    /// known, but having none proves nothing.
+    pub(crate) fn lacks_list(&self, id: FleetId, tag: &Name) -> bool {
+        self.has_seed(id)
+            && self.tag_watch(id, tag).is_some_and(|it| !it.is_answered && it.paging.is_some())
+    }
+
     fn tag_watch(&self, id: FleetId, tag: &Name) -> Option<&TagWatch> {
         self.fleets.get(&id)?.tags.get(tag)
     }
@@ -322,6 +331,7 @@ impl Fleets {
         let is_in_sync = self.is_in_sync(from, id);
         let Some(watch) = self.fleet_mut(id).tags.get_mut(tag) else { return };
         watch.is_listed |= is_in_sync || !watch.is_incomplete;
+        watch.is_answered = true;
         watch.due = now.mono.after(if is_informed { TAG_RENEWAL } else { ROUND });
         let unlisted: Vec<_> = watch.members.difference(&paging.seen).copied().collect();
         if next.is_none() && self.is_carrying_seed(id, from) && !self.public {

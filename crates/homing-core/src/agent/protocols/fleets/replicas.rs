@@ -109,13 +109,20 @@ impl Context<'_, FleetState> {
             return Ok(all);
         }
         match own_replica(self, self.now, &command.tag, command.service.as_ref()) {
-            None | Some(Err(Failure::Myself)) => self
-                .fleets
-                .machine
-                .doubt_of_absence(command.tag.fleet.as_ref())
-                .map_or(Ok(all), Err),
+            None | Some(Err(Failure::Myself)) => {
+                self.doubt_of_absence(&command.tag).map_or(Ok(all), Err)
+            }
             Some(own) => Ok(Answer::Replicas(vec![own?])),
         }
+    }
+
+    /// Explains why a tag may have members although none is known.
+    fn doubt_of_absence(&self, tag: &TagRef) -> Option<Failure> {
+        let (fleet, machine) = (tag.fleet.as_ref(), &self.fleets.machine);
+        if machine.ids(fleet).any(|id| machine.lacks_list(id, &tag.tag)) {
+            return Some(list_is_coming(tag));
+        }
+        machine.doubt_of_absence(fleet)
     }
 
     /// Answers without a seed's list. While that is on its way, having no member proves nothing.
@@ -130,7 +137,7 @@ impl Context<'_, FleetState> {
             || is_listing(self, &command.tag)
             || (known.is_ok() && machine.ids(fleet).any(is_returning));
         if !has_members && is_coming && self.fleets.has_joined() {
-            return Err(Failure::Busy { what: format!("the members with {}", command.tag) });
+            return Err(list_is_coming(&command.tag));
         }
         if !has_members && known.is_ok() && overload::is_cut_off(self, fleet) {
             return Err(overload::relay_unreachable(&command.tag));
@@ -169,6 +176,10 @@ impl Context<'_, FleetState> {
             _ => Ok(Answer::Replicas(replicas.into_values().collect())),
         }
     }
+}
+
+fn list_is_coming(tag: &TagRef) -> Failure {
+    Failure::Busy { what: format!("the members with {tag}") }
 }
 
 /// Returns how the answer to [`crate::Command::Replicas`] has changed since a version.

@@ -44,6 +44,19 @@ fn the_link_to_a_slow_relay_lasts_until_its_connection_is_lost() {
 }
 
 #[test]
+fn a_tag_is_not_empty_because_the_relay_is_late_with_its_list() {
+    let (mut fleet, _) = with_silent_relay();
+    fleet.world.nodes.remove(&RELAY);
+    for round in 0..12 {
+        let tag = "tag:other".parse().unwrap();
+        let outcome =
+            fleet.world.command(WORKER, Command::Replicas { tag, service: None, timeout: secs(1) });
+        assert!(matches!(outcome, Err(Failure::Busy { .. })), "{round}: {outcome:?}");
+        fleet.world.run_for(millis(200));
+    }
+}
+
+#[test]
 fn a_known_member_is_not_offline_while_a_crowded_relay_owes_an_answer() {
     let (mut fleet, link) = with_silent_relay();
     fleet.world.dark.clear();
