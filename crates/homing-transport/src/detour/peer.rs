@@ -19,7 +19,7 @@ use tracing::{debug, info};
 
 use super::entry::{self, Entry};
 use super::left_paths::LeftPaths;
-use super::readings::{meter_of, peers_path, route_of};
+use super::readings::{has_left_relay, meter_of, peers_path, route_of};
 use super::selector::Rank;
 use super::send;
 use super::table::Peer;
@@ -32,7 +32,7 @@ use crate::doors::instance_of;
 use crate::lifetime;
 use crate::pool::alive;
 use crate::ports;
-use crate::queries::handover;
+use crate::queries::alert;
 use crate::shared::Shared;
 use crate::tasks::Tasks;
 
@@ -292,13 +292,10 @@ impl Watcher {
         }
     }
 
-    /// Hands over a question. The peer does not answer that, but learns that its relay has not
-    /// brought it.
-    fn alert(&self, now: Mono) {
+    fn alert(&self) {
         let connections = self.shared.streams.connections_with(instance_of(self.endpoint));
-        if let Some(carrier) = connections.into_iter().next() {
-            let question = Frame::Signal(Signal::Ask(now.0)).encode();
-            self.shared.detours.tasks.spawn(handover::send(carrier, vec![question]));
+        if let Some(carrier) = connections.into_iter().find(has_left_relay) {
+            self.shared.detours.tasks.spawn(alert::send(carrier));
         }
     }
 
@@ -314,7 +311,7 @@ impl Watcher {
         }
         match action {
             Action::Ask => self.ask(now, 1, QUESTION_BYTES),
-            Action::Alert => self.alert(now),
+            Action::Alert => self.alert(),
             Action::Burst(questions) => self.ask(now, questions, PADDING_BYTES),
             Action::Tell(fault, length) => {
                 send(&self.shared, self.endpoint, Frame::Signal(Signal::Stay(fault, length)));

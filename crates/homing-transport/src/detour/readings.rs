@@ -23,6 +23,10 @@ pub(super) fn route_of(connection: &Connection) -> Option<Route> {
     })
 }
 
+pub(super) fn has_left_relay(connection: &Connection) -> bool {
+    route_of(connection).is_some_and(|route| route != Route::Relay)
+}
+
 /// Returns the direct path of the accepted connections that lack the selected one.
 pub(super) fn peers_path(open: &[Connection]) -> Option<PeersPath> {
     let accepted = open.iter().filter(|it| it.side().is_server() && route_of(it).is_none());

@@ -14,8 +14,7 @@ use homing_system::{clock, task};
 use iroh::endpoint::{Connection, Path, PathEvent, PathEventStream, WeakConnectionHandle};
 use tokio::time::sleep;
 
-use super::readings::route_of;
-use crate::choice::direct::Route;
+use super::readings::has_left_relay;
 use crate::doors::remote_of;
 use crate::queries::handover;
 use crate::shared::Shared;
@@ -100,10 +99,6 @@ fn take_overdue<C>(
     let carrier = carrier()?;
     let packets = meter.take_last_packets();
     (!packets.is_empty()).then_some((carrier, packets))
-}
-
-fn has_left_relay(connection: &Connection) -> bool {
-    route_of(connection).is_some_and(|route| route != Route::Relay)
 }
 
 #[cfg(test)]

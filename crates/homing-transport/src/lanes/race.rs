@@ -22,7 +22,7 @@ const WON: VarInt = VarInt::from_u32(32);
 /// Asks the peer for padding, and notes if it arrives in time.
 pub(super) async fn run(shared: Arc<Shared>, connection: Connection, bytes: u64, time: Duration) {
     let racing = async {
-        let query = Query { bytes, stream: None, has_packet: None };
+        let query = Query { bytes, ..Query::default() };
         let (_, mut recv) = query.send(&connection, &[]).await?;
         let mut piece = vec![0; PIECE_BYTES];
         let mut received = 0;

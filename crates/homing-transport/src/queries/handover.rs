@@ -24,7 +24,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(40);
 
 /// Sends each packet behind a query of its own.
 pub(crate) async fn send(connection: Connection, packets: Vec<Vec<u8>>) {
-    let query = &Query { bytes: 0, stream: None, has_packet: Some(true) };
+    let query = &Query { has_packet: Some(true), ..Query::default() };
     let connection = &connection;
     send_apart(packets, |packet| async move {
         timeout(HANDSHAKE_TIMEOUT, query.send(connection, &packet)).await.is_ok()
@@ -54,8 +54,6 @@ pub(super) async fn receive(shared: &Shared, connection: &Connection, mut recv: 
             exempt(&EXEMPTIONS, clock::since_boot(), path.id());
         }
         shared.relays.deliver_packet(connection.remote_id(), &packet);
-        // The relay has not brought this packet, so a NAT may have forgotten the connection to it.
-        shared.relays.expect_caller();
     }
 }
 

@@ -4,10 +4,12 @@
 //! length u32 BE ‖ {12 bytes, 13 stream}   ─────►   a receipt for so many bytes of that stream
 //! length u32 BE ‖ {12 bytes}              ─────►   so much padding, to race a lane
 //! length u32 BE ‖ {12 0, 14 true} ‖ packet ────►   nothing; the packet counts as relayed
+//! length u32 BE ‖ {12 0, 15 true}         ─────►   nothing; the receiver checks its relays
 //! ```
 //! A query names no service, so an older host refuses it, and an older opener never reads it. See
 //! `spec/06-stream.md`.
 
+pub(crate) mod alert;
 pub(crate) mod handover;
 pub(crate) mod readers;
 pub mod receipts;
@@ -35,6 +37,7 @@ pub(crate) async fn answer(
     match query.stream {
         Some(stream) => receipts::answer(shared, connection, stream, query.bytes, send).await,
         None if query.has_packet == Some(true) => handover::receive(shared, connection, recv).await,
+        None if query.is_alert == Some(true) => alert::receive(shared),
         None => race::answer(shared, connection, query.bytes, send).await,
     }
 }

@@ -66,7 +66,7 @@ impl Drop for Registration {
 #[boxed]
 pub async fn request(connection: &Connection, stream: u64, bytes: u64, position: &AtomicU64) {
     let patience = ANSWER_TIMEOUT + 4 * in_use::rtt(connection);
-    let query = Query { bytes, stream: Some(stream), has_packet: None };
+    let query = Query { bytes, stream: Some(stream), ..Query::default() };
     let Ok(Some((send, mut recv))) = timeout(patience, query.send(connection, &[])).await else {
         return;
     };

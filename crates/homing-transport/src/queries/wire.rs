@@ -7,7 +7,7 @@ use minicbor::{Decode, Encode};
 use crate::stream::{HEADER_BYTES_MAX, write_frame};
 
 /// What stands in place of a stream's header.
-#[derive(Debug, PartialEq, Eq, Encode, Decode)]
+#[derive(Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub(crate) struct Query {
     #[n(12)]
@@ -18,6 +18,9 @@ pub(crate) struct Query {
     /// Whether the rest of the stream is a packet that is handed over.
     #[n(14)]
     pub(crate) has_packet: Option<bool>,
+    /// Whether the receiver is asked to check its relays.
+    #[n(15)]
+    pub(crate) is_alert: Option<bool>,
 }
 
 impl Query {
@@ -48,12 +51,14 @@ mod tests {
     #[test]
     fn the_bytes_of_queries_are_pinned_and_mean_nothing_to_older_hosts() {
         for (stream, bytes) in [(Some(4), &[0xa2, 12, 23, 13, 4][..]), (None, &[0xa1, 12, 23])] {
-            let query = Query { bytes: 23, stream, has_packet: None };
+            let query = Query { bytes: 23, stream, ..Query::default() };
             assert_eq!(cbor::encode(&query), bytes);
             assert_eq!(Query::decode(bytes), Some(query));
             assert!(StreamHeader::decode(bytes).is_err() && Offer::decode(bytes).is_none());
         }
-        let handover = Query { bytes: 0, stream: None, has_packet: Some(true) };
+        let handover = Query { has_packet: Some(true), ..Query::default() };
         assert_eq!(cbor::encode(&handover), [0xa2, 12, 0, 14, 0xf5]);
+        let alert = Query { is_alert: Some(true), ..Query::default() };
+        assert_eq!(cbor::encode(&alert), [0xa2, 12, 0, 15, 0xf5]);
     }
 }
