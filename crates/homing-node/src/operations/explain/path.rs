@@ -43,14 +43,17 @@ impl Node {
         if !matches!(error.code, NoRoute | NotFound | PeerOffline | Timeout) {
             return Ok(Finding::of_error(error));
         }
+        let peers = self.views().await?;
         let cause = if !transport.facts().online {
             problem::no_relay_answers(&transport.relays())
-        } else if self.lacks_relay_link(&self.views().await?) {
+        } else if self.lacks_relay_link(&peers) {
             NO_RELAY_LINK.to_owned()
         } else {
             return Ok(Finding::of_error(error));
         };
-        let finding = Finding::failed(format!("this agent is cut off, because {cause}"));
+        let has_links = peers.iter().any(|peer| peer.relay.is_none() && !peer.links.is_empty());
+        let state = if has_links { "may not reach every peer" } else { "is cut off" };
+        let finding = Finding::failed(format!("this agent {state}, because {cause}"));
         let finding = finding.hint(problem::check_relays());
         // IPv4 makes up for broken IPv6, so that is not what has cut this agent off.
         let has_cause = self.conditions(&RELAY_FAULTS).iter().any(|it| it.code != "ipv6_broken");

@@ -60,6 +60,8 @@ fn without_the_relay_an_unknown_tag_fails_and_a_takeover_says_that_it_waits() {
     // With this link the caller is not cut off, but it must not wait as it would for a slow relay.
     ping(&caller, "worker.research");
     assert_eq!(caller.failure(&["connect", "tag:nobody", "web"])["code"], "timeout");
+    let explained = caller.run(&["explain", "self", "nobody.research", "web"]);
+    assert!(explained.stdout.contains("may not reach every peer"), "{explained:?}");
 
     let next = Home::new();
     std::fs::copy(worker.path("identity.json"), next.path("identity.json")).unwrap();
