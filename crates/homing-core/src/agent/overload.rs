@@ -68,6 +68,12 @@ pub(super) fn awaits_hub(state: &State, now: Mono, peer: NodeId) -> bool {
         && state.dialer.seed_peers().any(|seed| state.connections.is_public(seed))
 }
 
+/// Returns whether an introduction through a busy relay is under way. That outweighs the relay's word
+/// that the host has stopped, because the host's answer to its probe may only be in a queue.
+pub(super) fn awaits_welcome(state: &State, now: Mono, host: NodeId) -> bool {
+    state.introductions.is_under_way(host) && spares_relay(state, now, now)
+}
+
 /// Returns whether no seed is linked, but one is about to be.
 pub(super) fn awaits_seed(state: &State) -> bool {
     awaits_relay(state, |seed, relay, redial| {
@@ -183,5 +189,6 @@ fn is_dialling(state: &State, now: Mono, peer: NodeId, since: Mono) -> bool {
             && (began_late
                 || state.dialer.is_answered(redial)
                 || state.introductions.may_be_back(peer)
+                || awaits_welcome(state, now, peer)
                 || fleets::is_vouched_for(state, peer)))
 }

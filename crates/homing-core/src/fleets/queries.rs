@@ -148,7 +148,9 @@ impl Fleets {
             if let (Exchange::Find(number, _), Some(peer)) =
                 (&query.question, self.peers.get_mut(node))
             {
-                peer.unanswered = Some((*number, now.mono));
+                // Asking again must not make a late seed look punctual.
+                let owed = peer.unanswered.filter(|(_, at)| now.mono.since(*at) < BUSY_MAX);
+                peer.unanswered = Some((*number, owed.map_or(now.mono, |(_, at)| at)));
             }
         }
     }

@@ -75,14 +75,16 @@ impl Context<'_, Connections> {
     fn patience(&self, link: &Link) -> Duration {
         let is_doubted = link.doubted_at >= Some(link.liveness.heard);
         let Some(peer) = link.peer().filter(|_| !is_doubted) else { return Duration::ZERO };
-        if link.relayed && self.dialer.is_connected_relay(peer) {
-            // A relay and its node are one process, so the node runs while the connection holds.
+        let crowd_delay = crowd_delay(self, link);
+        if (link.relayed || !crowd_delay.is_zero()) && self.dialer.is_connected_relay(peer) {
+            // A relay and its node are one process, so the node runs while the connection holds. A
+            // hub without this link would count as stopped, and its crowd would dial its front door.
             BUSY_MAX
         } else if self.fleets.is_mere_caller(peer) {
             // It may be calling hundreds. Nothing here waits for it, and it checks the link itself.
-            LAG_GRACE.max(crowd_delay(self, link))
+            LAG_GRACE.max(crowd_delay)
         } else {
-            crowd_delay(self, link)
+            crowd_delay
         }
     }
 

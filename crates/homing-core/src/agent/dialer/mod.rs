@@ -592,6 +592,7 @@ pub(super) fn is_unroutable(state: &State, peer: NodeId) -> bool {
         && !state.dialer.lan.searches.contains_key(&peer)
         && leads::pointer_key(state, peer).is_none()
         && !state.lookups.resolver.is_in_flight(&LookupKey::NodeId(peer))
+        && !state.fleets.machine.is_seed_late(state.now.mono, peer)
         && !introductions::is_searching(state, peer)
         && !is_joining(state)
         && state.instance.own.record().is_some()

@@ -152,8 +152,7 @@ fn is_waiting_in_crowd(state: &State, reference: &PeerRef) -> bool {
     let now = state.now.mono;
     naming::resolve(state, state.now, reference, 0).is_ok_and(|found| {
         overload::awaits_hub(state, now, found.peer)
-            || (state.introductions.is_under_way(found.peer)
-                && overload::spares_relay(state, now, now))
+            || overload::awaits_welcome(state, now, found.peer)
     })
 }
 

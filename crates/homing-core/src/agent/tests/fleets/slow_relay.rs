@@ -153,3 +153,56 @@ fn a_slow_relay_is_not_asked_the_same_again_at_once() {
         assert_eq!(finds.count(), expected);
     }
 }
+
+/// Starts members that know each other only as fellows, and has the relay tell the worker of a
+/// crowd. Returns the worker's link to the relay, which is direct.
+fn with_crowded_relay() -> (Fleet, LinkId) {
+    let (mut fleet, ..) = Fleet::new(member);
+    fleet.world.run_for(secs(30));
+    let link = fleet.world.view(WORKER, RELAY).unwrap().links[0].link;
+    fleet.world.inject(WORKER, link, crate::message::Message::Pace(5_000));
+    (fleet, link)
+}
+
+#[test]
+fn a_direct_link_to_a_crowded_relay_lasts_until_its_connection_is_lost() {
+    let (mut fleet, link) = with_crowded_relay();
+    fleet.world.dark.insert(RELAY);
+    fleet.world.nodes.remove(&RELAY);
+    fleet.world.begin(WORKER, Command::Ping { peer: name("other"), timeout: secs(20) });
+    fleet.world.run_for(secs(20));
+    assert_eq!(fleet.world.was_closed(WORKER, link), None);
+    fleet.world.input(WORKER, Input::LinkInDoubt { link });
+    fleet.world.run_for(millis(10));
+    assert!(fleet.world.was_closed(WORKER, link).is_some());
+}
+
+#[test]
+fn a_former_fellow_is_not_offline_while_a_crowded_relay_owes_its_record() {
+    let (mut fleet, _) = with_crowded_relay();
+    // A member forgets the addresses of such a fellow, but not its name.
+    fleet.world.nodes.get_mut(&WORKER).unwrap().agent.state.connections.last_addresses.clear();
+    fleet.world.dark.insert(RELAY);
+    assert_calls_wait(&mut fleet, 4);
+}
+
+#[test]
+fn a_crowded_relay_may_take_back_its_verdict_while_an_introduction_is_under_way() {
+    for is_back in [true, false] {
+        let (mut fleet, _) = with_crowded_relay();
+        fleet.world.dark.insert(DB);
+        let (peer, service) = ("postgres.research".parse().unwrap(), "5432".parse().unwrap());
+        let connect = Command::Connect { peer, service, timeout: millis(1_700) };
+        let early = fleet.world.command(WORKER, connect);
+        assert!(fleet.world.agent(WORKER).state.fleets.machine.is_reported_stopped(id(DB)));
+        assert!(matches!(early, Err(Failure::Busy { .. })), "{early:?}");
+        if is_back {
+            fleet.world.dark.clear();
+            fleet.world.run_for(secs(3));
+            fleet.open_stream(WORKER);
+        } else {
+            let late = fleet.connect(WORKER, "postgres.research", "5432");
+            assert!(matches!(late, Err(Failure::Offline { .. })), "{late:?}");
+        }
+    }
+}
