@@ -19,7 +19,7 @@ use tracing::{debug, info};
 
 use super::entry::{self, Entry};
 use super::left_paths::LeftPaths;
-use super::readings::{has_left_relay, meter_of, peers_path, route_of};
+use super::readings::{meter_of, peers_path, query_carriers, route_of};
 use super::selector::Rank;
 use super::send;
 use super::table::Peer;
@@ -293,8 +293,8 @@ impl Watcher {
     }
 
     fn alert(&self) {
-        let connections = self.shared.streams.connections_with(instance_of(self.endpoint));
-        if let Some(carrier) = connections.into_iter().find(has_left_relay) {
+        let carriers = query_carriers(&self.shared, instance_of(self.endpoint));
+        if let Some(carrier) = carriers.into_iter().next() {
             self.shared.detours.tasks.spawn(alert::send(carrier));
         }
     }

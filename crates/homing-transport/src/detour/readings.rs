@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use homing_base::InstanceId;
 use homing_congestion::Meter;
 use iroh::TransportAddr;
 use iroh::endpoint::{Connection, Path};
@@ -11,6 +12,7 @@ use crate::activity::signs_among;
 use crate::choice::agreement::PeersPath;
 use crate::choice::direct::Route;
 use crate::in_use;
+use crate::shared::Shared;
 
 /// Returns the route of a connection, unless it is between two.
 pub(super) fn route_of(connection: &Connection) -> Option<Route> {
@@ -25,6 +27,13 @@ pub(super) fn route_of(connection: &Connection) -> Option<Route> {
 
 pub(super) fn has_left_relay(connection: &Connection) -> bool {
     route_of(connection).is_some_and(|route| route != Route::Relay)
+}
+
+/// Returns the connections with an endpoint on which a query would not depend on the relay.
+pub(super) fn query_carriers(shared: &Shared, endpoint: InstanceId) -> Vec<Connection> {
+    let mut open = shared.streams.connections_with(endpoint);
+    open.retain(has_left_relay);
+    open
 }
 
 /// Returns the direct path of the accepted connections that lack the selected one.

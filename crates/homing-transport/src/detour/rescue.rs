@@ -14,7 +14,7 @@ use homing_system::{clock, task};
 use iroh::endpoint::{Connection, Path, PathEvent, PathEventStream, WeakConnectionHandle};
 use tokio::time::sleep;
 
-use super::readings::has_left_relay;
+use super::readings::{has_left_relay, query_carriers};
 use crate::doors::remote_of;
 use crate::queries::handover;
 use crate::shared::Shared;
@@ -79,8 +79,7 @@ impl Rescue {
 
     /// Prefers the stranded connection itself. A link takes no queries, so it needs another.
     fn carrier(&self, stranded: &Connection) -> Option<Connection> {
-        let open = self.shared.upgrade()?.streams.connections_with(remote_of(stranded));
-        let usable = open.into_iter().filter(has_left_relay);
+        let usable = query_carriers(&*self.shared.upgrade()?, remote_of(stranded)).into_iter();
         usable.max_by_key(|it| it.stable_id() == stranded.stable_id())
     }
 }
