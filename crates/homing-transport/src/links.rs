@@ -8,6 +8,7 @@ use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use futures_util::{FutureExt, StreamExt};
 use homing_base::limits::MESSAGE_BYTES_MAX;
@@ -287,8 +288,9 @@ async fn read(
                     let is_unprompted =
                         matches!(message, Message::Hello(_) | Message::Candidates(_));
                     greeting.take_if(|_| !is_unprompted);
-                    if tells_of_crowd(&message) {
+                    if let Some(pace) = pace_in(&message) {
                         shared.relays.on_crowd_at(up.remote);
+                        shared.detours.on_pace(connection.remote_id(), pace);
                     }
                     let count = bytes.len() as u64;
                     *shared.links.counted().received.entry(message.kind()).or_default() += count;
@@ -324,11 +326,14 @@ async fn read(
     handle.release(&shared.admission, &shared.streams).await;
 }
 
-fn tells_of_crowd(message: &Message) -> bool {
-    match message {
-        Message::Hello(hello) => hello.pace.is_some(),
-        other => matches!(other, Message::Pace(_)),
-    }
+/// Returns the pause between probes that a message asks for. Only a peer with a crowd names one.
+fn pace_in(message: &Message) -> Option<Duration> {
+    let millis = match message {
+        Message::Hello(hello) => hello.pace?,
+        Message::Pace(millis) => *millis,
+        _ => return None,
+    };
+    Some(Duration::from_millis(millis.into()))
 }
 
 /// Tells the core whenever the peer is late with an answer, although it is there.

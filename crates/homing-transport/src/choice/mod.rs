@@ -15,6 +15,11 @@ pub(crate) mod lane;
 pub(crate) mod nearer;
 pub(crate) mod uplink;
 
+use std::time::Duration;
+
+/// How long a peer's crowd is remembered. On a quiet link, it tells of it about once a minute.
+const CROWD_MEMORY: Duration = Duration::from_secs(300);
+
 /// Why a path was left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PathFault {

@@ -12,6 +12,7 @@ use std::time::Duration;
 use homing_base::Mono;
 use homing_base::backoff::Backoff;
 
+use super::CROWD_MEMORY;
 use crate::limits::{
     PROBE_AGAIN, PROBE_DENIED, PROBE_PERIOD, PROBE_PERIOD_IDLE, PROBE_TIMEOUT,
     UPLINK_CONNECT_TIMEOUT,
@@ -28,8 +29,6 @@ const ONE_WAY_AFTER: Duration = Duration::from_secs(10);
 /// The least time that a relay with a crowd has for its answer. A burst delays it for all members
 /// at once, and their new handshakes would delay it further.
 const PATIENCE_IN_CROWD: Duration = Duration::from_secs(3);
-/// How long a crowd is remembered. The relay's node tells of it about once a minute.
-const CROWD_MEMORY: Duration = Duration::from_secs(300);
 /// The delay, beyond the fastest answer and half of it again, from which an answer is late.
 const LATE: Duration = Duration::from_millis(50);
 /// The time over which delay and rate are measured.

@@ -2,7 +2,9 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
+use homing_system::clock;
 use iroh::EndpointId;
 use iroh::endpoint::Connection;
 use parking_lot::Mutex;
@@ -46,6 +48,13 @@ impl Detours {
     /// Returns why the direct path to an endpoint was left, while there is none.
     pub(crate) fn fault(&self, endpoint: EndpointId) -> Option<PathFault> {
         self.peer(endpoint)?.choice.lock().fault()
+    }
+
+    /// Notes the pause between probes that an endpoint has asked for.
+    pub(crate) fn on_pace(&self, endpoint: EndpointId, pace: Duration) {
+        if let Some(peer) = self.peer(endpoint) {
+            peer.choice.lock().on_pace(clock::since_boot(), pace);
+        }
     }
 
     /// Has iroh probe the addresses of its peers soon, in case another direct path works.

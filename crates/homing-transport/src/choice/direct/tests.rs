@@ -293,3 +293,33 @@ fn a_verdict_comes_on_time_and_needs_one_sample_of_its_own() {
     assert_eq!(times, [90, 140, 190, 240, 290, (REPAIR_TIME + RTT).as_millis()]);
     assert!(choice.prefers_detour());
 }
+
+#[test]
+fn a_silent_peer_with_a_crowd_is_asked_at_its_own_pace() {
+    let mut world = World::new();
+    world.choice.on_pace(world.now, Duration::from_secs(8));
+    world.choice.on_pace(world.now, Duration::from_secs(1));
+    // A hub that is behind answers now and then, and each silence is a new doubt.
+    for _ in 0..5 {
+        world.run(3, Path::Dead, Path::Dead);
+        world.run(1, Path::Good, Path::Dead);
+    }
+    assert_eq!(world.count(Action::Ask), 3);
+    world.run(CROWD_MEMORY.as_secs(), Path::Good, Path::Good);
+    world.actions.clear();
+    world.run(2, Path::Dead, Path::Dead);
+    assert_eq!(world.count(Action::Ask), 5);
+}
+
+#[test]
+fn a_dead_path_to_a_peer_with_a_crowd_is_left_as_soon_as_any_other() {
+    let on_dead_path = |pace| {
+        let mut world = World::new();
+        world.choice.on_pace(world.now, pace);
+        let first = world.run(2, Path::Dead, Path::Good);
+        world.run(4, Path::Good, Path::Good);
+        assert_eq!(world.route, DIRECT);
+        (first, world.run(2, Path::Dead, Path::Good))
+    };
+    assert_eq!(on_dead_path(PACE_MAX), on_dead_path(Duration::ZERO));
+}
