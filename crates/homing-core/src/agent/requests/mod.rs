@@ -20,6 +20,7 @@ use homing_base::{Mono, NodeId};
 use super::change::Change;
 use super::context::{Context, Outcome, Part};
 use super::dialer::is_joining;
+use super::overload;
 use super::protocols::dht::{self, Purpose};
 use super::state::Setup;
 use crate::deadlines::Deadlines;
@@ -126,7 +127,7 @@ impl Part for Context<'_, Requests> {
         }
         for peer in self.own().held.take_due(now) {
             // The repeated command may be stuck in this agent's queue, and would have to start over.
-            if self.connections.stalled_at.is_some_and(|at| now.since(at) < BUSY_MEMORY) {
+            if overload::is_behind(self) {
                 self.own().held.set(peer, Some(now.after(BUSY_MEMORY)));
             } else {
                 self.emit(Change::NeedChanged(peer));

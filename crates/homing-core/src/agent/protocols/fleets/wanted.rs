@@ -125,9 +125,15 @@ fn fellows(state: &State, id: FleetId) -> Vec<NodeId> {
     let (machine, connections) = (&state.fleets.machine, &state.connections);
     let known =
         machine.lasting(state.now, id).filter(|it| connections.last_addresses.contains_key(it));
+    let is_behind = overload::is_behind(state);
     let (mut chosen, mut linked, mut failed) = (Vec::new(), 0, 0);
     for peer in known.take(RING_FELLOWS_MAX) {
         if linked >= RING_LINKS || chosen.len() >= RING_LINKS * (1 + failed) {
+            break;
+        }
+        // To a member that is behind all seem silent, and more handshakes would keep it behind.
+        if chosen.len() >= RING_LINKS && is_behind && !state.fleets.wanted.standing.contains(&peer)
+        {
             break;
         }
         chosen.push(peer);

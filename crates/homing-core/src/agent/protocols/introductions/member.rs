@@ -10,6 +10,7 @@ use homing_base::{Address, NodeId};
 use super::{IntroductionState, link_to};
 use crate::agent::change::Change;
 use crate::agent::context::Context;
+use crate::agent::overload;
 use crate::agent::protocols::fleets;
 use crate::deadlines::Deadlines;
 use crate::introductions::{Found, IntroductionMessage, Search, Step};
@@ -72,6 +73,9 @@ impl Context<'_, IntroductionState> {
     }
 
     /// Chooses the linked members that are sought, and then a relay or else the nearest members.
+    ///
+    /// A member that is behind leaves the last to others, and the caller repeats its search. Where
+    /// all are behind, as on one host, their searches would otherwise keep them so.
     fn next_hops(&self, Search { fleet, sought, path, .. }: &Search) -> Vec<NodeId> {
         let machine = &self.fleets.machine;
         let is_open = |peer: NodeId| self.may_pass(*fleet, peer) && !path.contains(&peer);
@@ -84,7 +88,7 @@ impl Context<'_, IntroductionState> {
         }
         if machine.carriers(*fleet).next().is_some() {
             hops.extend(machine.carriers(*fleet).filter(|relay| is_open(*relay)));
-        } else {
+        } else if path.is_empty() || !overload::is_behind(self) {
             // A hub's short-lived callers must not crowd out the members that lead further.
             let is_lasting = |peer: NodeId| is_open(peer) && !machine.is_ephemeral(peer);
             hops.extend(machine.linked_beside(self.me, SEARCH_NEIGHBOURS, is_lasting));

@@ -3,7 +3,9 @@
 use std::ops::Range;
 
 use super::*;
+use crate::fleets::limits::RING_LINKS;
 use crate::introductions::{IntroductionMessage, Search};
+use crate::links::redial::Goal;
 use crate::message::{LookupKey, Message, Sought};
 
 /// Enough that most pairs neither remember each other nor have a common link.
@@ -39,6 +41,17 @@ impl Fleet {
         self.ledger.sign(self.world.clock(n).wall, &self.signer, removal).unwrap();
         self.command(n, FleetCommand::Publish(self.ledger.notices().cloned().collect())).unwrap();
         self.world.run_for(secs(1));
+    }
+
+    /// Runs while some members are behind with their work.
+    fn run_behind(&mut self, members: Range<u8>, seconds: u64) {
+        for _ in 0..2 * seconds {
+            for n in members.clone() {
+                let now = self.world.clock(n);
+                self.world.nodes.get_mut(&n).unwrap().agent.note_backlog(now);
+            }
+            self.world.run_for(millis(500));
+        }
     }
 
     fn introductions_sent(&self) -> usize {
@@ -190,4 +203,37 @@ fn an_idle_outage_needs_no_search_and_its_links_end_with_it() {
     fleet.restart_relay();
     fleet.world.run_for(secs(60) + 2 * crate::limits::LINK_IDLE);
     assert_eq!(links(&fleet), MANY.len());
+}
+
+#[test]
+fn members_that_are_behind_spread_no_search_until_they_have_caught_up() {
+    let mut fleet = Fleet::unacquainted(MANY);
+    fleet.world.kill(DB);
+    fleet.world.kill(WORKER);
+    fleet.lose_only_relay();
+    fleet.run_behind(MANY, 1);
+    fleet.world.begin(10, Command::Ping { peer: name("nobody"), timeout: secs(4) });
+    fleet.run_behind(MANY, 5);
+    let mut senders = fleet.world.log.iter().filter_map(|(n, output)| {
+        matches!(output, Output::Send { message: Message::Introduction(_), .. }).then_some(*n)
+    });
+    assert!(fleet.introductions_sent() > 0 && senders.all(|n| n == 10));
+    for n in MANY.skip(1) {
+        assert!(fleet.pings_job(10, n), "{n}");
+    }
+}
+
+#[test]
+fn a_member_that_is_behind_tries_no_further_fellows_until_it_has_caught_up() {
+    let mut fleet = Fleet::unacquainted(MANY);
+    let dialled = |fleet: &Fleet| {
+        let goals = &fleet.world.agent(10).state.dialer.goals;
+        goals.keys().filter(|goal| matches!(goal, Goal::Peer(_))).count()
+    };
+    fleet.world.dark.extend(MANY.skip(1).chain([DB, WORKER]));
+    fleet.world.kill(9);
+    fleet.run_behind(10..11, 9);
+    assert_eq!(dialled(&fleet), RING_LINKS);
+    fleet.world.run_for(secs(10));
+    assert!(dialled(&fleet) > RING_LINKS);
 }
