@@ -39,7 +39,7 @@ pub(super) fn is_congested(state: &State, now: Mono, since: Mono) -> bool {
         link.liveness.unanswered_probe().is_some_and(|at| now.since(at) > overdue)
     };
     // A relay that lags is probed less often, so its next late answer may come after the wait.
-    let is_lagging = |link: &Link| {
+    let is_slow = |link: &Link| {
         link.liveness.lagged.is_some_and(|lag| may_last(now, lag))
             && !link.liveness.has_caught_up(since)
     };
@@ -47,7 +47,7 @@ pub(super) fn is_congested(state: &State, now: Mono, since: Mono) -> bool {
     let mut relays = relays.filter_map(|peer| connections.best_link(peer)).peekable();
     is_recent(now, since, connections.stalled_at)
         || is_recent(now, since, connections.relay_lagged_at)
-        || (relays.peek().is_some() && relays.all(|link| is_overdue(link) || is_lagging(link)))
+        || (relays.peek().is_some() && relays.all(|link| is_overdue(link) || is_slow(link)))
 }
 
 /// Returns whether to leave a relay alone with what can wait, because it is behind or has a crowd.

@@ -18,11 +18,6 @@ fn frozen_friend() -> (World, LinkId) {
     (world, link)
 }
 
-fn note_backlog(world: &mut World) {
-    let now = world.clock(1);
-    world.nodes.get_mut(&1).unwrap().agent.note_backlog(now);
-}
-
 /// Lists the nodes whose instances node 1 has dialled, in order.
 fn dialled(world: &World) -> Vec<u8> {
     let dials = world.log.iter().filter_map(|entry| match entry {
@@ -57,7 +52,7 @@ fn no_peer_is_blamed_while_its_answer_may_be_waiting_here() {
     let unproven = world.stranger(1, instance(5, 1, 1));
     for _ in 0..16 {
         world.run_for(millis(500));
-        note_backlog(&mut world);
+        world.note_backlog(1);
     }
     assert_eq!(world.links(1, 2), 1);
     assert_eq!(world.was_closed(1, unproven), None);
@@ -72,7 +67,7 @@ fn a_peer_is_offline_only_once_this_agent_has_caught_up() {
     world.run_for(secs(3));
     let request = world.begin(1, ping(2));
     world.run_for(secs(1));
-    note_backlog(&mut world);
+    world.note_backlog(1);
     world.run_for(secs(1));
     assert!(matches!(world.replies[&request], Err(Failure::Busy { .. })));
     assert!(matches!(world.command(1, ping(2)), Err(Failure::Offline { .. })));

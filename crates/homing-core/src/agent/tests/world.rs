@@ -380,6 +380,19 @@ impl World {
         }
     }
 
+    /// Runs while some nodes are behind with their work.
+    pub(super) fn run_behind(&mut self, nodes: &[u8], seconds: u64) {
+        for _ in 0..2 * seconds {
+            nodes.iter().for_each(|n| self.note_backlog(*n));
+            self.run_for(Duration::from_millis(500));
+        }
+    }
+
+    pub(super) fn note_backlog(&mut self, n: u8) {
+        let now = self.clock(n);
+        self.nodes.get_mut(&n).unwrap().agent.note_backlog(now);
+    }
+
     pub(super) fn run_for(&mut self, duration: Duration) {
         let end = self.now.after(duration);
         let mut steps = 0;

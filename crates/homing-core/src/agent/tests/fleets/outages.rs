@@ -43,17 +43,6 @@ impl Fleet {
         self.world.run_for(secs(1));
     }
 
-    /// Runs while some members are behind with their work.
-    fn run_behind(&mut self, members: Range<u8>, seconds: u64) {
-        for _ in 0..2 * seconds {
-            for n in members.clone() {
-                let now = self.world.clock(n);
-                self.world.nodes.get_mut(&n).unwrap().agent.note_backlog(now);
-            }
-            self.world.run_for(millis(500));
-        }
-    }
-
     fn introductions_sent(&self) -> usize {
         let outputs = self.world.log.iter().map(|(_, output)| output);
         outputs
@@ -153,13 +142,7 @@ fn a_member_that_hears_from_nobody_stops_waiting_unless_it_is_behind() {
     }
     for is_behind in [false, true] {
         fleet.start(10, "job-10");
-        for _ in 0..16 {
-            let now = fleet.world.clock(10);
-            if is_behind {
-                fleet.world.nodes.get_mut(&10).unwrap().agent.note_backlog(now);
-            }
-            fleet.world.run_for(millis(500));
-        }
+        fleet.world.run_behind(if is_behind { &[10] } else { &[] }, 8);
         assert_eq!(fleet.world.agent(10).state.fleets.is_catching_up(), is_behind);
     }
 }
@@ -211,9 +194,9 @@ fn members_that_are_behind_spread_no_search_until_they_have_caught_up() {
     fleet.world.kill(DB);
     fleet.world.kill(WORKER);
     fleet.lose_only_relay();
-    fleet.run_behind(MANY, 1);
+    fleet.world.run_behind(&Vec::from_iter(MANY), 1);
     fleet.world.begin(10, Command::Ping { peer: name("nobody"), timeout: secs(4) });
-    fleet.run_behind(MANY, 5);
+    fleet.world.run_behind(&Vec::from_iter(MANY), 5);
     let mut senders = fleet.world.log.iter().filter_map(|(n, output)| {
         matches!(output, Output::Send { message: Message::Introduction(_), .. }).then_some(*n)
     });
@@ -232,7 +215,7 @@ fn a_member_that_is_behind_tries_no_further_fellows_until_it_has_caught_up() {
     };
     fleet.world.dark.extend(MANY.skip(1).chain([DB, WORKER]));
     fleet.world.kill(9);
-    fleet.run_behind(10..11, 9);
+    fleet.world.run_behind(&[10], 9);
     assert_eq!(dialled(&fleet), RING_LINKS);
     fleet.world.run_for(secs(10));
     assert!(dialled(&fleet) > RING_LINKS);

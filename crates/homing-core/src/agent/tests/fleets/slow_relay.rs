@@ -112,11 +112,7 @@ fn a_caller_that_is_behind_keeps_its_dials_until_it_has_caught_up() {
     fleet.world.run_for(secs(30));
     fleet.world.dark.insert(DB);
     fleet.world.begin(WORKER, Command::Ping { peer: name("postgres"), timeout: secs(1) });
-    for _ in 0..12 {
-        let now = fleet.world.clock(WORKER);
-        fleet.world.nodes.get_mut(&WORKER).unwrap().agent.note_backlog(now);
-        fleet.world.run_for(millis(500));
-    }
+    fleet.world.run_behind(&[WORKER], 6);
     assert!(fleet.world.agent(WORKER).state.requests.needs_link(id(DB)));
     fleet.world.run_for(secs(4));
     assert!(!fleet.world.agent(WORKER).state.requests.needs_link(id(DB)));
