@@ -14,11 +14,11 @@ use std::time::Duration;
 use homing_base::Mono;
 use homing_base::backoff::Backoff;
 use homing_congestion::Traffic;
-use homing_core::limits::PACE_MAX;
 
+use super::PathFault;
 use super::gauge::Gauge;
 use super::headroom::Headroom;
-use super::{CROWD_MEMORY, PathFault};
+use super::pace::Pace;
 
 /// The pauses between questions through the relay. They grow with the age of the doubt.
 const ASK_PAUSE_MIN: Duration = Duration::from_millis(400);
@@ -105,10 +105,7 @@ pub(crate) struct Choice {
     trial_pause: Duration,
     next_trial: Mono,
     fault: Option<PathFault>,
-    /// The pause between probes that a peer with a crowd has asked for, and until when that holds.
-    pace: Option<(Duration, Mono)>,
-    /// The earliest time for such a peer's next question, in this doubt or a later one.
-    next_paced_ask: Mono,
+    pace: Pace,
     actions: Vec<Action>,
 }
 
@@ -174,12 +171,9 @@ impl Choice {
         }
     }
 
-    /// Keeps the questions to a peer's pace. When a hub falls behind, all its paths seem silent at
-    /// once, and its callers' questions would make the relay fall behind too.
-    pub(crate) fn on_pace(&mut self, now: Mono, pace: Duration) {
-        // A crowd that has gone quiet asks for less, but its links will still close together.
-        let longest = pace.min(PACE_MAX).max(self.pace(now));
-        self.pace = Some((longest, now.after(CROWD_MEMORY)));
+    /// Notes the pause between probes that a peer with a crowd asks for.
+    pub(crate) fn on_pace(&mut self, now: Mono, pause: Duration) {
+        self.pace.on_announced(now, pause);
     }
 
     /// Follows the peer's decision, since only a sender sees the faults of its direction.
@@ -241,17 +235,12 @@ impl Choice {
         let next_step = stay.or(self.search.as_ref().map(Search::due));
         // While neither way answers, samples between two questions show nothing new.
         let unanswered = self.doubt.as_ref().filter(|it| it.answer.is_none());
-        let is_paced = |doubt: &Doubt| doubt.since < self.next_paced_ask;
-        let sample = match unanswered.filter(|it| self.gauge.is_long_silent() || is_paced(it)) {
+        let sample = match unanswered.filter(|_| self.gauge.is_long_silent()) {
             Some(doubt) => self.gauge.due().max(Some(doubt.next_ask.min(doubt.next_search))),
             None => self.gauge.due(),
         };
         let verdict = self.doubt.as_ref().and_then(|it| it.leave_at);
         next_step.into_iter().chain(sample).chain(verdict).chain(self.saving_until).min()
-    }
-
-    fn pace(&self, now: Mono) -> Duration {
-        self.pace.filter(|(_, until)| now < *until).map_or(Duration::ZERO, |(pace, _)| pace)
     }
 
     fn enter(&mut self, now: Mono, route: Route) {
@@ -278,10 +267,10 @@ impl Choice {
             self.doubt = None;
             return;
         };
-        let (next_search, pace) = (now.after(OTHER_PATH_AFTER), self.pace(now));
+        let next_search = now.after(OTHER_PATH_AFTER);
         let doubt = self.doubt.get_or_insert(Doubt {
             since: now,
-            next_ask: now.max(self.next_paced_ask),
+            next_ask: now.max(self.pace.next_question()),
             next_search,
             has_alerted: false,
             answer: None,
@@ -310,8 +299,9 @@ impl Choice {
             self.actions.push(Action::Alert);
         }
         if now >= doubt.next_ask {
-            doubt.next_ask = now.after((age / 4).clamp(ASK_PAUSE_MIN, ASK_PAUSE_MAX).max(pace));
-            self.next_paced_ask = if pace.is_zero() { Mono::default() } else { doubt.next_ask };
+            self.pace.on_asked(now);
+            let pause = (age / 4).clamp(ASK_PAUSE_MIN, ASK_PAUSE_MAX);
+            doubt.next_ask = now.after(pause).max(self.pace.next_question());
             self.actions.push(Action::Ask);
         }
         // Without a relay, IPv4 may still work where IPv6 has failed.
@@ -333,7 +323,7 @@ impl Choice {
         self.moving_until = now.after(move_time);
         self.doubt = None;
         // That question was not in vain, and the path may fail again.
-        self.next_paced_ask = Mono::default();
+        self.pace.skip_pause();
         self.fault = Some(fault);
         self.actions.extend([Action::Tell(fault, length), Action::Move]);
     }

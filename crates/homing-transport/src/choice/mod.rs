@@ -13,6 +13,7 @@ pub(crate) mod gauge;
 pub(crate) mod headroom;
 pub(crate) mod lane;
 pub(crate) mod nearer;
+mod pace;
 pub(crate) mod uplink;
 
 use std::time::Duration;

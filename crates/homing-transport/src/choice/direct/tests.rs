@@ -1,4 +1,7 @@
+use homing_core::limits::PACE_MAX;
+
 use super::*;
+use crate::choice::CROWD_MEMORY;
 use crate::choice::gauge::SAMPLE_PERIOD;
 
 const RTT: Duration = Duration::from_millis(20);
