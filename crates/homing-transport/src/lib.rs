@@ -283,6 +283,12 @@ impl Transport {
         self.shared.book.own.clone()
     }
 
+    /// Returns whether packets are held up between this node and the relay that it serves.
+    #[doc(hidden)]
+    pub fn is_own_relay_behind(&self) -> bool {
+        self.shared.relays.is_own_relay_behind(homing_system::clock::since_boot())
+    }
+
     /// Returns the TCP lanes, for their counters.
     #[doc(hidden)]
     pub fn lanes(&self) -> &lanes::table::Lanes {

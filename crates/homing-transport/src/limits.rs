@@ -116,10 +116,15 @@ pub const LEARNT_RELAYS_MAX: usize = 1_024;
 pub(crate) const UPLINKS_MAX: usize = 128;
 /// The packets, or batches of packets, that may wait for one relay.
 pub(crate) const UPLINK_QUEUE_MAX: usize = 256;
+/// The same for the relay that this node serves. The node answers all its members at once, and no
+/// network lies in between. A lost packet would cost a member seconds, and then its link.
+pub(crate) const UPLINK_QUEUE_OWN: usize = 4_096;
 /// The further places for pings and their answers. A relay drops a client that does not answer.
 pub(crate) const UPLINK_QUEUE_RESERVE: usize = 8;
 /// The packets from all relays that may wait for iroh.
 pub(crate) const INBOUND_QUEUE_MAX: usize = 1_024;
+/// The same at a relay's node, to which all its members may write at once.
+pub(crate) const INBOUND_QUEUE_OWN: usize = 4_096;
 /// The frames that are written at once.
 pub(crate) const UPLINK_BATCH_MAX: usize = 32;
 /// The timeout for TCP to a relay. It ends before the kernel's SYNs are more than 2 s apart.

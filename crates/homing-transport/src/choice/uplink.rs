@@ -174,6 +174,11 @@ impl Judge {
         now.since(self.heard)
     }
 
+    /// Returns for how long a ping has been unanswered.
+    pub(crate) fn wait(&self, now: Mono) -> Duration {
+        self.pinged.map_or(Duration::ZERO, |sent| now.since(sent))
+    }
+
     pub(crate) fn rtt(&self) -> Option<Duration> {
         self.rtt
     }

@@ -88,7 +88,9 @@ impl Relays {
         passes: FleetPasses,
     ) -> Self {
         let (created, new_uplinks) = mpsc::unbounded_channel();
-        let switch = |key: &DoorKey| Arc::new(Switch::new(key.clone(), created.clone()));
+        let own = book.own.as_ref().map(|own| own.public.clone());
+        let switch =
+            |key: &DoorKey| Arc::new(Switch::new(key.clone(), own.clone(), created.clone()));
         let relays = Self {
             book,
             switches: keys.iter().map(switch).collect(),
@@ -197,6 +199,10 @@ impl Relays {
         let is_unreachable =
             |relay: &RelayRef| self.uplinks_to(relay).iter().any(|it| it.is_unreachable());
         !relays.is_empty() && relays.iter().all(is_unreachable)
+    }
+
+    pub(crate) fn is_own_relay_behind(&self, now: Mono) -> bool {
+        self.switch(Door::Main).is_own_relay_behind(now)
     }
 
     /// Returns the relays in use that are not down.

@@ -290,7 +290,7 @@ mod tests {
 
     fn uplink(port: u16, kept: bool) -> Arc<Uplink> {
         let relay = format!("https://127.0.0.1:{port}/").parse().unwrap();
-        let (uplink, _) = Uplink::new(relay, at(0));
+        let (uplink, _) = Uplink::new(relay, at(0), 1);
         uplink.replace_state(State::Up);
         uplink.set_kept(kept);
         Arc::new(uplink)

@@ -4,6 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use homing_base::{Mono, RelayRef};
 use homing_core::io::Door;
+use homing_core::limits::LAG_MIN;
 use homing_system::clock;
 use iroh::EndpointId;
 use iroh_relay::protos::relay::{ClientToRelayMsg, Datagrams, RelayToClientMsg};
@@ -15,7 +16,10 @@ use super::tally::Tally;
 use super::uplink::Uplink;
 use crate::detour::wire::{Frame, Signal};
 use crate::door_key::DoorKey;
-use crate::limits::{INBOUND_QUEUE_MAX, ROUTE_PATIENCE, UPLINKS_MAX};
+use crate::limits::{
+    INBOUND_QUEUE_MAX, INBOUND_QUEUE_OWN, ROUTE_PATIENCE, UPLINK_QUEUE_MAX, UPLINK_QUEUE_OWN,
+    UPLINKS_MAX,
+};
 
 /// Returns whether it has taken a packet, which iroh then does not get.
 pub(crate) type PacketTaker = Box<dyn Fn(EndpointId, &[u8]) -> bool + Send + Sync>;
@@ -38,14 +42,21 @@ pub(super) struct Switch {
     pub(super) attached: watch::Sender<u64>,
     pub(super) taker: OnceLock<PacketTaker>,
     pub(super) tally: Tally,
+    /// The relay that this node serves.
+    own: Option<RelayRef>,
     uplinks: Mutex<Vec<Arc<Uplink>>>,
     routes: Mutex<Routes>,
     created: mpsc::UnboundedSender<NewUplink>,
 }
 
 impl Switch {
-    pub(super) fn new(key: DoorKey, created: mpsc::UnboundedSender<NewUplink>) -> Self {
-        let (inbound, to_iroh) = mpsc::channel(INBOUND_QUEUE_MAX);
+    pub(super) fn new(
+        key: DoorKey,
+        own: Option<RelayRef>,
+        created: mpsc::UnboundedSender<NewUplink>,
+    ) -> Self {
+        let packets = if own.is_some() { INBOUND_QUEUE_OWN } else { INBOUND_QUEUE_MAX };
+        let (inbound, to_iroh) = mpsc::channel(packets);
         Self {
             key,
             inbound,
@@ -53,6 +64,7 @@ impl Switch {
             attached: watch::Sender::default(),
             taker: OnceLock::new(),
             tally: Tally::default(),
+            own,
             uplinks: Mutex::default(),
             routes: Mutex::default(),
             created,
@@ -74,6 +86,13 @@ impl Switch {
 
     pub(super) fn uplink(&self, relay: &RelayRef) -> Option<Arc<Uplink>> {
         self.uplinks.lock().iter().find(|uplink| uplink.relay == *relay).cloned()
+    }
+
+    /// Returns whether a ping to the relay that this node serves is stuck in a queue. The members'
+    /// answers then wait as long.
+    pub(super) fn is_own_relay_behind(&self, now: Mono) -> bool {
+        let is_late = |it: &Arc<Uplink>| self.is_own(&it.relay) && it.judge().wait(now) >= LAG_MIN;
+        self.own.is_some() && self.uplinks.lock().iter().any(is_late)
     }
 
     /// Returns the working uplinks that could take over from one. A peer's own relay has none.
@@ -206,11 +225,59 @@ impl Switch {
         relays.iter().filter_map(find_or_create).collect()
     }
 
+    fn is_own(&self, relay: &RelayRef) -> bool {
+        self.own.as_ref().is_some_and(|own| own.is_same_relay(relay))
+    }
+
     fn create(&self, uplinks: &mut Vec<Arc<Uplink>>, relay: &RelayRef) -> Arc<Uplink> {
-        let (uplink, queue) = Uplink::new(relay.clone(), clock::since_boot());
+        let packets = if self.is_own(relay) { UPLINK_QUEUE_OWN } else { UPLINK_QUEUE_MAX };
+        let (uplink, queue) = Uplink::new(relay.clone(), clock::since_boot(), packets);
         let uplink = Arc::new(uplink);
         uplinks.push(uplink.clone());
         self.created.send(NewUplink { door: self.key.door, uplink: uplink.clone(), queue }).ok();
         uplink
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use iroh::SecretKey;
+
+    use super::*;
+
+    /// Returns the switch of a relay's node, and its uplinks to its own relay and to another.
+    fn at_relay() -> (Switch, [NewUplink; 2]) {
+        let relays = ["https://127.0.0.1/", "https://127.0.0.2/"].map(|it| it.parse().unwrap());
+        let secret = SecretKey::generate();
+        let key = DoorKey { door: Door::Main, nobody: secret.public(), secret, pass: None };
+        let (created, mut uplinks) = mpsc::unbounded_channel();
+        let switch = Switch::new(key, relays.first().cloned(), created);
+        switch.keep(&relays);
+        (switch, relays.map(|_| uplinks.try_recv().unwrap()))
+    }
+
+    #[test]
+    fn a_relays_node_can_write_to_a_thousand_members_at_once() {
+        let (_switch, uplinks) = at_relay();
+        let queued = uplinks.map(|NewUplink { uplink, queue, .. }| {
+            (0..2_000).for_each(|_| uplink.send(Mono::default(), ClientToRelayMsg::Ping([0; 8])));
+            queue.len()
+        });
+        assert_eq!(queued, [2_000, UPLINK_QUEUE_MAX]);
+    }
+
+    #[test]
+    fn a_node_is_behind_only_while_its_own_relay_is_late_with_an_answer() {
+        let (switch, [own, other]) = at_relay();
+        let asked = Mono::default();
+        let late = asked.after(LAG_MIN);
+        for (uplink, is_behind) in [(&other.uplink, false), (&own.uplink, true)] {
+            uplink.check(asked);
+            uplink.verdict(asked);
+            assert!(!switch.is_own_relay_behind(asked.after(LAG_MIN / 2)));
+            assert_eq!(switch.is_own_relay_behind(late), is_behind);
+        }
+        own.uplink.on_frame(late, &RelayToClientMsg::Pong([0; 8]));
+        assert!(!switch.is_own_relay_behind(late));
     }
 }

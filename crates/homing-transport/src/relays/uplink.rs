@@ -12,7 +12,7 @@ use tokio::sync::{Notify, mpsc};
 use crate::choice::uplink::{Judge, Segments, Verdict};
 use crate::https::RelayNode;
 use crate::lifetime::evidence::Departures;
-use crate::limits::{ROUTE_PATIENCE, UPLINK_QUEUE_MAX, UPLINK_QUEUE_RESERVE};
+use crate::limits::{ROUTE_PATIENCE, UPLINK_QUEUE_RESERVE};
 
 /// The state of an uplink.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -69,8 +69,13 @@ struct Status {
 }
 
 impl Uplink {
-    pub(super) fn new(relay: RelayRef, now: Mono) -> (Self, mpsc::Receiver<ClientToRelayMsg>) {
-        let (queue, queued) = mpsc::channel(UPLINK_QUEUE_MAX + UPLINK_QUEUE_RESERVE);
+    /// Creates an uplink whose queue holds so many `packets`.
+    pub(super) fn new(
+        relay: RelayRef,
+        now: Mono,
+        packets: usize,
+    ) -> (Self, mpsc::Receiver<ClientToRelayMsg>) {
+        let (queue, queued) = mpsc::channel(packets + UPLINK_QUEUE_RESERVE);
         let status = Mutex::new(Status {
             state: State::Connecting,
             opened: None,
@@ -247,11 +252,13 @@ impl Uplink {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::limits::UPLINK_QUEUE_MAX;
 
     #[test]
     fn a_slow_relay_gets_its_packets_and_the_answer_to_its_ping() {
         let now = Mono::default();
-        let (uplink, queued) = Uplink::new("https://127.0.0.1/".parse().unwrap(), now);
+        let (uplink, queued) =
+            Uplink::new("https://127.0.0.1/".parse().unwrap(), now, UPLINK_QUEUE_MAX);
         uplink.set_opened(Some(now));
         uplink.replace_state(State::Down("it is silent".to_owned()));
         for _ in 0..2 * UPLINK_QUEUE_MAX {
