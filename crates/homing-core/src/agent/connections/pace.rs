@@ -28,7 +28,16 @@ pub(super) fn to_announce(state: &State) -> Option<u32> {
     if pace > SILENCE_PROBE {
         return Some(pace.as_millis() as u32);
     }
-    (state.settings.public && state.connections.links.len() >= RELAY_CROWD_MIN).then_some(0)
+    is_large_relay(state).then_some(0)
+}
+
+pub(super) fn is_large_relay(state: &State) -> bool {
+    state.settings.public && state.connections.links.len() >= RELAY_CROWD_MIN
+}
+
+/// Returns whether this agent has too many links in use to probe them at the fast rate.
+pub(super) fn has_crowd(state: &State) -> bool {
+    own_pace(state) > SILENCE_PROBE
 }
 
 /// Returns how much later an answer may come because of a crowd at either end of a link.

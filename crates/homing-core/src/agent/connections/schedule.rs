@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use homing_base::Mono;
 
+use super::pace::is_large_relay;
 use super::{Connections, crowd_delay};
 use crate::agent::context::Context;
 use crate::deadlines::Deadlines;
@@ -79,6 +80,10 @@ impl Context<'_, Connections> {
         if (link.relayed || !crowd_delay.is_zero()) && self.dialer.is_connected_relay(peer) {
             // A relay and its node are one process, so the node runs while the connection holds. A
             // hub without this link would count as stopped, and its crowd would dial its front door.
+            BUSY_MAX
+        } else if is_large_relay(self) && self.counts_as_load(peer) {
+            // Its callers learn of its silence without this. Members that lost their link in a burst
+            // would dial again, and search the whole fleet meanwhile.
             BUSY_MAX
         } else if self.fleets.is_mere_caller(peer) {
             // It may be calling hundreds. Nothing here waits for it, and it checks the link itself.

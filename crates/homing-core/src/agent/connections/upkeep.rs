@@ -5,6 +5,7 @@
 use homing_base::NodeId;
 
 use super::Connections;
+use super::pace::has_crowd;
 use crate::agent::change::Change;
 use crate::agent::context::Context;
 use crate::io::{Event, LinkId, Output};
@@ -103,7 +104,8 @@ impl Context<'_, Connections> {
     }
 
     /// Probes every link, ignoring the silence so far. A public node leaves out those at rest: it is
-    /// usually late because it is overloaded, and its neighbours probe it themselves.
+    /// usually late because it is overloaded, and its neighbours probe it themselves. An agent with a
+    /// crowd keeps to its pace, because all those answers at once would make it late again.
     pub(crate) fn probe_after_suspend(&mut self) {
         let (now, is_public) = (self.now.mono, self.settings.public);
         let ids = self.connections.links.select(|link| !(is_public && link.liveness.is_at_rest()));
@@ -112,7 +114,9 @@ impl Context<'_, Connections> {
                 link.liveness.restart_timers(now);
             }
         }
-        self.probe(ids);
+        if !has_crowd(self) {
+            self.probe(ids);
+        }
     }
 
     /// Probes links with a short deadline.

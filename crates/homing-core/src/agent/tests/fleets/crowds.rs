@@ -3,6 +3,7 @@
 use super::*;
 use crate::fleets::limits::{CONTACTS_MAX, FIND_TIMEOUT, FINDS_RUNNING_MAX, TWINS_GONE_MAX};
 use crate::fleets::wire::{Exchange, FleetHello, FleetMessage, REVISION, Summary};
+use crate::limits::{BUSY_MAX, RELAY_CROWD_MIN};
 use crate::message::Message;
 use crate::work;
 
@@ -280,6 +281,40 @@ fn a_relay_vouches_for_a_member_until_it_fails_a_check() {
     fleet.world.run_for(millis(1_750));
     assert!(!is_vouched_for(&fleet));
     assert!(matches!(fleet.world.replies[&request], Err(Failure::Offline { .. })));
+}
+
+#[test]
+fn a_large_relay_reports_a_silent_member_long_before_it_closes_its_link() {
+    for (others, links) in [(10, 0), (RELAY_CROWD_MIN as u64, 1)] {
+        let (mut fleet, token) = Fleet::for_jobs();
+        fleet.gather(others, &token);
+        fleet.world.nodes.remove(&DB);
+        let request = fleet.world.begin(WORKER, ping(DB));
+        fleet.world.run_for(secs(2));
+        assert!(fleet.world.replies[&request].is_err());
+        fleet.world.run_for(secs(2));
+        let worker = &fleet.world.agent(WORKER).state.fleets.machine;
+        assert!(worker.is_reported_stopped(id(DB)), "among {others}");
+        fleet.world.run_for(secs(10));
+        assert_eq!(fleet.world.links(RELAY, DB), links, "among {others}");
+        fleet.world.run_for(BUSY_MAX);
+        assert_eq!(fleet.world.links(RELAY, DB), 0, "among {others}");
+    }
+}
+
+#[test]
+fn a_hub_that_wakes_up_late_does_not_probe_its_whole_crowd_at_once() {
+    for (callers, probes_all) in [(10, true), (100, false)] {
+        let (mut fleet, token) = Fleet::for_jobs();
+        fleet.gather(callers, &token);
+        fleet.world.run_for(millis(100));
+        fleet.world.log.clear();
+        fleet.world.now = fleet.world.now.after(secs(3));
+        fleet.world.run_for(millis(10));
+        let is_probe = |it: &Output| matches!(it, Output::Send { message: Message::Ping(_), .. });
+        let probes = fleet.count(DB, is_probe) as u64;
+        assert!(if probes_all { probes >= callers } else { probes == 0 }, "{probes} of {callers}");
+    }
 }
 
 #[test]
