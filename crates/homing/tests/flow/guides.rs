@@ -23,11 +23,13 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::{Duration, Instant};
 
 use homing_testing::swtpm::program;
 use homing_testing::{WAIT_LIMIT, anvil, logs, skip, until, within};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
+use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::flow::python::{self, python, script};
@@ -59,6 +61,11 @@ const LEFT_RUNNING: [(&str, &str); 6] = [
     ("homing recv -f --json", ""),
     ("homing audit log -f", ""),
 ];
+
+/// A command that runs for longer may be waiting for a server that hangs.
+const SLOW_COMMAND: Duration = Duration::from_secs(10);
+/// The lines of each daemon's log that describe such a wait.
+const WAITS_SHOWN: usize = 3;
 
 /// Other projects' servers: the program, the variable that names the Python environment in which a
 /// page with it runs, the program's folder there, and another file that must be installed.
@@ -118,6 +125,8 @@ fn a_page_that_hangs_is_described_by_its_processes_and_daemons() {
     }
     let state = hosts.state();
     assert!(state.contains("homing listen tape") && state.contains("no peers yet"), "{state}");
+    let log = r#"{"timestamp":"2027-01-03T08:13:45.4Z","fields":{"message":"waiting for room"}}"#;
+    assert_eq!(latest_waits(&format!("{log}\nother")), "08:13:45 room; ");
 }
 
 fn follow_guide(name: &str) {
@@ -144,7 +153,8 @@ fn follow(file: &str) {
     let names: Vec<_> = steps.iter().map(|step| step.host.as_str()).collect();
     let mut hosts = Hosts::new(tools, &steps);
     for step in &steps {
-        until(&format!("{file}: {step:?}"), || hosts.attempt(step, &names));
+        let done = within(WAIT_LIMIT, &format!("{file}: {step:?}"), || hosts.attempt(step, &names));
+        done.unwrap_or_else(|failure| panic!("{failure}{}", hosts.slow_state));
     }
 }
 
@@ -303,6 +313,8 @@ struct Hosts {
     path: Vec<PathBuf>,
     relay: Option<(Home, String)>,
     running: Vec<Child>,
+    /// The state during the latest slow command. By the time that it fails, its servers are gone.
+    slow_state: String,
 }
 
 impl Hosts {
@@ -315,7 +327,7 @@ impl Hosts {
         path.insert(0, bin);
         path.extend(std::env::split_paths(&std::env::var_os("PATH").unwrap()));
         let relay = steps.iter().any(|step| step.command.contains("$RELAY_URL")).then(relay);
-        Self { dir, path, relay, running: Vec::new() }
+        Self { dir, path, relay, running: Vec::new(), slow_state: String::new() }
     }
 
     /// Runs a step once. The error has its output.
@@ -325,9 +337,12 @@ impl Hosts {
         let mut shell = self.shell(step);
         shell.stdout(file.try_clone().unwrap()).stderr(file);
         self.running.push(shell.spawn().unwrap());
-        let child = self.running.last_mut().unwrap();
+        let mut slow_at = Some(Instant::now() + SLOW_COMMAND);
         let ended = within(WAIT_LIMIT, &format!("{step:?} ends or is ready"), || {
-            let status = child.try_wait().unwrap();
+            if slow_at.take_if(|at| *at <= Instant::now()).is_some() {
+                self.slow_state = self.state();
+            }
+            let status = self.running.last_mut().unwrap().try_wait().unwrap();
             let said = String::from_utf8_lossy(&fs::read(&log).unwrap()).into_owned();
             let is_ready = step.ready_text().is_some_and(|text| said.contains(text))
                 && step.is_shown_by(&said, hosts);
@@ -357,8 +372,8 @@ impl Hosts {
         homes.filter(|home| home.join("daemon.pid").exists())
     }
 
-    /// Describes a page that hangs: what its processes wait for, how long they have run, and how
-    /// many bytes each daemon has passed. A run's summary repeats the lines that begin with `|`.
+    /// Describes a page that hangs: what its daemons and processes wait for, how long they have run,
+    /// and how many bytes each daemon has passed. A run's summary repeats the first lines with a `|`.
     fn state(&self) -> String {
         let read = |path: PathBuf| fs::read_to_string(path).unwrap_or_default().replace('\0', " ");
         let marker = format!("HOME={}", self.dir.path().display());
@@ -367,12 +382,17 @@ impl Hosts {
             .map(|process| {
                 ["wchan", "schedstat", "cmdline"].map(|file| read(process.join(file))).join(" ")
             });
+        let waits = self.homes().map(|home| {
+            let host = home.parent().and_then(Path::file_name).unwrap_or_default().display();
+            format!("{host}: {}", latest_waits(&read(home.join("daemon.log"))))
+        });
         let statuses = self.homes().map(|home| {
             let status = homing_at(&home, &["status", "--timeout", "10s"]).output().unwrap();
             String::from_utf8_lossy(&[status.stdout, status.stderr].concat()).into_owned()
         });
         let line = |text: String| text.split_whitespace().collect::<Vec<_>>().join(" ");
-        processes.chain(statuses).flat_map(|text| ["\n  | ".to_owned(), line(text)]).collect()
+        let texts = waits.chain(processes).chain(statuses);
+        texts.flat_map(|text| ["\n  | ".to_owned(), line(text)]).collect()
     }
 
     fn shell(&self, step: &Step) -> Command {
@@ -413,6 +433,16 @@ impl Drop for Hosts {
             }
         }
     }
+}
+
+/// Lists the last things that a daemon's log says it is waiting for, with their times of day.
+fn latest_waits(log: &str) -> String {
+    let wait = |line: &str| {
+        let entry: Value = serde_json::from_str(line).ok()?;
+        let what = entry["fields"]["message"].as_str()?.strip_prefix("waiting for ")?;
+        Some(format!("{} {what}; ", entry["timestamp"].as_str()?.get(11..19)?))
+    };
+    log.lines().rev().filter_map(wait).take(WAITS_SHOWN).collect()
 }
 
 fn entries(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
