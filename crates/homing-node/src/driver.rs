@@ -268,7 +268,7 @@ impl Driver {
         let now = self.clock.now();
         // Any input serves the deadlines that have passed, so this has to come before each.
         if self.backlog_since.is_some_and(|since| now.mono.since(since) >= BACKLOG_AGE_MAX)
-            || self.transport.is_own_relay_behind()
+            || (self.relay.is_some() && self.transport.is_own_relay_behind())
         {
             self.agent.note_backlog(now);
         }

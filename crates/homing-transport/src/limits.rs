@@ -125,6 +125,8 @@ pub(crate) const UPLINK_QUEUE_RESERVE: usize = 8;
 pub(crate) const INBOUND_QUEUE_MAX: usize = 1_024;
 /// The same at a relay's node, to which all its members may write at once.
 pub(crate) const INBOUND_QUEUE_OWN: usize = 4_096;
+/// The size of what may take those further places. Batches have up to 64 KiB, and would take 400 MB.
+pub(crate) const OWN_QUEUE_PACKET_BYTES_MAX: usize = 1_500;
 /// The frames that are written at once.
 pub(crate) const UPLINK_BATCH_MAX: usize = 32;
 /// The timeout for TCP to a relay. It ends before the kernel's SYNs are more than 2 s apart.

@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, watch};
 
 use super::routes::{Arrival, Routes, Way};
 use super::tally::Tally;
-use super::uplink::Uplink;
+use super::uplink::{Uplink, may_join};
 use crate::detour::wire::{Frame, Signal};
 use crate::door_key::DoorKey;
 use crate::limits::{
@@ -92,7 +92,7 @@ impl Switch {
     /// answers then wait as long.
     pub(super) fn is_own_relay_behind(&self, now: Mono) -> bool {
         let is_late = |it: &Arc<Uplink>| self.is_own(&it.relay) && it.judge().wait(now) >= LAG_MIN;
-        self.own.is_some() && self.uplinks.lock().iter().any(is_late)
+        self.uplinks.lock().iter().any(is_late)
     }
 
     /// Returns the working uplinks that could take over from one. A peer's own relay has none.
@@ -183,6 +183,7 @@ impl Switch {
         let arrival = self.routes.lock().on_packet(clock::since_boot(), from, uplink, packet);
         if !matches!(arrival, Arrival::Copy | Arrival::Unwanted)
             && !self.taker.get().is_some_and(|take| take(from, packet))
+            && may_join(&self.inbound, INBOUND_QUEUE_MAX, packet.len())
         {
             let frame = RelayToClientMsg::Datagrams { remote_endpoint_id: from, datagrams };
             self.inbound.try_send(frame).ok();
@@ -264,6 +265,23 @@ mod tests {
             queue.len()
         });
         assert_eq!(queued, [2_000, UPLINK_QUEUE_MAX]);
+    }
+
+    #[test]
+    fn batches_get_no_more_room_at_a_relays_node_than_elsewhere() {
+        let (switch, [own, _]) = at_relay();
+        let batch = Datagrams::from(vec![0x40; 60_000]);
+        let peer = SecretKey::generate().public();
+        for _ in 0..2_000 {
+            let datagrams = batch.clone();
+            own.uplink.send(
+                Mono::default(),
+                ClientToRelayMsg::Datagrams { dst_endpoint_id: peer, datagrams },
+            );
+            switch.receive(&own.uplink, peer, batch.clone());
+        }
+        assert_eq!(own.queue.len(), UPLINK_QUEUE_MAX);
+        assert_eq!(INBOUND_QUEUE_OWN - switch.inbound.capacity(), INBOUND_QUEUE_MAX);
     }
 
     #[test]

@@ -12,7 +12,7 @@ use tokio::sync::{Notify, mpsc};
 use crate::choice::uplink::{Judge, Segments, Verdict};
 use crate::https::RelayNode;
 use crate::lifetime::evidence::Departures;
-use crate::limits::{ROUTE_PATIENCE, UPLINK_QUEUE_RESERVE};
+use crate::limits::{OWN_QUEUE_PACKET_BYTES_MAX, UPLINK_QUEUE_MAX, UPLINK_QUEUE_RESERVE};
 
 /// The state of an uplink.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -105,10 +105,15 @@ impl Uplink {
         let mut status = self.status.lock();
         status.used = now;
         let may_arrive = status.opened.is_some() || !matches!(status.state, State::Down(_));
-        if may_arrive && self.queue.capacity() > UPLINK_QUEUE_RESERVE {
-            if let ClientToRelayMsg::Datagrams { datagrams, .. } = &packet
-                && status.judge.on_packet(now, datagrams.contents.len())
-            {
+        let bytes = match &packet {
+            ClientToRelayMsg::Datagrams { datagrams, .. } => datagrams.contents.len(),
+            _ => 0,
+        };
+        if may_arrive
+            && self.queue.capacity() > UPLINK_QUEUE_RESERVE
+            && may_join(&self.queue, UPLINK_QUEUE_MAX, bytes)
+        {
+            if status.judge.on_packet(now, bytes) {
                 self.news.notify_one();
             }
             self.enqueue(packet);
@@ -122,7 +127,7 @@ impl Uplink {
 
     /// Has the relay pinged, unless it has just shown that it works.
     pub(super) fn check_if_silent(&self, now: Mono) {
-        if self.is_up() && self.judge().silence(now) >= ROUTE_PATIENCE {
+        if self.is_up() && self.judge().is_quiet(now) {
             self.check(now);
         }
     }
@@ -249,10 +254,14 @@ impl Uplink {
     }
 }
 
+/// Returns whether a frame may join a queue, whose places beyond the `usual` are for single packets.
+pub(super) fn may_join<T>(queue: &mpsc::Sender<T>, usual: usize, bytes: usize) -> bool {
+    bytes <= OWN_QUEUE_PACKET_BYTES_MAX || queue.max_capacity() - queue.capacity() < usual
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::limits::UPLINK_QUEUE_MAX;
 
     #[test]
     fn a_slow_relay_gets_its_packets_and_the_answer_to_its_ping() {
