@@ -50,7 +50,7 @@ use crate::rng::SeededRng;
 use authorization::Authorization;
 use change::Change;
 use connections::Connections;
-use context::{Context, Effects, Part};
+use context::{Context, Effects};
 use dialer::Dialer;
 use protocols::mail::MailState;
 use state::{PARTS, Setup, State};
@@ -234,7 +234,7 @@ impl Agent {
             self.apply_changes();
         }
         // Commands that started or ended change which peers are needed.
-        self.part::<Dialer>().tick();
+        self.part::<Dialer>().review_needs();
         self.apply_changes();
         self.part::<Connections>().send_watches();
         self.part::<Connections>().schedule_links();

@@ -102,14 +102,19 @@ impl Content {
     /// Looks at the store, and announces what is complete.
     pub(super) async fn announce(self: &Arc<Self>) {
         // An earlier look must not overtake a later one.
-        let _turn = self.announcing.lock().await;
+        let mut announced = self.announced.lock().await;
         let is_private = !self.settings.serves || !self.has_fleet().await;
         let look =
             move |store: &Arc<Store>| Ok(if is_private { BTreeSet::new() } else { keys(store) });
         if let Ok(mut keys) = self.with_store(look).await {
             let is_full = !is_private && !self.refusals.lock().own.is_empty();
             keys.extend(is_full.then_some(Holding::FULL_KEEPER));
-            let _ = self.dialer.agent.raw_command(Command::Hold(keys)).await;
+            if announced.as_ref() != Some(&keys) {
+                // If this is cancelled, it is unknown what the core has.
+                *announced = None;
+                let held = self.dialer.agent.raw_command(Command::Hold(keys.clone())).await;
+                *announced = matches!(held, Ok(Ok(_))).then_some(keys);
+            }
         }
     }
 }

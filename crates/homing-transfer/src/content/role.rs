@@ -8,6 +8,7 @@ use homing_api::content::ContentList;
 use homing_api::{ApiError, Code, Schema, words};
 use homing_base::{ContentId, Mono, NodeId, Service};
 use homing_control::agent::blocking;
+use homing_core::io::Holding;
 use homing_streams::dialer::Dialer;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, OnceCell, Semaphore};
@@ -69,7 +70,8 @@ pub struct Content {
     pub(super) versions: Arc<Mutex<Versions>>,
     /// Wakes the upkeep after the store or a reference has changed.
     pub(super) changed: Notify,
-    pub(super) announcing: tokio::sync::Mutex<()>,
+    /// The keys that the core was last given. Each command makes all its parts work.
+    pub(super) announced: tokio::sync::Mutex<Option<BTreeSet<Holding>>>,
     /// The transfer totals that the metrics report.
     pub counts: Counts,
 }
@@ -100,7 +102,7 @@ impl Content {
             recovery: Mutex::default(),
             versions: Arc::new(Mutex::new(Versions::new(home))),
             changed: Notify::new(),
-            announcing: tokio::sync::Mutex::default(),
+            announced: tokio::sync::Mutex::default(),
             counts: Counts::default(),
         })
     }

@@ -63,7 +63,15 @@ impl Context<'_, Dialer> {
         self.is_active() && self.instance.own.record().is_some()
     }
 
-    pub(super) fn review_goals(&mut self) {
+    /// Does the part of a tick that depends on commands. Choosing the seeds costs more than all of it.
+    pub(crate) fn review_needs(&mut self) {
+        self.review_inquiries();
+        self.review_lan();
+        self.review_goals();
+        self.emit(Change::GoalsReviewed);
+    }
+
+    fn review_goals(&mut self) {
         let seeds: BTreeSet<NodeId> = self.dialer.seed_peers().collect();
         for peer in take(&mut self.own().review.seeds).symmetric_difference(&seeds) {
             self.emit(Change::GoalChanged(*peer));

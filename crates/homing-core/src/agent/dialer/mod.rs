@@ -305,11 +305,8 @@ impl Part for Context<'_, Dialer> {
     }
 
     fn tick(&mut self) {
-        self.review_inquiries();
-        self.review_lan();
         self.review_seeds();
-        self.review_goals();
-        self.emit(Change::GoalsReviewed);
+        self.review_needs();
     }
 
     fn next_wakeup(&self) -> Option<Mono> {

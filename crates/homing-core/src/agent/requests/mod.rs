@@ -199,6 +199,10 @@ impl Context<'_, Requests> {
     fn wait(&mut self, request: RequestId, stage: Stage, ends: Mono) {
         self.forget(request);
         self.announce_if_alone(&stage);
+        if let Some((peer, Need::Link)) = stage.need() {
+            // This command keeps the peer needed, so the end of the hold would wake all parts in vain.
+            self.own().held.set(peer, None);
+        }
         self.own().pending.insert(request, PendingCommand { stage, ends });
         self.look_again(request, self.now.mono);
     }
