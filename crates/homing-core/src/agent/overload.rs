@@ -65,10 +65,16 @@ pub(super) fn leaves_to_relay(state: &State, now: Mono, peer: NodeId) -> bool {
 /// Returns whether to do nothing about a hub that has just stopped, until the relay sends its next
 /// record. The dials and questions of all its callers would keep the successor from that relay.
 pub(super) fn awaits_hub(state: &State, now: Mono, peer: NodeId) -> bool {
-    let door = state.connections.doors.get(&peer).filter(|door| door.had_crowd);
-    let Some(stopped) = door.and_then(|door| door.stopped_at) else { return false };
-    let limit = if is_congested(state, now, stopped) { BUSY_MAX } else { SUCCESSOR_WAIT };
-    now.since(stopped) < limit
+    let Some(door) = state.connections.doors.get(&peer).filter(|door| door.had_crowd) else {
+        return false;
+    };
+    let is_congested = is_congested(state, now, door.stopped_at.unwrap_or_default());
+    let is_awaited = match door.stopped_at {
+        Some(at) => now.since(at) < if is_congested { BUSY_MAX } else { SUCCESSOR_WAIT },
+        // A caller whose link had closed as idle has only the relay's word, which has no date.
+        None => is_congested && state.fleets.machine.is_reported_stopped(peer),
+    };
+    is_awaited
         && !state.connections.links.is_connected(peer)
         && state.dialer.seed_peers().any(|seed| state.connections.is_public(seed))
 }

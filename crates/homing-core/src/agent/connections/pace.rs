@@ -21,23 +21,20 @@ fn own_pace(state: &State) -> Duration {
     probe_after(linked + state.introductions.queued()).min(PACE_MAX)
 }
 
-/// Returns that in milliseconds, unless the fast rate will do. A large relay then announces zero, so
+/// Returns that, unless the fast rate will do.
+pub(super) fn crowd_pace(state: &State) -> Option<Duration> {
+    Some(own_pace(state)).filter(|pace| *pace > SILENCE_PROBE)
+}
+
+/// Returns the milliseconds to tell the peers. A large relay that needs no pace announces zero, so
 /// that its members know of the crowd before their first burst.
 pub(super) fn to_announce(state: &State) -> Option<u32> {
-    let pace = own_pace(state);
-    if pace > SILENCE_PROBE {
-        return Some(pace.as_millis() as u32);
-    }
-    is_large_relay(state).then_some(0)
+    let millis = crowd_pace(state).map(|pace| pace.as_millis() as u32);
+    millis.or(is_large_relay(state).then_some(0))
 }
 
 pub(super) fn is_large_relay(state: &State) -> bool {
     state.settings.public && state.connections.links.len() >= RELAY_CROWD_MIN
-}
-
-/// Returns whether this agent has too many links in use to probe them at the fast rate.
-pub(super) fn has_crowd(state: &State) -> bool {
-    own_pace(state) > SILENCE_PROBE
 }
 
 /// Returns how much later an answer may come because of a crowd at either end of a link.

@@ -5,7 +5,7 @@
 use homing_base::NodeId;
 
 use super::Connections;
-use super::pace::has_crowd;
+use super::pace::crowd_pace;
 use crate::agent::change::Change;
 use crate::agent::context::Context;
 use crate::io::{Event, LinkId, Output};
@@ -105,16 +105,18 @@ impl Context<'_, Connections> {
 
     /// Probes every link, ignoring the silence so far. A public node leaves out those at rest: it is
     /// usually late because it is overloaded, and its neighbours probe it themselves. An agent with a
-    /// crowd keeps to its pace, because all those answers at once would make it late again.
+    /// crowd spreads the probes over its pace, because all answers at once would make it late again.
     pub(crate) fn probe_after_suspend(&mut self) {
         let (now, is_public) = (self.now.mono, self.settings.public);
         let ids = self.connections.links.select(|link| !(is_public && link.liveness.is_at_rest()));
-        for id in &ids {
+        let pace = crowd_pace(self);
+        let step = pace.unwrap_or_default() / ids.len().max(1) as u32;
+        for (index, id) in (0..).zip(&ids) {
             if let Some(link) = self.link_mut(*id) {
-                link.liveness.restart_timers(now);
+                link.liveness.restart_timers(now.before(step * index));
             }
         }
-        if !has_crowd(self) {
+        if pace.is_none() {
             self.probe(ids);
         }
     }

@@ -303,17 +303,23 @@ fn a_large_relay_reports_a_silent_member_long_before_it_closes_its_link() {
 }
 
 #[test]
-fn a_hub_that_wakes_up_late_does_not_probe_its_whole_crowd_at_once() {
-    for (callers, probes_all) in [(10, true), (100, false)] {
+fn a_hub_that_wakes_up_late_spreads_its_probes_over_its_pace() {
+    for (callers, busiest_percent) in [(10, 100..=150), (200, 1..=10)] {
         let (mut fleet, token) = Fleet::for_jobs();
         fleet.gather(callers, &token);
         fleet.world.run_for(millis(100));
-        fleet.world.log.clear();
-        fleet.world.now = fleet.world.now.after(secs(3));
-        fleet.world.run_for(millis(10));
+        fleet.world.now = fleet.world.now.after(secs(5));
         let is_probe = |it: &Output| matches!(it, Output::Send { message: Message::Ping(_), .. });
-        let probes = fleet.count(DB, is_probe) as u64;
-        assert!(if probes_all { probes >= callers } else { probes == 0 }, "{probes} of {callers}");
+        let probes: Vec<u64> = (0..40)
+            .map(|_| {
+                fleet.world.log.clear();
+                fleet.world.run_for(millis(100));
+                fleet.count(DB, is_probe) as u64
+            })
+            .collect();
+        let busiest = probes.iter().max().unwrap() * 100 / callers;
+        assert!(busiest_percent.contains(&busiest), "{probes:?}");
+        assert!(probes.iter().sum::<u64>() >= callers, "{probes:?}");
     }
 }
 
@@ -403,5 +409,31 @@ fn a_hub_that_has_stopped_is_left_alone_until_it_is_back_or_overdue() {
             let late = fleet.connect(WORKER, "postgres.research", "5432");
             assert!(matches!(late, Err(Failure::Offline { .. })), "{late:?}");
         }
+    }
+}
+
+#[test]
+fn a_hub_that_has_stopped_unseen_is_not_dialled_again_in_a_congestion() {
+    for is_congested in [true, false] {
+        let (mut fleet, _) = Fleet::for_jobs();
+        fleet.connect(WORKER, "postgres.research", "5432").unwrap();
+        fleet.world.run_for(secs(4));
+        let link = fleet.world.view(WORKER, DB).unwrap().links[0].link;
+        fleet.world.inject(WORKER, link, Message::Pace(5_000));
+        fleet.world.inject(WORKER, link, Message::Bye(crate::message::ByeReason::Idle));
+        fleet.world.kill(DB);
+        fleet.world.run_for(secs(5));
+        let behind: &[u8] = if is_congested { &[WORKER] } else { &[] };
+        // The first call finds out what the relay knows.
+        fleet.world.begin(WORKER, ping(DB));
+        fleet.world.run_behind(behind, 2);
+        fleet.world.log.clear();
+        let request = fleet.world.begin(WORKER, ping(DB));
+        fleet.world.run_behind(behind, 5);
+        assert_eq!(fleet.dials(WORKER) == 0, is_congested);
+        assert!(fleet.world.replies[&request].is_err());
+        fleet.start(DB, "postgres");
+        fleet.world.run_behind(behind, 2);
+        fleet.connect(WORKER, "postgres.research", "5432").unwrap();
     }
 }
