@@ -14,7 +14,7 @@ use homing_base::backoff::Backoff;
 
 use super::CROWD_MEMORY;
 use crate::limits::{
-    PROBE_AGAIN, PROBE_DENIED, PROBE_PERIOD, PROBE_PERIOD_IDLE, PROBE_TIMEOUT, ROUTE_PATIENCE,
+    PROBE_AGAIN, PROBE_DENIED, PROBE_PERIOD, PROBE_PERIOD_IDLE, PROBE_TIMEOUT,
     UPLINK_CONNECT_TIMEOUT,
 };
 
@@ -26,8 +26,8 @@ const DISTANCE_PONGS: u8 = 4;
 const PING_PERIOD: Duration = Duration::from_millis(400);
 /// How long a ping may go unanswered although other frames arrive.
 const ONE_WAY_AFTER: Duration = Duration::from_secs(10);
-/// The least time that a relay with a crowd has for its answer, and has between two pings. A burst
-/// delays it for all members at once, and their pings and new handshakes would delay it further.
+/// The least time that a relay with a crowd has for its answer. A burst delays it for all members
+/// at once, and their new handshakes would delay it further.
 const PATIENCE_IN_CROWD: Duration = Duration::from_secs(3);
 /// The delay, beyond the fastest answer and half of it again, from which an answer is late.
 const LATE: Duration = Duration::from_millis(50);
@@ -152,7 +152,7 @@ impl Judge {
         }
         self.needs_ping = false;
         self.pinged = Some(now);
-        self.next_ping = now.after(self.patience(now, PING_PERIOD));
+        self.next_ping = now.after(PING_PERIOD);
         Verdict::Ping
     }
 
@@ -172,11 +172,6 @@ impl Judge {
 
     pub(crate) fn silence(&self, now: Mono) -> Duration {
         now.since(self.heard)
-    }
-
-    /// Returns whether the relay has been silent for long enough to be worth a ping.
-    pub(crate) fn is_quiet(&self, now: Mono) -> bool {
-        self.silence(now) >= self.patience(now, ROUTE_PATIENCE)
     }
 
     /// Returns for how long a ping has been unanswered.
@@ -201,13 +196,9 @@ impl Judge {
         let pinged = self.pinged?;
         // A busy relay is not helped by new handshakes.
         let slow = self.rtt.unwrap_or_default() * 3;
-        let patience = slow.clamp(self.patience(pinged, PROBE_TIMEOUT), UPLINK_CONNECT_TIMEOUT);
+        let least = if pinged < self.crowded_until { PATIENCE_IN_CROWD } else { PROBE_TIMEOUT };
+        let patience = slow.clamp(least, UPLINK_CONNECT_TIMEOUT);
         Some(pinged.max(self.heard).after(patience).min(pinged.after(ONE_WAY_AFTER + slow)))
-    }
-
-    /// Returns a wait, or the longer one that a relay with a crowd gets.
-    fn patience(&self, now: Mono, usual: Duration) -> Duration {
-        if now < self.crowded_until { PATIENCE_IN_CROWD } else { usual }
     }
 
     fn is_late(&self, rtt: Duration) -> bool {

@@ -12,7 +12,9 @@ use tokio::sync::{Notify, mpsc};
 use crate::choice::uplink::{Judge, Segments, Verdict};
 use crate::https::RelayNode;
 use crate::lifetime::evidence::Departures;
-use crate::limits::{OWN_QUEUE_PACKET_BYTES_MAX, UPLINK_QUEUE_MAX, UPLINK_QUEUE_RESERVE};
+use crate::limits::{
+    OWN_QUEUE_PACKET_BYTES_MAX, ROUTE_PATIENCE, UPLINK_QUEUE_MAX, UPLINK_QUEUE_RESERVE,
+};
 
 /// The state of an uplink.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -127,7 +129,7 @@ impl Uplink {
 
     /// Has the relay pinged, unless it has just shown that it works.
     pub(super) fn check_if_silent(&self, now: Mono) {
-        if self.is_up() && self.judge().is_quiet(now) {
+        if self.is_up() && self.judge().silence(now) >= ROUTE_PATIENCE {
             self.check(now);
         }
     }

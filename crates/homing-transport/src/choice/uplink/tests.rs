@@ -92,23 +92,3 @@ fn a_relay_with_a_crowd_has_longer_to_answer_until_that_is_forgotten() {
         assert_eq!(judge.poll(at(asked)), Verdict::Wait(Some(at(asked + patience))));
     }
 }
-
-#[test]
-fn a_relay_with_a_crowd_is_pinged_less_often() {
-    for (has_crowd, expected) in [(false, 15), (true, 2)] {
-        let mut judge = connected();
-        if has_crowd {
-            judge.on_crowd(at(10));
-        }
-        assert_eq!(judge.is_quiet(at(1_000)), !has_crowd);
-        let mut pings = 0;
-        for ms in (1_000..7_000).step_by(10) {
-            judge.on_packet(at(ms), LARGE_PACKET_BYTES);
-            if judge.poll(at(ms)) == Verdict::Ping {
-                pings += 1;
-                judge.on_pong(at(ms + 1));
-            }
-        }
-        assert_eq!(pings, expected);
-    }
-}
