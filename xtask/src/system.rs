@@ -102,7 +102,17 @@ pub fn raise_priority(root: &Path) -> bool {
     // On Linux, each thread has its own priority.
     let thread = std::fs::read_link("/proc/thread-self").unwrap_or_default();
     let renice = run::program(root, "renice", &["--priority", "-19", "--pid"]);
-    is_root() && thread.file_name().is_some_and(|id| renice.arg(id).succeeds())
+    is_root()
+        && !competes_with_sessions()
+        && thread.file_name().is_some_and(|id| renice.arg(id).succeeds())
+}
+
+/// Returns whether Linux shares the processors among sessions, and this process is in none. Its
+/// priority would then also count against each daemon that a test detaches, and starve that daemon.
+fn competes_with_sessions() -> bool {
+    let read = |path: &str| std::fs::read_to_string(path).ok();
+    read("/proc/sys/kernel/sched_autogroup_enabled").is_some_and(|it| it.trim() == "1")
+        && read("/proc/self/autogroup").is_some_and(|group| group.is_empty())
 }
 
 /// Returns whether this process runs as root.
