@@ -37,7 +37,7 @@ use bytes::Bytes;
 use homing_base::{Mono, RelayRef};
 use homing_core::io::Door;
 use iroh::EndpointId;
-use iroh_relay::protos::relay::{Datagrams, RelayToClientMsg};
+use iroh_relay::protos::relay::Datagrams;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
 use tracing::debug;
@@ -270,9 +270,7 @@ impl Relays {
 
     /// Passes a packet to the main door as if a relay had brought it.
     pub(crate) fn deliver_packet(&self, from: EndpointId, packet: &[u8]) {
-        let frame =
-            RelayToClientMsg::Datagrams { remote_endpoint_id: from, datagrams: packet.into() };
-        self.switch(Door::Main).inbound.try_send(frame).ok();
+        self.switch(Door::Main).deliver(from, packet.into());
     }
 
     fn switch(&self, door: Door) -> &Arc<Switch> {

@@ -172,7 +172,7 @@ impl Switch {
         }
     }
 
-    /// Passes packets from a relay to iroh, or drops them if iroh is behind.
+    /// Notes the way that packets came from a relay, and passes on those that are for iroh.
     pub(super) fn receive(
         &self,
         uplink: &Arc<Uplink>,
@@ -183,12 +183,18 @@ impl Switch {
         let arrival = self.routes.lock().on_packet(clock::since_boot(), from, uplink, packet);
         if !matches!(arrival, Arrival::Copy | Arrival::Unwanted)
             && !self.taker.get().is_some_and(|take| take(from, packet))
-            && may_join(&self.inbound, INBOUND_QUEUE_MAX, packet.len())
         {
+            self.deliver(from, datagrams);
+        }
+        arrival
+    }
+
+    /// Passes packets to iroh, or drops them if iroh is behind.
+    pub(super) fn deliver(&self, from: EndpointId, datagrams: Datagrams) {
+        if may_join(&self.inbound, INBOUND_QUEUE_MAX, datagrams.contents.len()) {
             let frame = RelayToClientMsg::Datagrams { remote_endpoint_id: from, datagrams };
             self.inbound.try_send(frame).ok();
         }
-        arrival
     }
 
     /// Notes that an endpoint has left a relay, and returns whether its packets went that way.
