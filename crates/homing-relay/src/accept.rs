@@ -27,6 +27,7 @@ use iroh_relay::server::client::Config;
 use iroh_relay::server::clients::Clients;
 use iroh_relay::server::streams::{MaybeTlsStream, RelayedStream};
 use iroh_relay::server::{Access, ClientRequest, DynAccessControl, Metrics};
+use tokio::io::Interest;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -154,6 +155,8 @@ impl Acceptor {
             }
         }
         let stream = match &self.tls {
+            // After a pause, the listen queue is full of clients that have given up.
+            Some(_) if stream.ready(Interest::READABLE).await?.is_read_closed() => return Ok(()),
             Some(tls) => MaybeTlsStream::Tls(tls.accept(stream).await?),
             None => MaybeTlsStream::Plain(stream),
         };

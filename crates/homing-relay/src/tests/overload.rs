@@ -42,3 +42,18 @@ async fn silent_connections_from_the_same_address_delay_nobody() {
     client(&relay).await;
     assert_eq!(relay.load.report().refused, 0);
 }
+
+#[tokio::test]
+async fn a_client_that_has_given_up_gets_no_handshake() {
+    let dir = tempfile::tempdir().unwrap();
+    let relay = start(RelayTls::SelfMade { dir: dir.path().to_owned() }, Limits::DEFAULT).await;
+    let name = "127.0.0.1".try_into().unwrap();
+    let mut client = rustls::ClientConnection::new(trusting(None).into(), name).unwrap();
+    // The relay shares this thread, so it finds both the greeting and the end in its queue.
+    let mut socket = std::net::TcpStream::connect(relay.addr()).unwrap();
+    client.write_tls(&mut socket).unwrap();
+    socket.shutdown(std::net::Shutdown::Write).unwrap();
+    socket.set_nonblocking(true).unwrap();
+    let answer = TcpStream::from_std(socket).unwrap().read(&mut [0; 1]).await;
+    assert!(!matches!(answer, Ok(1)));
+}
