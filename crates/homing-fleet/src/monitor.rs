@@ -12,7 +12,7 @@ use homing_core::io::{FleetView, NameObstacle};
 use homing_home::health;
 use homing_home::home::Home;
 use homing_streams::dialer::Dialer;
-use homing_system::boxed;
+use homing_system::{boxed, clock};
 use serde_json::json;
 use tracing::{info, warn};
 
@@ -51,7 +51,8 @@ impl Monitor {
             tokio::time::sleep(INTERVAL).await;
             // A warning may have come up in the meantime.
             if was_settled && self.is_settled(&fleets) {
-                let _ = tokio::time::timeout(IDLE_INTERVAL - INTERVAL, activity.changed()).await;
+                let pause = clock::on_beat(IDLE_INTERVAL - INTERVAL);
+                let _ = tokio::time::timeout(pause, activity.changed()).await;
             }
             activity.mark_unchanged();
         }

@@ -15,7 +15,7 @@ use homing_base::fleet::{FleetId, Token};
 use homing_control::agent::AgentHandle;
 use homing_home::health::Health;
 use homing_home::home::Home;
-use homing_system::{task, text_file};
+use homing_system::{clock, task, text_file};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tracing::{info, warn};
@@ -126,10 +126,11 @@ impl Watcher {
         let mut versions = Vec::<(Version, PathBuf)>::new();
         let (mut next_read, mut quick_looks) = (self.agent.now().mono, LOOKS_AFTER_NEWS);
         loop {
+            let idle_pause = clock::on_beat(IDLE_INTERVAL);
             if quick_looks > 0 || LOCKED_OUT.iter().any(|code| health.holds(code)) {
                 quick_looks = quick_looks.saturating_sub(1);
                 tokio::time::sleep(INTERVAL).await;
-            } else if tokio::time::timeout(IDLE_INTERVAL, activity.changed()).await.is_ok() {
+            } else if tokio::time::timeout(idle_pause, activity.changed()).await.is_ok() {
                 quick_looks = LOOKS_AFTER_NEWS;
             }
             let now = self.agent.now().mono;

@@ -9,7 +9,7 @@ use nix::errno::Errno;
 use nix::sys::resource::{Resource, getrlimit};
 use parking_lot::{Mutex, MutexGuard};
 
-use homing_system::boxed;
+use homing_system::{boxed, clock};
 
 use crate::health::Health;
 
@@ -44,7 +44,7 @@ pub fn check(health: &Health) {
 #[boxed]
 pub async fn watch(health: Arc<Health>) {
     loop {
-        tokio::time::sleep(CHECK_PERIOD).await;
+        tokio::time::sleep(clock::on_beat(CHECK_PERIOD)).await;
         check(&health);
     }
 }

@@ -10,13 +10,14 @@ use homing_home::descriptors;
 use homing_home::health::Health;
 use homing_relay::CLIENTS_MAX;
 use homing_relay::role::RelayRole;
+use homing_system::clock;
 
 const CHECK_PERIOD: Duration = Duration::from_secs(10);
 
 /// Keeps the health item up to date until the agent stops.
 pub(crate) async fn watch(agent: AgentHandle, relay: Option<Arc<RelayRole>>, health: Arc<Health>) {
     loop {
-        tokio::time::sleep(CHECK_PERIOD).await;
+        tokio::time::sleep(clock::on_beat(CHECK_PERIOD)).await;
         let Ok(mut usage) = agent.query(Agent::usage).await else { return };
         if let Some(relay) = &relay {
             usage.extend(of_relay(relay.counts().clients, descriptors::limit()));

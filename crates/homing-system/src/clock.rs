@@ -3,6 +3,7 @@
 //! Deadlines use a clock that counts while the machine is suspended: an agent that slept for an
 //! hour must see the hour, or it would trust links that died long ago.
 
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use homing_base::{Mono, Now, Wall};
@@ -16,6 +17,9 @@ const CLOCKS: (ClockId, ClockId) = (
     ClockId::from_raw(nix::libc::CLOCK_MONOTONIC_RAW),
     ClockId::from_raw(nix::libc::CLOCK_UPTIME_RAW),
 );
+
+/// The time between the moments at which an idle process does its regular checks.
+const BEAT: Duration = Duration::from_secs(5);
 
 /// Both clocks of this process.
 #[derive(Clone, Copy, Debug)]
@@ -76,6 +80,39 @@ pub fn awake_since_boot() -> Mono {
     Mono::default().after(time.expect("the system has a monotonic clock"))
 }
 
+/// Shortens the pause between two regular checks by less than 5 s, so that it ends together with the
+/// others of this process. Waking up costs more than most checks, and drains a battery.
+#[must_use]
+pub fn on_beat(pause: Duration) -> Duration {
+    static FIRST: LazyLock<Mono> = LazyLock::new(awake_since_boot);
+    let first = *FIRST;
+    shorten_to_beat(awake_since_boot().since(first), pause)
+}
+
+fn shorten_to_beat(elapsed: Duration, pause: Duration) -> Duration {
+    let excess = (elapsed + pause).as_millis() % BEAT.as_millis();
+    if pause < BEAT { pause } else { pause - Duration::from_millis(excess as u64) }
+}
+
 fn boot_time() -> Duration {
     clock_gettime(CLOCKS.0).map(Duration::from).expect("the system has a boot-time clock")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn regular_checks_meet_and_keep_their_periods() {
+        let millis = Duration::from_millis;
+        for (elapsed, pause, expected) in [
+            (1_300, 5_000, 3_700),
+            (2_900, 10_000, 7_100),
+            (10_002, 10_000, 9_998),
+            (3_000, 27_000, 27_000),
+            (4_999, 800, 800),
+        ] {
+            assert_eq!(shorten_to_beat(millis(elapsed), millis(pause)), millis(expected));
+        }
+    }
 }

@@ -81,6 +81,6 @@ pub(crate) async fn after(time: Mono) {
 pub(crate) async fn run() {
     loop {
         check();
-        sleep(PAUSE_MIN / 2).await;
+        sleep(clock::on_beat(PAUSE_MIN / 2)).await;
     }
 }

@@ -9,7 +9,7 @@ use homing_control::agent::AgentHandle;
 use homing_core::Command;
 use homing_core::dht::mode::{Advisor, Measurements, SETTING_NAME};
 use homing_core::io::ReferenceCommand;
-use homing_system::boxed;
+use homing_system::{boxed, clock};
 
 /// The sampling interval, shortened if the configured hold time is short.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
@@ -19,7 +19,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 pub async fn run(agent: AgentHandle, hold_time: Duration) {
     let mut advisor = Advisor::new(hold_time);
     loop {
-        tokio::time::sleep(CHECK_INTERVAL.min(hold_time / 2)).await;
+        tokio::time::sleep(clock::on_beat(CHECK_INTERVAL.min(hold_time / 2))).await;
         look_at_churn(&agent, &mut advisor).await;
     }
 }

@@ -11,6 +11,7 @@ use homing_base::fleet::{FleetError, FleetId};
 use homing_base::{IdentityKey, Mono, Name, Wall};
 use homing_control::agent::blocking;
 use homing_core::io::FleetView;
+use homing_system::clock;
 use tracing::{info, warn};
 use zeroize::Zeroizing;
 
@@ -105,7 +106,8 @@ impl Applicant {
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
             if all.values().all(|attempts| attempts.cause().is_none()) {
-                let _ = tokio::time::timeout(CHECK_IDLE_INTERVAL, activity.changed()).await;
+                let pause = clock::on_beat(CHECK_IDLE_INTERVAL);
+                let _ = tokio::time::timeout(pause, activity.changed()).await;
             }
             let mut before = std::mem::take(&mut all);
             let mut causes = Vec::new();

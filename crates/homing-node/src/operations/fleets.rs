@@ -24,6 +24,7 @@ use homing_fleet::oidc::workload::Workload;
 use homing_fleet::startup::{Credential, Join};
 use homing_fleet::{Admin, Keyring, losses, roster, select, services, startup, update, view};
 use homing_home::identity_file;
+use homing_system::clock;
 use homing_transport::paths;
 use tracing::warn;
 
@@ -248,7 +249,7 @@ impl Node {
             for note in admin.take_delivery().notes {
                 warn!("{note}");
             }
-            let _ = tokio::time::timeout(HELD_BACK_RETRY, activity.changed()).await;
+            let _ = tokio::time::timeout(clock::on_beat(HELD_BACK_RETRY), activity.changed()).await;
         }
     }
 

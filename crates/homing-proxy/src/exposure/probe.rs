@@ -190,7 +190,7 @@ impl Upstream {
     async fn look_while_up(&self, in_fleet: &mut watch::Receiver<bool>) {
         let mut can_see = in_fleet.wait_for(|in_fleet| *in_fleet).await.is_ok();
         while can_see {
-            sleep(LOOK_INTERVAL).await;
+            sleep(clock::on_beat(LOOK_INTERVAL)).await;
             let is_listening = self.is_listening();
             if is_listening == Some(false) && self.connect().await.is_err() {
                 return;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use homing_system::boxed;
+use homing_system::{boxed, clock};
 use tracing::debug;
 
 use super::limits;
@@ -56,7 +56,7 @@ impl Content {
                 () = self.changed.notified() => {}
                 // The first fleet makes the store worth announcing.
                 () = first_fleet, if !had_fleet => {}
-                () = tokio::time::sleep(pause) => {}
+                () = tokio::time::sleep(clock::on_beat(pause)) => {}
             }
         }
     }

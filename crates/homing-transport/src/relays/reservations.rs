@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use homing_core::io::Door;
+use homing_system::clock;
 use iroh::EndpointId;
 use iroh::endpoint::{Connection, Path};
 use tokio::time::sleep;
@@ -68,7 +69,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
     let mut accounts = HashMap::new();
     loop {
         if shared.links.count() < PLACES {
-            sleep(CHECK_PERIOD_SMALL).await;
+            sleep(clock::on_beat(CHECK_PERIOD_SMALL)).await;
             continue;
         }
         let holders = find_holders(&shared, &mut accounts).await;
