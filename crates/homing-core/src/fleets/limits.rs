@@ -81,6 +81,8 @@ pub const RESTART_GRACE: Duration = Duration::from_secs(4);
 pub const RESTART_AGE_MAX: Duration = Duration::from_secs(10);
 /// Interval at which a member in doubt is checked for an answer.
 pub const DOUBT_POLL: Duration = Duration::from_millis(100);
+/// The same once the doubt has lasted for seconds.
+pub const DOUBT_POLL_MAX: Duration = Duration::from_secs(1);
 /// How long a member is dialled before it counts as stopped, if no relay can tell.
 pub const GIVE_UP_AFTER: Duration = Duration::from_millis(1_500);
 /// Peers that one query is sent to.

@@ -21,8 +21,8 @@ use crate::agent::protocols::availability;
 use crate::agent::state::State;
 use crate::deadlines::Deadlines;
 use crate::fleets::limits::{
-    DOUBT_PER_CALLER, DOUBT_POLL, DOUBT_TIMEOUT, GIVE_UP_AFTER, RESTART_AGE_MAX, RESTART_GRACE,
-    SUSPECT_AFTER,
+    DOUBT_PER_CALLER, DOUBT_POLL, DOUBT_POLL_MAX, DOUBT_TIMEOUT, GIVE_UP_AFTER, RESTART_AGE_MAX,
+    RESTART_GRACE, SUSPECT_AFTER,
 };
 use crate::io::PeerRef;
 use crate::limits::BUSY_MAX;
@@ -131,7 +131,8 @@ impl Context<'_, FleetState> {
         if !self.fleets.silence.is_in_doubt(peer) {
             let FleetState { silence, machine, .. } = self.own();
             silence.doubts.insert(peer, now);
-            silence.next_poll.get_or_insert(now.after(DOUBT_POLL));
+            let soon = now.after(DOUBT_POLL);
+            silence.next_poll = Some(silence.next_poll.map_or(soon, |at| at.min(soon)));
             machine.touch_replica(peer);
             self.emit(Change::DoubtPeer(peer));
         }
@@ -162,9 +163,12 @@ impl Context<'_, FleetState> {
                 machine.set_silent(now, peer, true);
             }
         }
-        // The answer to a probe does not make the parts tick.
+        // The answer to a probe does not make the parts tick. In an overload it can take many
+        // seconds, and frequent looks would add to that.
         let silence = &mut self.own().silence;
-        silence.next_poll = (!silence.doubts.is_empty()).then(|| now.mono.after(DOUBT_POLL));
+        let age = silence.doubts.values().map(|since| now.mono.since(*since)).min();
+        silence.next_poll =
+            age.map(|it| now.mono.after((it / 8).clamp(DOUBT_POLL, DOUBT_POLL_MAX)));
     }
 
     /// Returns whether a peer in doubt has had its time to answer.
