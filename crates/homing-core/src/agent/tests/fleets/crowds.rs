@@ -4,7 +4,7 @@ use super::*;
 use crate::fleets::limits::{CONTACTS_MAX, FIND_TIMEOUT, FINDS_RUNNING_MAX, TWINS_GONE_MAX};
 use crate::fleets::wire::{Exchange, FleetHello, FleetMessage, REVISION, Summary};
 use crate::limits::{BUSY_MAX, RELAY_CROWD_MIN};
-use crate::message::Message;
+use crate::message::{ByeReason, Message};
 use crate::work;
 
 const RELAY: u8 = 9;
@@ -381,17 +381,23 @@ fn a_job_that_calls_before_it_has_the_whole_ledger_needs_no_front_link() {
     assert_eq!(fleet.world.agent(DB).counters().links_proven, before + 1);
 }
 
+/// Lets the worker call a hub with a crowd, which closes the link and is killed.
+fn after_hub_has_said(reason: ByeReason) -> Fleet {
+    let (mut fleet, _) = Fleet::for_jobs();
+    fleet.connect(WORKER, "postgres.research", "5432").unwrap();
+    fleet.world.run_for(secs(4));
+    let link = fleet.world.view(WORKER, DB).unwrap().links[0].link;
+    fleet.world.inject(WORKER, link, Message::Pace(5_000));
+    fleet.world.log.clear();
+    fleet.world.inject(WORKER, link, Message::Bye(reason));
+    fleet.world.kill(DB);
+    fleet
+}
+
 #[test]
 fn a_hub_that_has_stopped_is_left_alone_until_it_is_back_or_overdue() {
     for is_back in [true, false] {
-        let (mut fleet, _) = Fleet::for_jobs();
-        fleet.connect(WORKER, "postgres.research", "5432").unwrap();
-        fleet.world.run_for(secs(4));
-        let link = fleet.world.view(WORKER, DB).unwrap().links[0].link;
-        fleet.world.inject(WORKER, link, Message::Pace(5_000));
-        fleet.world.log.clear();
-        fleet.world.inject(WORKER, link, Message::Bye(crate::message::ByeReason::Stopping));
-        fleet.world.kill(DB);
+        let mut fleet = after_hub_has_said(ByeReason::Stopping);
         let early = fleet.connect(WORKER, "postgres.research", "5432");
         assert!(matches!(early, Err(Failure::Busy { .. })), "{early:?}");
         let asks_relay = |output: &Output| {
@@ -415,13 +421,7 @@ fn a_hub_that_has_stopped_is_left_alone_until_it_is_back_or_overdue() {
 #[test]
 fn a_hub_that_has_stopped_unseen_is_not_dialled_again_in_a_congestion() {
     for is_congested in [true, false] {
-        let (mut fleet, _) = Fleet::for_jobs();
-        fleet.connect(WORKER, "postgres.research", "5432").unwrap();
-        fleet.world.run_for(secs(4));
-        let link = fleet.world.view(WORKER, DB).unwrap().links[0].link;
-        fleet.world.inject(WORKER, link, Message::Pace(5_000));
-        fleet.world.inject(WORKER, link, Message::Bye(crate::message::ByeReason::Idle));
-        fleet.world.kill(DB);
+        let mut fleet = after_hub_has_said(ByeReason::Idle);
         fleet.world.run_for(secs(5));
         let behind: &[u8] = if is_congested { &[WORKER] } else { &[] };
         // The first call finds out what the relay knows.
