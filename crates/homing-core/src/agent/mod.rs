@@ -234,7 +234,7 @@ impl Agent {
             self.apply_changes();
         }
         // Commands that started or ended change which peers are needed.
-        self.part::<Dialer>().review_needs();
+        self.part::<Dialer>().follow_commands();
         self.apply_changes();
         self.part::<Connections>().send_watches();
         self.part::<Connections>().schedule_links();

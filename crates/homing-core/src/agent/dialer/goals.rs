@@ -63,8 +63,8 @@ impl Context<'_, Dialer> {
         self.is_active() && self.instance.own.record().is_some()
     }
 
-    /// Does the part of a tick that depends on commands. Choosing the seeds costs more than all of it.
-    pub(crate) fn review_needs(&mut self) {
+    /// Does the part of a tick that depends on commands, which the choice of seeds does not.
+    pub(crate) fn follow_commands(&mut self) {
         self.review_inquiries();
         self.review_lan();
         self.review_goals();

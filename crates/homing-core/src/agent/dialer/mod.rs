@@ -306,7 +306,7 @@ impl Part for Context<'_, Dialer> {
 
     fn tick(&mut self) {
         self.review_seeds();
-        self.review_needs();
+        self.follow_commands();
     }
 
     fn next_wakeup(&self) -> Option<Mono> {
