@@ -45,15 +45,16 @@ impl Monitor {
     pub async fn run(self) {
         let mut reminders = Reminders::default();
         let mut activity = self.dialer.fleet_activity.subscribe();
+        let mut is_changing = true;
         while let Ok(fleets) = self.refresh().await {
             self.announce(&fleets, &mut reminders);
             let was_settled = self.is_settled(&fleets);
-            tokio::time::sleep(INTERVAL).await;
-            // A warning may have come up in the meantime.
-            if was_settled && self.is_settled(&fleets) {
-                let pause = clock::on_beat(IDLE_INTERVAL - INTERVAL);
-                let _ = tokio::time::timeout(pause, activity.changed()).await;
+            if is_changing || !was_settled {
+                tokio::time::sleep(INTERVAL).await;
             }
+            // A warning may have come up in the meantime.
+            let is_settled = was_settled && self.is_settled(&fleets);
+            is_changing = !is_settled || clock::news_or_beat(&mut activity, IDLE_INTERVAL).await;
             activity.mark_unchanged();
         }
     }

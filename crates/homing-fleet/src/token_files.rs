@@ -126,11 +126,10 @@ impl Watcher {
         let mut versions = Vec::<(Version, PathBuf)>::new();
         let (mut next_read, mut quick_looks) = (self.agent.now().mono, LOOKS_AFTER_NEWS);
         loop {
-            let idle_pause = clock::on_beat(IDLE_INTERVAL);
             if quick_looks > 0 || LOCKED_OUT.iter().any(|code| health.holds(code)) {
                 quick_looks = quick_looks.saturating_sub(1);
                 tokio::time::sleep(INTERVAL).await;
-            } else if tokio::time::timeout(idle_pause, activity.changed()).await.is_ok() {
+            } else if clock::news_or_beat(&mut activity, IDLE_INTERVAL).await {
                 quick_looks = LOOKS_AFTER_NEWS;
             }
             let now = self.agent.now().mono;

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use homing_base::{Mono, Now, Wall};
 use nix::time::{ClockId, clock_gettime};
+use tokio::sync::watch;
 
 /// The monotonic clocks that do and do not count while the machine is suspended.
 #[cfg(target_os = "linux")]
@@ -87,6 +88,11 @@ pub fn on_beat(pause: Duration) -> Duration {
     static FIRST: LazyLock<Mono> = LazyLock::new(awake_since_boot);
     let first = *FIRST;
     shorten_to_beat(awake_since_boot().since(first), pause)
+}
+
+/// Waits for news, at most until the next regular check, and returns whether any came.
+pub async fn news_or_beat(news: &mut watch::Receiver<()>, pause: Duration) -> bool {
+    tokio::time::timeout(on_beat(pause), news.changed()).await.is_ok()
 }
 
 fn shorten_to_beat(elapsed: Duration, pause: Duration) -> Duration {

@@ -103,12 +103,13 @@ impl Applicant {
             all.insert(fleet, attempts);
             application
         });
+        let mut had_news = true;
         loop {
-            tokio::time::sleep(CHECK_INTERVAL).await;
-            if all.values().all(|attempts| attempts.cause().is_none()) {
-                let pause = clock::on_beat(CHECK_IDLE_INTERVAL);
-                let _ = tokio::time::timeout(pause, activity.changed()).await;
+            let is_outside = all.values().any(|attempts| attempts.cause().is_some());
+            if had_news || is_outside {
+                tokio::time::sleep(CHECK_INTERVAL).await;
             }
+            had_news = is_outside || clock::news_or_beat(&mut activity, CHECK_IDLE_INTERVAL).await;
             let mut before = std::mem::take(&mut all);
             let mut causes = Vec::new();
             for application in self.applications(first.as_ref()).await {

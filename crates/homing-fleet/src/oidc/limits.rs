@@ -71,7 +71,7 @@ pub(crate) const SYNC_WAIT: Duration = Duration::from_secs(5);
 pub(crate) const START_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The shortest interval at which a running workload looks at its memberships.
 pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// The further time between looks while it is a member and its fleets have no news.
+/// The time between looks while it is a member and its fleets have no news.
 pub(crate) const CHECK_IDLE_INTERVAL: Duration = Duration::from_secs(15);
 /// The delays between the attempts of a running workload.
 pub(crate) const REAPPLY: Backoff = Backoff::new(RETRY.first, Duration::from_secs(10));

@@ -238,8 +238,11 @@ impl Node {
     /// Publishes the rotations and dismissals that wait for the fleet, until the agent stops.
     pub(crate) async fn publish_held_back(self) {
         let mut activity = self.shared.dialer.fleet_activity.subscribe();
+        let mut had_news = true;
         loop {
-            tokio::time::sleep(HELD_BACK_PAUSE).await;
+            if had_news {
+                tokio::time::sleep(HELD_BACK_PAUSE).await;
+            }
             activity.mark_unchanged();
             let admin = self.fleet_admin();
             if let Err(error) = admin.publish_held_back().await {
@@ -249,7 +252,7 @@ impl Node {
             for note in admin.take_delivery().notes {
                 warn!("{note}");
             }
-            let _ = tokio::time::timeout(clock::on_beat(HELD_BACK_RETRY), activity.changed()).await;
+            had_news = clock::news_or_beat(&mut activity, HELD_BACK_RETRY).await;
         }
     }
 

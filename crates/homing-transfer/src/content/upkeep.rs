@@ -29,10 +29,9 @@ impl Content {
             self.note_named(&views);
             self.tend_own(&views);
             self.tell_keepers();
+            let usual_pause = limits::UPKEEP_PAUSE * (1 + views.len() as u32 / 1_024);
             // Looking at a large store must not take more than a hundredth of the time.
-            let pause = (limits::UPKEEP_PAUSE * (1 + views.len() as u32 / 1_024))
-                .max(self.mono().since(began) * 100)
-                .min(limits::RECHECK_PAUSE * 10);
+            let least_pause = self.mono().since(began) * 100;
             let has_many = views.len() > limits::FEW_REFERENCES;
             self.tend_kept(views);
             let has_full_keepers = !self.refusals.lock().full_keepers.is_empty();
@@ -52,11 +51,13 @@ impl Content {
                     tokio::time::sleep(limits::SEARCH_PAUSE).await;
                 }
             };
+            let pause =
+                clock::on_beat(usual_pause).max(least_pause).min(limits::RECHECK_PAUSE * 10);
             tokio::select! {
                 () = self.changed.notified() => {}
                 // The first fleet makes the store worth announcing.
                 () = first_fleet, if !had_fleet => {}
-                () = tokio::time::sleep(clock::on_beat(pause)) => {}
+                () = tokio::time::sleep(pause) => {}
             }
         }
     }
