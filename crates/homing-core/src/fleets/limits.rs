@@ -79,10 +79,6 @@ pub const SUSPICION_KEPT: Duration = Duration::from_secs(10);
 pub const RESTART_GRACE: Duration = Duration::from_secs(4);
 /// An older record of a new instance does not show that it still runs.
 pub const RESTART_AGE_MAX: Duration = Duration::from_secs(10);
-/// Interval at which a member in doubt is checked for an answer.
-pub const DOUBT_POLL: Duration = Duration::from_millis(100);
-/// The same once the doubt has lasted for seconds.
-pub const DOUBT_POLL_MAX: Duration = Duration::from_secs(1);
 /// How long a member is dialled before it counts as stopped, if no relay can tell.
 pub const GIVE_UP_AFTER: Duration = Duration::from_millis(1_500);
 /// Peers that one query is sent to.
@@ -159,6 +155,8 @@ pub const FELLOWS_SETTLED: Duration = Duration::from_secs(120);
 pub const FELLOWS_MIN: usize = 2;
 /// How long after a start the calls of members wait for news of removals, if none is on its way.
 pub const CATCH_UP: Duration = Duration::from_secs(6);
+/// How often it checks meanwhile whether its probes have been answered.
+pub const CATCH_UP_POLL: Duration = Duration::from_millis(100);
 /// The sleep after which they wait too, if no relay is linked.
 pub const CATCH_UP_SLEEP: Duration = Duration::from_secs(10);
 /// Members whose ledgers end that wait in a relay's place. The first may be the removed caller.

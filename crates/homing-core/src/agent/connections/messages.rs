@@ -28,6 +28,11 @@ impl Context<'_, Connections> {
         if is_within {
             link.liveness.on_heard(now.mono);
         }
+        if link.liveness.take_answered_doubt()
+            && let Some(peer) = peer
+        {
+            self.emit(Change::LivenessChanged(peer));
+        }
         *self.counters().messages_in.entry(kind).or_default() += 1;
         match (budget, peer) {
             (Some(budget), _) if !is_within => (budget.shed)(self.counters()),

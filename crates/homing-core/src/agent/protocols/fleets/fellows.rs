@@ -12,7 +12,7 @@ use crate::agent::context::Context;
 use crate::agent::locality::own_addresses;
 use crate::agent::overload;
 use crate::agent::state::State;
-use crate::fleets::limits::{CATCH_UP, CATCH_UP_SLEEP, CATCH_UP_SOURCES, DOUBT_POLL};
+use crate::fleets::limits::{CATCH_UP, CATCH_UP_POLL, CATCH_UP_SLEEP, CATCH_UP_SOURCES};
 use crate::limits::BUSY_MAX;
 
 /// Lists the fleets that this member would reach through a relay, if one were linked.
@@ -97,7 +97,7 @@ impl Context<'_, FleetState> {
         let ends = self.fleets.catch_up_ends?;
         // The answer to a probe does not make the parts tick.
         let is_polled = self.fleets.woke_at.is_some() || ends <= self.now.mono;
-        Some(if is_polled { self.now.mono.after(DOUBT_POLL) } else { ends })
+        Some(if is_polled { self.now.mono.after(CATCH_UP_POLL) } else { ends })
     }
 
     /// Lets calls in once this agent has heard who was removed in its absence, or has tried to.

@@ -239,6 +239,7 @@ impl Part for Context<'_, FleetState> {
         self.follow_restart(change);
         self.follow_exclusions(change);
         if let Some(peer) = change.peer() {
+            self.touch_doubt(peer);
             self.update_wait(peer);
         }
     }

@@ -6,7 +6,6 @@
 //! A node also doubts its own link to a member that its relay reports as offline.
 
 use std::collections::BTreeMap;
-use std::mem::take;
 use std::time::Duration;
 
 use homing_base::{Mono, NodeId, Record};
@@ -21,8 +20,7 @@ use crate::agent::protocols::availability;
 use crate::agent::state::State;
 use crate::deadlines::Deadlines;
 use crate::fleets::limits::{
-    DOUBT_PER_CALLER, DOUBT_POLL, DOUBT_POLL_MAX, DOUBT_TIMEOUT, GIVE_UP_AFTER, RESTART_AGE_MAX,
-    RESTART_GRACE, SUSPECT_AFTER,
+    DOUBT_PER_CALLER, DOUBT_TIMEOUT, GIVE_UP_AFTER, RESTART_AGE_MAX, RESTART_GRACE, SUSPECT_AFTER,
 };
 use crate::io::PeerRef;
 use crate::limits::BUSY_MAX;
@@ -39,7 +37,8 @@ pub(super) struct Silence {
     judged: usize,
     /// The linked peers that may have stopped, and since when.
     doubts: BTreeMap<NodeId, Mono>,
-    next_poll: Option<Mono>,
+    /// When each of them counts as silent, if it has been probed.
+    verdicts: Deadlines<NodeId>,
     /// The contacts whose new instance has had no link yet, and until when that is excused.
     restarted: Deadlines<NodeId>,
 }
@@ -62,7 +61,7 @@ impl Silence {
     }
 
     pub(super) fn deadline(&self) -> Option<Mono> {
-        self.steps.next().into_iter().chain(self.next_poll).min()
+        self.steps.next().into_iter().chain(self.verdicts.next()).min()
     }
 }
 
@@ -131,56 +130,57 @@ impl Context<'_, FleetState> {
         if !self.fleets.silence.is_in_doubt(peer) {
             let FleetState { silence, machine, .. } = self.own();
             silence.doubts.insert(peer, now);
-            let soon = now.after(DOUBT_POLL);
-            silence.next_poll = Some(silence.next_poll.map_or(soon, |at| at.min(soon)));
+            silence.verdicts.set(peer, Some(now));
             machine.touch_replica(peer);
             self.emit(Change::DoubtPeer(peer));
         }
     }
 
     pub(super) fn review_silence(&mut self) {
-        if self.fleets.silence.next_poll.is_some_and(|at| at <= self.now.mono) {
-            self.review_doubts();
+        let now = self.now.mono;
+        for peer in self.own().silence.verdicts.take_due(now) {
+            self.review_doubt(peer);
         }
         self.review_waits();
     }
 
-    fn review_doubts(&mut self) {
-        let now = self.now;
-        for (peer, since) in take(&mut self.own().silence.doubts) {
-            let links = self.connections.links.of(peer).filter(|link| !link.brief);
-            let heard = links.map(|link| link.liveness.heard).max();
-            let is_open = heard.is_some_and(|heard| heard <= since);
-            let is_late = is_open && self.is_late(peer);
-            let FleetState { silence, machine, .. } = self.own();
-            if !is_open {
-                machine.set_silent(now, peer, false);
-                machine.touch_replica(peer);
-                continue;
-            }
-            silence.doubts.insert(peer, since);
-            if is_late {
-                machine.set_silent(now, peer, true);
-            }
+    /// Has the next tick look at a peer in doubt, because something about it has changed.
+    pub(super) fn touch_doubt(&mut self, peer: NodeId) {
+        let now = self.now.mono;
+        if self.fleets.silence.is_in_doubt(peer) {
+            self.own().silence.verdicts.set(peer, Some(now));
         }
-        // The answer to a probe does not make the parts tick. In an overload it can take many
-        // seconds, and frequent looks would add to that.
-        let silence = &mut self.own().silence;
-        let age = silence.doubts.values().map(|since| now.mono.since(*since)).min();
-        silence.next_poll =
-            age.map(|it| now.mono.after((it / 8).clamp(DOUBT_POLL, DOUBT_POLL_MAX)));
     }
 
-    /// Returns whether a peer in doubt has had its time to answer.
-    fn is_late(&self, peer: NodeId) -> bool {
+    /// Ends a doubt that has been answered, or gives its verdict, or schedules that.
+    fn review_doubt(&mut self, peer: NodeId) {
+        let now = self.now;
+        let Some(&since) = self.fleets.silence.doubts.get(&peer) else { return };
+        let links = self.connections.links.of(peer).filter(|link| !link.brief);
+        let heard = links.map(|link| link.liveness.heard).max();
+        let late_at = self.late_at(peer);
+        let FleetState { silence, machine, .. } = self.own();
+        if heard.is_none_or(|heard| heard > since) {
+            silence.doubts.remove(&peer);
+            machine.set_silent(now, peer, false);
+            machine.touch_replica(peer);
+        } else if late_at.is_some_and(|at| at <= now.mono) {
+            machine.set_silent(now, peer, true);
+        } else {
+            silence.verdicts.set(peer, late_at);
+        }
+    }
+
+    /// Returns when a peer in doubt has had its time to answer; `None` until it has been probed.
+    fn late_at(&self, peer: NodeId) -> Option<Mono> {
         let now = self.now.mono;
-        let Some(probed) = self.probed_at(peer) else { return false };
+        let probed = self.probed_at(peer)?;
         let start = probed.max(self.connections.stalled_at.unwrap_or_default());
         let lag = self.connections.links.of(peer).map(|link| link.liveness.lag(now)).max();
         let others = self.fleets.machine.suspecters(now, peer).skip(1).count();
         let crowd = DOUBT_PER_CALLER * u32::try_from(others).unwrap_or(u32::MAX);
-        now.since(start)
-            >= DOUBT_TIMEOUT.max(3 * lag.unwrap_or_default()) + crowd + self.leeway(peer)
+        let patience = DOUBT_TIMEOUT.max(3 * lag.unwrap_or_default());
+        Some(start.after(patience + crowd + self.leeway(peer)))
     }
 
     /// Returns the further time that a linked peer has in a crowd, where a false alarm adds to the

@@ -303,6 +303,24 @@ fn a_large_relay_reports_a_silent_member_long_before_it_closes_its_link() {
 }
 
 #[test]
+fn an_old_doubt_ends_with_the_first_message() {
+    let (mut fleet, token) = Fleet::for_jobs();
+    fleet.gather(RELAY_CROWD_MIN as u64, &token);
+    let is_stopped =
+        |fleet: &Fleet| fleet.world.agent(WORKER).state.fleets.machine.is_reported_stopped(id(DB));
+    fleet.world.dark.insert(DB);
+    let sleeper = fleet.world.nodes.remove(&DB).unwrap();
+    fleet.world.begin(WORKER, ping(DB));
+    fleet.world.run_for(millis(9_300));
+    assert!(is_stopped(&fleet));
+    fleet.world.nodes.insert(DB, sleeper);
+    fleet.world.dark.clear();
+    fleet.world.begin(DB, ping(RELAY));
+    fleet.world.run_for(millis(80));
+    assert!(!is_stopped(&fleet));
+}
+
+#[test]
 fn a_hub_that_wakes_up_late_spreads_its_probes_over_its_pace() {
     for (callers, busiest_percent) in [(10, 100..=150), (200, 1..=10)] {
         let (mut fleet, token) = Fleet::for_jobs();
