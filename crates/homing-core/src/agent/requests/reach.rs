@@ -20,8 +20,8 @@ use crate::message::{EchoReply, Message, Refusal};
 pub(super) struct Echoes {
     sent: BTreeMap<u64, (LinkId, Mono)>,
     again: Option<Mono>,
+    /// How often the peer has answered that it does not trust this agent.
     refusals: u32,
-    refusal: Option<Refusal>,
 }
 
 impl Context<'_, Requests> {
@@ -46,10 +46,12 @@ impl Context<'_, Requests> {
         if ends <= now {
             let what = "an answer over a live link";
             let is_delayed = overload::is_delayed(self, now, link, began);
-            return match echoes.refusal {
-                Some(refusal) => self.reply(request, Err(Failure::Refused { peer, refusal })),
-                None if is_delayed => self.reply_busy(request, peer, what),
-                None => self.time_out(request, what),
+            let refusal = Refusal::NotTrusted;
+            return match echoes.refusals {
+                // The first ping can reach a peer that has moved before its trust is restored.
+                2.. => self.reply(request, Err(Failure::Refused { peer, refusal })),
+                _ if is_delayed => self.reply_busy(request, peer, what),
+                _ => self.time_out(request, what),
             };
         }
         let link = link.id;
@@ -80,7 +82,6 @@ impl Context<'_, Requests> {
             return self.reply(request, Ok(Answer::Pinged { peer, rtt: now.since(sent), link }));
         };
         echoes.refusals += 1;
-        echoes.refusal = Some(refusal);
         echoes.again = Some(now.after(ECHO_AFTER_REFUSAL));
         // The peer does not see mutual trust yet; our statements may still be in flight.
         if refusal != Refusal::NotTrusted || echoes.refusals >= ECHO_REFUSALS_MAX {

@@ -2,7 +2,7 @@
 
 use super::world::*;
 use crate::io::*;
-use crate::message::{Message, TrustSync};
+use crate::message::{EchoReply, Message, Refusal, TrustSync};
 use homing_base::{Seq, Statement, StatementKind, Wall};
 
 use TrustState::{Expired, Mutual, None as Nothing, Pending, RejectedByPeer, RejectedByUs};
@@ -370,13 +370,35 @@ fn a_stranger_may_ask_for_trust_and_for_nothing_else() {
     world.inject(1, link, Message::Watch(vec![id(2)]));
     assert!(world.heard(1, link).is_empty());
     world.inject(1, link, Message::Echo(7));
-    let refused = Some(crate::message::Refusal::NotTrusted);
-    let reply = Message::EchoReply(crate::message::EchoReply { token: 7, refused });
+    let refused = Some(Refusal::NotTrusted);
+    let reply = Message::EchoReply(EchoReply { token: 7, refused });
     assert_eq!(world.heard(1, link), [&reply]);
     let mine = Some(request(5, 1, WALL));
     world.inject(1, link, Message::Trust(TrustSync { mine, yours: None }));
     assert_eq!(world.state(1, 5), Pending);
     assert!(!world.heard(1, link).iter().any(|m| matches!(m, Message::Candidates(_))));
+}
+
+#[test]
+fn a_ping_that_runs_out_of_time_believes_only_a_repeated_refusal() {
+    for refusals in [1, 2] {
+        let mut world = World::friends();
+        let link = world.view(1, 2).unwrap().links[0].link;
+        world.nodes.remove(&2);
+        let timeout = millis(150 * refusals - 50);
+        let request = world.begin(1, Command::Ping { peer: PeerRef::NodeId(id(2)), timeout });
+        for _ in 0..refusals {
+            let token = world.heard(1, link).into_iter().rev().find_map(|message| match message {
+                Message::Echo(token) => Some(*token),
+                _ => None,
+            });
+            let reply = EchoReply { token: token.unwrap(), refused: Some(Refusal::NotTrusted) };
+            world.inject(1, link, Message::EchoReply(reply));
+            world.run_for(millis(160));
+        }
+        let failure = world.replies[&request].as_ref().unwrap_err();
+        assert_eq!(matches!(failure, Failure::Refused { .. }), refusals == 2, "{failure:?}");
+    }
 }
 
 #[test]
