@@ -57,8 +57,6 @@ pub(crate) struct Liveness {
     pub lagged: Option<Lag>,
     /// Since when only the peer's transport has responded.
     stuck_since: Option<Mono>,
-    /// Since when a sign of life has been awaited, after a doubt.
-    doubted: Option<Mono>,
     /// When the latest probe that was answered had been sent.
     answered: Mono,
     trial: Option<Trial>,
@@ -134,7 +132,6 @@ impl Liveness {
             fastest: None,
             lagged: None,
             stuck_since: None,
-            doubted: None,
             answered: now,
             trial: None,
             rtt: None,
@@ -171,13 +168,7 @@ impl Liveness {
     /// Checks the link soon, whatever pace the peer has asked for.
     pub(crate) fn doubt(&mut self, now: Mono) {
         self.paced_until = Mono::default();
-        self.doubted = Some(now);
         self.use_until(now.after(IN_USE_BRIEFLY));
-    }
-
-    /// Returns whether the last message was the first since a doubt, and forgets that doubt.
-    pub(crate) fn take_answered_doubt(&mut self) -> bool {
-        self.doubted.take_if(|since| *since < self.heard).is_some()
     }
 
     pub(crate) fn is_used_until(&self, until: Mono) -> bool {

@@ -10,7 +10,7 @@ use tracing::debug;
 use super::Connections;
 use crate::agent::change::Change;
 use crate::agent::context::Context;
-use crate::agent::protocols;
+use crate::agent::protocols::{self, fleets};
 use crate::io::{LinkId, Output};
 use crate::limits::{GARBAGE_MAX, WATCHES_MAX};
 use crate::message::{ByeReason, Message};
@@ -28,9 +28,7 @@ impl Context<'_, Connections> {
         if is_within {
             link.liveness.on_heard(now.mono);
         }
-        if link.liveness.take_answered_doubt()
-            && let Some(peer) = peer
-        {
+        if let Some(peer) = peer.filter(|peer| is_within && fleets::is_in_doubt(self, *peer)) {
             self.emit(Change::LivenessChanged(peer));
         }
         *self.counters().messages_in.entry(kind).or_default() += 1;

@@ -37,7 +37,7 @@ use crate::message::Message;
 pub(crate) use claims::has_unchecked_claim;
 pub(crate) use fellows::{is_changing_relays, is_fellow, without_relay};
 pub(crate) use replicas::{is_listing, replica_changes};
-pub(crate) use silence::{has_just_restarted, is_vouched_for};
+pub(crate) use silence::{has_just_restarted, is_in_doubt, is_vouched_for};
 pub(crate) use wanted::{is_seeking_fellows, is_worth_a_search, wants_member};
 
 /// Room for the encoding of [`Message::Fleet`] around its payload.

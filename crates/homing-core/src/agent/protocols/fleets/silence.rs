@@ -37,7 +37,7 @@ pub(super) struct Silence {
     judged: usize,
     /// The linked peers that may have stopped, and since when.
     doubts: BTreeMap<NodeId, Mono>,
-    /// When each of them counts as silent, if it has been probed.
+    /// When each of them is looked at: at once after a change, or when its answer is overdue.
     verdicts: Deadlines<NodeId>,
     /// The contacts whose new instance has had no link yet, and until when that is excused.
     restarted: Deadlines<NodeId>,
@@ -63,6 +63,11 @@ impl Silence {
     pub(super) fn deadline(&self) -> Option<Mono> {
         self.steps.next().into_iter().chain(self.verdicts.next()).min()
     }
+}
+
+/// Returns whether a peer may have stopped, so that its next message is news.
+pub(crate) fn is_in_doubt(state: &State, peer: NodeId) -> bool {
+    state.fleets.silence.is_in_doubt(peer)
 }
 
 /// Returns whether a linked relay says that a member runs. It checks one that keeps us waiting.
@@ -158,16 +163,16 @@ impl Context<'_, FleetState> {
         let Some(&since) = self.fleets.silence.doubts.get(&peer) else { return };
         let links = self.connections.links.of(peer).filter(|link| !link.brief);
         let heard = links.map(|link| link.liveness.heard).max();
-        let late_at = self.late_at(peer);
-        let FleetState { silence, machine, .. } = self.own();
         if heard.is_none_or(|heard| heard > since) {
+            let FleetState { silence, machine, .. } = self.own();
             silence.doubts.remove(&peer);
             machine.set_silent(now, peer, false);
-            machine.touch_replica(peer);
-        } else if late_at.is_some_and(|at| at <= now.mono) {
-            machine.set_silent(now, peer, true);
-        } else {
-            silence.verdicts.set(peer, late_at);
+            return machine.touch_replica(peer);
+        }
+        match self.late_at(peer) {
+            Some(at) if at <= now.mono => self.own().machine.set_silent(now, peer, true),
+            // The peer keeps the time that it was given, even if the reasons expire meanwhile.
+            late_at => self.own().silence.verdicts.set(peer, late_at),
         }
     }
 
