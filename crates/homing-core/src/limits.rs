@@ -326,6 +326,9 @@ pub const ECHO_REPEAT: Duration = Duration::from_millis(500);
 pub const ECHO_AFTER_REFUSAL: Duration = Duration::from_millis(150);
 /// Number of such retries.
 pub const ECHO_REFUSALS_MAX: u32 = 6;
+/// Refusals that are believed when the ping's time is over. The first ping can reach a peer that
+/// has moved before its trust is restored.
+pub const ECHO_REFUSALS_MIN: u32 = 2;
 
 // ---- replaced keys
 

@@ -155,10 +155,10 @@ pub const FELLOWS_SETTLED: Duration = Duration::from_secs(120);
 pub const FELLOWS_MIN: usize = 2;
 /// How long after a start the calls of members wait for news of removals, if none is on its way.
 pub const CATCH_UP: Duration = Duration::from_secs(6);
-/// How often it checks meanwhile whether its probes have been answered.
-pub const CATCH_UP_POLL: Duration = Duration::from_millis(100);
 /// The sleep after which they wait too, if no relay is linked.
 pub const CATCH_UP_SLEEP: Duration = Duration::from_secs(10);
+/// How often a member that catches up checks whether its probes have been answered.
+pub const CATCH_UP_POLL: Duration = Duration::from_millis(100);
 /// Members whose ledgers end that wait in a relay's place. The first may be the removed caller.
 pub const CATCH_UP_SOURCES: usize = 2;
 /// Members to stay connected to for topics; the same number applies to undelivered messages.

@@ -10,7 +10,8 @@ use crate::agent::context::{Context, Outcome};
 use crate::agent::{dialer, overload, routes};
 use crate::io::{Answer, DialTarget, Door, Failure, LinkId, RequestId};
 use crate::limits::{
-    BUSY_MEMORY, COMMAND_RETRY, ECHO_AFTER_REFUSAL, ECHO_REFUSALS_MAX, ECHO_REPEAT,
+    BUSY_MEMORY, COMMAND_RETRY, ECHO_AFTER_REFUSAL, ECHO_REFUSALS_MAX, ECHO_REFUSALS_MIN,
+    ECHO_REPEAT,
 };
 use crate::links::redial::Goal;
 use crate::message::{EchoReply, Message, Refusal};
@@ -48,8 +49,7 @@ impl Context<'_, Requests> {
             let is_delayed = overload::is_delayed(self, now, link, began);
             let refusal = Refusal::NotTrusted;
             return match echoes.refusals {
-                // The first ping can reach a peer that has moved before its trust is restored.
-                2.. => self.reply(request, Err(Failure::Refused { peer, refusal })),
+                ECHO_REFUSALS_MIN.. => self.reply(request, Err(Failure::Refused { peer, refusal })),
                 _ if is_delayed => self.reply_busy(request, peer, what),
                 _ => self.time_out(request, what),
             };
