@@ -110,7 +110,7 @@ pub fn of_failure(me: NodeId, what: &str, failure: &Failure, now: Wall) -> ApiEr
             ))
         }
         Failure::Timeout { what } | Failure::Busy { what } => {
-            ApiError::new(Code::Timeout, format!("{what}: timed out"))
+            ApiError::new(Code::Timeout, format!("timed out waiting for {what}"))
                 .hint(format!("use a longer --timeout, or check the path: {HOMING} status"))
         }
         Failure::Myself => ApiError::new(Code::Usage, format!("{what} is this agent itself"))
@@ -313,10 +313,11 @@ fn offline(what: &str, last_seen: Option<Wall>, tried: &[String], now: Wall) -> 
     }
 }
 
-fn not_answering(what: &str, why: String) -> ApiError {
-    ApiError::new(Code::PeerOffline, format!("{what} is not answering"))
-        .why(why)
-        .hint(format!("{HOMING} wait online {what} --timeout 10m"))
+/// Reports a silent peer. It may be running behind a firewall, which only its own host can tell.
+pub fn not_answering(what: &str, why: String) -> ApiError {
+    ApiError::new(Code::PeerOffline, format!("{what} is not answering")).why(why).hint(format!(
+        "{HOMING} wait online {what} --timeout 10m; or run on its host: homing doctor"
+    ))
 }
 
 /// Reports a stream timeout that was too short to conclude that the peer is offline.
@@ -432,6 +433,20 @@ mod tests {
         let mine = Failure::Myself;
         let error = with_wrong_clock(of_failure(me(), "me", &mine, Wall(0)), &mine, "by 90.0 s");
         assert_eq!(error.why, None);
+    }
+
+    #[test]
+    fn a_timeout_says_what_was_awaited() {
+        let late = Failure::Timeout { what: "the DHT to answer".into() };
+        let error = of_failure(me(), "gpu-7", &late, Wall(0));
+        assert_eq!(error.message, "timed out waiting for the DHT to answer");
+    }
+
+    #[test]
+    fn a_silent_peer_can_be_awaited_or_checked_on_its_host() {
+        let hint = offline("gpu-7", None, &[], Wall(0)).hint.unwrap();
+        assert!(hint.contains("wait online gpu-7"), "{hint}");
+        assert!(hint.ends_with("on its host: homing doctor"), "{hint}");
     }
 
     #[test]

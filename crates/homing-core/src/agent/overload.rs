@@ -111,9 +111,7 @@ pub(super) fn is_cut_off(state: &State, fleet: Option<&Name>) -> bool {
 
 /// Ends such a member's wait for a name or tag.
 pub(super) fn relay_unreachable(sought: &dyn std::fmt::Display) -> Failure {
-    Failure::Timeout {
-        what: format!("looking for {sought} while the fleet's relay is unreachable"),
-    }
+    Failure::Timeout { what: format!("news of {sought} while the fleet's relay is unreachable") }
 }
 
 fn awaits_relay(state: &State, is_expected: impl Fn(&Seed, &RelayRef, &Redial) -> bool) -> bool {

@@ -180,7 +180,7 @@ pub(crate) fn reachable(info: &Info) -> String {
         (false, _) => {
             let silent: Vec<_> = info.relays.iter().map(|l| l.label.as_str()).collect();
             format!(
-                "not yet: no connection to relay {} (see `{HOMING} netcheck`)",
+                "not yet through a relay: no connection to {} (see `{HOMING} netcheck`)",
                 silent.join(", ")
             )
         }

@@ -9,6 +9,7 @@ use clap::Args;
 use homing_api::peers::{Path, PathKind, PeerSummary, Pong};
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::time::parse_duration;
+use homing_control::problem::not_answering;
 use homing_node::spelling::is_tag;
 use serde::Serialize;
 use tokio::time::Instant;
@@ -242,7 +243,5 @@ fn summary(report: &Report) -> String {
 /// Builds the error for a run without replies, which always exits with 7.
 fn no_reply(args: &PingArgs, last: Option<ApiError>) -> ApiError {
     let why = last.map_or_else(|| "no ping was answered".to_owned(), |e| e.message);
-    ApiError::new(Code::PeerOffline, format!("{} is not answering", args.peer))
-        .why(why)
-        .hint(format!("{HOMING} wait online {} --timeout 10m", args.peer))
+    not_answering(&args.peer, why)
 }
