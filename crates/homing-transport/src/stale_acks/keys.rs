@@ -95,12 +95,12 @@ impl PacketKey for WrappedKey {
         header: &[u8],
         payload: &mut [u8],
     ) -> Result<Tag, Error> {
-        self.pauses.note(clock::since_boot());
+        let now = clock::since_boot();
+        let awake = now.since(self.pauses.note(now).ended);
         // With full windows, both sides acknowledge only in their rare probes. They would wait for
         // each other for ever if a packet's own path were not exempt.
-        let is_exempt =
-            |it, age| it == u64::from(path) || EXEMPTIONS.contains(clock::since_boot(), it, age);
-        super::blank(is_exempt, payload);
+        let is_exempt = |it, age| it == u64::from(path) || EXEMPTIONS.contains(now, it, age);
+        super::blank(|it, age| super::is_stale(age, awake, || is_exempt(it, age)), payload);
         let tag = self.inner.encrypt_in_place_for_path(path, number, header, payload)?;
         last_packets::on_encrypted(number, header, payload, tag.as_ref());
         Ok(tag)

@@ -24,10 +24,18 @@ const WITHOUT_BODY: [u8; 3] = [0x01, 0x1e, 0x1f];
 const PATH_ACK: u8 = 0x3e;
 const PATH_ACK_ECN: u8 = 0x3f;
 
-/// Overwrites the stale acknowledgements at the start of the frames of a packet, unless they are
-/// exempt by their path and age.
-fn blank(is_exempt: impl Fn(u64, Duration) -> bool, mut frames: &mut [u8]) {
-    while let Some((length, is_stale)) = measure(&is_exempt, frames) {
+/// Returns whether an acknowledgement is left out, when this process has been `awake` for so long.
+///
+/// Nothing exempts one that was due before a pause. The peer would take the pause for a round trip,
+/// and wait for minutes before it repeats the rest of that path's data. It can even look fresh,
+/// because QUIC's clock stands still in a suspend.
+fn is_stale(age: Duration, awake: Duration, is_exempt: impl FnOnce() -> bool) -> bool {
+    age > awake || (age >= AGE_MAX && !is_exempt())
+}
+
+/// Overwrites the acknowledgements at the start of a packet that are stale by their path and age.
+fn blank(is_stale: impl Fn(u64, Duration) -> bool, mut frames: &mut [u8]) {
+    while let Some((length, is_stale)) = measure(&is_stale, frames) {
         let (frame, rest) = frames.split_at_mut(length);
         if is_stale {
             frame.fill(PADDING);
@@ -37,7 +45,7 @@ fn blank(is_exempt: impl Fn(u64, Duration) -> bool, mut frames: &mut [u8]) {
 }
 
 /// Returns the first frame's length and whether it is stale, or `None` if no acknowledgement is left.
-fn measure(is_exempt: impl Fn(u64, Duration) -> bool, frames: &[u8]) -> Option<(usize, bool)> {
+fn measure(is_stale: impl Fn(u64, Duration) -> bool, frames: &[u8]) -> Option<(usize, bool)> {
     let (kind, mut rest) = frames.split_first()?;
     let ecn_counts = match *kind {
         PATH_ACK => 0,
@@ -53,7 +61,7 @@ fn measure(is_exempt: impl Fn(u64, Duration) -> bool, frames: &[u8]) -> Option<(
         take_integer(&mut rest)?;
     }
     let age = Duration::from_micros(delay.saturating_mul(DELAY_UNIT_MICROS));
-    Some((frames.len() - rest.len(), age >= AGE_MAX && !is_exempt(acknowledged_path, age)))
+    Some((frames.len() - rest.len(), is_stale(acknowledged_path, age)))
 }
 
 /// Reads a variable-length integer (RFC 9000 §16).
@@ -64,18 +72,23 @@ fn take_integer(bytes: &mut &[u8]) -> Option<u64> {
     Some(integer[1..].iter().fold(u64::from(first & 0x3f), |sum, it| (sum << 8) | u64::from(*it)))
 }
 
+/// The rule for a packet on `own`, in a process that has never been paused.
+fn on_path(own: u64) -> impl Fn(u64, Duration) -> bool {
+    move |path, age| is_stale(age, Duration::MAX, || path == own)
+}
+
 /// Blanks `bytes` as the frames of a packet, for the fuzz target `stale_acks`.
 ///
 /// # Panics
 /// If anything changes but whole acknowledgements that become padding.
 pub fn blank_stale_acks(bytes: &[u8]) {
     let mut blanked = bytes.to_vec();
-    blank(|path, _| path == 1, &mut blanked);
+    blank(on_path(1), &mut blanked);
     let mut checked = 0;
     while let Some(start) = (checked..bytes.len()).find(|at| bytes[*at] != blanked[*at]) {
         assert!([PATH_ACK, PATH_ACK_ECN].contains(&bytes[start]));
         let (length, is_stale) =
-            measure(|path, _| path == 1, &bytes[start..]).expect("only whole frames change");
+            measure(on_path(1), &bytes[start..]).expect("only whole frames change");
         checked = start + length;
         assert!(is_stale && blanked[start..checked].iter().all(|it| *it == PADDING));
     }
@@ -98,22 +111,29 @@ mod tests {
     #[test]
     fn only_a_stale_acknowledgement_becomes_padding() {
         let mut frames = [PING, FRESH, STALE, FRESH, STREAM, STALE].concat();
-        blank(|path, _| path == 1, &mut frames);
+        blank(on_path(1), &mut frames);
         assert_eq!(frames, [PING, FRESH, &[PADDING; STALE.len()], FRESH, STREAM, STALE].concat());
     }
 
     #[test]
     fn a_late_acknowledgement_passes_for_an_exempt_path() {
         let mut frames = STALE.to_vec();
-        blank(|path, _| path == 0, &mut frames);
+        blank(on_path(0), &mut frames);
         assert_eq!(frames, STALE);
     }
 
     #[test]
+    fn an_acknowledgement_from_before_a_pause_is_stale_even_if_it_looks_fresh() {
+        let millis = Duration::from_millis;
+        assert!(is_stale(millis(35_000), millis(400), || true));
+        assert!(is_stale(millis(25), millis(10), || true));
+        assert!(!is_stale(millis(25), millis(400), || false));
+        assert!(!is_stale(millis(2_000), millis(3_000), || true));
+    }
+
+    #[test]
     fn an_incomplete_frame_is_left_alone() {
-        assert!(
-            (0..STALE.len()).all(|length| measure(|path, _| path == 1, &STALE[..length]).is_none())
-        );
+        assert!((0..STALE.len()).all(|length| measure(on_path(1), &STALE[..length]).is_none()));
     }
 
     proptest! {
@@ -130,7 +150,7 @@ mod tests {
                 frames.extend(frame);
             }
             blank_stale_acks(&frames);
-            blank(|path, _| path == 1, &mut frames);
+            blank(on_path(1), &mut frames);
             prop_assert_eq!(frames, expected);
         }
     }

@@ -46,7 +46,15 @@ const RELAY_RETURN: Duration = Duration::from_secs(3);
 const SPIKE: Duration = Duration::from_millis(2_500);
 
 fn paused_peer(notes: &mut Notes) -> Result<()> {
-    side_by_side(notes, &[("all packets wait", &pause), ("the later ones are lost", &lossy_pause)])
+    side_by_side(
+        notes,
+        &[
+            ("all packets wait", &|notes| pause(notes, Layout::OneNat)),
+            // Without a lane, an acknowledgement is often due when the pause begins.
+            ("all packets wait without a lane", &|notes| pause(notes, Layout::TwoNats)),
+            ("the later ones are lost", &lossy_pause),
+        ],
+    )
 }
 
 /// Loses packets as a socket does that fills up during the pause.
@@ -61,8 +69,8 @@ fn lossy_pause(notes: &mut Notes) -> Result<()> {
     bed.work.finish(notes)
 }
 
-fn pause(notes: &mut Notes) -> Result<()> {
-    let bed = Testbed::start(Layout::OneNat)?;
+fn pause(notes: &mut Notes, layout: Layout) -> Result<()> {
+    let bed = Testbed::start(layout)?;
     bed.b.agent.suspend(true)?;
     thread::sleep(OUTAGE);
     bed.b.agent.suspend(false)?;
