@@ -102,10 +102,22 @@ pub(crate) async fn reach(
         tokio::select! {
             biased;
             reached = attempt() => return reached,
-            () = Box::pin(stranded::make_way(shared, endpoint, direct)) => {}
+            () = Box::pin(until_worth_restarting(shared, endpoint, direct)) => {}
         }
     }
     attempt().await
+}
+
+/// Waits until a new handshake would take a better path than the running one.
+///
+/// A handshake stays on the path that has first answered it, even if only small packets pass there.
+/// If it ended after all, its connection would hold that path, and iroh's punches on it would no
+/// longer bring the pair back from the detour.
+async fn until_worth_restarting(shared: &Shared, endpoint: InstanceId, direct: &[SocketAddr]) {
+    tokio::select! {
+        () = stranded::make_way(shared, endpoint, direct) => {}
+        () = shared.detours.until_direct_path_left(endpoint) => {}
+    }
 }
 
 async fn shake_hands(

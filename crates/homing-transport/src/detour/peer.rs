@@ -139,7 +139,7 @@ impl Watcher {
         let (traffic, rtt) = self.read_meters(&meters);
         let actions = self.peer.choice.lock().sample(now, route, traffic, rtt);
         self.share_meters(route, &meters);
-        self.log_change(route);
+        self.note_route(route);
         self.arrange_paths(now, &open);
         self.save_data(&open);
         self.free_stranded_data(now, &open);
@@ -186,13 +186,14 @@ impl Watcher {
         }
     }
 
-    fn log_change(&mut self, route: Route) {
+    fn note_route(&mut self, route: Route) {
         let before = std::mem::replace(&mut self.route, route);
         let peer = || Some(self.shared.admission.peer_of(instance_of(self.endpoint))?.fmt_short());
         match (before, route) {
             (Route::Direct(path), Route::Detour) => {
                 let fault = self.peer.choice.lock().fault().map(tracing::field::debug);
                 info!(peer = peer(), %path, fault, "left a failing direct path for the relay");
+                self.peer.left_direct_path.notify_waiters();
             }
             (Route::Detour, Route::Direct(path)) => {
                 info!(peer = peer(), %path, "back on a direct path")

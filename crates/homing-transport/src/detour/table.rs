@@ -1,9 +1,11 @@
 //! The state that the tasks behind detours share.
 
 use std::collections::HashMap;
+use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
+use homing_base::InstanceId;
 use homing_system::clock;
 use iroh::EndpointId;
 use iroh::endpoint::Connection;
@@ -35,6 +37,8 @@ pub(super) struct Peer {
     pub(super) added: Mutex<Vec<Connection>>,
     /// Fires for a new connection or signal.
     pub(super) changed: Notify,
+    /// Fires when the pair has left a direct path for the detour.
+    pub(super) left_direct_path: Notify,
 }
 
 /// The requests for a punch. One punch serves all that wait.
@@ -54,6 +58,14 @@ impl Detours {
     pub(crate) fn on_pace(&self, endpoint: EndpointId, pace: Duration) {
         if let Some(peer) = self.peer(endpoint) {
             peer.choice.lock().on_pace(clock::since_boot(), pace);
+        }
+    }
+
+    /// Waits until this node and a connected endpoint leave their direct path for the detour.
+    pub(crate) async fn until_direct_path_left(&self, endpoint: InstanceId) {
+        match EndpointId::from_bytes(&endpoint.0).ok().and_then(|it| self.peer(it)) {
+            Some(peer) => peer.left_direct_path.notified().await,
+            None => pending().await,
         }
     }
 

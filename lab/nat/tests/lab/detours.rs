@@ -39,6 +39,11 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         needs_binary: true,
         run: forgotten_relays,
     },
+    Scenario {
+        name: "timed::a_link_that_broke_during_a_slow_move_follows_the_streams",
+        needs_binary: true,
+        run: slow_move,
+    },
 ];
 
 /// A quarter of what the workload sends.
@@ -60,8 +65,14 @@ const TWO_WAY_PAUSE_LIMIT: Duration = Duration::from_secs(6);
 const YOUNG_PATH_AGE: Duration = Duration::from_millis(500);
 /// From the fault until the routers restart. iroh repeats the punch of a move once, after 5 s.
 const ROUTER_LIFE: Duration = Duration::from_millis(6_200);
-/// From the restart of the routers until the relay fails.
+/// From the repair of the direct path until the relay fails.
 const RELAY_LIFE: Duration = Duration::from_millis(2_500);
+/// Makes a move take longer than a link may be silent, but loses no connection with the relay.
+const SLOW_RELAY_DELAY: Duration = Duration::from_millis(850);
+/// From the loss of a link until its new handshake has begun.
+const REDIAL_TIME: Duration = Duration::from_millis(1_500);
+/// From the arrival on the relay until the link is back. A dial gives up only after 10 s.
+const RELINK_LIMIT: Duration = Duration::from_secs(2);
 
 fn dead_or_throttled(notes: &mut Notes) -> Result<()> {
     side_by_side(
@@ -132,6 +143,11 @@ fn stranded(notes: &mut Notes, effect: Effect) -> Result<()> {
     thread::sleep(ROUTER_LIFE.saturating_sub(until_carried_by(&bed, "relay")?));
     bed.flush_nats()?;
     bed.heal(fault)?;
+    outlast_the_relay(notes, bed)
+}
+
+/// Kills the relay soon after the direct path has healed.
+fn outlast_the_relay(notes: &mut Notes, mut bed: Testbed) -> Result<()> {
     thread::sleep(RELAY_LIFE);
     let killed = Instant::now();
     bed.world.relays[0].kill();
@@ -140,6 +156,26 @@ fn stranded(notes: &mut Notes, effect: Effect) -> Result<()> {
     ensure!(pauses.homing <= PAUSE_LIMIT, "without the relay: {pauses}");
     notes.add(format!("without the relay: {pauses}"));
     bed.work.finish(notes)
+}
+
+/// The relay is too late to save the link, whose new handshake begins on the failing direct path.
+fn slow_move(notes: &mut Notes) -> Result<()> {
+    let mut bed = Testbed::start(TwoNats)?;
+    let is_linked = |bed: &Testbed| {
+        path_kind(&bed.a.agent, "agent-b").map(|it| it == "direct" || it == "relay")
+    };
+    let tcp = Packets::TcpExcept(bed.work.control_port());
+    let hitch = bed.impair(Span::Everywhere, tcp, Effect::Delay(SLOW_RELAY_DELAY))?;
+    let fault = bed.impair(BToA, Packets::Udp, SMALL_PACKETS_ONLY)?;
+    until("the link has broken", || is_linked(&bed).map(|it| !it))?;
+    thread::sleep(REDIAL_TIME);
+    bed.heal(hitch)?;
+    bed.work.pauses_since(Instant::now())?;
+    let linked = until("the link is back", || is_linked(&bed))?;
+    ensure!(linked < RELINK_LIMIT, "the link came back {} after the streams", ms(linked));
+    notes.add(format!("the link came back {} after the streams", ms(linked)));
+    bed.heal(fault)?;
+    outlast_the_relay(notes, bed)
 }
 
 /// The hole opens on a young path. Its senders have a backlog, so all their packets are full.
