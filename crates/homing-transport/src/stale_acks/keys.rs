@@ -9,6 +9,7 @@ use rustls::crypto::{CipherSuiteCommon, CryptoProvider, ring};
 use rustls::quic::{Algorithm, HeaderProtectionKey, PacketKey, Tag};
 use rustls::{Error, SupportedCipherSuite, Tls13CipherSuite};
 
+use super::Rule;
 use super::backlog::Backlog;
 use super::exemptions::EXEMPTIONS;
 use crate::pauses::{PAUSES, Pauses};
@@ -97,10 +98,8 @@ impl PacketKey for WrappedKey {
     ) -> Result<Tag, Error> {
         let now = clock::since_boot();
         let awake = now.since(self.pauses.note(now).ended);
-        // With full windows, both sides acknowledge only in their rare probes. They would wait for
-        // each other for ever if a packet's own path were not exempt.
-        let is_exempt = |it, age| it == u64::from(path) || EXEMPTIONS.contains(now, it, age);
-        super::blank(|it, age| super::is_stale(age, awake, || is_exempt(it, age)), payload);
+        let is_awaited = |path, age| EXEMPTIONS.contains(now, path, age);
+        Rule { path: path.into(), awake, is_awaited }.blank(payload);
         let tag = self.inner.encrypt_in_place_for_path(path, number, header, payload)?;
         last_packets::on_encrypted(number, header, payload, tag.as_ref());
         Ok(tag)
@@ -155,17 +154,36 @@ mod tests {
     use homing_base::Mono;
 
     use super::*;
+    use crate::stale_acks::PADDING;
+    use crate::stale_acks::tests::STALE;
+
+    fn plain_key() -> Box<dyn PacketKey> {
+        let suite = ring::cipher_suite::TLS13_AES_256_GCM_SHA384.tls13().unwrap();
+        suite.quic.unwrap().packet_key([1; 32].into(), [2; 12].into())
+    }
+
+    /// Returns a key in a process that has not run since `last_active`.
+    fn wrapped_key(last_active: Mono) -> WrappedKey {
+        let pauses: &Pauses = Box::leak(Box::new(Pauses::new()));
+        WrappedKey { inner: plain_key(), pauses, backlog: Backlog::new(pauses, last_active) }
+    }
 
     #[test]
     fn a_valid_packet_is_discarded_only_after_a_pause() {
-        let suite = ring::cipher_suite::TLS13_AES_256_GCM_SHA384.tls13().unwrap();
         for (last_active, is_read) in [(clock::since_boot(), true), (Mono(0), false)] {
-            let inner = suite.quic.unwrap().packet_key([1; 32].into(), [2; 12].into());
-            let tag = inner.encrypt_in_place_for_path(0, 7, &[], &mut []).unwrap();
+            let tag = plain_key().encrypt_in_place_for_path(0, 7, &[], &mut []).unwrap();
             let mut packet = tag.as_ref().to_vec();
-            let pauses: &Pauses = Box::leak(Box::new(Pauses::new()));
-            let key = WrappedKey { inner, pauses, backlog: Backlog::new(pauses, last_active) };
-            assert_eq!(key.decrypt_in_place_for_path(0, 7, &[], &mut packet).is_ok(), is_read);
+            let read = wrapped_key(last_active).decrypt_in_place_for_path(0, 7, &[], &mut packet);
+            assert_eq!(read.is_ok(), is_read);
         }
+    }
+
+    #[test]
+    fn an_acknowledgement_from_before_a_pause_is_left_out_on_its_own_path() {
+        let mut packet = STALE.to_vec();
+        let tag = wrapped_key(Mono(0)).encrypt_in_place_for_path(0, 7, &[], &mut packet).unwrap();
+        packet.extend(tag.as_ref());
+        let frames = plain_key().decrypt_in_place_for_path(0, 7, &[], &mut packet).unwrap();
+        assert_eq!(frames, [PADDING; STALE.len()]);
     }
 }

@@ -24,44 +24,57 @@ const WITHOUT_BODY: [u8; 3] = [0x01, 0x1e, 0x1f];
 const PATH_ACK: u8 = 0x3e;
 const PATH_ACK_ECN: u8 = 0x3f;
 
-/// Returns whether an acknowledgement is left out, when this process has been `awake` for so long.
-///
-/// Nothing exempts one that was due before a pause. The peer would take the pause for a round trip,
-/// and wait for minutes before it repeats the rest of that path's data. It can even look fresh,
-/// because QUIC's clock stands still in a suspend.
-fn is_stale(age: Duration, awake: Duration, is_exempt: impl FnOnce() -> bool) -> bool {
-    age > awake || (age >= AGE_MAX && !is_exempt())
+/// Decides which acknowledgements are left out of one packet.
+struct Rule<E> {
+    /// The path on which the packet goes.
+    path: u64,
+    /// The time since the latest pause of this process.
+    awake: Duration,
+    /// Says whether the acknowledgement of a path is awaited, although it has this age.
+    is_awaited: E,
 }
 
-/// Overwrites the acknowledgements at the start of a packet that are stale by their path and age.
-fn blank(is_stale: impl Fn(u64, Duration) -> bool, mut frames: &mut [u8]) {
-    while let Some((length, is_stale)) = measure(&is_stale, frames) {
-        let (frame, rest) = frames.split_at_mut(length);
-        if is_stale {
-            frame.fill(PADDING);
+impl<E: Fn(u64, Duration) -> bool> Rule<E> {
+    /// Nothing exempts an acknowledgement that was due before a pause. The peer would take the pause
+    /// for a round trip, and wait for minutes before it repeats the rest of that path's data. It can
+    /// even look fresh, because QUIC's clock stands still in a suspend.
+    fn is_stale(&self, path: u64, age: Duration) -> bool {
+        // With full windows, both sides acknowledge only in their rare probes. They would wait for
+        // each other for ever if a packet's own path were not exempt.
+        let is_exempt = || path == self.path || (self.is_awaited)(path, age);
+        age > self.awake || (age >= AGE_MAX && !is_exempt())
+    }
+
+    /// Overwrites the stale acknowledgements at the start of a packet.
+    fn blank(&self, mut frames: &mut [u8]) {
+        while let Some((length, is_left_out)) = self.measure(frames) {
+            let (frame, rest) = frames.split_at_mut(length);
+            if is_left_out {
+                frame.fill(PADDING);
+            }
+            frames = rest;
         }
-        frames = rest;
     }
-}
 
-/// Returns the first frame's length and whether it is stale, or `None` if no acknowledgement is left.
-fn measure(is_stale: impl Fn(u64, Duration) -> bool, frames: &[u8]) -> Option<(usize, bool)> {
-    let (kind, mut rest) = frames.split_first()?;
-    let ecn_counts = match *kind {
-        PATH_ACK => 0,
-        PATH_ACK_ECN => 3,
-        _ => return WITHOUT_BODY.contains(kind).then_some((1, false)),
-    };
-    let acknowledged_path = take_integer(&mut rest)?;
-    let _largest = take_integer(&mut rest)?;
-    let delay = take_integer(&mut rest)?;
-    let further_ranges = take_integer(&mut rest)?;
-    let _first_range = take_integer(&mut rest)?;
-    for _ in 0..2 * further_ranges + ecn_counts {
-        take_integer(&mut rest)?;
+    /// Returns the first frame's length and whether it is stale, or `None` after the acknowledgements.
+    fn measure(&self, frames: &[u8]) -> Option<(usize, bool)> {
+        let (kind, mut rest) = frames.split_first()?;
+        let ecn_counts = match *kind {
+            PATH_ACK => 0,
+            PATH_ACK_ECN => 3,
+            _ => return WITHOUT_BODY.contains(kind).then_some((1, false)),
+        };
+        let acknowledged_path = take_integer(&mut rest)?;
+        let _largest = take_integer(&mut rest)?;
+        let delay = take_integer(&mut rest)?;
+        let further_ranges = take_integer(&mut rest)?;
+        let _first_range = take_integer(&mut rest)?;
+        for _ in 0..2 * further_ranges + ecn_counts {
+            take_integer(&mut rest)?;
+        }
+        let age = Duration::from_micros(delay.saturating_mul(DELAY_UNIT_MICROS));
+        Some((frames.len() - rest.len(), self.is_stale(acknowledged_path, age)))
     }
-    let age = Duration::from_micros(delay.saturating_mul(DELAY_UNIT_MICROS));
-    Some((frames.len() - rest.len(), is_stale(acknowledged_path, age)))
 }
 
 /// Reads a variable-length integer (RFC 9000 §16).
@@ -72,9 +85,9 @@ fn take_integer(bytes: &mut &[u8]) -> Option<u64> {
     Some(integer[1..].iter().fold(u64::from(first & 0x3f), |sum, it| (sum << 8) | u64::from(*it)))
 }
 
-/// The rule for a packet on `own`, in a process that has never been paused.
-fn on_path(own: u64) -> impl Fn(u64, Duration) -> bool {
-    move |path, age| is_stale(age, Duration::MAX, || path == own)
+/// The rule for a packet on `path`, in a process that has never been paused.
+fn on_path(path: u64) -> Rule<impl Fn(u64, Duration) -> bool> {
+    Rule { path, awake: Duration::MAX, is_awaited: |_, _| false }
 }
 
 /// Blanks `bytes` as the frames of a packet, for the fuzz target `stale_acks`.
@@ -83,14 +96,14 @@ fn on_path(own: u64) -> impl Fn(u64, Duration) -> bool {
 /// If anything changes but whole acknowledgements that become padding.
 pub fn blank_stale_acks(bytes: &[u8]) {
     let mut blanked = bytes.to_vec();
-    blank(on_path(1), &mut blanked);
+    on_path(1).blank(&mut blanked);
     let mut checked = 0;
     while let Some(start) = (checked..bytes.len()).find(|at| bytes[*at] != blanked[*at]) {
         assert!([PATH_ACK, PATH_ACK_ECN].contains(&bytes[start]));
-        let (length, is_stale) =
-            measure(on_path(1), &bytes[start..]).expect("only whole frames change");
+        let (length, is_left_out) =
+            on_path(1).measure(&bytes[start..]).expect("only whole frames change");
         checked = start + length;
-        assert!(is_stale && blanked[start..checked].iter().all(|it| *it == PADDING));
+        assert!(is_left_out && blanked[start..checked].iter().all(|it| *it == PADDING));
     }
 }
 
@@ -102,7 +115,8 @@ mod tests {
     use super::*;
 
     /// It is 25 s old, and has two ranges.
-    const STALE: &[u8] = &[PATH_ACK_ECN, 0, 0x41, 0xb7, 0x80, 0x30, 0, 0, 1, 4, 2, 2, 9, 0, 0];
+    pub(super) const STALE: &[u8] =
+        &[PATH_ACK_ECN, 0, 0x41, 0xb7, 0x80, 0x30, 0, 0, 1, 4, 2, 2, 9, 0, 0];
     const FRESH: &[u8] = &[PATH_ACK, 1, 7, 0x40, 0x80, 0, 3];
     const PING: &[u8] = &[0x01];
     /// The header of a frame whose data fills the packet.
@@ -111,29 +125,34 @@ mod tests {
     #[test]
     fn only_a_stale_acknowledgement_becomes_padding() {
         let mut frames = [PING, FRESH, STALE, FRESH, STREAM, STALE].concat();
-        blank(on_path(1), &mut frames);
+        on_path(1).blank(&mut frames);
         assert_eq!(frames, [PING, FRESH, &[PADDING; STALE.len()], FRESH, STREAM, STALE].concat());
     }
 
     #[test]
     fn a_late_acknowledgement_passes_for_an_exempt_path() {
         let mut frames = STALE.to_vec();
-        blank(on_path(0), &mut frames);
+        on_path(0).blank(&mut frames);
         assert_eq!(frames, STALE);
     }
 
     #[test]
     fn an_acknowledgement_from_before_a_pause_is_stale_even_if_it_looks_fresh() {
-        let millis = Duration::from_millis;
-        assert!(is_stale(millis(35_000), millis(400), || true));
-        assert!(is_stale(millis(25), millis(10), || true));
-        assert!(!is_stale(millis(25), millis(400), || false));
-        assert!(!is_stale(millis(2_000), millis(3_000), || true));
+        for (age, awake, is_awaited, expected) in [
+            (35_000, 400, true, true),
+            (25, 10, true, true),
+            (25, 400, false, false),
+            (2_000, 3_000, true, false),
+        ] {
+            let awake = Duration::from_millis(awake);
+            let rule = Rule { path: 1, awake, is_awaited: |_, _| is_awaited };
+            assert_eq!(rule.is_stale(0, Duration::from_millis(age)), expected, "{age} ms");
+        }
     }
 
     #[test]
     fn an_incomplete_frame_is_left_alone() {
-        assert!((0..STALE.len()).all(|length| measure(on_path(1), &STALE[..length]).is_none()));
+        assert!((0..STALE.len()).all(|length| on_path(1).measure(&STALE[..length]).is_none()));
     }
 
     proptest! {
@@ -150,7 +169,7 @@ mod tests {
                 frames.extend(frame);
             }
             blank_stale_acks(&frames);
-            blank(on_path(1), &mut frames);
+            on_path(1).blank(&mut frames);
             prop_assert_eq!(frames, expected);
         }
     }
