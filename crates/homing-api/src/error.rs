@@ -12,6 +12,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::HOMING;
 use crate::schema::{Schema, described};
 
 macro_rules! table {
@@ -196,6 +197,15 @@ impl ApiError {
             exit: code.exit(),
             retry_after_ms: None,
         }
+    }
+
+    /// Reports a silent peer. It may be running behind a firewall, which only its own host can tell.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn not_answering(peer: &str, why: impl Into<String>) -> Self {
+        Self::new(Code::PeerOffline, format!("{peer} is not answering")).why(why).hint(format!(
+            "{HOMING} wait online {peer} --timeout 10m; or run on its host: homing doctor"
+        ))
     }
 
     /// Adds the cause.

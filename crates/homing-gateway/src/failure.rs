@@ -62,11 +62,10 @@ impl Failure {
     /// Only a safe request gets `peer_offline`, which tells a client that it may be sent again.
     pub(crate) fn silent(target: &Target, is_safe: bool) -> Self {
         let code = if is_safe { Code::PeerOffline } else { Code::StreamBroken };
-        let peer = &target.peer;
-        let error = ApiError::new(code, format!("{peer} is not answering"))
-            .why("the request was sent but not acknowledged, so it may or may not have arrived")
-            .hint(format!("{HOMING} wait online {peer} --timeout 10m"));
-        Self { error, fate: Fate::Cut }
+        let doubt = "the request was sent but not acknowledged, so it may or may not have arrived";
+        let ApiError { message, why, hint, .. } =
+            ApiError::not_answering(&target.peer.to_string(), doubt);
+        Self { error: ApiError { why, hint, ..ApiError::new(code, message) }, fate: Fate::Cut }
     }
 
     pub(crate) fn of_http(target: &Target, unanswered: &Unanswered) -> Self {

@@ -228,7 +228,7 @@ pub fn blame_relays(error: ApiError, relays: &[RelayHealth]) -> ApiError {
 
 /// Reports a known peer that this agent cannot ask, because it reaches nobody.
 pub fn cut_off(what: &str, relays: &[RelayHealth]) -> ApiError {
-    not_answering(what, no_relay_answers(relays)).hint(check_relays())
+    ApiError::not_answering(what, no_relay_answers(relays)).hint(check_relays())
 }
 
 /// Lists the relays of an agent that is connected to none, each with its failure.
@@ -308,16 +308,9 @@ fn offline(what: &str, last_seen: Option<Wall>, tried: &[String], now: Wall) -> 
         None => "this agent has no record of connecting to it".to_owned(),
     };
     match tried {
-        [] => not_answering(what, seen),
-        tried => not_answering(what, format!("{seen}; tried {}", tried.join(", "))),
+        [] => ApiError::not_answering(what, seen),
+        tried => ApiError::not_answering(what, format!("{seen}; tried {}", tried.join(", "))),
     }
-}
-
-/// Reports a silent peer. It may be running behind a firewall, which only its own host can tell.
-pub fn not_answering(what: &str, why: String) -> ApiError {
-    ApiError::new(Code::PeerOffline, format!("{what} is not answering")).why(why).hint(format!(
-        "{HOMING} wait online {what} --timeout 10m; or run on its host: homing doctor"
-    ))
 }
 
 /// Reports a stream timeout that was too short to conclude that the peer is offline.
@@ -329,7 +322,10 @@ pub fn timeout_too_short(what: &str) -> ApiError {
 /// Reports a peer that neither accepted nor refused a stream.
 pub fn silent(what: &str, within: std::time::Duration) -> ApiError {
     let within = words::seconds(within);
-    not_answering(what, format!("it neither accepted nor refused the stream within {within}"))
+    ApiError::not_answering(
+        what,
+        format!("it neither accepted nor refused the stream within {within}"),
+    )
 }
 
 /// Describes a stream that failed to open or broke.
@@ -345,7 +341,7 @@ pub fn of_stream(what: &str, service: &Service, error: &StreamError) -> ApiError
         StreamError::Reset(cause) => cause.error(),
         StreamError::Draining => draining(what),
         StreamError::NoAddress | StreamError::Unreachable(_) => {
-            not_answering(what, error.to_string())
+            ApiError::not_answering(what, error.to_string())
         }
         other => ApiError::new(Code::StreamBroken, format!("the stream with {what} broke"))
             .why(other.to_string())

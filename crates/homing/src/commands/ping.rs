@@ -9,7 +9,6 @@ use clap::Args;
 use homing_api::peers::{Path, PathKind, PeerSummary, Pong};
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::time::parse_duration;
-use homing_control::problem::not_answering;
 use homing_node::spelling::is_tag;
 use serde::Serialize;
 use tokio::time::Instant;
@@ -243,5 +242,5 @@ fn summary(report: &Report) -> String {
 /// Builds the error for a run without replies, which always exits with 7.
 fn no_reply(args: &PingArgs, last: Option<ApiError>) -> ApiError {
     let why = last.map_or_else(|| "no ping was answered".to_owned(), |e| e.message);
-    not_answering(&args.peer, why)
+    ApiError::not_answering(&args.peer, why)
 }

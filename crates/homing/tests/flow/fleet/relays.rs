@@ -96,3 +96,13 @@ fn a_removed_relay_is_kept_only_for_peers_outside_the_fleet() {
         each(info, "relay").as_array().unwrap().contains(&json!(old))
     });
 }
+
+#[test]
+fn an_agent_without_its_relay_does_not_call_itself_unreachable() {
+    let (mut server, url) = relay();
+    let home = agent("laptop", &url);
+    server.kill();
+    home.until_json(&["info"], |info| info["online"] == false);
+    let shown = home.run(&["info"]).stdout;
+    assert!(shown.contains("not yet through a relay: no connection to 127.0.0.1"), "{shown}");
+}
