@@ -9,6 +9,7 @@ use homing_api::{ApiError, Code};
 use homing_base::{Mono, NodeId, Service};
 use homing_control::agent::peer_ref;
 use homing_control::problem;
+use homing_core::io::DialTarget;
 use homing_core::message::Refusal;
 use homing_core::{Answer, Command, Failure};
 use homing_retry::{Attempt, Call, CallLimit, FirstBytes, Setback};
@@ -88,7 +89,7 @@ impl Dialer {
         began: Mono,
     ) -> Result<Result<Stream, StreamError>, Failed> {
         let clock = self.agent.clock;
-        let first_id = self.streams.next_id();
+        let since = Since { time: began, stream_id: self.streams.next_id() };
         let answer = self.link(callee, service, attempt).await?;
         let Answer::Connected { peer, target, .. } = answer else {
             let message = format!("unexpected answer: {answer:?}");
@@ -110,7 +111,7 @@ impl Dialer {
         tokio::select! {
             biased;
             opened = opening => opened.map_err(Failed::from),
-            failed = self.until_given_up(callee, peer, service, attempt, first_id, began) => {
+            failed = self.until_given_up(callee, peer, &target, service, attempt, since) => {
                 Err(failed)
             }
         }
@@ -121,14 +122,21 @@ impl Dialer {
         &self,
         callee: Callee<'_>,
         peer: NodeId,
+        target: &DialTarget,
         service: &Service,
         attempt: &mut Attempt,
-        mut first_id: u64,
-        began: Mono,
+        mut since: Since,
     ) -> Failed {
+        let acknowledgements = || self.transport.stream_acknowledgements(target);
         let mut is_first_period = true;
         loop {
-            let period = sleep(attempt.period(self.agent.clock.mono()));
+            let period = async {
+                let rest = || attempt.period(self.agent.clock.mono());
+                sleep(rest().min(IN_FLIGHT_MAX)).await;
+                let count = acknowledgements();
+                sleep(rest()).await;
+                count
+            };
             // The link may have ended since. The core dials again, and asks the relay about the
             // peer, only while a command waits.
             let relink = async {
@@ -137,13 +145,16 @@ impl Dialer {
                 }
                 Box::pin(self.ask_for_link(callee, service, attempt)).await.err()
             };
-            let ((), unlinked) = join(period, relink).await;
+            let (count, unlinked) = join(period, relink).await;
+            // A stuck daemon acknowledges for ever. Its link is closed in the end, which must count.
+            let is_linked = unlinked.is_none();
+            let is_acknowledged = || is_linked && acknowledgements() > count;
             let failed = match unlinked.filter(|failed| failed.setback == Setback::Busy) {
                 Some(failed) => failed,
-                None => self.of_delay(callee, peer, first_id, began).await,
+                None => self.of_delay(callee, peer, since, is_acknowledged).await,
             };
             is_first_period = false;
-            first_id = self.streams.next_id();
+            since.stream_id = self.streams.next_id();
             if let Err(failed) = self.pause_after(callee, failed, attempt).await {
                 return failed;
             }
@@ -242,10 +253,10 @@ impl Dialer {
         &self,
         callee: Callee<'_>,
         peer: NodeId,
-        first_id: u64,
-        began: Mono,
+        since: Since,
+        is_acknowledged: impl FnOnce() -> bool,
     ) -> Failed {
-        let label = callee.label;
+        let (label, began) = (callee.label, since.time);
         let waited = self.agent.clock.mono().since(began);
         if self.exchanges.delay(callee.peer).await {
             return attesting(label);
@@ -253,13 +264,16 @@ impl Dialer {
         if waited < SILENCE_MIN {
             return problem::timeout_too_short(label).into();
         }
-        if peer == self.agent.node_id || self.streams.has_opened(peer, first_id) {
+        if peer == self.agent.node_id || self.streams.has_opened(peer, since.stream_id) {
             let message = format!("{label} is too busy to accept a stream");
             let hint = "try again, with fewer connections at once";
             return busy(ApiError::new(Code::Timeout, message).hint(hint));
         }
         let now = self.agent.now();
-        if self.agent.query(move |agent| agent.is_busy(now, peer, began)).await.unwrap_or(false) {
+        let is_busy = self.agent.query(move |agent| agent.is_busy(now, peer, began)).await;
+        // The core knows only the link, which a crowded host can neglect while it reads the streams.
+        // Those are looked at last, because the core's answer may have taken long.
+        if is_busy.unwrap_or(false) || is_acknowledged() {
             let why = "it, its relay or this agent may be overloaded, or the path may have changed";
             return busy(problem::timeout_too_short(label).why(why));
         }

@@ -1,9 +1,11 @@
-//! Answers the questions of `doctor` and `netcheck` from what the transport has seen.
+//! Answers the questions of `doctor`, `netcheck` and delayed calls from what the transport has seen.
 
 use homing_base::RelayRef;
+use homing_core::io::DialTarget;
 use homing_core::message::Network;
 use homing_system::clock;
 
+use crate::activity::acknowledgements;
 use crate::health::NetworkState;
 use crate::{Transport, limits, network_watch};
 
@@ -54,6 +56,13 @@ impl Transport {
     pub fn is_cut_off(&self) -> bool {
         let is_long_ago = |at| clock::since_boot().since(at) >= limits::CUT_OFF_AFTER;
         self.has_lost_relays() && self.shared.links.heard_at().is_none_or(is_long_ago)
+    }
+
+    /// Counts the acknowledgements on the connections that carry streams to a target.
+    #[doc(hidden)]
+    pub fn stream_acknowledgements(&self, target: &DialTarget) -> u64 {
+        let DialTarget::Endpoint { endpoint, .. } = target else { return 0 };
+        self.shared.streams.connections_with(*endpoint).iter().map(acknowledgements).sum()
     }
 
     /// Returns the MTU towards the relay if UDP fails and that MTU is too small for QUIC.
