@@ -21,7 +21,7 @@ const COLUMNS: [(&str, Option<f64>); 6] = [
     ("in_kb_per_min", None),
     ("out_kb_per_min", None),
     ("cpu_s_per_min", Some(0.06)),
-    ("private_mb", Some(13.0)),
+    ("private_mb", Some(14.0)),
     ("disk_kb_per_min", None),
 ];
 /// A relay may use this share of a core for up to [`RELAY_MEMBERS`], and in proportion for more.
