@@ -7,7 +7,7 @@ from pathlib import Path
 import httpx
 import pytest
 from starlette.responses import Response
-from support import PACKAGE, echo, eventually, python_output, running, withdrawn
+from support import PACKAGE, WAIT, echo, eventually, python_output, running, withdrawn
 
 import homing
 from homing import Client
@@ -29,6 +29,25 @@ async def main():
     await me.serve(sys.argv[1] + "-raw", work)
     server = await me.serve_asgi(sys.argv[1], app, shutdown_timeout=600)
     print("serving", flush=True)
+    await server.serve_forever()
+asyncio.run(main())
+"""
+FORKING_ON_ACCEPT = """
+import asyncio, homing, os, sys
+async def app(scope, *_):
+    if scope["type"] == "http":
+        print("called", flush=True)
+        await asyncio.Event().wait()
+async def main():
+    me = await homing.connect()
+    server = await me.serve_asgi(sys.argv[1], app, shutdown_timeout=600)
+    before = set(os.listdir("/dev/fd"))
+    print("serving", flush=True)
+    while set(os.listdir("/dev/fd")) <= before:
+        await asyncio.sleep(0)
+    if not os.fork():
+        os.read(0, 1)
+        os._exit(0)
     await server.serve_forever()
 asyncio.run(main())
 """
@@ -87,6 +106,18 @@ async def test_a_forked_child_does_not_keep_a_dead_servers_streams(
         (abandoned,) = mesh["worker"].home.glob(".asgi-*")
         await worker.serve_asgi(f"{service}-new", Response())
         assert not abandoned.exists()
+
+
+async def test_a_forked_child_does_not_keep_a_connection_that_was_just_accepted(
+    mesh: Mesh, me: Client, service: str
+) -> None:
+    async with running(mesh["worker"], sys.executable, "-c", FORKING_ON_ACCEPT, service) as program:
+        await program.stdout.readline()
+        call = asyncio.create_task(me.httpx(verify=False).post(f"agent://worker/{service}"))
+        assert await program.stdout.readline() == b"called\n"
+        program.kill()
+        with pytest.raises(httpx.HTTPError):
+            (await asyncio.wait_for(call, WAIT)).raise_for_status()
 
 
 async def test_a_forked_child_uses_the_client_without_disturbing_its_parent(

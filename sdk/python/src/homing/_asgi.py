@@ -65,6 +65,7 @@ class _Uvicorn(uvicorn.Server):
             connection.transport.abort()
 
     def _connected_descriptors(self) -> list[int]:
+        """Covers event loops such as uvloop, which accept without calling the listener."""
         connections = self.server_state.connections
         sockets = [each.transport.get_extra_info("socket") for each in connections]
         return [sock.fileno() for sock in sockets if sock]

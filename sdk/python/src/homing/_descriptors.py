@@ -26,9 +26,23 @@ _OWNERS: weakref.WeakKeyDictionary[Any, Callable[[Any], Iterable[int]]] = (
 _FORK_LOCK = threading.RLock()
 
 
+class _Listener(socket.socket):
+    def accept(self) -> tuple[socket.socket, Any]:
+        # asyncio runs other tasks, which may fork, before it tells a server of its new connection.
+        with _FORK_LOCK:
+            connection, address = super().accept()
+            withhold_from_children(connection, _own_descriptor)
+        return connection, address
+
+
 def new_socket() -> socket.socket:
     """Creates a Unix socket."""
     return _allocate(lambda: (socket.socket(socket.AF_UNIX),))[0]
+
+
+def new_listener() -> socket.socket:
+    """Creates a Unix socket whose connections are withheld from the moment they are accepted."""
+    return _allocate(lambda: (_Listener(socket.AF_UNIX),))[0]
 
 
 def new_pair() -> tuple[socket.socket, ...]:
@@ -58,8 +72,12 @@ def _allocate(create: Callable[[], tuple[socket.socket, ...]]) -> tuple[socket.s
     with _FORK_LOCK:
         sockets = _raising_the_limit(create)
         for each in sockets:
-            withhold_from_children(each, lambda sock: [sock.fileno()])
+            withhold_from_children(each, _own_descriptor)
     return sockets
+
+
+def _own_descriptor(sock: socket.socket) -> list[int]:
+    return [sock.fileno()]
 
 
 def _raising_the_limit(create: Callable[[], T]) -> T:

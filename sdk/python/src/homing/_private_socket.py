@@ -19,7 +19,7 @@ SUFFIX_LENGTH = 5
 def listening(directory: Path) -> Iterator[tuple[socket.socket, Path]]:
     """Listens in `directory` or, if that is read-only, among the temporary files."""
     pid = os.getpid()
-    with _descriptors.new_socket() as sock:
+    with _descriptors.new_listener() as sock:
         if not os.access(directory, os.W_OK):
             directory = Path(_descriptors.temporary_directory())
         _remove_abandoned(directory)
