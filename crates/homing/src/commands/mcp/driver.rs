@@ -13,14 +13,12 @@ use homing_tools::client::transport;
 use homing_tools::tunnel::Holder;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::connect::TransportArgs;
 use super::http::HostRoute;
 use super::leg::Leg;
-use super::limits::{
-    BACKLOG_MAX, LEAVING_CHECK_INTERVAL, LEG_QUEUE_MAX, QUEUE_MAX, RETRY_DELAY, SILENT_LEGS_MAX,
-};
+use super::limits::{BACKLOG_MAX, LEG_QUEUE_MAX, QUEUE_MAX, RETRY_DELAY, SILENT_LEGS_MAX};
 use super::remote::{Remote, is_fatal};
 use super::stdio;
 use crate::output;
@@ -46,8 +44,6 @@ pub(super) struct Driver<'a> {
     is_eager: bool,
     /// The legs in a row whose servers have said nothing.
     silent_legs: u32,
-    /// When to ask again whether a stdio server's host is about to stop.
-    next_check: Instant,
     has_input_ended: bool,
 }
 
@@ -76,7 +72,6 @@ impl<'a> Driver<'a> {
             is_sticky: false,
             is_eager: false,
             silent_legs: 0,
-            next_check: Instant::now(),
             has_input_ended: false,
         }
     }
@@ -145,21 +140,19 @@ impl<'a> Driver<'a> {
 
     /// Keeps new work from a stdio server whose host drains. Over HTTP, the host turns it away.
     ///
-    /// A session that cannot move uses its host to the end.
+    /// It asks before every message, because a drain may have begun since the last one. A session
+    /// that cannot move uses its host to the end.
     async fn check_host(&mut self) -> Result<(), ApiError> {
-        let is_due = self.router.waiting() > 0 && Instant::now() >= self.next_check;
-        if is_due
+        if self.router.waiting() > 0
             && self.remote.retry
             && let Some(number) = self.router.ready_leg()
             && let Some(stream_id) = self.legs.get(&number).and_then(|it| it.stream_id)
             && self.may_replay()
             && !self.router.is_opening()
+            && self.remote.is_leaving(stream_id).await
         {
-            self.next_check = Instant::now() + LEAVING_CHECK_INTERVAL;
-            if self.remote.is_leaving(stream_id).await {
-                self.router.handle_left(number);
-                return self.on_loss(self.remote.tunnel.host_is_leaving());
-            }
+            self.router.handle_left(number);
+            return self.on_loss(self.remote.tunnel.host_is_leaving());
         }
         Ok(())
     }
@@ -237,7 +230,6 @@ impl<'a> Driver<'a> {
             tokio::spawn(transport::run(route, session, inputs));
         } else {
             self.set_http(None);
-            self.next_check = Instant::now() + LEAVING_CHECK_INTERVAL;
             tokio::spawn(stdio::run(leg, stream, inputs));
         }
         Ok(())

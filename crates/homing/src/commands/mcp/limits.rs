@@ -28,5 +28,3 @@ pub(super) const MEMBER_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a new stdio server may stay silent before the user gets a hint.
 pub(super) const SILENCE_NOTICE_DELAY: Duration = Duration::from_secs(5);
-/// The shortest interval between checks whether a stdio server's host is about to stop.
-pub(super) const LEAVING_CHECK_INTERVAL: Duration = Duration::from_millis(50);
