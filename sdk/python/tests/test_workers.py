@@ -33,7 +33,7 @@ async def main():
 asyncio.run(main())
 """
 FORKING_ON_ACCEPT = """
-import asyncio, homing, os, sys
+import asyncio, homing, importlib, os, sys
 async def app(scope, *_):
     if scope["type"] == "http":
         print("called", flush=True)
@@ -49,6 +49,22 @@ async def main():
         os.read(0, 1)
         os._exit(0)
     await server.serve_forever()
+importlib.import_module(sys.argv[2]).run(main())
+"""
+FORKING_WITH_OWN_SOCKETS = """
+import asyncio, homing, os, socket, sys
+async def app(*_):
+    pass
+async def main():
+    ours, theirs = socket.socketpair()
+    socket.setdefaulttimeout(30)
+    me = await homing.connect()
+    await me.serve_asgi(sys.argv[1], app)
+    if not os.fork():
+        theirs.send(b"%d" % socket.getdefaulttimeout())
+        os._exit(0)
+    os.wait()
+    print(os.get_blocking(ours.fileno()), ours.recv(2, socket.MSG_DONTWAIT).decode())
 asyncio.run(main())
 """
 FORKING_CLIENT = """
@@ -108,16 +124,24 @@ async def test_a_forked_child_does_not_keep_a_dead_servers_streams(
         assert not abandoned.exists()
 
 
+@pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
 async def test_a_forked_child_does_not_keep_a_connection_that_was_just_accepted(
-    mesh: Mesh, me: Client, service: str
+    mesh: Mesh, me: Client, service: str, loop: str
 ) -> None:
-    async with running(mesh["worker"], sys.executable, "-c", FORKING_ON_ACCEPT, service) as program:
+    command = sys.executable, "-c", FORKING_ON_ACCEPT, service, loop
+    async with running(mesh["worker"], *command) as program:
         await program.stdout.readline()
         call = asyncio.create_task(me.httpx(verify=False).post(f"agent://worker/{service}"))
         assert await program.stdout.readline() == b"called\n"
         program.kill()
         with pytest.raises(httpx.HTTPError):
             (await asyncio.wait_for(call, WAIT)).raise_for_status()
+
+
+async def test_a_fork_leaves_the_programs_own_sockets_alone(mesh: Mesh, service: str) -> None:
+    command = sys.executable, "-c", FORKING_WITH_OWN_SOCKETS, service
+    async with running(mesh["worker"], *command) as program:
+        assert await program.stdout.readline() == b"True 30\n"
 
 
 async def test_a_forked_child_uses_the_client_without_disturbing_its_parent(

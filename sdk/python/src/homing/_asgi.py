@@ -14,7 +14,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from pathlib import Path
 from typing import Any
 
-from . import _descriptors, _private_socket, errors
+from . import _private_socket, errors
 from ._extras import requiring
 from ._tasks import cancel
 from .models import PeerSummary
@@ -42,7 +42,6 @@ class _Uvicorn(uvicorn.Server):
         yield
 
     async def serve_on(self, listener: socket.socket) -> None:
-        _descriptors.withhold_from_children(self, _Uvicorn._connected_descriptors)
         try:
             with contextlib.suppress(SystemExit):
                 await self.serve([listener])
@@ -63,12 +62,6 @@ class _Uvicorn(uvicorn.Server):
             request.cancel()
         for connection in list(self.server_state.connections):
             connection.transport.abort()
-
-    def _connected_descriptors(self) -> list[int]:
-        """Covers event loops such as uvloop, which accept without calling the listener."""
-        connections = self.server_state.connections
-        sockets = [each.transport.get_extra_info("socket") for each in connections]
-        return [sock.fileno() for sock in sockets if sock]
 
 
 def check(app: App) -> None:

@@ -8,8 +8,8 @@ import socket
 import tempfile
 import threading
 import weakref
-from collections.abc import Callable, Iterable
-from typing import Any, TypeVar
+from collections.abc import Callable
+from typing import TypeVar
 
 from .errors import LimitReached
 
@@ -20,19 +20,11 @@ TEMP_PATH_MAX = 56
 RESERVE = 2_048
 """Within this distance of the hard limit, a stream uses one descriptor instead of two."""
 
-_OWNERS: weakref.WeakKeyDictionary[Any, Callable[[Any], Iterable[int]]] = (
+_OWNERS: weakref.WeakKeyDictionary[socket.socket, Callable[[socket.socket], list[int]]] = (
     weakref.WeakKeyDictionary()
 )
+"""What a forked child must not keep, or the daemon would not notice that this process died."""
 _FORK_LOCK = threading.RLock()
-
-
-class _Listener(socket.socket):
-    def accept(self) -> tuple[socket.socket, Any]:
-        # asyncio runs other tasks, which may fork, before it tells a server of its new connection.
-        with _FORK_LOCK:
-            connection, address = super().accept()
-            withhold_from_children(connection, _own_descriptor)
-        return connection, address
 
 
 def new_socket() -> socket.socket:
@@ -40,22 +32,19 @@ def new_socket() -> socket.socket:
     return _allocate(lambda: (socket.socket(socket.AF_UNIX),))[0]
 
 
-def new_listener() -> socket.socket:
-    """Creates a Unix socket whose connections are withheld from the moment they are accepted."""
-    return _allocate(lambda: (_Listener(socket.AF_UNIX),))[0]
-
-
 def new_pair() -> tuple[socket.socket, ...]:
     """Creates two connected Unix sockets."""
     return _allocate(socket.socketpair)
 
 
-def withhold_from_children(owner: T, descriptors: Callable[[T], Iterable[int]]) -> None:
-    """Disconnects a forked child from the owner's descriptors, for as long as the owner exists.
+def withhold_connections(listener: socket.socket) -> None:
+    """Disconnects a forked child from every connection that a bound listener has accepted.
 
-    Otherwise the daemon would not notice when this process closes them or dies.
+    The child finds them by the listener's name, which they share. A server cannot list them in
+    time, because event loops run other tasks, which may fork, before they report a connection.
     """
-    _OWNERS[owner] = descriptors
+    name = listener.getsockname()
+    _OWNERS[listener] = lambda sock: [sock.fileno(), *_sockets_named(name)]
 
 
 def are_plentiful(newest: socket.socket) -> bool:
@@ -72,7 +61,7 @@ def _allocate(create: Callable[[], tuple[socket.socket, ...]]) -> tuple[socket.s
     with _FORK_LOCK:
         sockets = _raising_the_limit(create)
         for each in sockets:
-            withhold_from_children(each, _own_descriptor)
+            _OWNERS[each] = _own_descriptor
     return sockets
 
 
@@ -80,8 +69,32 @@ def _own_descriptor(sock: socket.socket) -> list[int]:
     return [sock.fileno()]
 
 
+def _sockets_named(name: str) -> list[int]:
+    """Searches this process's descriptors. Only a new child may call it, having no other thread."""
+    found = []
+    timeout = socket.getdefaulttimeout()
+    # With a default timeout, wrapping a socket would make it non-blocking, for the parent too.
+    socket.setdefaulttimeout(None)
+    for descriptor in _open_descriptors():
+        with contextlib.suppress(OSError):
+            sock = socket.socket(fileno=descriptor)
+            try:
+                if sock.getsockname() == name:
+                    found.append(descriptor)
+            finally:
+                sock.detach()
+    socket.setdefaulttimeout(timeout)
+    return found
+
+
+def _open_descriptors() -> list[int]:
+    with contextlib.suppress(OSError):
+        return [int(entry) for entry in _raising_the_limit(lambda: os.listdir("/dev/fd"))]
+    return []
+
+
 def _raising_the_limit(create: Callable[[], T]) -> T:
-    """Creates sockets. If the soft limit is in the way, it is raised to the hard limit."""
+    """Opens descriptors. If the soft limit is in the way, it is raised to the hard limit."""
     with contextlib.suppress(OSError):
         return create()
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)

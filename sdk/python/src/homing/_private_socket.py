@@ -19,7 +19,7 @@ SUFFIX_LENGTH = 5
 def listening(directory: Path) -> Iterator[tuple[socket.socket, Path]]:
     """Listens in `directory` or, if that is read-only, among the temporary files."""
     pid = os.getpid()
-    with _descriptors.new_listener() as sock:
+    with _descriptors.new_socket() as sock:
         if not os.access(directory, os.W_OK):
             directory = Path(_descriptors.temporary_directory())
         _remove_abandoned(directory)
@@ -27,6 +27,7 @@ def listening(directory: Path) -> Iterator[tuple[socket.socket, Path]]:
         # It gets its final name once it listens, so that nobody takes it for an abandoned one.
         draft = directory / f".bind-{suffix}"
         sock.bind(str(draft))
+        _descriptors.withhold_connections(sock)
         draft.chmod(0o600)
         sock.listen()
         path = draft.rename(directory / f"{PREFIX}{suffix}")
