@@ -160,6 +160,10 @@ fn reason_if_asked(shared: &Shared, peer: &PeerView, now: Now, idle: bool) -> Op
             let text = "it is running; fleet members connect on demand".to_owned();
             Some(Reason { code: OFFLINE, text, hint: None })
         }
+        PathKind::Offline if shared.health.holds("identity_in_use") => {
+            let text = "a newer instance of this agent has taken over its connections".to_owned();
+            Some(Reason { code: OFFLINE, text, hint: Some(format!("{HOMING} doctor")) })
+        }
         PathKind::Offline if !shared.transport.facts().online => {
             let cause = problem::no_relay_answers(&shared.transport.relays());
             let text = format!("this agent cannot tell whether it is running, because {cause}");

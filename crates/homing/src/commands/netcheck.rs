@@ -50,6 +50,13 @@ fn text(report: &Netcheck) -> String {
     if is_cut_off && check.network.udp_v4.or(check.network.udp_v6) == Some(true) {
         text.push_str("note: no relay answers, so the rows on UDP and NAT may be out of date\n");
     }
+    // Other errors send their reader here, so this must not be a dead end.
+    if is_cut_off && report.faults.is_empty() {
+        text.push_str(
+            "try: if the relay is yours, run on its host: homing doctor\n     \
+             otherwise use another network, or set HTTPS_PROXY if this one needs a proxy\n",
+        );
+    }
     text.extend(report.faults.iter().map(|fault| health_item("fault", fault)));
     text.extend(check.peer.as_ref().map(path_text));
     text

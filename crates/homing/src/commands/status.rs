@@ -149,7 +149,10 @@ fn table(overview: &Overview) -> String {
         .notes(|p| problem(p).map(|why| format!("why: {why}")))
         .notes(|p| p.hint.as_ref().map(|hint| format!("try: {hint}")))
         .render_or("no peers yet\n");
-    text.extend(relays.into_iter().map(relay_line));
+    // A relay links to the newest instance of an identity, so a missing link is no fault then.
+    if !status.health.iter().any(|item| item.code == "identity_in_use") {
+        text.extend(relays.into_iter().map(relay_line));
+    }
     if !dht_only.is_empty() {
         let nodes = words::count(dht_only.len(), "node");
         text.push_str(&format!("and {nodes} in the DHT: {HOMING} dht peers\n"));

@@ -223,6 +223,33 @@ fn agents_without_a_relay_are_told_how_to_find_each_other_again() {
 }
 
 #[test]
+fn netcheck_gives_a_next_step_only_while_no_relay_answers() {
+    const STEP: &str = "try: if the relay is yours, run on its host: homing doctor";
+    let ((mut relay, url), mut home) = (relay(), Home::new());
+    home.start(&["--listen", "127.0.0.1:0", "--relay", &url]);
+    home.until_json(&["netcheck"], |check| check["relays"][0]["connected"] == true);
+    assert!(!home.run(&["netcheck"]).stdout.contains(STEP));
+    relay.kill();
+    says(&home, &["netcheck"], &[STEP]);
+}
+
+#[test]
+fn a_superseded_instance_blames_neither_its_peers_nor_its_relay() {
+    let (_relay, url) = relay();
+    let (old, peer) = (agent("a", &url), agent("b", &url));
+    establish_trust(&old, &peer, "b");
+    let mut new = old.with_same_key();
+    new.start(&["--hostname", "a", "--listen", "127.0.0.1:0", "--relay", &url, "--takeover"]);
+    says(&old, &["status", "b"], &["a newer instance of this agent has taken over"]);
+    old.until_json(&["status"], |status| {
+        let mut peers = status["peers"].as_array().unwrap().iter();
+        peers.any(|peer| peer["relay"].is_string() && peer["rtt_ms"].is_null())
+    });
+    let status = old.run(&["status"]).stdout;
+    assert!(!status.contains("netcheck") && !status.contains("wait online"), "{status}");
+}
+
+#[test]
 fn a_silent_first_machine_is_named_with_the_port_to_open() {
     let (mut a, b) = (Home::new(), Home::new());
     a.start(&["--hostname", "a", "--listen", "127.0.0.1:0"]);
