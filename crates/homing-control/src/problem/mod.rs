@@ -35,7 +35,7 @@ pub(crate) fn ambiguous(
 }
 
 /// Adds that `name` means an earlier agent, while a trusted `namesake` claims it too.
-pub(crate) fn with_namesake(error: ApiError, name: &Name, namesake: NodeId) -> ApiError {
+pub fn with_namesake(error: ApiError, name: &Name, namesake: NodeId) -> ApiError {
     let (why, hint) = namesake_advice(name, namesake);
     let before = error.why.as_ref().map(|why| format!("{why}; ")).unwrap_or_default();
     error.why(before + &why).hint(hint)

@@ -150,6 +150,15 @@ pub(crate) async fn borrow(session: &Session, args: &BorrowArgs) -> Outcome {
     let timeout_ms = session.timeout.and_then(|it| u64::try_from(it.as_millis()).ok());
     let shares = session.client()?.borrow_service(&BorrowRequest { line, timeout_ms }).await?;
     session.out.result(&shares, || names(&shares.borrowed), || borrowed_text(session, &shares));
+    for lender in shares.borrowed.iter().filter_map(|it| it.peer.as_ref()) {
+        // The lender's name may still mean an agent that it has replaced.
+        let Ok(shown) = session.client()?.show_trust(&lender.node_id.to_string()).await else {
+            continue;
+        };
+        for warning in shown.entry.standing.warnings() {
+            session.out.advise(&format!("warning: {}: {warning}", lender.label()));
+        }
+    }
     for share in shares.borrowed.iter().filter(|it| it.service.takes_limits()) {
         session.out.advise(&format!("for its URL: {HOMING} url {} {}", peer(share), share.service));
     }

@@ -331,6 +331,8 @@ fn hints_lead_from_a_lost_key_to_its_approved_namesake() {
     assert!(error["hint"].as_str().unwrap().ends_with(&alias), "{error}");
     let status = planner.json(&["status", "worker"]);
     assert!(status["peers"][0]["hint"].as_str().unwrap().ends_with(&alias), "{status}");
+    let explained = planner.run(&["explain", "self", "worker", "ping"]);
+    assert!(explained.stdout.contains(&alias), "{explained:?}");
     planner.follow_hint(&error);
     assert_eq!(planner.until_ok(PING)["peer"]["node_id"], worker.node_id());
     assert!(!planner.run(&["trust", "list"]).stdout.contains("name alias"));

@@ -66,7 +66,7 @@ impl Node {
         let card = dialer.open_card(peer).await;
         let failure = card.as_ref().err().cloned();
         if let Some(error) = failure {
-            steps.set(step_of(&error), self.finding_of(&error).await?.naming(other));
+            steps.set(step_of(&error), self.failed_path(peer, error).await?.naming(other));
         } else {
             steps.set(Step::Path, self.working_path(other).await?);
         }

@@ -1,6 +1,7 @@
 //! Describes the path of a call, and says when the fault is on this side.
 
 use homing_api::{ApiError, Code, words};
+use homing_base::NodeId;
 use homing_control::network_health::RELAY_FAULTS;
 use homing_control::problem;
 use homing_home::health::advice;
@@ -34,6 +35,21 @@ impl Node {
             Some(hint) => finding.hint(hint),
             None => finding,
         })
+    }
+
+    /// Describes a failure to reach a peer, whose name may have passed to a new key.
+    pub(super) async fn failed_path(
+        &self,
+        peer: NodeId,
+        error: ApiError,
+    ) -> Result<Finding, ApiError> {
+        let now = self.now();
+        let view = self.query(move |agent| agent.peer(now, peer)).await?;
+        let error = match view.name.as_ref().zip(view.trusted_namesake) {
+            Some((name, namesake)) => problem::with_namesake(error, name, namesake),
+            None => error,
+        };
+        self.finding_of(&error).await
     }
 
     /// Describes an error. An agent that is cut off cannot know that a peer is offline or unknown.

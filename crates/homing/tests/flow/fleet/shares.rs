@@ -95,6 +95,23 @@ fn only_the_lent_service_is_open_through_a_renewal_and_the_moves_of_both_hosts()
 }
 
 #[test]
+fn a_borrower_is_told_that_the_lenders_name_still_means_its_lost_key() {
+    let (mut lender, guest) = (Owner::new("worker"), Owner::new("guest"));
+    let first = said(&guest.host, &["borrow", &share(&lender.host, &["llm", "--expires", "7d"])]);
+    assert!(!first.contains("warning"), "{first}");
+    until_open(&guest.host, "worker", "llm");
+    lender.host.json(&["down"]);
+    lender.host = member("worker", &lender.token);
+    expose_echo(&lender.host, &SERVICES);
+
+    let id = lender.host.node_id();
+    let second = said(&guest.host, &["borrow", &share(&lender.host, &["llm", "--expires", "7d"])]);
+    assert!(second.contains(&format!("name alias worker {id}")), "{second}");
+    guest.host.json(&["name", "alias", "worker", &id]);
+    until_open(&guest.host, "worker", "llm");
+}
+
+#[test]
 fn a_lender_that_has_moved_shuts_out_a_borrower_that_is_away() {
     let (mut lender, mut guest) = (Owner::new("worker"), Owner::new("guest"));
     guest.host.json(&["borrow", &share(&lender.host, &["llm", "--expires", "7d"])]);
