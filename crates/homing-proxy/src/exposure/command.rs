@@ -16,7 +16,6 @@ use std::time::Duration;
 
 use homing_api::exposures::Mode;
 use homing_api::{ApiError, Code};
-use homing_mcp::handshake::Handshake;
 use homing_mcp::message::Frame;
 use homing_mcp::observe::roots::Unfit;
 use homing_streams::streams::{LocalKind, Stream};
@@ -149,12 +148,15 @@ async fn serve_process(
     process.stop(carried.is_ok()).await;
 }
 
-/// Returns whether a stream's first bytes are an MCP handshake, which every server answers.
+/// Returns whether a stream's first bytes are an MCP greeting, which every server answers.
 fn begins_session(seen: &[u8]) -> bool {
     let line = seen.split(|byte| *byte == b'\n').next().unwrap_or_default();
-    // Language servers and others have an `initialize` too.
-    memmem::find(line, b"\"protocolVersion\"").is_some()
-        && Frame::parse(line).messages.iter().any(|message| Handshake::begins(&message.seen))
+    // Language servers and others have an `initialize` too. In `server/discover`, the key has a prefix.
+    memmem::find(line, b"protocolVersion\"").is_some()
+        && Frame::parse(line)
+            .messages
+            .iter()
+            .any(|it| it.is_greeting() && it.request_id().is_some())
 }
 
 async fn cut_when(restarting: impl Future<Output = ()>, context: &StreamContext) -> Infallible {

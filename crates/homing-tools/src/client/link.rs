@@ -117,6 +117,15 @@ impl Link {
         format!("see what you may use: {HOMING} mcp tools; for the rule: {explain}{flag}")
     }
 
+    /// Says where a server's key comes from, since this client has none of its own.
+    pub(super) fn key_hint(&self) -> String {
+        format!(
+            "the server wants a key: on its host, correct the --header-file or add one, then: \
+             homing expose restart {}",
+            self.service
+        )
+    }
+
     fn explain(&self) -> String {
         format!("{HOMING} explain self {} {}", self.peer, self.service)
     }

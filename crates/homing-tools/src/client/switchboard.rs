@@ -15,7 +15,7 @@ use homing_mcp::moves::router::Letter;
 use homing_mcp::wire::{METHOD_NOT_FOUND, PING};
 use http_body_util::Full;
 use hyper::body::Bytes;
-use hyper::{HeaderMap, Request};
+use hyper::{HeaderMap, Request, StatusCode};
 use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
 use tokio::sync::mpsc;
@@ -241,7 +241,9 @@ impl Route for Switchboard {
 
     fn unexpected(&self, reply: &Reply) -> ApiError {
         if self.headers.get().is_some() || !reply.is_wrong_endpoint() {
-            return self.link.failure(&Value::Null, &reply.unexpected().message_with_cause());
+            let error = self.link.failure(&Value::Null, &reply.unexpected().message_with_cause());
+            let wants_key = reply.status == StatusCode::UNAUTHORIZED;
+            return if wants_key { error.hint(self.link.key_hint()) } else { error };
         }
         let paths = DEFAULT_PATHS.join(", ");
         let message = format!("{} has no MCP endpoint at {paths}", self.link.name());

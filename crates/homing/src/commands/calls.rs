@@ -246,7 +246,8 @@ fn result(call: &Call) -> String {
 /// Names the error of a call that has failed, and otherwise the rule that has decided.
 fn reason(call: &Call) -> String {
     let (rule, error) = (call.rule.as_deref(), call.error.as_deref());
-    let reason = if call.outcome == CallOutcome::Failed { error.or(rule) } else { rule.or(error) };
+    // The rule that admitted a call is not why it failed.
+    let reason = if call.outcome == CallOutcome::Failed { error } else { rule.or(error) };
     one_line(reason.unwrap_or_default())
 }
 

@@ -82,7 +82,8 @@ pub(super) fn warn(session: &Session, trial: &ServiceTrial) {
              once it is fixed: {HOMING} expose restart {name}"
         )
     } else {
-        format!("note: {name} is saved, but {cause}{output}")
+        let hint = error.hint.as_ref().map(|hint| format!("\n  try: {hint}")).unwrap_or_default();
+        format!("note: {name} is saved, but {cause}{output}{hint}")
     });
 }
 

@@ -143,10 +143,16 @@ impl Trials {
         if let Some(fault) = crash.or_else(|| self.fault_of_upstream()) {
             return Err(down_error(entry, fault));
         }
-        let failure = if is_down {
-            down_error(entry, "the server does not accept an MCP client".to_owned())
-        } else {
-            ApiError::new(Code::AgentFailed, "the server did not list its tools")
+        let unlisted = ApiError::new(Code::AgentFailed, "the server did not list its tools");
+        let failure = match (is_down, route.wants_key()) {
+            (true, true) => down_error(entry, "the server refuses its key".to_owned())
+                .hint("correct the key in the service's --header-file"),
+            (true, false) => {
+                down_error(entry, "the server does not accept an MCP client".to_owned())
+            }
+            (false, true) => unlisted
+                .hint("unless callers bring their own key, add --header-file FILE --replace"),
+            (false, false) => unlisted,
         };
         let environment = Environment::new(&entry.target, &entry.options);
         let secrets = environment.secrets().map_err(|_| failure.clone())?;

@@ -74,6 +74,11 @@ impl TrialRoute {
         }
     }
 
+    /// Returns whether the last response asked for a valid key.
+    pub(super) fn wants_key(&self) -> bool {
+        *self.last_status.lock() == StatusCode::UNAUTHORIZED
+    }
+
     fn answer(
         self: Arc<Self>,
         request: Request<Incoming>,

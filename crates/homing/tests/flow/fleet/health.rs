@@ -1,6 +1,8 @@
 //! Tests what is said of a server that fails, and how it is read, fixed and restarted.
 
 use std::fs;
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
 
 use homing_testing::{ReservedPort, until};
 use serde_json::{Value, json};
@@ -40,9 +42,11 @@ fn count(caller: &Home, server: &str) -> Value {
 
 /// Sends a handshake on stdio.
 fn greet(caller: &Home) -> Finished {
-    let hello = json!({
-        "jsonrpc": "2.0", "id": 1, "method": "initialize", "params": { "protocolVersion": "2025-06-18" },
-    });
+    ask(caller, "initialize", &json!({ "protocolVersion": "2025-06-18" }))
+}
+
+fn ask(caller: &Home, method: &str, params: &Value) -> Finished {
+    let hello = json!({ "jsonrpc": "2.0", "id": 1, "method": method, "params": params });
     fs::write(caller.path("hello"), format!("{hello}\n")).unwrap();
     let input = fs::File::open(caller.path("hello")).unwrap();
     finished(caller.command(&["mcp", "connect", "host"]).stdin(input).output().unwrap())
@@ -95,6 +99,51 @@ fn a_server_that_crashes_is_down_everywhere_until_it_is_fixed() {
     edit(&broken, "", "add");
     admin.until_json(&["services"], |list| list["services"][0]["ready"] == 2);
     assert!(!is_down(&broken));
+}
+
+#[test]
+fn a_client_on_stdio_is_sent_to_the_log_of_a_server_that_crashes() {
+    let [caller, host, _relay] = pair();
+    expose(&host, CRASH);
+    let meta = json!({ "_meta": { "io.modelcontextprotocol/protocolVersion": "2026-07-28" } });
+    for done in [greet(&caller), ask(&caller, "server/discover", &meta)] {
+        assert!(done.stdout.contains("target_down"), "{done:?}");
+        assert!(done.stderr.contains("homing logs --service"), "{done:?}");
+    }
+}
+
+#[test]
+fn a_missing_or_wrong_key_leads_to_the_header_file_on_both_sides() {
+    let fleet = Fleet::new();
+    let (caller, host) = (&fleet.admin, member("host", &invite(&fleet.admin, &[])));
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}/mcp", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        for mut socket in listener.incoming().map_while(Result::ok) {
+            std::thread::spawn(move || {
+                let mut lines = BufReader::new(&socket).lines().map_while(Result::ok);
+                lines.find(String::is_empty);
+                write!(socket, "HTTP/1.1 401 x\r\nconnection: close\r\ncontent-length: 0\r\n\r\n")
+                    .ok();
+                // Closing with an unread body would reset the connection.
+                std::io::copy(&mut socket, &mut std::io::sink()).ok();
+            });
+        }
+    });
+    let hint = |home: &Home, args: &[&str]| home.failure(args)["hint"].to_string();
+
+    let exposed = host.run(&["mcp", "expose", "--url", &url]);
+    assert!(exposed.stderr.contains("add --header-file FILE --replace"), "{exposed:?}");
+    assert!(hint(caller, &["mcp", "call", "host", "add"]).contains("--header-file"));
+    for table in until_row([caller, &host], "failed 401") {
+        assert!(!table.contains("default"), "the rule is not the cause: {table}");
+    }
+
+    let file = host.path("api.headers").display().to_string();
+    fs::write(&file, format!("X-Api-Key: {KEY}\n")).unwrap();
+    let exposed = host.run(&["mcp", "expose", "--url", &url, "--header-file", &file, "--replace"]);
+    assert!(exposed.stderr.contains("the server refuses its key"), "{exposed:?}");
+    assert!(hint(&host, &["expose", "restart", "mcp"]).contains("--header-file"));
 }
 
 #[test]
