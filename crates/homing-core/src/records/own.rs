@@ -210,12 +210,7 @@ impl OwnRecord {
             return OwnRecordOutcome::Old;
         }
         let age = now.mono.since(self.started);
-        // A takeover expects a running instance, which may renew its record while this one starts.
-        let begun =
-            if settings.takeover { self.first_linked.unwrap_or(now.mono) } else { self.started };
-        let is_later_run = self.replaced != Some(seen.instance)
-            && now.wall.since(seen.issued) < now.mono.since(begun)
-            && seen.issued <= now.wall.after(SUCCESSOR_SKEW_MAX);
+        let is_later_run = self.is_of_later_run(now, seen, settings);
         let early = age < ADOPT_WINDOW && !is_later_run;
         if self.superseded.is_none() && early && self.adoptions < ADOPTIONS_MAX {
             self.adoptions += 1;
@@ -224,6 +219,24 @@ impl OwnRecord {
             return OwnRecordOutcome::Outbid;
         }
         self.yield_to(now, seen)
+    }
+
+    /// Notes another run's record. A successor's first one can rank below this run's, and must
+    /// not make it pass for a predecessor, which would be outbid.
+    pub(crate) fn note_replaced(&mut self, now: Now, seen: &Record, settings: &Settings) {
+        if !self.is_of_later_run(now, seen, settings) {
+            self.replaced = Some(seen.instance);
+        }
+    }
+
+    /// Returns whether a new instance has signed this record during this run.
+    fn is_of_later_run(&self, now: Now, seen: &Record, settings: &Settings) -> bool {
+        // A takeover expects a running instance, which may renew its record while this one starts.
+        let begun =
+            if settings.takeover { self.first_linked.unwrap_or(now.mono) } else { self.started };
+        self.replaced != Some(seen.instance)
+            && now.wall.since(seen.issued) < now.mono.since(begun)
+            && seen.issued <= now.wall.after(SUCCESSOR_SKEW_MAX)
     }
 
     fn yield_to(&mut self, now: Now, seen: &Record) -> OwnRecordOutcome {

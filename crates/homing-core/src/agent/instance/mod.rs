@@ -238,7 +238,8 @@ impl Context<'_, Instance> {
         if seen.rank() > self.instance.earlier_rank {
             self.own().earlier_rank = seen.rank();
             self.own().predecessor = Some(seen.clone());
-            self.own().own.replaced = Some(seen.instance);
+            let (now, settings) = (self.now, self.settings.clone());
+            self.own().own.note_replaced(now, seen, &settings);
             self.emit(Change::OtherHomeFound(Box::new(seen.clone())));
         }
     }

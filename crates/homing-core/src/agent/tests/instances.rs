@@ -302,6 +302,20 @@ fn a_new_agent_is_told_soon_that_nobody_trusts_it() {
     assert!(none(&world.command(1, connect(secs(10)))) && world.now.since(again) < millis(50));
 }
 
+#[test]
+fn a_young_run_yields_to_a_successor_whose_first_record_it_has_outranked() {
+    let mut world = World::fleet(&[1, 2]);
+    world.run_for(secs(2));
+    let own = world.agent(1).own_record().unwrap().sequence.0;
+    for sequence in [own - 1, own + 1_000_000] {
+        let newer = record(1, 7, sequence, world.clock(1).wall);
+        let link = world.stranger(1, newer.instance);
+        world.inject(1, link, hello(&newer));
+        world.run_for(millis(300));
+    }
+    assert_eq!(world.agent(1).superseded_by(), Some(instance(1, 7, 1)));
+}
+
 /// Builds a world where agent 1, trusted by 2, is superseded by an instance that then disappears.
 fn superseded(change: impl FnOnce(&mut AgentRecord)) -> World {
     let mut world = World::fleet(&[1, 2]);
