@@ -12,7 +12,7 @@ from starlette.applications import Starlette
 from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
-from support import Gate, echo, running, withdrawn
+from support import WAIT, Gate, echo, running, withdrawn
 
 import homing
 from homing import Client, _acceptor, _asgi
@@ -32,6 +32,19 @@ try:
     server.serve_forever()
 except KeyboardInterrupt:
     pass
+"""
+SIGNAL_TO_A_HANDLERS_THREAD = """
+import homing, signal, sys, threading
+def handle(reader, writer):
+    reader.readline()
+    signal.pthread_kill(threading.get_ident(), signal.SIGINT)
+signal.signal(signal.SIGINT, signal.default_int_handler)
+server = homing.sync.connect().serve(sys.argv[1], handle)
+try:
+    print("serving", flush=True)
+    server.serve_forever()
+except KeyboardInterrupt:
+    print("interrupted", flush=True)
 """
 
 
@@ -143,6 +156,18 @@ async def test_ctrl_c_lets_a_blocking_handler_finish(mesh: Mesh, me: Client, ser
             writer.write(b"the rest\n")
             assert await reader.read() == b"the rest\n"
         assert await program.wait() == 0
+
+
+async def test_ctrl_c_is_noticed_although_it_does_not_wake_the_main_thread(
+    mesh: Mesh, me: Client, service: str
+) -> None:
+    command = sys.executable, "-c", SIGNAL_TO_A_HANDLERS_THREAD, service
+    async with running(mesh["worker"], *command) as program:
+        await program.stdout.readline()
+        async with me.open("worker", service) as (reader, writer):
+            writer.write(b"now\n")
+            await reader.read()
+        assert await asyncio.wait_for(program.stdout.readline(), WAIT) == b"interrupted\n"
 
 
 async def test_a_cell_that_runs_again_replaces_its_servers(

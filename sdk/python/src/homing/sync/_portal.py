@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import concurrent.futures
+import contextlib
 import contextvars
 import functools
 import os
@@ -17,6 +18,12 @@ from .. import errors
 P = ParamSpec("P")
 T = TypeVar("T")
 R = TypeVar("R")
+
+SIGNAL_CHECK_SECONDS = 0.5
+"""How often the main thread interrupts a wait, so that Python can run its signal handlers.
+
+A signal does not end a wait if it arrives just before that begins, or at another thread.
+"""
 
 
 class Portal:
@@ -49,6 +56,9 @@ class Portal:
             raise errors.Usage("a blocking call cannot be made from a callback on the event loop")
         future = self.submit(work)
         try:
+            while not future.done() and threading.current_thread() is threading.main_thread():
+                with contextlib.suppress(concurrent.futures.TimeoutError):
+                    future.exception(SIGNAL_CHECK_SECONDS)
             return future.result()
         finally:
             future.cancel()
