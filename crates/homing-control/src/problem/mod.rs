@@ -34,8 +34,13 @@ pub(crate) fn ambiguous(
         .hint(format!("use a node ID, or choose one: {HOMING} name alias {name} NODE_ID"))
 }
 
-/// Adds that `name` means an earlier agent, while a trusted `namesake` claims it too.
+/// Adds that `name` means an earlier agent, while a trusted `namesake` claims it too. An
+/// error that a replaced agent would not cause keeps its own next step.
 pub fn with_namesake(error: ApiError, name: &Name, namesake: NodeId) -> ApiError {
+    use Code::{NoRoute, PeerNotTrusted, PeerOffline, TrustExpired, Withdrawn};
+    if !matches!(error.code, PeerOffline | NoRoute | PeerNotTrusted | TrustExpired | Withdrawn) {
+        return error;
+    }
     let (why, hint) = namesake_advice(name, namesake);
     let before = error.why.as_ref().map(|why| format!("{why}; ")).unwrap_or_default();
     error.why(before + &why).hint(hint)
@@ -429,6 +434,14 @@ mod tests {
         let mine = Failure::Myself;
         let error = with_wrong_clock(of_failure(me(), "me", &mine, Wall(0)), &mine, "by 90.0 s");
         assert_eq!(error.why, None);
+    }
+
+    #[test]
+    fn a_namesake_is_suggested_only_if_the_peer_may_have_been_replaced() {
+        let advised = |error| with_namesake(error, &"gpu-7".parse().unwrap(), me()).hint.unwrap();
+        assert!(advised(offline("gpu-7", None, &[], Wall(0))).contains("name alias gpu-7"));
+        assert!(advised(keys::retired("gpu-7")).contains("name alias gpu-7"));
+        assert_eq!(advised(ApiError::new(Code::LimitReached, "busy").hint("wait")), "wait");
     }
 
     #[test]
