@@ -16,6 +16,7 @@ use homing_system::spelling;
 
 use super::start::StartArgs;
 use super::trust::limits::CallLimitArgs;
+use super::trust::warn_about;
 use super::{OK, Outcome, expose_flags, launch};
 use crate::options::whole_seconds;
 use crate::output;
@@ -152,11 +153,8 @@ pub(crate) async fn borrow(session: &Session, args: &BorrowArgs) -> Outcome {
     session.out.result(&shares, || names(&shares.borrowed), || borrowed_text(session, &shares));
     for lender in shares.borrowed.iter().filter_map(|it| it.peer.as_ref()) {
         // The lender's name may still mean an agent that it has replaced.
-        let Ok(shown) = session.client()?.show_trust(&lender.node_id.to_string()).await else {
-            continue;
-        };
-        for warning in shown.entry.standing.warnings() {
-            session.out.advise(&format!("warning: {}: {warning}", lender.label()));
+        if let Ok(shown) = session.client()?.show_trust(&lender.node_id.to_string()).await {
+            warn_about(session, lender, &shown.entry.standing);
         }
     }
     for share in shares.borrowed.iter().filter(|it| it.service.takes_limits()) {

@@ -149,7 +149,7 @@ fn table(overview: &Overview) -> String {
         .notes(|p| problem(p).map(|why| format!("why: {why}")))
         .notes(|p| p.hint.as_ref().map(|hint| format!("try: {hint}")))
         .render_or("no peers yet\n");
-    // A relay links to the newest instance of an identity, so a missing link is no fault then.
+    // A relay links only to the newest instance of an identity, so `netcheck` cannot help this one.
     if !status.health.iter().any(|item| item.code == "identity_in_use") {
         text.extend(relays.into_iter().map(relay_line));
     }

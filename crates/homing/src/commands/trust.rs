@@ -29,7 +29,7 @@ use crate::options::whole_seconds;
 use crate::output;
 use crate::render::{Table, fields, identity, words};
 use crate::session::Session;
-pub(crate) use fleet::{report_at_join, report_outliving};
+pub(crate) use fleet::{report_at_join, report_outliving, warn_about};
 use limits::LimitArgs;
 pub(crate) use pending::pending;
 pub(crate) use shown::Shown;

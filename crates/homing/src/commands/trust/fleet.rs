@@ -1,6 +1,7 @@
 //! What the trust commands say about fleets, and `trust reset`.
 
-use homing_api::documents::{TrustChange, TrustEntry};
+use homing_api::documents::{Standing, TrustChange, TrustEntry};
+use homing_api::peers::PeerSummary;
 use homing_api::trust::{GrantEffect, ServiceLimits, TrustState};
 use homing_api::{ApiError, HOMING, Stamp};
 use homing_base::{Name, NodeId, Service};
@@ -38,12 +39,18 @@ pub(super) async fn reset(session: &Session, peer: &str) -> Outcome {
     Ok(OK)
 }
 
-/// Prints the daemon's warnings about a peer, and what our consent means for the fleet's policy.
-pub(super) fn explain(session: &Session, change: &TrustChange, command: &str) {
-    let (name, id) = (change.peer.label(), change.peer.node_id.fmt_short());
-    for warning in change.standing.warnings() {
+/// Prints the daemon's warnings about a peer.
+pub(crate) fn warn_about(session: &Session, peer: &PeerSummary, standing: &Standing) {
+    let (name, id) = (peer.label(), peer.node_id.fmt_short());
+    for warning in standing.warnings() {
         session.out.advise(&format!("warning: {name} ({id}): {warning}"));
     }
+}
+
+/// Prints the warnings about a peer, and what our consent means for the fleet's policy.
+pub(super) fn explain(session: &Session, change: &TrustChange, command: &str) {
+    warn_about(session, &change.peer, &change.standing);
+    let (name, id) = (change.peer.label(), change.peer.node_id.fmt_short());
     match change.standing.our_effect() {
         Some(GrantEffect::WithinPolicy) => session.out.advise(&format!(
             "note: {name} gets only what the fleet's policy allows too, and nothing after a \
