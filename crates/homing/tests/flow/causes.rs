@@ -52,8 +52,8 @@ fn a_front_that_refuses_websockets_is_named_until_it_fails_in_another_way() {
     }
 }
 
-/// Starts an agent whose relay is a mock, which gets each request's first line after its head.
-fn agent_at_mock(answer: impl Fn(&str, &TcpStream) + Clone + Send + 'static) -> Home {
+/// Starts a mock, which gets each request's first line after its head. Returns its URL.
+pub(crate) fn http_mock(answer: impl Fn(&str, &TcpStream) + Clone + Send + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}/", listener.local_addr().unwrap());
     std::thread::spawn(move || {
@@ -66,8 +66,13 @@ fn agent_at_mock(answer: impl Fn(&str, &TcpStream) + Clone + Send + 'static) -> 
             });
         }
     });
+    url
+}
+
+/// Starts an agent whose relay is an [`http_mock`].
+fn agent_at_mock(answer: impl Fn(&str, &TcpStream) + Clone + Send + 'static) -> Home {
     let mut home = Home::new();
-    home.spawn(&["daemon", "run", "--listen", "127.0.0.1:0", "--relay", &url]);
+    home.spawn(&["daemon", "run", "--listen", "127.0.0.1:0", "--relay", &http_mock(answer)]);
     home
 }
 

@@ -1,14 +1,14 @@
 //! Tests what is said of a server that fails, and how it is read, fixed and restarted.
 
 use std::fs;
-use std::io::{BufRead, BufReader, Write};
-use std::net::TcpListener;
+use std::io::Write;
 
 use homing_testing::{ReservedPort, until};
 use serde_json::{Value, json};
 
 use super::tools::{Assistant, until_tools};
 use super::{Fleet, invite, member};
+use crate::flow::causes::http_mock;
 use crate::support::{Finished, Home, agent, establish_trust, finished, relay};
 
 const SERVER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/matrix/plain_server.py");
@@ -116,20 +116,11 @@ fn a_client_on_stdio_is_sent_to_the_log_of_a_server_that_crashes() {
 fn a_missing_or_wrong_key_leads_to_the_header_file_on_both_sides() {
     let fleet = Fleet::new();
     let (caller, host) = (&fleet.admin, member("host", &invite(&fleet.admin, &[])));
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let url = format!("http://{}/mcp", listener.local_addr().unwrap());
-    std::thread::spawn(move || {
-        for mut socket in listener.incoming().map_while(Result::ok) {
-            std::thread::spawn(move || {
-                let mut lines = BufReader::new(&socket).lines().map_while(Result::ok);
-                lines.find(String::is_empty);
-                write!(socket, "HTTP/1.1 401 x\r\nconnection: close\r\ncontent-length: 0\r\n\r\n")
-                    .ok();
-                // Closing with an unread body would reset the connection.
-                std::io::copy(&mut socket, &mut std::io::sink()).ok();
-            });
-        }
-    });
+    let url = http_mock(|_, mut socket| {
+        write!(socket, "HTTP/1.1 401 x\r\nconnection: close\r\ncontent-length: 0\r\n\r\n").ok();
+        // Closing with an unread body would reset the connection.
+        std::io::copy(&mut socket, &mut std::io::sink()).ok();
+    }) + "mcp";
     let hint = |home: &Home, args: &[&str]| home.failure(args)["hint"].to_string();
 
     let exposed = host.run(&["mcp", "expose", "--url", &url]);
