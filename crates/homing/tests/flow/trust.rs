@@ -327,10 +327,12 @@ fn hints_lead_from_a_lost_key_to_its_approved_namesake() {
     let approval = planner.run(&["approve", &worker.node_id()]);
     assert!(approval.stderr.contains(&alias), "{approval:?}");
 
+    // While its link lasts, the first agent counts as running, and a ping to it as merely lost.
+    planner.until_json(&["status", "worker"], |status| {
+        status["peers"][0]["hint"].as_str().is_some_and(|hint| hint.ends_with(&alias))
+    });
     let error = planner.until_error(PING, "peer_offline");
     assert!(error["hint"].as_str().unwrap().ends_with(&alias), "{error}");
-    let status = planner.json(&["status", "worker"]);
-    assert!(status["peers"][0]["hint"].as_str().unwrap().ends_with(&alias), "{status}");
     let explained = planner.run(&["explain", "self", "worker", "ping"]);
     assert!(explained.stdout.contains(&alias), "{explained:?}");
     planner.follow_hint(&error);
