@@ -1,4 +1,4 @@
-//! The messages with which a relay's node, or other members, introduce two members.
+//! The messages with which a relay's node introduces two members.
 //!
 //! See `spec/04-mesh.md`.
 
@@ -23,7 +23,7 @@ pub enum IntroductionMessage {
     /// Delivers a step of this member.
     #[n(2)]
     From(#[n(0)] NodeId, #[n(1)] Step),
-    /// Looks for members on behalf of one that has no relay.
+    /// Looks for members on behalf of one that has no relay. Only version 0.4 sends it.
     #[n(3)]
     Search(#[n(0)] Search),
     /// Carries an answer back to that member.

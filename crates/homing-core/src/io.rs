@@ -225,6 +225,8 @@ pub enum Output {
     Ports(PortRequest),
     /// Replaces the relays that the transport may use for each fleet, in order of preference.
     FleetRelays(Vec<Vec<RelayRef>>),
+    /// Says how many members share this agent's relay, so that they do not all return to it at once.
+    RelayCrowd(u32),
     /// Replaces the configured relays, because a fleet has removed one or lists another certificate.
     ConfiguredRelays(Vec<RelayRef>),
     /// Asks for a peer's pointer. One that is found comes back as [`LeadCommand::Pointer`].

@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use homing_base::backoff::Backoff;
-use homing_base::rate::Rate;
 
 /// Links of a private node. A new contact has one at each door for a moment.
 pub const LINKS_MAX: usize = 6_144;
@@ -40,9 +39,6 @@ pub const SILENCE_GRACE_MAX: Duration = Duration::from_secs(10);
 pub const IN_USE_BRIEFLY: Duration = Duration::from_secs(2);
 /// How long a link to a trusted peer stays in use after its last stream, command or message.
 pub const IN_USE_TRUSTED: Duration = Duration::from_secs(30);
-/// How long a member waits for its relay before it serves the DHT and gossips. It outlasts a
-/// relay's restart or upgrade, during which all members would otherwise dial each other.
-pub const RELAY_OUTAGE_MAX: Duration = Duration::from_secs(300);
 /// The probe timeout after a local network change, or three round trips if that is longer. A second
 /// link is then dialled, so that the outage lasts under a second.
 pub const TRIAL: Duration = Duration::from_millis(250);
@@ -133,24 +129,6 @@ pub const INTRODUCTION_RENEWAL: Duration = Duration::from_secs(15);
 /// How long a caller that neither dials nor declines keeps the next one waiting. Turns that ended
 /// sooner than a slow handshake would let callers in faster than the host can serve them.
 pub const WELCOME_TURN: Duration = Duration::from_secs(5);
-/// An agent's own searches for members; a further one starts when its call is repeated.
-pub const SEARCHES_MAX: usize = 256;
-/// The shortest life of a search. One that lasts longer stops waiting for the relay's return.
-pub const SEARCH_MIN: Duration = Duration::from_secs(1);
-/// How long a command waits for the first answers to a search, which is then repeated.
-pub const SEARCH_PAUSE_MIN: Duration = Duration::from_millis(500);
-/// The longest pause of a search that has not led to a link.
-pub const SEARCH_PAUSE_MAX: Duration = Duration::from_secs(2);
-/// The longest pause of a search for further members with a tag, or on an overloaded host.
-pub const SEARCH_PAUSE_SLOW_MAX: Duration = Duration::from_secs(10);
-/// The searches that a node sends or passes on; it drops the rest.
-pub const SEARCH_RATE: Rate = Rate::new(128, 512);
-/// How long a search is recognised when it arrives by another way.
-pub const SEARCH_MEMORY: Duration = Duration::from_secs(30);
-/// The nodes on a search's path, which has to fit into its answer.
-pub const SEARCH_HOPS_MAX: usize = 128;
-/// The linked members on each side of the ring to which a search is passed.
-pub const SEARCH_NEIGHBOURS: usize = 8;
 /// Time the other side is given to open the main-door link first.
 pub const MAIN_DIAL_DELAY: Duration = Duration::from_millis(1_500);
 /// Time that a member which has dialled the front door is given to dial the main door too.

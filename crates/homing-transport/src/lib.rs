@@ -265,6 +265,12 @@ impl Transport {
         self.shared.relays.set_fleets(relays);
     }
 
+    /// Says how many members share this node's relay, so that they do not all return to it at once.
+    #[doc(hidden)]
+    pub fn set_relay_crowd(&self, crowd: u32) {
+        self.shared.relays.set_crowd(crowd);
+    }
+
     /// Replaces the pins of the configured relays.
     #[doc(hidden)]
     pub fn set_configured_relays(&self, relays: Vec<RelayRef>) {

@@ -289,7 +289,6 @@ async fn read(
                         matches!(message, Message::Hello(_) | Message::Candidates(_));
                     greeting.take_if(|_| !is_unprompted);
                     if let Some(pace) = pace_in(&message) {
-                        shared.relays.on_crowd_at(up.remote);
                         shared.detours.on_pace(connection.remote_id(), pace);
                     }
                     let count = bytes.len() as u64;

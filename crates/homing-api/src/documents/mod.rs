@@ -32,7 +32,9 @@ pub use self::fleets::{
 pub use self::history::{AuditLog, AuditQuery, ReferenceHistory, ReferenceVersion};
 pub use self::messages::{InboxList, InboxMessage, SendRequest};
 pub use self::openings::{FleetOffer, JoinFleet, JoinedFleet, OfferRequest, Opening, parse_offer};
-pub use self::peers::{AgentDetails, Netcheck, PeerDiagnosis, PeerStatus, Resolution, Status};
+pub use self::peers::{
+    AgentDetails, Netcheck, PeerDiagnosis, PeerStatus, Resolution, StandIn, Status,
+};
 pub use self::policy::{FleetPolicy, PolicyRule, PolicyVerdict, TestPolicy};
 pub use self::servers::{
     OutputLine, OutputQuery, OutputSource, RestartServiceRequest, ServiceOutput, ServiceTrial,

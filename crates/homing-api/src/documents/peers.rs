@@ -32,6 +32,20 @@ pub struct Status {
     /// The network interface, when there is one.
     #[serde(default)]
     pub tun: Option<TunFacts>,
+    /// The members that answer for the relays of this agent's fleets while those are away.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stand_ins: Vec<StandIn>,
+}
+
+/// A member that answers for a fleet's relays while they are away.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct StandIn {
+    /// The name of the fleet.
+    pub fleet: String,
+    /// The member, which may be this agent.
+    #[serde(flatten)]
+    pub member: PeerSummary,
 }
 
 /// One peer, from this agent's view.

@@ -12,7 +12,7 @@ use crate::dht::{self, DhtCommand, Item, Reach, Report};
 use crate::io::{Command, DialId, DialTarget, LinkId, PeerRef, RequestId, TrustState};
 use crate::links::PeerIdentity;
 use crate::links::redial::Goal;
-use crate::message::{ByeReason, Candidates, LookupKey, Message, Sought};
+use crate::message::{ByeReason, Candidates, LookupKey, Message};
 use crate::records::own::PendingRecord;
 use crate::resolve::RunningLookup;
 
@@ -98,11 +98,7 @@ pub(crate) enum Change {
     IntroductionRequested(NodeId),
     /// A caller has proven the key of its main door.
     CallerIntroduced { peer: NodeId, endpoint: InstanceId },
-    /// Search for members, in those of the fleets that have no relay.
-    Search { fleet: Option<Name>, sought: Sought, until: Mono },
-    /// A search depends on the links between members.
-    FellowsNeeded,
-    /// A relay or a search has brought a member's addresses.
+    /// A relay or a stand-in has told a member's addresses.
     AddressesFound { peer: NodeId, direct: Vec<SocketAddr> },
 
     // Working keys.
@@ -134,6 +130,8 @@ pub(crate) enum Change {
     NeedChanged(NodeId),
     /// A command has started to wait for a link to the peer.
     PeerNeeded(NodeId),
+    /// Dial a peer's other routes now, because its relay is late.
+    DialAgain(NodeId),
     /// Dial once.
     Dial(Goal, DialTarget),
     /// A peer has sent notices or a digest, which may change the relays to link to.

@@ -16,6 +16,7 @@ use crate::limits::{
 use crate::links::Link;
 use crate::links::liveness::Lag;
 use crate::links::redial::{Goal, Redial};
+use crate::message::LookupKey;
 
 /// The failures that one hanging dial adds up to. After that, a relay's node is not waited for.
 const JOIN_FAILURES_MAX: u32 = 6;
@@ -30,14 +31,15 @@ pub(super) fn is_behind(state: &State) -> bool {
     state.connections.stalled_at.is_some_and(|at| state.now.mono.since(at) < BUSY_MEMORY)
 }
 
+/// Returns whether a link will soon turn out to be slow or dead. Until then, nobody is heard on it.
+pub(super) fn is_overdue(now: Mono, link: &Link) -> bool {
+    let overdue = link.liveness.rtt.unwrap_or_default() + LAG_MIN;
+    link.liveness.unanswered_probe().is_some_and(|at| now.since(at) > overdue)
+}
+
 /// Returns whether this agent or its relay has been behind with its work `since` then.
 pub(super) fn is_congested(state: &State, now: Mono, since: Mono) -> bool {
     let connections = &state.connections;
-    // Such a link will soon turn out to be slow or dead. Until then, nobody is heard through it.
-    let is_overdue = |link: &Link| {
-        let overdue = link.liveness.rtt.unwrap_or_default() + LAG_MIN;
-        link.liveness.unanswered_probe().is_some_and(|at| now.since(at) > overdue)
-    };
     // A relay that lags is probed less often, so its next late answer may come after the wait.
     let is_slow = |link: &Link| {
         link.liveness.lagged.is_some_and(|lag| may_last(now, lag))
@@ -47,7 +49,7 @@ pub(super) fn is_congested(state: &State, now: Mono, since: Mono) -> bool {
     let mut relays = relays.filter_map(|peer| connections.best_link(peer)).peekable();
     is_recent(now, since, connections.stalled_at)
         || is_recent(now, since, connections.relay_lagged_at)
-        || (relays.peek().is_some() && relays.all(|link| is_overdue(link) || is_slow(link)))
+        || (relays.peek().is_some() && relays.all(|link| is_overdue(now, link) || is_slow(link)))
 }
 
 /// Returns whether to leave a relay alone with what can wait, because it is behind or has a crowd.
@@ -102,11 +104,14 @@ pub(super) fn awaits_first_seed(state: &State) -> bool {
 /// Returns whether a member has no link to any relay, and so cannot tell who else is in its fleet.
 pub(super) fn is_cut_off(state: &State, fleet: Option<&Name>) -> bool {
     let is_linked = |seed: &Seed| dialer::is_reached(state, Goal::Seed(seed.id));
+    let machine = &state.fleets.machine;
+    // The relay that is linked may be another fleet's.
+    let has_no_seed = |id| machine.ids(None).nth(1).is_some() && !machine.has_seed(id);
     state.has_relay_node()
-        && !state.settings.public
-        && state.fleets.has_joined()
-        && state.fleets.machine.ids(fleet).next().is_some()
-        && !state.dialer.seeds.iter().any(is_linked)
+        && machine.ids(fleet).any(|id| {
+            (has_no_seed(id) || !state.dialer.seeds.iter().any(is_linked))
+                && state.expects_carrier(id)
+        })
 }
 
 /// Ends such a member's wait for a name or tag.
@@ -159,11 +164,14 @@ pub(super) fn is_busy(state: &State, now: Mono, peer: NodeId, since: Mono) -> bo
                     || is_delayed(state, now, link, since)
             });
     }
+    let is_returning = |id| state.fleets.machine.is_crowd_returning(id);
     is_congested(state, now, since)
         || awaits_seed(state)
         // A relay with a crowd is hardly probed, so a late lookup may be its only sign of overload.
         || state.fleets.machine.is_seed_late(now, peer)
         || awaits_hub(state, now, peer)
+        || fleets::awaits_stand_in(state, Some(&LookupKey::NodeId(peer)))
+        || state.fleets.machine.claims_of(peer).any(|it| is_returning(it.fleet()))
         || is_dialling(state, now, peer, since)
 }
 

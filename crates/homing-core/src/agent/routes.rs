@@ -36,16 +36,36 @@ pub(super) fn to_peer(state: &State, peer: NodeId) -> Vec<Route> {
         && !has_failed
         && !state.connections.last_seen.contains_key(&peer)
         && !state.is_pairwise(peer);
-    let is_stranded = fleets::without_relay(state).next().is_some()
-        && state.access(state.now, peer).on_return().is_member();
-    let last = state.connections.last_addresses.get(&peer);
-    let has_moved = door.zip(last).is_some_and(|(door, last)| !last.starts_with(&door.direct));
-    if (is_stranded && (!has_main || has_failed || has_moved))
+    if is_worth_last_addresses(state, peer, has_main)
         || (admitted && !is_reserve && (!has_main || restarted))
     {
-        routes.extend(last.and_then(|all| to_sockets(all)));
+        routes.extend(to_last_addresses(state, peer));
     }
     with_leads(state, peer, routes)
+}
+
+/// Lists the routes to try while a member's welcome is awaited.
+pub(super) fn beside_introduction(state: &State, peer: NodeId) -> Vec<Route> {
+    let mut routes = Vec::from_iter(to_main_door(state, peer));
+    if is_worth_last_addresses(state, peer, !routes.is_empty()) {
+        routes.extend(to_last_addresses(state, peer));
+    }
+    routes
+}
+
+/// Returns whether a member has to be reached without its relay, and its main door will not do.
+fn is_worth_last_addresses(state: &State, peer: NodeId, has_main: bool) -> bool {
+    // A dial that is still open or has failed may be for an earlier run at the same addresses.
+    let goal = state.dialer.goals.get(&Goal::Peer(peer));
+    let was_tried = goal.is_some_and(|it| it.failures() > 0 || !it.is_idle());
+    let door = state.connections.doors.get(&peer);
+    let last = state.connections.last_addresses.get(&peer);
+    let has_moved = door.zip(last).is_some_and(|(door, last)| !last.starts_with(&door.direct));
+    (!has_main || was_tried || has_moved) && fleets::is_stranded(state, peer)
+}
+
+fn to_last_addresses(state: &State, peer: NodeId) -> Option<Route> {
+    to_sockets(state.connections.last_addresses.get(&peer)?)
 }
 
 /// Adds the routes that a ticket, a pointer or a note suggests, unless they are among `routes`.

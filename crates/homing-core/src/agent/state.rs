@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use homing_base::fleet::FleetId;
 use homing_base::{IdentityKey, NodeId, Now, Record};
 
 use super::access::{Access, Relation};
 use super::authorization::{self, Authorization};
 use super::connections::Connections;
 use super::context::{Context, Effects, Part};
-use super::dialer::Dialer;
+use super::dialer::{Dialer, Seed};
 use super::directory::Directory;
 use super::instance::Instance;
 use super::lookups::Lookups;
@@ -120,6 +121,20 @@ impl State {
     /// Returns whether they name a relay that has a node.
     pub(crate) fn has_relay_node(&self) -> bool {
         self.named_relays().any(|relay| !relay.is_among(&self.settings.public_relays))
+    }
+
+    /// Returns the same, or whether this agent is connected to such a relay.
+    pub(crate) fn is_behind_relay(&self) -> bool {
+        self.has_relay_node() || (self.instance.is_relayed() && !self.uses_public_relay())
+    }
+
+    /// Returns whether this member has a relay's node or a registry for a fleet, linked or not.
+    pub(crate) fn expects_carrier(&self, id: FleetId) -> bool {
+        let own = self.fleets.machine.relays_of(id);
+        let mut relays = self.settings.relays.iter().chain(&own);
+        !self.settings.public
+            && (relays.any(|relay| !relay.is_among(&self.settings.public_relays))
+                || self.dialer.seeds.iter().any(Seed::is_registry))
     }
 
     fn named_relays(&self) -> impl Iterator<Item = &homing_base::RelayRef> {

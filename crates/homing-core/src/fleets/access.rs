@@ -8,7 +8,7 @@ use super::directory::{Directory, Member};
 use super::queries::is_long_offline;
 use super::{Fleet, Fleets, failure};
 use crate::io::{ExposedPorts, Failure, FleetCause, FleetView, NameObstacle, RosterEntry};
-use crate::message::{LookupKey, Sought};
+use crate::message::LookupKey;
 
 impl Fleets {
     /// Returns whether this node knows no fleet at all.
@@ -60,6 +60,11 @@ impl Fleets {
 
     pub(super) fn seeds_of(&self, id: FleetId) -> impl Iterator<Item = NodeId> {
         self.following_hubs(id).map(|(node, _)| node).filter(move |node| self.is_seed(id, *node))
+    }
+
+    /// Lists the linked relays and registries of a fleet.
+    pub(crate) fn carriers(&self, id: FleetId) -> impl Iterator<Item = NodeId> {
+        self.seeds_of(id).filter(move |node| self.is_carrying_seed(id, *node))
     }
 
     /// Counts the fleets that this node knows.
@@ -306,14 +311,21 @@ impl Fleets {
         }
     }
 
-    /// Lists the known members that a search is for.
-    pub(crate) fn matching(&self, now: Now, id: FleetId, sought: &Sought) -> Vec<NodeId> {
-        let Some(fleet) = self.fleets.get(&id) else { return Vec::new() };
-        let node = |member: &Member| member.membership.node_id();
-        match sought {
-            Sought::Member(key) => Vec::from_iter(fleet.directory.find(now.wall, key).map(node)),
-            Sought::Tag(tag) => fleet.directory.tagged(tag, NodeId([0; 32])).map(node).collect(),
-        }
+    /// Lists the other members that stay. After a weekend, all of them are away.
+    pub(crate) fn lasting(&self, now: Now, id: FleetId) -> impl Iterator<Item = NodeId> {
+        self.fleets.get(&id).into_iter().flat_map(move |fleet| {
+            let directory = &fleet.directory;
+            directory
+                .around(self.me)
+                .filter(move |it| {
+                    !it.membership.is_ephemeral() && directory.has_place(now.wall, it)
+                })
+                .map(|member| member.membership.node_id())
+        })
+    }
+
+    pub(crate) fn is_valid_member(&self, now: Now, id: FleetId, node: NodeId) -> bool {
+        self.fleets.get(&id).is_some_and(|fleet| fleet.directory.valid(now.wall, node).is_some())
     }
 
     /// Lists the other known members in ring order, starting after this agent.
@@ -397,6 +409,7 @@ impl Fleets {
             let (ledger, (own, validity)) =
                 (&fleet.directory.ledger, self.own_membership(now, fleet).unzip());
             let digest = ledger.digest();
+            let name_of = |node| fleet.directory.member(node)?.membership.name.clone();
             let member = fleet.directory.member(self.me);
             let earlier = member.and_then(|own| fleet.directory.usable_pending(now.wall, own));
             let earlier = earlier.and_then(Notice::invitation).map_or(Wall(0), |it| it.expires);
@@ -413,6 +426,7 @@ impl Fleets {
                     .map(|it| it.err().unwrap_or(NameObstacle::Unanswered)),
                 administered: fleet.administered,
                 is_incomplete: self.is_incomplete(id),
+                stand_ins: self.stand_ins(now, id).map(|node| (node, name_of(node))).collect(),
                 peers: self.followers(id).count(),
                 synced: self.followers(id).filter(|(_, peer)| peer.follows[&id] == digest).count(),
                 uses: counted

@@ -331,7 +331,7 @@ impl Fleet {
 
 impl Member {
     /// Returns whether it is meant to stay until it is removed.
-    fn is_counted(&self) -> bool {
+    pub(super) fn is_counted(&self) -> bool {
         let membership = &self.membership;
         is_open_ended(membership.invitation())
             && (self.pending.is_some() || !is_provisional(membership))

@@ -20,6 +20,7 @@ use minicbor::bytes::ByteVec;
 
 use super::basis::{assigned_name, replacement};
 use super::limits::ENDED_KEPT;
+use super::wire::Addresses;
 use super::{Status, is_provisional};
 use crate::io::{Availability, Presence};
 use crate::message::LookupKey;
@@ -47,6 +48,8 @@ pub(super) struct Member {
     /// Its confirmed membership from before it made the same claim again. A client can hear of the
     /// new one before it has refilled a carrier, which needs this one to give the name back.
     pub earlier: Option<Membership>,
+    /// Where it last said that it is, to a relay or a stand-in.
+    pub addresses: Option<Addresses>,
     pub used: Mono,
 }
 

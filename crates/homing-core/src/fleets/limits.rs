@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use homing_base::backoff::Backoff;
 use homing_base::fleet::limits::{INVITATION_BYTES_MAX, LEDGER_BYTES_MAX, MEMBERSHIP_BYTES_MAX};
 use homing_base::limits::{MESSAGE_BYTES_MAX, RECORD_BYTES_MAX};
 use homing_base::rate::Rate;
@@ -99,8 +100,7 @@ pub const FIND_TIMEOUT: Duration = Duration::from_millis(700);
 pub const ROSTER_TIMEOUT: Duration = Duration::from_secs(3);
 /// The relays of each fleet that a member stays connected to: one in use, and one to fall back on.
 pub const FLEET_RELAYS_USED: usize = 2;
-/// How long a member that has lost its last seed waits for the next one, before it fails a query or
-/// connects to other members instead.
+/// How long a member that has lost its last seed waits for the next one, before it fails a query.
 pub const HANDOVER: Duration = Duration::from_secs(4);
 /// Queries that are repeated at a new seed at one time; well below the length of a link's queue.
 pub const REPEATS_MAX: usize = 64;
@@ -137,22 +137,36 @@ pub const VISITOR_IDLE: Duration = Duration::from_secs(45);
 pub const TWINS_GONE_MAX: usize = 16;
 /// Distinct local services that one member may use; beyond this, one service's streams are closed.
 pub const CONTACT_SERVICES_MAX: usize = 1_024;
-/// Members to stay connected to while no relay or seed follows the fleet.
+/// Members to stay connected to while a fleet that has no relay lacks its seed.
 pub const RING_LINKS: usize = 3;
 /// Members that are tried for those links.
 pub const RING_CANDIDATES_MAX: usize = 12;
-/// Members that are tried at their last addresses, which may be months old.
-pub const RING_FELLOWS_MAX: usize = 32;
-/// How long a search keeps those links wanted, although the relay may be about to return.
-pub const FELLOWS_NEEDED: Duration = Duration::from_secs(30);
-/// How long a relay collects the addresses that a new member is told.
-pub const FELLOWS_BATCH: Duration = Duration::from_millis(200);
-/// The same for a member that has settled.
-pub const FELLOWS_REFRESH: Duration = Duration::from_secs(600);
-/// The time after which a member has settled, if it knows [`FELLOWS_MIN`] others.
-pub const FELLOWS_SETTLED: Duration = Duration::from_secs(120);
-/// With fewer fellows, the loss of one would leave a member alone.
-pub const FELLOWS_MIN: usize = 2;
+/// The stand-ins of a fleet that has enough members. Some may be reclaimed or move with the relay.
+pub const STAND_INS_MIN: usize = 5;
+/// The stand-ins of the largest fleet. They fit into one message.
+pub const STAND_INS_MAX: usize = PAGE_MEMBERS_MAX;
+/// The members for which a large fleet gets one more stand-in.
+pub const MEMBERS_PER_STAND_IN: usize = 256;
+/// How long a relay collects changes before it chooses stand-ins, or tells a member of them.
+pub const STAND_INS_BATCH: Duration = Duration::from_millis(200);
+/// How long a call waits for the relay, or at a member's last addresses, before a stand-in is asked.
+pub const STAND_IN_AFTER: Duration = Duration::from_secs(1);
+/// How long the first stand-in is dialled alone.
+pub const STAND_IN_HEAD_START: Duration = Duration::from_millis(500);
+/// How long stand-ins are dialled before they count as out of reach.
+pub const STAND_IN_ROUND: Duration = Duration::from_secs(10);
+/// How long an idle member waits for its relay before each such round.
+pub const STAND_IN_IDLE: Backoff = Backoff::from_secs(90, 1_800);
+/// Members with their addresses in one message.
+pub const ROSTER_PAGE_MAX: usize = 12;
+/// The standbys of a name that a stand-in lists beside its holder.
+pub const TWINS_LISTED_MAX: usize = 3;
+/// The links of a relay from which its members spread their return.
+pub const CROWD_MIN: u32 = 40;
+/// What each of them adds to that spread. One return costs the relay about this much processor time.
+pub const RETURN_PER_MEMBER: Duration = Duration::from_millis(10);
+/// The longest spread.
+pub const RETURN_SPREAD_MAX: Duration = Duration::from_secs(60);
 /// How long after a start the calls of members wait for news of removals, if none is on its way.
 pub const CATCH_UP: Duration = Duration::from_secs(6);
 /// The sleep after which they wait too, if no relay is linked.
@@ -176,6 +190,10 @@ const _: () = assert!(
 const _: () = assert!(
     PAGE_MEMBERS_MAX * (MEMBERSHIP_BYTES_MAX + INVITATION_BYTES_MAX + 540) < MESSAGE_BYTES_MAX
 );
+const _: () = assert!(
+    ROSTER_PAGE_MAX * (MEMBERSHIP_BYTES_MAX + INVITATION_BYTES_MAX + 1_000) < MESSAGE_BYTES_MAX
+);
+const _: () = assert!(3 * REPLICAS_MAX + 16 < homing_base::limits::CBOR_ITEMS_MAX);
 const _: () = assert!(REPLICAS_MAX < CONTACTS_MAX);
 const _: () = assert!(REPLICAS_MAX < crate::limits::RECORDS_CACHED_MAX);
 const _: () = assert!(REPLICAS_MAX <= TAG_PAGES_MAX * PAGE_MEMBERS_MAX);

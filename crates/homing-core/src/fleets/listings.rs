@@ -25,6 +25,7 @@ impl Fleets {
             confirmation: needed.map(|notice| notice.bytes().to_vec().into()),
             seniority: None,
             departure: None,
+            addresses: None,
         }
     }
 
@@ -110,7 +111,13 @@ impl Fleets {
             directory.placed(now.wall, listing.member).filter(|it| it.membership == membership)?;
         }
         self.outputs.extend(record_in(now, listing).map(Box::new).map(FleetsOutput::Record));
-        let is_holder = listing.holds_name && self.is_seed(id, from);
+        let is_from_stand_in = self.is_stand_in(now, id, from);
+        if is_from_stand_in && listing.member != self.me {
+            self.accept_addresses(now, id, listing);
+            self.deliver_addresses(id, listing.member);
+        }
+        let is_from_seed = self.is_seed(id, from);
+        let is_holder = listing.holds_name && (is_from_seed || is_from_stand_in);
         // This agent may have signed its membership again since the seed saw it.
         let is_own = listing.member == self.me;
         let directory = &mut self.fleet_mut(id).directory;
@@ -130,7 +137,7 @@ impl Fleets {
             self.write_member(id, listing.member);
         }
         self.accept_status(now, from, id, listing);
-        if is_holder {
+        if is_holder && is_from_seed {
             self.give_way_to(now, id, listing);
         }
         Some(membership)

@@ -94,7 +94,7 @@ impl Fleets {
             queued.push_back(lookup.clone());
         }
         // A caller that can go on with what it knows does not stand in the queue.
-        match requests.get_mut(&lookup).filter(|_| has_turn || need == Need::Answer) {
+        match requests.get_mut(&lookup).filter(|_| has_turn || need != Need::Refresh) {
             Some(waiting) => waiting.push(request),
             None => self.outputs.push_back(FleetsOutput::Found(request)),
         }

@@ -210,6 +210,7 @@ impl Fleets {
         let is_newly_confirmed =
             membership.is_confirmed() && old.is_some_and(|old| !old.membership.is_confirmed());
         let presence = old.map(|old| old.presence.clone()).unwrap_or_default();
+        let addresses = old.and_then(|old| old.addresses.clone());
         let was_invalid = old.is_some_and(|old| directory.check(now.wall, old).is_err());
         let has_new_terms = old.is_none_or(|old| {
             old.membership.notice() != membership.notice() || old.membership.name != membership.name
@@ -231,6 +232,7 @@ impl Fleets {
             pending_name: None,
             displaced,
             earlier,
+            addresses,
             used: now.mono,
         });
         let is_valid = directory.valid(now.wall, node).is_some();
@@ -246,6 +248,7 @@ impl Fleets {
         }
         if has_new_terms {
             self.spread_copy(id, node);
+            self.announce_if_stand_in(now, id, node);
         }
         self.confirm_arrival(now, id, node);
         self.report_unconfirmed(now, &membership);
@@ -292,8 +295,8 @@ impl Fleets {
 
     pub(super) fn is_full(&self, id: FleetId) -> bool {
         let fleet = &self.fleets[&id];
-        let keeps_all =
-            (self.public || fleet.administered) && self.membership_count() < MEMBERS_MAX;
+        let keeps_all = (self.public || fleet.administered || self.stands_in(id))
+            && self.membership_count() < MEMBERS_MAX;
         let exempt = self.pinned.len() + fleet.replica_count();
         !keeps_all && fleet.directory.len() >= MEMBERS_CACHED_MAX + exempt
     }
@@ -305,7 +308,10 @@ impl Fleets {
 
     fn is_evictable(&self, member: &Member) -> bool {
         let (id, node) = (member.membership.fleet(), member.membership.node_id());
-        self.is_unrelated(node) && !self.fleets[&id].is_replica(node)
+        let fleet = &self.fleets[&id];
+        self.is_unrelated(node)
+            && !fleet.is_replica(node)
+            && !fleet.stand_ins.members.contains(&node)
     }
 
     /// Evicts a sixteenth of a directory: ended memberships, absent members, then the least recently used.

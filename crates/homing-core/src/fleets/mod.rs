@@ -9,12 +9,12 @@
 //! | `confirmations` | the way of unconfirmed members to a signer, and of its confirmations back |
 //! | `custody` | a relay that looks after a fleet |
 //! | `copies` | the memberships that members keep for a relay |
-//! | `fellows` | the addresses that members keep for the time without a relay |
+//! | `stand_ins`, `roster` | the members that answer for a relay while it is away, and what they hold |
 //! | `census` | whether a relay's list of members is complete |
 //! | `members`, `directory` | the known memberships and their names |
 //! | `lookups`, `queries`, `listings`, `watches` | lookups and the roster, and the later changes of a name |
 //! | `status`, `suspects` | whether a member runs and takes calls |
-//! | `tags`, `tag_watchers` | the members with a tag, for a caller and on its relay |
+//! | `tags`, `tag_watchers`, `tag_digests` | the members with a tag, for a caller, on its relay, and after a new link |
 //! | `peering` | what carriers tell each other about members |
 //! | `departures` | members that leave |
 //! | `relays` | the relays to use and to peer with |
@@ -32,7 +32,6 @@ mod counters;
 mod custody;
 mod departures;
 mod directory;
-mod fellows;
 pub mod limits;
 mod listings;
 mod lookups;
@@ -45,11 +44,14 @@ mod publishers;
 mod queries;
 mod relays;
 mod replica_log;
+mod roster;
 mod rows;
+mod stand_ins;
 mod status;
 mod succession;
 mod suspects;
 mod sync;
+mod tag_digests;
 mod tag_watchers;
 mod tags;
 mod transfers;
@@ -77,6 +79,7 @@ pub use offers::Callers;
 pub use queries::Need;
 pub use relays::{RelayCandidates, stored_relay_candidates};
 pub use rows::stored_memberships;
+pub use stand_ins::return_spread;
 pub use status::Status;
 use wire::{Exchange, FleetMessage};
 
@@ -129,8 +132,12 @@ pub struct Fleets {
     queries: BTreeMap<RequestId, queries::Query>,
     lookups: lookups::Lookups,
     suspects: suspects::Suspects,
-    /// When a carrier tells each member what has changed about its fellows.
-    fellows_due: Deadlines<(FleetId, NodeId)>,
+    /// When a carrier chooses each fleet's stand-ins again, besides once a round.
+    choices_due: Deadlines<FleetId>,
+    /// When each member is told what has changed about them.
+    lists_due: Deadlines<(FleetId, NodeId)>,
+    /// Whether this agent may have missed a removal, and so cannot stand in yet.
+    is_catching_up: bool,
     /// When the store was created or copied back.
     stored_since: Wall,
     started: Mono,
@@ -160,6 +167,9 @@ struct Fleet {
     stranded: Deadlines<NodeId>,
     /// The tags that this agent calls.
     tags: BTreeMap<Name, tags::TagWatch>,
+    stand_ins: wire::StandIns,
+    /// Whether they were named before this run.
+    has_stored_stand_ins: bool,
     /// Whether a link to one of its seeds has closed in this run.
     has_lost_seed: bool,
     /// The time until which a new seed may not have heard from all running members.
@@ -193,6 +203,8 @@ struct Peer {
     info: PeerInfo,
     /// If set, it counts as a seed only of the fleets that list one of these relays.
     listed_as: Option<Vec<RelayRef>>,
+    /// This agent's fleets for which it is no seed, because it is the relay of another.
+    foreign: BTreeSet<FleetId>,
     /// Whether it has sent a hello. Older versions do not, and tolerate few unknown messages.
     hello_received: bool,
     hello_sent: bool,
@@ -223,8 +235,8 @@ struct Peer {
     unanswered: Option<(u64, Mono)>,
     /// Bytes of notices and memberships that it has requested in this round.
     synced_bytes: usize,
-    /// The addresses that it has left with this carrier.
-    deposits: BTreeMap<FleetId, fellows::Deposit>,
+    /// The fleets for which it has left its addresses here.
+    deposits: BTreeMap<FleetId, stand_ins::Deposit>,
     /// The addresses that this member has left with it on the current link.
     deposited: BTreeMap<FleetId, BTreeSet<IpAddr>>,
 }
@@ -266,6 +278,8 @@ impl Fleet {
             peerings: BTreeMap::new(),
             stranded: Deadlines::default(),
             tags: BTreeMap::new(),
+            stand_ins: wire::StandIns::default(),
+            has_stored_stand_ins: false,
             has_lost_seed: false,
             settles_at: None,
             had_seed: false,
@@ -319,13 +333,20 @@ impl Fleets {
             queries: BTreeMap::new(),
             lookups: lookups::Lookups::new(now.mono),
             suspects: suspects::Suspects::new(now.mono),
-            fellows_due: Deadlines::default(),
+            choices_due: Deadlines::default(),
+            lists_due: Deadlines::default(),
+            is_catching_up: false,
             stored_since: Wall(0),
             started: now.mono,
             next_round: now.mono.after(ROUND),
             next_report: now.mono,
             outputs: VecDeque::new(),
         }
+    }
+
+    /// Says whether this agent may have missed a removal.
+    pub(crate) fn set_catching_up(&mut self, is_catching_up: bool) {
+        self.is_catching_up = is_catching_up;
     }
 
     /// Returns the next action.
@@ -393,6 +414,10 @@ impl Fleets {
             Exchange::Transfer(proof) => self.on_transfer(now, from, id, &proof),
             Exchange::Addresses(theirs) => self.on_addresses(now, from, id, theirs),
             Exchange::Fellows(fellows) => self.on_fellows(now, from, id, fellows),
+            Exchange::StandIns(list) => self.on_stand_ins(now, from, id, list),
+            Exchange::Roster(listings) => self.on_roster(now, from, id, &listings),
+            Exchange::Resume(tag, heard) => self.on_resume(now, from, id, tag, &heard),
+            Exchange::Gone(tag, gone) => self.on_gone(now, from, id, &tag, &gone),
         }
     }
 
@@ -416,10 +441,13 @@ impl Fleets {
             self.suspects.sweep(now.mono);
             self.compare_ledgers();
             self.check_reports();
+            for id in self.fleets.keys().copied().collect::<Vec<_>>() {
+                self.choose_stand_ins(now, id);
+            }
         }
         self.send_reports(now);
+        self.review_stand_ins(now);
         self.send_changes(now);
-        self.send_due_fellows(now);
     }
 
     /// Returns when [`Fleets::handle_wakeup`] is next needed.
@@ -439,7 +467,8 @@ impl Fleets {
             self.report_deadline(),
             self.stranded_deadline(),
             self.tag_watchers.deadline(),
-            self.fellows_due.next(),
+            self.choices_due.next(),
+            self.lists_due.next(),
         ];
         own.chain(round).chain(queries).chain(carried.into_iter().flatten()).min()
     }

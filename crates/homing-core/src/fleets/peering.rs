@@ -197,6 +197,9 @@ impl Fleets {
             let member = directory.member(node)?;
             let mut listing = self.listing(now, directory, member);
             let linked = self.linked_status(node).filter(|_| node != self.me);
+            if linked.is_some() && self.is_seed(id, carrier) {
+                listing.addresses.clone_from(&member.addresses);
+            }
             linked.unwrap_or_default().write_to(&mut listing.presence);
             listing.seniority = Some(member.seniority);
             listing.departure.clone_from(&member.departure);
@@ -290,6 +293,9 @@ impl Fleets {
         let is_seed = self.is_seed(id, from);
         if let Some(seniority) = listing.seniority.filter(|_| is_seed) {
             self.accept_seniority(now, id, listing.member, seniority);
+        }
+        if let Some(addresses) = listing.addresses.clone().filter(|_| is_seed) {
+            self.set_addresses(now, id, listing.member, addresses);
         }
         let proof = listing.departure.as_ref();
         let proof = proof.filter(|proof| super::departures::proves(&membership, proof));

@@ -3,6 +3,7 @@
 //! Answers are verified like any other membership. Only seeds are trusted to report which tags
 //! claimed a name first. A query that no seed has answered is repeated at the next seed. A lookup
 //! that is needed waits for as long as its seed stays connected, because slow does not mean unknown.
+//! After a second, a stand-in is asked too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,7 +14,7 @@ use homing_base::{Mono, Name, NodeId, Now, Record};
 use super::directory::has_dropped_out;
 use super::limits::{
     EPHEMERAL_GRACE, FIND_PATIENCE, FIND_REPEAT_BUSY, FIND_REPEAT_FIRST, FIND_TIMEOUT, HANDOVER,
-    PAGE_MEMBERS_MAX, ROSTER_TIMEOUT, SOURCES_MAX,
+    PAGE_MEMBERS_MAX, ROSTER_TIMEOUT, SOURCES_MAX, STAND_IN_AFTER, STAND_IN_ROUND,
 };
 use super::listings::record_in;
 use super::lookups::Lookup;
@@ -30,6 +31,8 @@ pub enum Need {
     Refresh,
     /// The caller would fail without it, so the query waits while one seed replaces another.
     Answer,
+    /// The caller lacks the addresses of a known member, which only a stand-in tells.
+    Addresses,
 }
 
 /// A lookup or a request for a page of the roster.
@@ -43,6 +46,8 @@ pub(super) struct Query {
     open: BTreeSet<(FleetId, NodeId)>,
     /// The fleets in which it has found nothing, and no seed has answered.
     unanswered: BTreeSet<FleetId>,
+    /// From when a stand-in of each of those is asked, until one has answered.
+    stand_in_at: BTreeMap<FleetId, Mono>,
     /// When to ask the same seeds again, and the wait that ends then.
     repeat: Option<(Mono, Duration)>,
     /// Whether it has asked about a cached holder that a seed did not name.
@@ -53,7 +58,7 @@ pub(super) struct Query {
 
 impl Query {
     fn new(now: Now, question: Exchange, need: Need, page: Option<Page>) -> Self {
-        let is_patient = need == Need::Answer && page.is_none();
+        let is_patient = need != Need::Refresh && page.is_none();
         Self {
             question,
             need,
@@ -61,6 +66,7 @@ impl Query {
             ends: now.mono.after(if is_patient { FIND_PATIENCE } else { HANDOVER }),
             open: BTreeSet::new(),
             unanswered: BTreeSet::new(),
+            stand_in_at: BTreeMap::new(),
             has_rechecked: false,
             repeat: is_patient.then_some((now.mono.after(FIND_REPEAT_FIRST), FIND_REPEAT_FIRST)),
             page,
@@ -69,7 +75,13 @@ impl Query {
 
     pub(super) fn next_wakeup(&self, now: Now) -> Mono {
         let later = self.repeat.map_or(self.ends, |(at, _)| at.min(self.ends));
-        if self.deadline > now.mono { self.deadline } else { later }
+        let stand_ins = self.stand_in_at.values().flat_map(|at| [*at, at.after(STAND_IN_ROUND)]);
+        let sooner = stand_ins.chain([self.deadline]).filter(|at| *at > now.mono);
+        sooner.fold(later, Mono::min)
+    }
+
+    fn is_for_stand_in(&self, now: Now, id: FleetId) -> bool {
+        self.stand_in_at.get(&id).is_some_and(|at| *at <= now.mono)
     }
 }
 
@@ -131,10 +143,38 @@ impl Fleets {
 
     fn start(&mut self, now: Now, request: RequestId, mut query: Query, fleets: BTreeSet<FleetId>) {
         for id in &fleets {
-            self.ask(now, *id, &mut query);
+            if query.need != Need::Addresses {
+                self.ask(now, *id, &mut query);
+            }
+            if query.need != Need::Refresh && query.page.is_none() {
+                self.plan_for_stand_in(now, *id, &mut query);
+            }
         }
         query.unanswered = fleets;
         self.advance(now, request, query);
+    }
+
+    fn plan_for_stand_in(&mut self, now: Now, id: FleetId, query: &mut Query) {
+        if let Exchange::Find(_, LookupKey::NodeId(node)) = query.question
+            && query.need == Need::Addresses
+            && self.stands_in(id)
+        {
+            self.deliver_addresses(id, node);
+        }
+        if !self.public && self.stand_ins(now, id).any(|node| node != self.me) {
+            let waits = query.need == Need::Answer && self.expects_seed(now, id);
+            let pause = if waits { STAND_IN_AFTER } else { Duration::ZERO };
+            query.stand_in_at.insert(id, now.mono.after(pause));
+        }
+    }
+
+    /// Returns whether a stand-in is to answer a lookup of `key` or, without one, anything.
+    pub(crate) fn awaits_stand_in(&self, now: Now, id: FleetId, key: Option<&LookupKey>) -> bool {
+        let is_meant = |query: &Query| {
+            key.is_none_or(|key| matches!(&query.question, Exchange::Find(_, own) if own == key))
+        };
+        self.queries.values().any(|query| query.is_for_stand_in(now, id) && is_meant(query))
+            || (key.is_none() && self.fleets[&id].awaits_sample(now))
     }
 
     /// Sends a query to the sources that do not have it.
@@ -209,13 +249,24 @@ impl Fleets {
         }
         if let Some((_, wait)) = query.repeat.filter(|(at, _)| *at <= now.mono) {
             query.repeat = Some((now.mono.after(2 * wait), 2 * wait));
-            query.open.retain(|(id, node)| !self.is_seed(*id, *node));
+            query.open.retain(|(id, node)| {
+                !self.is_seed(*id, *node) && !self.is_stand_in(now, *id, *node)
+            });
         }
-        let mut awaits_seed = false;
+        query
+            .stand_in_at
+            .retain(|id, at| query.unanswered.contains(id) && now.mono.since(*at) < STAND_IN_ROUND);
+        let mut awaits_seed = !query.stand_in_at.is_empty();
         for id in query.unanswered.clone() {
             awaits_seed |= query.need == Need::Answer && self.expects_seed(now, id);
-            if self.has_seed(id) {
+            if self.has_seed(id) && query.need != Need::Addresses {
                 self.ask(now, id, &mut query);
+            }
+            if query.is_for_stand_in(now, id)
+                && let Some(stand_in) = self.linked_stand_in(now, id)
+                && query.open.insert((id, stand_in))
+            {
+                self.send(stand_in, id, query.question.clone());
             }
         }
         if awaits_seed || (now.mono < query.deadline && !query.open.is_empty()) {
@@ -280,6 +331,13 @@ impl Fleets {
         query: u64,
         key: LookupKey,
     ) {
+        if self.stands_in_for(now, id, from) {
+            // The asker may have been removed while this agent was off. Any other asks again.
+            if !self.is_catching_up {
+                self.send(from, id, Exchange::Members(query, self.find_in_roster(now, id, &key)));
+            }
+            return;
+        }
         let directory = &self.fleets[&id].directory;
         let found = directory
             .find(now.wall, &key)
@@ -348,6 +406,12 @@ impl Fleets {
         if was_asked && self.is_seed(id, from) {
             query.unanswered.remove(&id);
         }
+        if was_asked && self.is_stand_in(now, id, from) && query.page.is_none() {
+            query.stand_in_at.remove(&id);
+            for standby in listings.iter().skip(1) {
+                self.accept_found(now, from, id, standby);
+            }
+        }
         match (was_asked, &mut query.page) {
             (false, _) => {}
             (true, Some(page)) => {
@@ -364,6 +428,7 @@ impl Fleets {
                 {
                     query.open.retain(|(other, _)| *other != id);
                     query.unanswered.remove(&id);
+                    query.stand_in_at.clear();
                     query.need = Need::Refresh;
                     self.note_watch(from, id, &found, &listings[0]);
                 }

@@ -52,6 +52,11 @@ impl Fleets {
         candidates(self.me, self.relay_ledgers().into_values(), &self.token_relays)
     }
 
+    /// Lists the candidates of one fleet.
+    pub(crate) fn relays_of(&self, id: FleetId) -> Vec<RelayRef> {
+        of_fleet(self.me, self.relay_ledgers().remove(&id), self.token_relays.get(&id)).relays
+    }
+
     /// Returns a configured relay, or what a fleet lists in place of its certificate.
     #[must_use]
     pub fn current_relay(&self, configured: &RelayRef) -> RelayRef {

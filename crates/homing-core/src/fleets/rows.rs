@@ -28,6 +28,8 @@ pub(super) enum Row {
     Census,
     List,
     Offer,
+    StandIns,
+    Addresses(NodeId),
 }
 
 /// The membership, seniority, `left` flag and presence of a [`Member`].
@@ -50,6 +52,8 @@ impl Row {
             Row::Census => (b'c', Vec::new()),
             Row::List => (b'l', Vec::new()),
             Row::Offer => (b'f', Vec::new()),
+            Row::StandIns => (b's', Vec::new()),
+            Row::Addresses(id) => (b'v', id.0.to_vec()),
             Row::Left => (b'x', Vec::new()),
         };
         [&fleet.0.0[..], &[letter], &subject].concat()
@@ -72,6 +76,8 @@ impl Row {
             (b'c', _) => Row::Census,
             (b'l', _) => Row::List,
             (b'f', _) => Row::Offer,
+            (b's', _) => Row::StandIns,
+            (b'v', id) => Row::Addresses(NodeId(id.try_into().ok()?)),
             (b'x', _) => Row::Left,
             _ => return None,
         };
@@ -93,7 +99,15 @@ impl FleetWrite {
         let row = Row::parse(&self.key).map(|(_, row)| row);
         !matches!(
             row,
-            Some(Row::Notice(_) | Row::Member(_) | Row::Confirmation(_) | Row::Census | Row::List)
+            Some(
+                Row::Notice(_)
+                    | Row::Member(_)
+                    | Row::Confirmation(_)
+                    | Row::Census
+                    | Row::List
+                    | Row::StandIns
+                    | Row::Addresses(_)
+            )
         )
     }
 }
@@ -114,6 +128,7 @@ fn parse_member(value: &[u8]) -> Option<Member> {
         pending_name: None,
         displaced: None,
         earlier: None,
+        addresses: None,
         used,
     })
 }
@@ -206,6 +221,15 @@ impl Fleets {
                 (Row::Confirmation(node), Some(fleet)) => {
                     fleet.directory.set_pending(node, Notice::parse(value).ok());
                 }
+                (Row::Addresses(node), Some(fleet)) => {
+                    if let Some(member) = fleet.directory.member_mut(node) {
+                        member.addresses = minicbor::decode(value).ok();
+                    }
+                }
+                (Row::StandIns, Some(fleet)) => {
+                    fleet.stand_ins = minicbor::decode(value).unwrap_or_default();
+                    fleet.has_stored_stand_ins = !fleet.stand_ins.members.is_empty();
+                }
                 (Row::Transfer, Some(fleet)) => {
                     fleet.transfers.extend(Membership::parse(value).map(|it| (it.node_id(), it)));
                 }
@@ -226,8 +250,12 @@ impl Fleets {
             self.schedule_census(id);
         }
         match row {
-            Row::Member(node) => self.note_affected(id, node),
-            Row::Confirmation(_) | Row::Use(..) | Row::Census | Row::List => {}
+            Row::Member(node) => {
+                self.note_affected(id, node);
+                self.queue_for_stand_ins(id, node);
+            }
+            Row::Confirmation(node) => self.queue_for_stand_ins(id, node),
+            Row::Use(..) | Row::Census | Row::List | Row::StandIns | Row::Addresses(_) => {}
             _ => {
                 self.affected.everyone = true;
                 self.touch_replicas();
@@ -264,6 +292,7 @@ impl Fleets {
             Row::Transfer,
             Row::Census,
             Row::List,
+            Row::StandIns,
         ]) {
             self.write(id, row, None);
         }
@@ -278,6 +307,9 @@ impl Fleets {
         self.write_member(id, node);
         if member.pending.is_some() {
             self.write(id, Row::Confirmation(node), None);
+        }
+        if member.addresses.is_some() && !self.public {
+            self.write(id, Row::Addresses(node), None);
         }
     }
 }

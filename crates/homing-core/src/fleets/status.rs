@@ -14,7 +14,6 @@ use homing_base::fleet::FleetId;
 use homing_base::limits::SERVICES_MAX;
 use homing_base::{NodeId, Now};
 
-use super::limits::HANDOVER;
 use super::wire::Listing;
 use super::{Fleets, FleetsOutput, Peer};
 use crate::io::{Availability, Presence};
@@ -99,13 +98,6 @@ impl Fleets {
             if self.judges_alone(now, id) {
                 self.set_reported(now, id, node, Some(Status::default()));
             }
-        }
-    }
-
-    /// Takes that back, because the member has answered a search.
-    pub(crate) fn presume_running(&mut self, now: Now, node: NodeId) {
-        for id in self.ids(None).filter(|id| !self.has_informed_seed(*id)).collect::<Vec<_>>() {
-            self.set_reported(now, id, node, None);
         }
     }
 
@@ -208,6 +200,7 @@ impl Fleets {
             member.status = status;
         }
         self.note_replica(id, node);
+        self.queue_for_stand_ins(id, node);
         if self.peers.contains_key(&node) {
             self.report(node);
         }
@@ -285,11 +278,17 @@ impl Fleets {
     /// Asks a seed that has just connected about shared names. If it replaces a lost one, the other
     /// members get time to reach it too.
     pub(super) fn on_new_seed(&mut self, now: Now, seed: NodeId, id: FleetId) {
+        let all_back = now.mono.after(self.return_time(id));
         let fleet = self.fleet_mut(id);
         if fleet.has_lost_seed {
-            fleet.settles_at = Some(now.mono.after(HANDOVER));
+            fleet.settles_at = Some(all_back);
         }
         self.ask_about_names(id, &[seed]);
+    }
+
+    /// Returns whether a relay is back, but its members spread their return and may not be.
+    pub(crate) fn is_crowd_returning(&self, id: FleetId) -> bool {
+        self.crowd(id) > 0 && self.fleets[&id].settles_at.is_some()
     }
 
     /// Asks again for what was not believed while the members were reaching their relays.
@@ -297,7 +296,7 @@ impl Fleets {
         let fleet = self.fleet_mut(id);
         if fleet.settles_at.take_if(|at| *at <= now.mono).is_some() {
             fleet.watched.clear();
-            fleet.tags.values_mut().for_each(|watch| watch.renew_at(now.mono));
+            fleet.tags.values_mut().for_each(|watch| watch.forget_source());
             self.ask_about_names(id, &self.seeds_of(id).collect::<Vec<_>>());
         }
     }

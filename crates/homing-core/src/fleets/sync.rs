@@ -51,7 +51,6 @@ impl Fleets {
         self.watchers.forget(node);
         self.tag_watchers.watchers.forget(node);
         self.on_link_lost(now, node, &peer);
-        self.on_depositor_gone(now, node, &peer.deposits);
         for member in self.fleets.values_mut().filter_map(|fleet| fleet.directory.member_mut(node))
         {
             member.presence.last_seen = Some(now.wall);
@@ -74,9 +73,27 @@ impl Fleets {
         self.repeat_distrusted_reports(node);
     }
 
+    /// Keeps one fleet's relay from answering for another. It carries every fleet that it hears of,
+    /// but would take all the members that use other relays for stopped. A relay in the settings
+    /// also serves the fleets that have none.
+    pub(crate) fn set_relay_of(&mut self, node: NodeId, relay: &RelayRef, is_configured: bool) {
+        let mut foreign = BTreeSet::new();
+        if !self.public && self.ids(None).nth(1).is_some() {
+            let served = self.fleets_at(relay);
+            foreign.extend(self.ids(None).filter(|id| {
+                let is_adopted = is_configured && self.relays_of(*id).is_empty();
+                !served.is_empty() && !served.contains(id) && !is_adopted
+            }));
+        }
+        if let Some(peer) = self.peers.get_mut(&node) {
+            peer.foreign = foreign;
+        }
+    }
+
     /// Returns whether a peer is trusted to answer for a fleet.
     pub(super) fn is_seed(&self, id: FleetId, node: NodeId) -> bool {
-        self.peers.get(&node).filter(|peer| peer.info.seed).is_some_and(|peer| {
+        let seed = self.peers.get(&node).filter(|it| it.info.seed && !it.foreign.contains(&id));
+        seed.is_some_and(|peer| {
             peer.listed_as.as_ref().is_none_or(|urls| {
                 let listed = self.ledger(id).map(Ledger::relays).unwrap_or_default();
                 let in_token = self.token_relays.get(&id).into_iter().flat_map(|t| &t.relays);

@@ -1,4 +1,6 @@
 //! Lists the members with a tag for those who call it, and tells them of every later change.
+//!
+//! The roster reaches the stand-ins through the same queue.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,20 +8,42 @@ use homing_base::fleet::FleetId;
 use homing_base::{Mono, Name, NodeId, Now};
 
 use super::Fleets;
-use super::limits::{CHANGES_INTERVAL, CHANGES_QUEUED_MAX, LISTED_STOPPED_MAX, PAGE_MEMBERS_MAX};
+use super::directory::Member;
+use super::limits::{
+    CHANGES_INTERVAL, CHANGES_QUEUED_MAX, LISTED_STOPPED_MAX, PAGE_MEMBERS_MAX, ROSTER_PAGE_MAX,
+};
 use super::watches::Watchers;
-use super::wire::Exchange;
+use super::wire::{Exchange, Listing};
 
 /// The peers that follow tags, and what they have yet to be told.
 #[derive(Default)]
 pub(super) struct TagWatchers {
     pub watchers: Watchers,
     /// The members that have changed, by watcher and fleet.
-    queued: BTreeMap<(NodeId, FleetId), BTreeSet<NodeId>>,
+    queued: BTreeMap<(NodeId, FleetId, Feed), BTreeSet<NodeId>>,
     next_batch: Mono,
 }
 
+/// Why a peer is told of changes.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Feed {
+    Tags,
+    Roster,
+}
+
 impl TagWatchers {
+    pub(super) fn queue(&mut self, to: NodeId, id: FleetId, feed: Feed) -> &mut BTreeSet<NodeId> {
+        self.queued.entry((to, id, feed)).or_default()
+    }
+
+    /// Queues a member for a watcher. What does not fit waits for its renewal.
+    pub(super) fn queue_replica(&mut self, watcher: NodeId, id: FleetId, node: NodeId) {
+        let changed = self.queue(watcher, id, Feed::Tags);
+        if changed.len() < CHANGES_QUEUED_MAX {
+            changed.insert(node);
+        }
+    }
+
     /// Returns when the next changes can be sent, if there are any.
     pub(super) fn deadline(&self) -> Option<Mono> {
         (!self.queued.is_empty()).then_some(self.next_batch)
@@ -36,51 +60,81 @@ impl Fleets {
         tag: Name,
         after: NodeId,
     ) {
+        if self.stands_in_for(now, id, from) {
+            if !self.is_catching_up {
+                self.send_sample(now, from, id, &tag);
+            }
+            return;
+        }
         let directory = &self.fleets[&id].directory;
-        // Members that have stopped must not crowd out those that run.
-        let has_room = directory.tagged(&tag, NodeId([0; 32])).nth(LISTED_STOPPED_MAX).is_none();
-        let listed = directory.tagged(&tag, after).filter(|member| {
-            (has_room || member.status.running)
-                && (directory.ledger.check(now.wall, &member.membership).is_ok()
-                    || (self.knows_copies(from) && directory.has_place(now.wall, member)))
-        });
-        let page = listed.take(PAGE_MEMBERS_MAX);
+        let page = self.listed_with_tag(now, from, id, &tag, after).take(PAGE_MEMBERS_MAX);
         let listings = page.map(|member| self.current_listing(now, directory, member)).collect();
         self.tag_watchers.watchers.add(from, id, tag);
         self.send(from, id, Exchange::Members(query, listings));
     }
 
-    /// Queues a member for the watchers of its tags. What does not fit waits for their renewal.
+    /// Lists the members with a tag that a peer is told of, from the node ID `after` on.
+    pub(super) fn listed_with_tag(
+        &self,
+        now: Now,
+        to: NodeId,
+        id: FleetId,
+        tag: &Name,
+        after: NodeId,
+    ) -> impl Iterator<Item = &Member> + use<'_> {
+        let directory = &self.fleets[&id].directory;
+        // Members that have stopped must not crowd out those that run.
+        let has_room = directory.tagged(tag, NodeId([0; 32])).nth(LISTED_STOPPED_MAX).is_none();
+        directory.tagged(tag, after).filter(move |member| {
+            (has_room || member.status.running)
+                && (directory.ledger.check(now.wall, &member.membership).is_ok()
+                    || (self.knows_copies(to) && directory.has_place(now.wall, member)))
+        })
+    }
+
+    /// Queues a member for the watchers of its tags.
     pub(super) fn queue_change(&mut self, id: FleetId, node: NodeId) {
-        let TagWatchers { watchers, queued, .. } = &mut self.tag_watchers;
         let member = self.fleets.get(&id).and_then(|fleet| fleet.directory.member(node));
-        for tag in member.into_iter().flat_map(|member| &member.membership.tags) {
-            for watcher in watchers.of(id, tag).filter(|watcher| *watcher != node) {
-                let changed = queued.entry((watcher, id)).or_default();
-                if changed.len() < CHANGES_QUEUED_MAX {
-                    changed.insert(node);
-                }
-            }
+        let tags = member.into_iter().flat_map(|member| &member.membership.tags);
+        let watchers = tags.flat_map(|tag| self.tag_watchers.watchers.of(id, tag));
+        for watcher in watchers.filter(|watcher| *watcher != node).collect::<Vec<_>>() {
+            self.tag_watchers.queue_replica(watcher, id, node);
         }
     }
 
-    /// Sends each watcher at most one message per fleet.
+    /// Sends each peer at most one message per fleet and feed.
     pub(super) fn send_changes(&mut self, now: Now) {
         if self.tag_watchers.deadline().is_none_or(|at| now.mono < at) {
             return;
         }
         self.tag_watchers.next_batch = now.mono.after(CHANGES_INTERVAL);
-        for ((watcher, id), mut changed) in std::mem::take(&mut self.tag_watchers.queued) {
-            let Some(fleet) = self.fleets.get(&id).filter(|_| self.follows(watcher, id)) else {
+        for ((to, id, feed), mut changed) in std::mem::take(&mut self.tag_watchers.queued) {
+            let Some(fleet) = self.fleets.get(&id).filter(|_| self.follows(to, id)) else {
                 continue;
             };
-            let page = std::iter::from_fn(|| changed.pop_first()).take(PAGE_MEMBERS_MAX);
-            let members = page.filter_map(|node| fleet.directory.member(node));
-            let listings = members.map(|it| self.current_listing(now, &fleet.directory, it));
-            let listings = listings.collect();
-            self.send(watcher, id, Exchange::Changed(listings));
+            let directory = &fleet.directory;
+            let members = std::iter::from_fn(|| changed.pop_first());
+            let members = members.filter_map(|node| directory.member(node));
+            let exchange = match feed {
+                Feed::Tags => {
+                    let page = members.take(PAGE_MEMBERS_MAX);
+                    Exchange::Changed(
+                        page.map(|it| self.current_listing(now, directory, it)).collect(),
+                    )
+                }
+                // It may have been removed or replaced since.
+                Feed::Roster if !self.is_stand_in(now, id, to) => continue,
+                Feed::Roster => {
+                    let page = members.take(ROSTER_PAGE_MAX).map(|it| Listing {
+                        seniority: Some(it.seniority),
+                        ..self.addressed_listing(now, id, it)
+                    });
+                    Exchange::Roster(page.collect())
+                }
+            };
+            self.send(to, id, exchange);
             if !changed.is_empty() {
-                self.tag_watchers.queued.insert((watcher, id), changed);
+                self.tag_watchers.queued.insert((to, id, feed), changed);
             }
         }
     }

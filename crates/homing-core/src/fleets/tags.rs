@@ -5,7 +5,7 @@
 //!        ◄─Changed──       for each join, stop, drain and new record, until Unwatch
 //! ```
 //! An older relay is asked for the whole roster instead, and announces nothing. `tag_watchers` is
-//! the relay's side.
+//! the relay's side. A stand-in is asked only if no member is known to run, and sends a sample.
 
 use std::collections::BTreeSet;
 
@@ -14,8 +14,8 @@ use homing_base::{Mono, Name, NodeId, Now};
 
 use super::directory::{Directory, Member};
 use super::limits::{
-    PAGE_MEMBERS_MAX, REPLICAS_MAX, ROSTER_TIMEOUT, ROUND, TAG_IDLE, TAG_PAGES_MAX, TAG_POLL,
-    TAG_RENEWAL, TAGS_MAX,
+    PAGE_MEMBERS_MAX, REPLICAS_MAX, ROSTER_TIMEOUT, ROUND, STAND_IN_AFTER, TAG_IDLE, TAG_PAGES_MAX,
+    TAG_POLL, TAG_RENEWAL, TAGS_MAX,
 };
 use super::wire::{Exchange, Listing};
 use super::{Fleet, Fleets, Status};
@@ -42,20 +42,37 @@ pub(super) struct TagWatch {
     is_answered: bool,
     /// Whether a listed member was not valid, which a change of the ledger may cure.
     is_incomplete: bool,
+    /// When a stand-in was last asked.
+    sampled: Option<Mono>,
+    /// Until when a call waits for a stand-in that has not answered yet.
+    sample_due: Option<Mono>,
 }
 
 /// A list that is being fetched.
 #[derive(Default)]
 struct Paging {
     query: u64,
+    /// The node ID after which the awaited page begins.
+    after: Option<NodeId>,
     pages: usize,
     /// The members on its pages, and those that were announced meanwhile.
     seen: BTreeSet<NodeId>,
 }
 
 impl TagWatch {
-    pub(super) fn renew_at(&mut self, at: Mono) {
+    fn renew_at(&mut self, at: Mono) {
         self.due = self.due.min(at);
+    }
+
+    /// Has the watch resumed at the next review. A list that was being fetched starts again.
+    pub(super) fn forget_source(&mut self) {
+        self.source = None;
+        self.paging = None;
+    }
+
+    fn knows_running_member(&self, now: Now, directory: &Directory) -> bool {
+        let mut members = self.members.iter().filter_map(|node| directory.valid(now.wall, *node));
+        members.any(|member| member.status.running)
     }
 
     /// Adds a member. At the limit, one that runs replaces one that does not.
@@ -77,6 +94,15 @@ impl Fleet {
         self.tags.values().any(|watch| watch.members.contains(&node))
     }
 
+    pub(super) fn replicas_of(&self, tag: &Name) -> impl Iterator<Item = NodeId> + use<'_> {
+        self.tags.get(tag).into_iter().flat_map(|watch| watch.members.iter().copied())
+    }
+
+    /// Returns whether a call waits for a stand-in to name some members of a tag.
+    pub(super) fn awaits_sample(&self, now: Now) -> bool {
+        self.tags.values().any(|watch| watch.sample_due.is_some_and(|due| now.mono < due))
+    }
+
     pub(super) fn replica_count(&self) -> usize {
         self.tags.values().map(|watch| watch.members.len()).sum()
     }
@@ -84,7 +110,7 @@ impl Fleet {
     /// Forgets that a seed was asked, because its link has closed or changed.
     pub(super) fn forget_tag_source(&mut self, source: NodeId) {
         for watch in self.tags.values_mut().filter(|watch| watch.source == Some(source)) {
-            (watch.source, watch.paging) = (None, None);
+            watch.forget_source();
         }
     }
 
@@ -122,6 +148,28 @@ impl Fleets {
         let is_listed = watch.is_listed;
         self.review_tag(now, id, tag);
         Ok(is_listed)
+    }
+
+    /// Asks a stand-in about a tag unless a member is known to run, and returns whether one is.
+    pub(crate) fn sample_tag(&mut self, now: Now, id: FleetId, tag: &Name) -> bool {
+        let stand_in = self.linked_stand_in(now, id);
+        let can_ask = !self.stands_in(id) && self.stand_ins(now, id).next().is_some();
+        let me = self.me;
+        let Fleet { directory, tags, .. } = self.fleet_mut(id);
+        let Some(watch) = tags.get_mut(tag) else { return false };
+        if watch.knows_running_member(now, directory) {
+            watch.sample_due = None;
+            return true;
+        }
+        if !can_ask || watch.sampled.is_some_and(|at| now.mono.since(at) < 2 * STAND_IN_AFTER) {
+            return false;
+        }
+        watch.sample_due = Some(now.mono.after(2 * STAND_IN_AFTER));
+        if let Some(stand_in) = stand_in {
+            watch.sampled = Some(now.mono);
+            self.send(stand_in, id, Exchange::Tagged(FIRST_QUERY, tag.clone(), me));
+        }
+        false
     }
 
     fn add_tag(&mut self, now: Now, id: FleetId, tag: &Name) -> Result<(), Failure> {
@@ -271,19 +319,47 @@ impl Fleets {
         let Some(seed) = best.filter(|seed| Some(*seed) != source || due <= now.mono) else {
             return;
         };
+        let fleet = &self.fleets[&id];
+        let watch = &fleet.tags[tag];
+        let is_new_link = source.is_none() && watch.is_answered;
+        // A relay that has just returned would first list every member as stopped, and then report
+        // each one's return to every watcher.
+        if is_new_link
+            && fleet.settles_at.is_some()
+            && watch.knows_running_member(now, &fleet.directory)
+        {
+            return;
+        }
+        let can_resume = is_new_link
+            && !watch.is_incomplete
+            && self.is_informed(id, seed)
+            && self.knows_stand_ins(seed);
         self.end_watch_at(source.filter(|source| *source != seed), id, tag);
         let Some(watch) = self.fleet_mut(id).tags.get_mut(tag) else { return };
         watch.is_listed |= watch.paging.is_some() && due <= now.mono;
-        (watch.source, watch.asked, watch.is_incomplete) = (Some(seed), now.mono, false);
-        self.request_page(now, id, tag, Paging::default(), NodeId([0; 32]));
+        watch.source = Some(seed);
+        watch.asked = now.mono;
+        if can_resume {
+            watch.due = now.mono.after(TAG_RENEWAL);
+            return self.send_resume(seed, id, tag);
+        }
+        // Of a list that is late, only the missing page is asked for again.
+        let late = watch.paging.take().filter(|_| source == Some(seed));
+        watch.is_incomplete &= late.is_some();
+        let late = late.unwrap_or_default();
+        let after = late.after.unwrap_or(NodeId([0; 32]));
+        self.request_page(now, id, tag, late, after);
     }
 
     fn request_page(&mut self, now: Now, id: FleetId, tag: &Name, last: Paging, after: NodeId) {
         self.tag_queries += 1;
-        let query = FIRST_QUERY + self.tag_queries;
+        // The answer to the earlier request for the same page is as good, and comes sooner.
+        let is_repeat = last.after == Some(after);
+        let query = if is_repeat { last.query } else { FIRST_QUERY + self.tag_queries };
+        let pages = last.pages + usize::from(!is_repeat);
         let Some(watch) = self.fleet_mut(id).tags.get_mut(tag) else { return };
         let Some(source) = watch.source else { return };
-        watch.paging = Some(Paging { query, pages: last.pages + 1, seen: last.seen });
+        watch.paging = Some(Paging { query, after: Some(after), pages, seen: last.seen });
         watch.due = now.mono.after(ROSTER_TIMEOUT);
         let request = if self.is_informed(id, source) {
             Exchange::Tagged(query, tag.clone(), after)
@@ -342,7 +418,11 @@ impl Fleets {
     }
 
     pub(super) fn on_changed(&mut self, now: Now, from: NodeId, id: FleetId, listings: &[Listing]) {
-        if self.fleets[&id].tags.values().all(|watch| watch.source != Some(from)) {
+        if self.is_stand_in(now, id, from) {
+            for watch in self.fleet_mut(id).tags.values_mut() {
+                watch.sample_due = None;
+            }
+        } else if self.fleets[&id].tags.values().all(|watch| watch.source != Some(from)) {
             return;
         }
         for listing in listings {

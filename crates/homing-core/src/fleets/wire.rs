@@ -9,7 +9,9 @@ use homing_base::{Name, NodeId, Wall};
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 
-use super::limits::{CARRIED_MAX, FLEETS_MAX, OFFER_MEMBERS_MAX, PAGE_MEMBERS_MAX};
+use super::limits::{
+    CARRIED_MAX, FLEETS_MAX, OFFER_MEMBERS_MAX, PAGE_MEMBERS_MAX, REPLICAS_MAX, STAND_INS_MAX,
+};
 use crate::io::Presence;
 use crate::message::LookupKey;
 
@@ -18,7 +20,8 @@ use crate::message::LookupKey;
 /// tags, and names that follow running members. Revision 4 added checks of any suspected member,
 /// and more watches. Revision 5 added copies, transfers, and absent members in the lists of tags.
 /// Revision 6 added the census. Revision 7 added the addresses of fellows, and searches.
-pub const REVISION: u8 = 7;
+/// Revision 8 replaced searches with stand-ins, and added resumed watches of tags.
+pub const REVISION: u8 = 8;
 
 /// A message of the fleet protocol.
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
@@ -169,12 +172,43 @@ pub enum Exchange {
     /// Returns the last census to such a carrier, and says whether the sender has run ever since.
     #[n(26)]
     Recollection(#[n(0)] bool, #[n(1)] Option<Census>),
-    /// Leaves the sender's addresses with its relay, and asks for those of a few fellows.
+    /// Leaves the sender's addresses with a relay or stand-in, and asks where the stand-ins are.
     #[n(27)]
     Addresses(#[n(0)] Addresses),
-    /// Tells a member where the members beside it on the ring are.
+    /// Tells a member where the stand-ins are.
     #[n(28)]
     Fellows(#[n(0)] Vec<Fellow>),
+    /// Names the stand-ins.
+    #[n(29)]
+    StandIns(#[n(0)] StandIns),
+    /// Gives a stand-in members with their addresses.
+    #[n(30)]
+    Roster(#[n(0)] Vec<Listing>),
+    /// Watches a tag again, and says what the sender has heard about its members.
+    #[n(31)]
+    Resume(#[n(0)] Name, #[n(1)] Vec<Fingerprint>),
+    /// Names those of them that are no longer listed, by the first four bytes of their node IDs.
+    #[n(32)]
+    Gone(#[n(0)] Name, #[n(1)] Vec<u32>),
+}
+
+/// The first four bytes of a member's node ID, and of a hash of its state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
+pub struct Fingerprint(#[n(0)] pub u32, #[n(1)] pub u32);
+
+/// The members that answer for a relay while it is away.
+#[derive(Clone, Debug, Default, PartialEq, Encode, Decode)]
+#[cbor(map)]
+pub struct StandIns {
+    /// When the relay chose them.
+    #[n(1)]
+    pub at: Wall,
+    /// Their node IDs.
+    #[n(2)]
+    pub members: Vec<NodeId>,
+    /// About how many nodes are linked to the relay, or zero if they are few.
+    #[n(3)]
+    pub crowd: u32,
 }
 
 /// Where a member's main door listens.
@@ -188,6 +222,9 @@ pub struct Addresses {
         decode_with = "homing_base::record::decode_direct"
     )]
     pub direct: Vec<SocketAddr>,
+    /// Since when the member has been running there. Revision 7 does not say.
+    #[n(2)]
+    pub since: Option<Wall>,
 }
 
 /// A member to dial if the relay fails.
@@ -269,6 +306,15 @@ pub struct Listing {
     /// The confirmation in `pending`, for a member that is away and in copies.
     #[n(10)]
     pub confirmation: Option<ByteVec>,
+    /// Its addresses, to and from a stand-in, and between the fleet's own relays.
+    #[n(11)]
+    pub addresses: Option<Addresses>,
+}
+
+impl Listing {
+    fn is_bounded(&self) -> bool {
+        self.addresses.as_ref().is_none_or(|it| it.direct.len() <= DIRECT_ADDRESSES_MAX)
+    }
 }
 
 impl FleetMessage {
@@ -293,8 +339,13 @@ impl FleetMessage {
                 Exchange::Members(_, listings)
                 | Exchange::Report(_, listings)
                 | Exchange::Copies(listings)
-                | Exchange::Changed(listings),
-            ) => listings.len() <= PAGE_MEMBERS_MAX,
+                | Exchange::Changed(listings)
+                | Exchange::Roster(listings),
+            ) => listings.len() <= PAGE_MEMBERS_MAX && listings.iter().all(Listing::is_bounded),
+            Self::About(_, Exchange::Holder(listing)) => listing.is_bounded(),
+            Self::About(_, Exchange::StandIns(list)) => list.members.len() <= STAND_INS_MAX,
+            Self::About(_, Exchange::Resume(_, heard)) => heard.len() <= REPLICAS_MAX,
+            Self::About(_, Exchange::Gone(_, gone)) => gone.len() <= REPLICAS_MAX,
             Self::About(_, Exchange::Offer(editions)) => editions.len() <= OFFER_MEMBERS_MAX,
             Self::About(_, Exchange::Want(members, _)) => members.len() <= OFFER_MEMBERS_MAX,
             Self::About(_, Exchange::Unconfirmed(page) | Exchange::Confirm(page)) => {

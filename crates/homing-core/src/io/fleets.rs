@@ -144,6 +144,8 @@ pub struct FleetView {
     pub administered: bool,
     /// Whether its relays say that they may lack members.
     pub is_incomplete: bool,
+    /// The members that answer for its relays while they are away, with their names.
+    pub stand_ins: Vec<(NodeId, Option<Name>)>,
     /// The number of connected nodes that follow the fleet.
     pub peers: usize,
     /// How many of them have confirmed that they have the same ledger.

@@ -281,7 +281,8 @@ proptest! {
 fn fleet_messages_match_their_vectors() {
     use homing_base::fleet::{FleetId, NoticeId};
     use homing_core::fleets::wire::{
-        Addresses, Census, Edition, Exchange, Fellow, FleetHello, FleetMessage, Listing, Summary,
+        Addresses, Census, Edition, Exchange, Fellow, Fingerprint, FleetHello, FleetMessage,
+        Listing, StandIns, Summary,
     };
 
     let (fleet, digest, member) = (FleetId(key().public()), NoticeId([7; 16]), key().node_id());
@@ -305,6 +306,7 @@ fn fleet_messages_match_their_vectors() {
         seniority: None,
         departure: None,
         confirmation: None,
+        addresses: None,
     };
     let reported =
         Listing { left: true, seniority: Some(5), departure: Some(opaque()), ..listing.clone() };
@@ -315,8 +317,12 @@ fn fleet_messages_match_their_vectors() {
     let copy = Listing { confirmation: Some(opaque()), ..listing.clone() };
     let edition =
         Edition { member, from: homing_base::Wall(2), signed: homing_base::Wall(1), left: false };
-    let addresses = Addresses { direct: vec![([192, 0, 2, 1], 4433).into()] };
     let census = Census { at: homing_base::Wall(2), members: 3 };
+    let addresses = Addresses { direct: vec![([192, 0, 2, 1], 4433).into()], since: None };
+    let settled = Addresses { since: Some(census.at), ..addresses.clone() };
+    let addressed = Listing { addresses: Some(settled.clone()), ..listing.clone() };
+    let stand_ins = StandIns { at: census.at, members: vec![member], crowd: 400 };
+    let worker = || "worker".parse().unwrap();
     let about = |exchange| FleetMessage::About(fleet, exchange);
     let valid = [
         (
@@ -359,6 +365,11 @@ fn fleet_messages_match_their_vectors() {
             "fellows",
             about(Exchange::Fellows(vec![Fellow { member, membership: opaque(), addresses }])),
         ),
+        ("addresses_with_date", about(Exchange::Addresses(settled))),
+        ("stand_ins", about(Exchange::StandIns(stand_ins))),
+        ("roster", about(Exchange::Roster(vec![addressed]))),
+        ("resume", about(Exchange::Resume(worker(), vec![Fingerprint(1, 2)]))),
+        ("gone", about(Exchange::Gone(worker(), vec![1]))),
     ]
     .map(|(name, message)| {
         let bytes = message.encode();

@@ -6,10 +6,10 @@ use std::time::Duration;
 use data_encoding::HEXLOWER;
 use homing_api::agent::Done;
 use homing_api::cards::CardFacts;
-use homing_api::documents::{PeerStatus, Resolution, Status};
+use homing_api::documents::{PeerStatus, Resolution, StandIn, Status};
 use homing_api::peers::{
     AddPeerRequest, AliasEntry, AliasKind, AliasRequest, Aliases, LayerTime, Path, PathKind,
-    PingRequest, Pong, ResolveRequest,
+    PeerSummary, PingRequest, Pong, ResolveRequest,
 };
 use homing_api::{ApiError, Code, Schema, Stamp};
 use homing_base::{Address, InstanceId, Name, NodeId, Service};
@@ -55,7 +55,24 @@ impl Node {
             peers: views.iter().map(status).collect(),
             health: self.check_key().await.map(|()| self.health())?,
             tun: shared.tun.as_ref().map(|tun| tun.facts()),
+            stand_ins: self.stand_ins().await?,
         })
+    }
+
+    async fn stand_ins(&self) -> Result<Vec<StandIn>, ApiError> {
+        let now = self.now();
+        self.query(move |agent| {
+            let mut all = Vec::new();
+            for fleet in agent.fleets(now) {
+                all.extend(fleet.stand_ins.into_iter().map(|(node_id, name)| StandIn {
+                    fleet: fleet.ledger.name().to_string(),
+                    member: PeerSummary { name, address: Address::of(&node_id), node_id },
+                }));
+            }
+            all.sort_by_cached_key(|it| (it.fleet.clone(), it.member.label()));
+            all
+        })
+        .await
     }
 
     /// Measures one round trip to a trusted peer.

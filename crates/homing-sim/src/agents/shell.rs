@@ -104,6 +104,7 @@ impl Mesh {
             // Registries and the relay lists of fleets are not simulated.
             Output::Heard { .. }
             | Output::FleetRelays(_)
+            | Output::RelayCrowd(_)
             | Output::ConfiguredRelays(_)
             | Output::Lan(_)
             | Output::FetchPointer { .. } => {}
@@ -393,6 +394,7 @@ impl Mesh {
             Output::Confine { .. }
             | Output::Attestation(_)
             | Output::FleetRelays(_)
+            | Output::RelayCrowd(_)
             | Output::ConfiguredRelays(_)
             | Output::Lan(_)
             | Output::FetchPointer { .. }

@@ -4,7 +4,7 @@
 //! [`gauge`] says what is wrong with a path, and [`direct`] when a direct path is left and sought
 //! again. [`lane`] does the same for TCP lanes, and [`uplink`] for relay connections.
 //! [`agreement`] keeps both ends on the same direct path. [`headroom`] tells a slow path from a full
-//! uplink, and [`nearer`] compares relays.
+//! uplink, and [`nearer`] compares relays. [`reconnect`] paces the attempts at one that is lost.
 //! `docs/design/paths.md` has the reasons.
 
 pub(crate) mod agreement;
@@ -14,6 +14,7 @@ pub(crate) mod headroom;
 pub(crate) mod lane;
 pub(crate) mod nearer;
 mod pace;
+pub(crate) mod reconnect;
 pub(crate) mod uplink;
 
 use std::time::Duration;

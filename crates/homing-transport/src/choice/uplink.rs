@@ -1,4 +1,4 @@
-//! Judges a connection to a relay by its traffic, and decides how and when the next one is made.
+//! Judges a connection to a relay by its traffic, and decides how the next one is made.
 //!
 //! TCP hides loss, so large packets are followed by a ping on the same connection. Its answer waits
 //! behind the traffic of both directions: it is late on a throttled path, and never comes on one
@@ -12,11 +12,7 @@ use std::time::Duration;
 use homing_base::Mono;
 use homing_base::backoff::Backoff;
 
-use super::CROWD_MEMORY;
-use crate::limits::{
-    PROBE_AGAIN, PROBE_DENIED, PROBE_PERIOD, PROBE_PERIOD_IDLE, PROBE_TIMEOUT,
-    UPLINK_CONNECT_TIMEOUT,
-};
+use crate::limits::{PROBE_TIMEOUT, UPLINK_CONNECT_TIMEOUT};
 
 /// The size from which a packet is followed by a ping. Those of an idle link are smaller.
 pub(crate) const LARGE_PACKET_BYTES: usize = 400;
@@ -26,9 +22,6 @@ const DISTANCE_PONGS: u8 = 4;
 const PING_PERIOD: Duration = Duration::from_millis(400);
 /// How long a ping may go unanswered although other frames arrive.
 const ONE_WAY_AFTER: Duration = Duration::from_secs(10);
-/// The least time that a relay with a crowd has for its answer. A burst delays it for all members
-/// at once, and their new handshakes would delay it further.
-const PATIENCE_IN_CROWD: Duration = Duration::from_secs(3);
 /// The delay, beyond the fastest answer and half of it again, from which an answer is late.
 const LATE: Duration = Duration::from_millis(50);
 /// The time over which delay and rate are measured.
@@ -40,8 +33,6 @@ const THROTTLED_BYTES: std::ops::Range<usize> = 32_000..3_000_000;
 const RESPITE: Backoff = Backoff::from_secs(10, 600);
 /// How long a handshake may take before full segments are suspected.
 const FULL_HANDSHAKE_TIMEOUT: Duration = Duration::from_millis(2_500);
-/// The longest pause for each connection attempt. Less its jitter, it allows under two a second.
-const ATTEMPT_PAUSE: Duration = Duration::from_millis(750);
 
 /// What to do about a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,8 +59,6 @@ pub(crate) struct Judge {
     rtt_min: Option<Duration>,
     pongs: u8,
     span: Option<Span>,
-    /// Until when the relay is known to serve hundreds.
-    crowded_until: Mono,
     respite: Duration,
     respite_ends: Mono,
 }
@@ -111,10 +100,6 @@ impl Judge {
         let span = self.span.get_or_insert(Span { began: now, ..Span::default() });
         span.bytes = span.bytes.saturating_add(bytes);
         !std::mem::replace(&mut self.needs_ping, true)
-    }
-
-    pub(crate) fn on_crowd(&mut self, now: Mono) {
-        self.crowded_until = now.after(CROWD_MEMORY);
     }
 
     pub(crate) fn on_frame(&mut self, now: Mono) {
@@ -196,8 +181,7 @@ impl Judge {
         let pinged = self.pinged?;
         // A busy relay is not helped by new handshakes.
         let slow = self.rtt.unwrap_or_default() * 3;
-        let least = if pinged < self.crowded_until { PATIENCE_IN_CROWD } else { PROBE_TIMEOUT };
-        let patience = slow.clamp(least, UPLINK_CONNECT_TIMEOUT);
+        let patience = slow.clamp(PROBE_TIMEOUT, UPLINK_CONNECT_TIMEOUT);
         Some(pinged.max(self.heard).after(patience).min(pinged.after(ONE_WAY_AFTER + slow)))
     }
 
@@ -264,36 +248,5 @@ impl Segments {
     pub(crate) fn handshake_timeout(self, rtt: Duration) -> Duration {
         let base = if self == Self::Full { FULL_HANDSHAKE_TIMEOUT } else { UPLINK_CONNECT_TIMEOUT };
         base + rtt * 4
-    }
-}
-
-/// What a failed attempt to connect has met.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Setback {
-    /// No connection to any of so many addresses, after this long.
-    Unreachable {
-        addresses: usize,
-        took: Duration,
-    },
-    /// A server that answers, but not as a working relay.
-    Handshake,
-    Denied,
-}
-
-impl Setback {
-    /// Returns the pause before the next attempt. `jitter` takes up to a quarter off, so that a
-    /// fleet does not return all at once.
-    pub(crate) fn pause(self, failures: u32, has_other_relay: bool, jitter: u8) -> Duration {
-        let longest = match self {
-            Self::Denied => PROBE_DENIED,
-            _ if has_other_relay => PROBE_PERIOD_IDLE,
-            Self::Handshake => PROBE_PERIOD * 2,
-            Self::Unreachable { addresses: 2.., took } => {
-                (ATTEMPT_PAUSE * 2).saturating_sub(took).max(PROBE_PERIOD)
-            }
-            Self::Unreachable { .. } => ATTEMPT_PAUSE,
-        };
-        let pause = Backoff::new(PROBE_AGAIN, longest).nth(failures);
-        pause * (1_024 - u32::from(jitter)) / 1_024
     }
 }

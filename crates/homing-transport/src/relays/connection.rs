@@ -50,7 +50,10 @@ pub(super) struct Connection {
 
 /// Why a connection is no longer used.
 enum End {
-    Lost,
+    /// The relay has closed it, and perhaps all others too.
+    Closed,
+    /// This host has slept.
+    Slept,
     /// Its traffic has moved to a faster relay. Closing it discards the backlog.
     Outrun,
     Replaced(Connected),
@@ -68,11 +71,15 @@ impl Connection {
                 End::Released => None,
                 end => {
                     self.set(State::Connecting);
+                    let is_closed = matches!(end, End::Closed);
                     if matches!(end, End::Outrun) {
                         // Late packets would draw the peers back.
                         while queue.try_recv().is_ok() {}
                     } else if clock::since_boot().since(began) < PROBE_PERIOD {
                         sleep(PROBE_AGAIN).await;
+                    }
+                    if is_closed {
+                        self.attempts.wait_after_loss(self.relays.pace(&self.uplink.relay));
                     }
                     Connector::again(&self, Segments::Full).run().await
                 }
@@ -105,8 +112,8 @@ impl Connection {
         };
         let pings = AtomicUsize::new(0);
         let end = tokio::select! {
-            () = self.read(stream, &pings) => End::Lost,
-            () = write(sink, queue, &pings) => End::Lost,
+            () = self.read(stream, &pings) => End::Closed,
+            () = write(sink, queue, &pings) => End::Closed,
             end = self.watch() => end,
             end = checking => end,
         };
@@ -154,25 +161,29 @@ impl Connection {
         let mut changes = self.changes.clone();
         changes.mark_unchanged();
         loop {
-            let segments = tokio::select! {
+            let (segments, pause) = tokio::select! {
                 end = self.until_stalled() => match end {
                     Some(end) => return end,
-                    None => Segments::Small,
+                    None => (Segments::Small, self.relays.pace(&self.uplink.relay).after_stall()),
                 },
                 Ok(()) = changes.changed() => {
                     if *changes.borrow_and_update() == Some(Change::Sleep) {
-                        return End::Lost;
+                        return End::Slept;
                     }
                     self.uplink.check(clock::since_boot());
                     self.uplink.verdict(clock::since_boot());
-                    Segments::Full
+                    (Segments::Full, Duration::ZERO)
                 }
             };
             self.set(State::Doubted);
+            let race = async {
+                sleep(pause).await;
+                Connector::again(self, segments).run().await
+            };
             tokio::select! {
                 biased;
                 () = self.until_recovered() => self.set(State::Up),
-                connected = Connector::again(self, segments).run() => {
+                connected = race => {
                     return connected.map_or(End::Released, End::Replaced);
                 }
             }

@@ -18,7 +18,8 @@ use super::client::{self, Client, Failure};
 use super::connection::Connection;
 use super::diagnosis;
 use super::uplink::State;
-use crate::choice::uplink::{Segments, Setback};
+use crate::choice::reconnect::{Pace, Setback};
+use crate::choice::uplink::Segments;
 use crate::limits::{
     CUT_OFF_AFTER, PROBE_TIMEOUT, RELAY_TCP_TIMEOUT, RELAY_TCP_TIMEOUT_BRIEF, UPLINK_BUSY_MAX,
     UPLINK_SLOW,
@@ -37,6 +38,18 @@ pub(super) struct Attempts {
     turn: tokio::sync::Mutex<()>,
     /// When the relay's port last accepted a connection, and how long that took.
     accepted: Mutex<Option<(Mono, Duration)>>,
+    /// When both doors make their first attempt after the relay has closed their connections.
+    resumes: Mutex<Mono>,
+}
+
+impl Attempts {
+    pub(super) fn wait_after_loss(&self, pace: Pace) {
+        let now = clock::since_boot();
+        let mut resumes = self.resumes.lock();
+        if *resumes <= now {
+            *resumes = now.after(pace.after_loss());
+        }
+    }
 }
 
 /// A new connection.
@@ -75,7 +88,7 @@ impl<'a> Connector<'a> {
                     connected = self.keep_trying() => break connected?,
                     never = self.go_down_if_slow() => match never {},
                     // The attempt may be waiting on a network that is gone.
-                    Ok(()) = changes.changed() => {}
+                    Ok(()) = changes.changed() => *self.task.attempts.resumes.lock() = self.began,
                 }
             };
             // Whatever broke this door's connection may have broken the other's, which is idle.
@@ -89,6 +102,10 @@ impl<'a> Connector<'a> {
     async fn keep_trying(&self) -> Option<Connected> {
         let Connection { relays, switch, uplink, attempts, .. } = self.task;
         let mut lost = relays.lost.subscribe();
+        let first_pause = attempts.resumes.lock().since(clock::since_boot());
+        if !first_pause.is_zero() {
+            timeout(first_pause, relays.called.subscribe().changed()).await.ok();
+        }
         let mut turn = attempts.turn.try_lock().ok();
         let mut segments = self.segments;
         let mut failures = 0;
@@ -125,13 +142,14 @@ impl<'a> Connector<'a> {
                 self.go_down(&failure).await;
             }
             failures += 1;
-            let jitter = switch.key.secret.public().as_bytes()[failures as usize % 32];
-            let has_other = relays.has_other_than(&uplink.relay);
+            let pace = relays.pace(&uplink.relay);
+            // A call may try a closed port, which costs the relay nothing, but not one that refuses.
+            let is_free = is_unusable || matches!(setback, Setback::Unreachable { .. });
             tokio::select! {
-                () = sleep(setback.pause(failures, has_other, jitter)) => {}
+                () = sleep(pace.after_setback(setback, failures)) => {}
                 () = self.better_pass(&failure, pass.as_deref()) => {}
-                Ok(()) = lost.changed(), if has_other => {}
-                _ = join(calls.changed(), sleep(CALL_PAUSE)), if is_unusable => {}
+                Ok(()) = lost.changed(), if pace.has_other_relay => {}
+                _ = join(calls.changed(), sleep(CALL_PAUSE)), if is_free => {}
             }
             last = Some(failure);
             if switch.release(uplink) {

@@ -31,11 +31,13 @@ mod uplink;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use homing_base::{Mono, RelayRef};
 use homing_core::io::Door;
+use homing_system::random::random_seed;
 use iroh::EndpointId;
 use iroh_relay::protos::relay::Datagrams;
 use parking_lot::Mutex;
@@ -47,6 +49,7 @@ use self::connector::Attempts;
 use self::pending::Pending;
 use self::switch::{NewUplink, PacketTaker, Switch};
 use self::uplink::{State, Uplink};
+use crate::choice::reconnect::Pace;
 use crate::choice::uplink::Segments;
 use crate::door_key::DoorKey;
 use crate::fleet_passes::FleetPasses;
@@ -65,6 +68,8 @@ pub(crate) struct Relays {
     /// The main door's switch, then the front door's if there are two doors.
     switches: Vec<Arc<Switch>>,
     fleets: Mutex<Vec<Vec<RelayRef>>>,
+    /// The members that share this node's relay.
+    crowd: AtomicU32,
     pub(crate) passes: FleetPasses,
     /// Fires when the relays in use or their states change.
     pub(crate) changed: watch::Sender<()>,
@@ -95,6 +100,7 @@ impl Relays {
             book,
             switches: keys.iter().map(switch).collect(),
             fleets: Mutex::new(fleets),
+            crowd: AtomicU32::new(0),
             passes,
             changed: watch::Sender::default(),
             lost: watch::Sender::default(),
@@ -149,6 +155,17 @@ impl Relays {
     pub(crate) fn set_fleets(&self, fleets: Vec<Vec<RelayRef>>) {
         *self.fleets.lock() = fleets;
         self.review();
+    }
+
+    pub(crate) fn set_crowd(&self, crowd: u32) {
+        self.crowd.store(crowd, Ordering::Relaxed);
+    }
+
+    /// Draws the pace of the next attempt at a relay.
+    fn pace(&self, relay: &RelayRef) -> Pace {
+        let [chance, ..] = random_seed();
+        let crowd = self.crowd.load(Ordering::Relaxed);
+        Pace { crowd, has_other_relay: self.has_other_than(relay), chance }
     }
 
     /// Replaces the configured relays.

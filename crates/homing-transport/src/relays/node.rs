@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use homing_base::{InstanceId, Now, RelayRef};
+use homing_base::{Now, RelayRef};
 use homing_core::io::{DialError, Door};
 use homing_system::clock;
 use iroh::EndpointId;
@@ -25,18 +25,6 @@ impl Relays {
         node.record.check_lifetime(Now { mono: clock::since_boot(), wall: clock::wall() }).ok()?;
         let endpoint = EndpointId::from_bytes(&node.record.instance.0).ok()?;
         (switch.heard_on(&uplink, endpoint)? >= uplink.opened()?).then_some(node)
-    }
-
-    /// Notes that an endpoint has a crowd. If it runs the only working relay, that gets more patience.
-    pub(crate) fn on_crowd_at(&self, endpoint: InstanceId) {
-        let working = self.working();
-        let [relay] = working.as_slice() else { return };
-        let node = self.switch(Door::Front).uplink(relay).and_then(|it| it.node.lock().clone());
-        if node.is_some_and(|it| it.record.instance == endpoint) {
-            for uplink in self.uplinks_to(relay) {
-                uplink.judge().on_crowd(clock::since_boot());
-            }
-        }
     }
 
     /// Waits until another instance runs the relay. Fails if the relay goes down.

@@ -24,8 +24,8 @@ pub(super) enum State {
     Up,
     /// The relay has not answered a ping, and a new connection is being tried.
     Doubted,
-    /// The relay cannot be used, for this reason. Packets are dropped, unless a connection is still
-    /// open: the relay may only be slow.
+    /// The relay cannot be used, for this reason. Packets are dropped, even if a connection is
+    /// still open: a frozen relay would wake to a backlog of retransmissions.
     Down(String),
 }
 
@@ -106,7 +106,7 @@ impl Uplink {
     pub(super) fn send(&self, now: Mono, packet: ClientToRelayMsg) {
         let mut status = self.status.lock();
         status.used = now;
-        let may_arrive = status.opened.is_some() || !matches!(status.state, State::Down(_));
+        let may_arrive = !matches!(status.state, State::Down(_));
         let bytes = match &packet {
             ClientToRelayMsg::Datagrams { datagrams, .. } => datagrams.contents.len(),
             _ => 0,
@@ -271,11 +271,22 @@ mod tests {
         let (uplink, queued) =
             Uplink::new("https://127.0.0.1/".parse().unwrap(), now, UPLINK_QUEUE_MAX);
         uplink.set_opened(Some(now));
-        uplink.replace_state(State::Down("it is silent".to_owned()));
+        uplink.replace_state(State::Doubted);
         for _ in 0..2 * UPLINK_QUEUE_MAX {
             uplink.send(now, ClientToRelayMsg::Ping([0; 8]));
         }
         uplink.enqueue(ClientToRelayMsg::Pong([0; 8]));
         assert_eq!(queued.len(), UPLINK_QUEUE_MAX + 1);
+    }
+
+    #[test]
+    fn nothing_is_queued_for_a_relay_that_is_down() {
+        let now = Mono::default();
+        let (uplink, queued) =
+            Uplink::new("https://127.0.0.1/".parse().unwrap(), now, UPLINK_QUEUE_MAX);
+        uplink.set_opened(Some(now));
+        uplink.replace_state(State::Down("it is silent".to_owned()));
+        uplink.send(now, ClientToRelayMsg::Ping([0; 8]));
+        assert!(queued.is_empty());
     }
 }

@@ -153,6 +153,11 @@ fn table(overview: &Overview) -> String {
     if !status.health.iter().any(|item| item.code == "identity_in_use") {
         text.extend(relays.into_iter().map(relay_line));
     }
+    for members in status.stand_ins.chunk_by(|a, b| a.fleet == b.fleet) {
+        let names: Vec<_> = members.iter().map(|it| it.member.label()).collect();
+        let fleet = &members[0].fleet;
+        text.push_str(&format!("stand-ins for the relay of {fleet}: {}\n", names.join(", ")));
+    }
     if !dht_only.is_empty() {
         let nodes = words::count(dht_only.len(), "node");
         text.push_str(&format!("and {nodes} in the DHT: {HOMING} dht peers\n"));

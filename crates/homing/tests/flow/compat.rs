@@ -309,6 +309,14 @@ fn upgrade(order: [usize; 4], extension: [&str; 2]) {
         });
     }
     call_all_pairs(&hosts, false);
+
+    until("the upgraded relay has named stand-ins", || {
+        hosts[2].json(&["status"])["stand_ins"].as_array().is_some_and(|all| all.len() == 3)
+    });
+    hosts[0].kill();
+    hosts[3].kill();
+    start(&mut hosts[3], HOSTS[3], &[]);
+    call_all_pairs(&hosts, true);
 }
 
 /// Calls between all agents of [`HOSTS`]. A call may be repeated only after a restart.

@@ -9,7 +9,6 @@ mod detours;
 mod diagnosis;
 mod families;
 mod faults;
-mod fellows;
 mod flavours;
 mod fleets;
 mod harness;
@@ -31,6 +30,7 @@ mod references;
 mod relays;
 mod sessions;
 mod sixty_days;
+mod stand_ins;
 mod strangers;
 mod stripes;
 mod subnet;
@@ -64,7 +64,7 @@ fn main() -> ExitCode {
         detours::SCENARIOS,
         random::SCENARIOS,
         fleets::SCENARIOS,
-        fellows::SCENARIOS,
+        stand_ins::SCENARIOS,
         public::SCENARIOS,
         leases::SCENARIOS,
         names::SCENARIOS,

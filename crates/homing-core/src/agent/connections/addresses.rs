@@ -29,7 +29,8 @@ impl Context<'_, Connections> {
 
     /// Takes a member's addresses from a third party, unless it tells them itself.
     pub(super) fn on_addresses_found(&mut self, peer: NodeId, direct: &[SocketAddr]) {
-        if self.access(self.now, peer).is_member() && !self.connections.links.carries(peer) {
+        let is_member = self.access(self.now, peer).on_return().is_member();
+        if is_member && !self.connections.links.carries(peer) {
             self.remember_addresses(peer, None, direct);
         }
     }

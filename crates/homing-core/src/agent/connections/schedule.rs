@@ -83,7 +83,7 @@ impl Context<'_, Connections> {
             BUSY_MAX
         } else if is_large_relay(self) && self.counts_as_load(peer) {
             // Its callers learn of its silence without this. Members that lost their link in a burst
-            // would dial again, and search the whole fleet meanwhile.
+            // would all dial again.
             BUSY_MAX
         } else if self.fleets.is_mere_caller(peer) {
             // It may be calling hundreds. Nothing here waits for it, and it checks the link itself.

@@ -21,7 +21,7 @@ use crate::limits::{
 use crate::links::rate::Bucket;
 use crate::links::redial::{Goal, Redial};
 use crate::links::set_member;
-use crate::message::{LookupKey, Sought};
+use crate::message::LookupKey;
 use crate::trust::is_undelivered;
 
 /// What the next tick has to look at, and what the earlier ones have found.
@@ -241,9 +241,8 @@ impl Context<'_, Dialer> {
         let mut routes = match goal {
             Goal::Peer(peer) if !self.relies_on_introduction(peer) => routes::to_peer(self, peer),
             Goal::Peer(peer) if introductions::awaits_turn(self, peer) => Vec::new(),
-            Goal::Peer(peer) | Goal::Main(peer) => {
-                routes::to_main_door(self, peer).into_iter().collect()
-            }
+            Goal::Peer(peer) => routes::beside_introduction(self, peer),
+            Goal::Main(peer) => routes::to_main_door(self, peer).into_iter().collect(),
             Goal::Seed(id) => {
                 self.dialer.seed(id).map(|seed| routes::to_seed(self, seed)).unwrap_or_default()
             }
@@ -277,13 +276,9 @@ impl Context<'_, Dialer> {
         }
         self.plan_search(goal);
         if let Goal::Peer(peer) = goal
-            && fleets::is_worth_a_search(self, peer)
+            && fleets::awaits_stand_in(self, Some(&LookupKey::NodeId(peer)))
         {
-            if !introductions::is_searching(self, peer) {
-                let sought = Sought::Member(LookupKey::NodeId(peer));
-                self.emit(Change::Search { fleet: None, sought, until: now });
-            }
-            tried.push("an introduction by other members".to_owned());
+            tried.push("a stand-in for the relay".to_owned());
         }
         if self.request_pointer(goal) {
             tried.push("the lookup server".to_owned());

@@ -21,7 +21,7 @@ use tracing::debug;
 
 use super::change::Change;
 use super::context::{Context, Outcome, Part};
-use super::protocols::introductions;
+use super::protocols::fleets;
 use super::seeds::Handover;
 use super::state::{Setup, State};
 use super::{naming, routes, seeds};
@@ -78,6 +78,15 @@ pub(crate) struct Seed {
     purpose: Purpose,
     /// The identity that answered there.
     pub peer: Option<NodeId>,
+    /// Whether that was a public node, and whether it then served the DHT.
+    pub is_public: bool,
+    pub serves_dht: bool,
+}
+
+impl Seed {
+    pub(crate) fn is_registry(&self) -> bool {
+        self.is_public && matches!(self.target, SeedTarget::Hint(_))
+    }
 }
 
 /// Why there is a seed. Only those that the user has named stay for the whole run.
@@ -113,7 +122,8 @@ impl Dialer {
     }
 
     fn push_seed(&mut self, target: SeedTarget, purpose: Purpose, peer: Option<NodeId>) {
-        self.seeds.push(Seed { id: self.next_seed, target, purpose, peer });
+        let id = self.next_seed;
+        self.seeds.push(Seed { id, target, purpose, peer, is_public: false, serves_dht: false });
         self.next_seed += 1;
     }
 
@@ -155,6 +165,11 @@ impl Dialer {
             SeedTarget::Relay(relay) if seed.peer == Some(peer) => Some(relay),
             _ => None,
         })
+    }
+
+    /// Returns whether a peer is a seed that the user has named.
+    pub(crate) fn is_configured(&self, peer: NodeId) -> bool {
+        self.seeds.iter().any(|seed| seed.peer == Some(peer) && seed.purpose == Purpose::Configured)
     }
 
     /// Returns whether a peer is the node of a relay to which this agent is connected.
@@ -265,7 +280,11 @@ impl Part for Context<'_, Dialer> {
                     self.own().set_seed_peer(id, me);
                 }
             }
-            Change::LinkUp { peer, .. } => drop(self.own().leads.remove(peer)),
+            Change::LinkUp { peer, .. } => {
+                self.own().leads.remove(peer);
+                self.note_roles(*peer);
+            }
+            Change::HelloRepeated { peer, .. } => self.note_roles(*peer),
             Change::LinkDown { peer, was_stable, was_last, .. } => {
                 self.on_link_down(*peer, *was_stable, *was_last)
             }
@@ -273,8 +292,12 @@ impl Part for Context<'_, Dialer> {
                 self.with_goal(Goal::Peer(record.node_id()), |redial| redial.began = now);
             }
             Change::RecordAccepted { record, .. } => self.skip_backoff(record.node_id()),
+            Change::AddressesFound { peer, .. } => {
+                self.with_goal(Goal::Peer(*peer), |redial| redial.began = now);
+                self.skip_backoff(*peer);
+            }
             Change::ContactAdded(peer)
-            | Change::AddressesFound { peer, .. }
+            | Change::DialAgain(peer)
             | Change::TrustChanged { peer, to: TrustState::Mutual, .. } => self.skip_backoff(*peer),
             Change::PeerNeeded(peer) => {
                 self.inquire_for_call(*peer);
@@ -421,6 +444,16 @@ impl Context<'_, Dialer> {
             });
         }
         self.own().connected = connected;
+    }
+
+    /// Remembers what a seed is, so that this agent does not change its own roles while it is away.
+    fn note_roles(&mut self, peer: NodeId) {
+        let is_public = self.connections.is_public(peer);
+        let serves_dht = self.connections.links.of(peer).any(|link| link.dht == Some(true));
+        for seed in self.own().seeds.iter_mut().filter(|seed| seed.peer == Some(peer)) {
+            seed.is_public = is_public;
+            seed.serves_dht = is_public && serves_dht;
+        }
     }
 
     /// Adds a seed; returns `false` if it already exists.
@@ -590,7 +623,7 @@ pub(super) fn is_unroutable(state: &State, peer: NodeId) -> bool {
         && leads::pointer_key(state, peer).is_none()
         && !state.lookups.resolver.is_in_flight(&LookupKey::NodeId(peer))
         && !state.fleets.machine.is_seed_late(state.now.mono, peer)
-        && !introductions::is_searching(state, peer)
+        && !fleets::awaits_stand_in(state, Some(&LookupKey::NodeId(peer)))
         && !is_joining(state)
         && state.instance.own.record().is_some()
 }

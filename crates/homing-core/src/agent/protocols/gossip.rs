@@ -4,7 +4,7 @@
 //! and of peers being looked up also go to the directory; the others stay in the gossip table until
 //! they are requested.
 //!
-//! An ordinary member of a fleet is a *leaf* while it has a relay. It gossips with nobody: the relay
+//! An ordinary member of a fleet is a *leaf* if it has a relay, even one that is down. It gossips with nobody: the relay
 //! spreads its record, and it asks the relay for the records that it needs.
 
 use std::mem::take;
@@ -13,7 +13,6 @@ use homing_base::{Address, Mono, NodeId, Record};
 use tracing::debug;
 
 use super::dht::{self, Purpose};
-use super::outage::Outage;
 use super::{Budget, Protocol};
 use crate::agent::change::Change;
 use crate::agent::context::{Context, Outcome, Part};
@@ -32,7 +31,6 @@ pub(crate) struct GossipState {
     /// The peers that the protocol considers connected.
     up: Partners<()>,
     is_leaf: bool,
-    outage: Outage,
 }
 
 impl GossipState {
@@ -46,7 +44,7 @@ impl GossipState {
             Box::new(gossip)
         });
         let up = Partners::new(|state, peer| link_to(state, peer).map(|_| ()));
-        Self { machine, up, is_leaf: false, outage: Outage::default() }
+        Self { machine, up, is_leaf: false }
     }
 
     pub(crate) fn view(&self) -> Option<GossipView> {
@@ -157,16 +155,8 @@ impl Context<'_, GossipState> {
 
     /// Decides whether this agent is a leaf, and returns whether that has changed.
     fn review_role(&mut self) -> bool {
-        let outage = if is_ordinary_member(self) {
-            let fleets = &self.fleets.machine;
-            let is_linked = fleets.ids(None).all(|id| fleets.has_seed(id))
-                && self.dialer.seed_peers().any(|seed| self.connections.is_public(seed));
-            self.gossip.outage.observe(self, is_linked)
-        } else {
-            Outage::default()
-        };
-        let is_leaf = outage.is_tolerable(self.now.mono);
-        self.own().outage = outage;
+        let has_carrier = self.is_behind_relay() || self.dialer.seeds.iter().any(|it| it.is_public);
+        let is_leaf = has_carrier && is_ordinary_member(self);
         std::mem::replace(&mut self.own().is_leaf, is_leaf) != is_leaf
     }
 

@@ -12,7 +12,6 @@ pub(crate) mod introductions;
 pub(crate) mod keeper;
 pub(crate) mod keys;
 pub(crate) mod mail;
-mod outage;
 pub(crate) mod ports;
 pub(crate) mod references;
 pub(crate) mod registry;

@@ -297,6 +297,7 @@ impl World {
             Output::Ports(_)
             | Output::Attestation(_)
             | Output::FleetRelays(_)
+            | Output::RelayCrowd(_)
             | Output::ConfiguredRelays(_)
             | Output::Lan(_)
             | Output::FetchPointer { .. } => {}

@@ -1,4 +1,4 @@
-//! Tests the verdicts on modelled connections, and the pace of attempts.
+//! Tests the verdicts on modelled connections.
 
 use super::*;
 
@@ -71,24 +71,4 @@ fn a_relay_that_keeps_losing_is_left_alone_for_longer() {
     judge.on_outrun(at(10));
     judge.on_outrun(at(10));
     assert!(matches!(first_fault(judge, 1_200, 100), Some((20..=22, _))));
-}
-
-#[test]
-fn a_refusing_relay_gets_under_two_attempts_a_second_and_is_soon_tried_again() {
-    for addresses in [1, 2] {
-        let setback = Setback::Unreachable { addresses, took: Duration::ZERO };
-        assert!(setback.pause(9, false, u8::MAX).as_millis() > 500 * addresses as u128);
-        assert!(setback.pause(u32::MAX, false, 0) < Duration::from_secs(2));
-    }
-}
-
-#[test]
-fn a_relay_with_a_crowd_has_longer_to_answer_until_that_is_forgotten() {
-    for (asked, patience) in [(5_000, 3_000), (400_000, 1_000)] {
-        let mut judge = connected();
-        judge.on_crowd(at(10));
-        judge.ask(at(asked));
-        assert_eq!(judge.poll(at(asked)), Verdict::Ping);
-        assert_eq!(judge.poll(at(asked)), Verdict::Wait(Some(at(asked + patience))));
-    }
 }

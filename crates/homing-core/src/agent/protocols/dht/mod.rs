@@ -27,7 +27,6 @@ use self::convergence::ConvergenceMeter;
 use self::delegated::DelegatedRecords;
 pub(crate) use self::delegated::{delegate_links, takes_delegated_lookup};
 pub(crate) use self::views::{describe_lookup, view};
-use super::outage::Outage;
 use super::{Budget, Protocol};
 use crate::agent::change::Change;
 use crate::agent::context::{self, Context, Part};
@@ -80,7 +79,6 @@ pub(crate) struct DhtNode {
     serving: bool,
     /// Whether this member leaves the DHT's upkeep to a public server.
     passive: bool,
-    outage: Outage,
     /// Whether this public server has been used by a client.
     has_clients: bool,
     dial_queue: DialQueue,
@@ -106,7 +104,6 @@ impl DhtState {
             settings: chosen,
             serving: false,
             passive: false,
-            outage: Outage::default(),
             has_clients: false,
             dial_queue: DialQueue::default(),
             bootstrap: Bootstrap::new(take(&mut stored.dht_contacts)),

@@ -5,8 +5,8 @@
 //! serves while fewer than k directly reachable servers are known. A node starts serving
 //! immediately and stops only after being unsuitable for a minute.
 //!
-//! These rules do not apply to a fleet's member that is linked to a public server, or was a short
-//! while ago. It is a *passive* client, which does no routine maintenance.
+//! These rules do not apply to a fleet's member that has a relay or a public server, even one that
+//! is down. It is a *passive* client, which does no routine maintenance.
 
 use std::net::SocketAddr;
 
@@ -15,7 +15,6 @@ use tracing::debug;
 use super::DhtState;
 use crate::agent::change::Change;
 use crate::agent::context::Context;
-use crate::agent::protocols::outage::Outage;
 use crate::audit::entry::{Fact, RoleChange};
 use crate::dht::contact::ip_group;
 use crate::io::{DhtRole, LinkId};
@@ -51,16 +50,12 @@ impl Context<'_, DhtState> {
         let Some(dht) = self.dht.node.as_deref() else { return };
         let is_member =
             dht.settings.role == DhtRole::Auto && !self.settings.public && self.fleets.has_joined();
-        let outage = if is_member {
-            let is_linked =
-                self.connections.links.public().any(|l| !l.brief && l.dht == Some(true));
-            dht.outage.observe(self, is_linked)
-        } else {
-            Outage::default()
-        };
-        let passive = outage.is_tolerable(self.now.mono);
+        let has_server = self.is_behind_relay()
+            || self.dialer.seeds.iter().any(|seed| seed.serves_dht)
+            || self.connections.links.public().any(|link| !link.brief && link.dht == Some(true));
+        let passive = is_member && has_server;
         self.with_node(|dht| {
-            (dht.outage, dht.passive) = (outage, passive);
+            dht.passive = passive;
             dht.machine.set_passive(passive);
         });
     }

@@ -5,14 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use homing_base::fleet::FleetId;
 use homing_base::{Address, Mono, NodeId};
 
-use super::{FleetState, without_relay};
+use super::{FleetState, awaits_stand_in};
 use crate::agent::change::Change;
 use crate::agent::context::Context;
 use crate::agent::naming::{self, fleet_of, lookup_key};
-use crate::agent::protocols::introductions;
 use crate::agent::state::State;
 use crate::agent::{dialer, overload};
 use crate::deadlines::Deadlines;
@@ -21,7 +19,7 @@ use crate::fleets::limits::{MEMBERSHIP_RETURN, REPEATS_MAX, STARTUP_SLOW, WATCHE
 use crate::io::{Command, Failure, PeerRef, RequestId};
 use crate::limits::BUSY_MAX;
 use crate::links::Link;
-use crate::message::{LookupKey, Sought};
+use crate::message::LookupKey;
 
 /// The commands whose peer may be a member.
 #[derive(Default)]
@@ -33,8 +31,6 @@ pub(super) struct MemberCommands {
     running: BTreeSet<(LookupKey, RequestId)>,
     /// When each of the others stops waiting.
     pub deadlines: Deadlines<RequestId>,
-    /// The fleets that had no relay at the last tick.
-    fleets_without_relay: BTreeSet<FleetId>,
 }
 
 struct MemberCommand {
@@ -176,14 +172,16 @@ impl Context<'_, FleetState> {
 
     /// Asks this agent's fleets about a member that is not known here.
     pub(crate) fn look_up_member(&mut self, key: &LookupKey) {
-        let now = self.now;
-        if !self.fleets.machine.is_settled(now, None, key) {
-            // No command waits for the answer. The IDs of commands count up and never get this high.
-            let request = RequestId(self.rng().token() | (1 << 63));
-            self.own().machine.find(now, request, None, key, Need::Answer);
-            let sought = Sought::Member(key.clone());
-            self.emit(Change::Search { fleet: None, sought, until: now.mono });
+        if !self.fleets.machine.is_settled(self.now, None, key) {
+            self.find_in_background(key, Need::Answer);
         }
+    }
+
+    pub(super) fn find_in_background(&mut self, key: &LookupKey, need: Need) {
+        let now = self.now;
+        // No command waits for the answer. The IDs of commands count up and never get this high.
+        let request = RequestId(self.rng().token() | (1 << 63));
+        self.own().machine.find(now, request, None, key, need);
     }
 
     /// Asks a new seed who holds the names that undelivered messages were sent to.
@@ -213,27 +211,6 @@ impl Context<'_, FleetState> {
             for request in ready.map(|(request, _)| *request).collect::<Vec<_>>() {
                 self.resume_command(request);
             }
-        }
-    }
-
-    /// Asks the other members on behalf of the commands that began while a relay was still linked.
-    /// An idle member learns only from such a command that its relay has fallen silent.
-    pub(super) fn search_after_relay_loss(&mut self) {
-        let fleets: BTreeSet<_> = without_relay(self).collect();
-        let before = &mut self.own().commands.fleets_without_relay;
-        let has_lost_one = !fleets.is_subset(before);
-        *before = fleets;
-        if !has_lost_one {
-            return;
-        }
-        let members = self.fleets.commands.all.values().map(|command| Change::Search {
-            fleet: fleet_of(&command.reference).cloned(),
-            sought: Sought::Member(lookup_key(&command.reference)),
-            until: command.ends,
-        });
-        let tags = self.fleets.replica_commands.values().map(|it| it.search(self.now.mono));
-        for search in members.chain(tags).collect::<Vec<_>>() {
-            self.emit(search);
         }
     }
 
@@ -274,9 +251,6 @@ impl Context<'_, FleetState> {
             }
         }
         let is_located = is_located(self, reference);
-        if !is_located && introductions::awaits_answers(self, &Sought::Member(key.clone())) {
-            return self.own().commands.deadlines.set(request, Some(ends));
-        }
         if is_located
             && (machine.is_settled(now, fleet.as_ref(), &key)
                 || is_waiting_in_crowd(self, reference))
@@ -297,6 +271,7 @@ impl Context<'_, FleetState> {
         let FleetState { machine, commands, .. } = &self.fleets;
         let reference = &commands.all[&request].reference;
         let is_due = commands.awaiting_seed.contains(&request)
+            || awaits_stand_in(self, Some(&lookup_key(reference)))
             || machine.ids(fleet_of(reference)).any(|id| machine.expects_seed(self.now, id));
         if is_due && self.is_active() && is_unknown(self, reference) {
             let what = format!("the fleet's relay to say where {reference} is");

@@ -2,19 +2,19 @@
 //!
 //! `contacts` admits and disconnects members, and `lookups` resolves them for commands.
 //! `replicas` lists the members that can stand for a tag, `silence` has those checked that do not
-//! answer, `successors` and `fellows` find members for the time without a relay, and `wanted` says
-//! which to dial. `events` reports changes to the user and the audit log.
+//! answer, `stand_ins` and `catch_up` cover the time without a relay, and `wanted` says
+//! which members to dial. `events` reports changes to the user and the audit log.
 //! `claims` checks a caller's name before it is admitted, and `publishers` serves a subscriber.
 
+mod catch_up;
 mod claims;
 mod contacts;
 mod events;
-mod fellows;
 pub(in crate::agent) mod lookups;
 mod publishers;
 mod replicas;
 mod silence;
-mod successors;
+mod stand_ins;
 mod wanted;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,11 +34,12 @@ use crate::fleets::wire::{Exchange, FleetMessage, Listing};
 use crate::fleets::{Fleets, FleetsOutput, Interest, PeerInfo};
 use crate::io::{Answer, Batch, Failure, FleetCommand, LinkId, RequestId, Write};
 use crate::message::Message;
+pub(crate) use catch_up::is_fellow;
 pub(crate) use claims::has_unchecked_claim;
-pub(crate) use fellows::{is_changing_relays, is_fellow, without_relay};
 pub(crate) use replicas::{is_listing, replica_changes};
 pub(crate) use silence::{has_just_restarted, is_in_doubt, is_vouched_for};
-pub(crate) use wanted::{is_seeking_fellows, is_worth_a_search, wants_member};
+pub(crate) use stand_ins::{awaits_stand_in, is_stranded};
+pub(crate) use wanted::wants_member;
 
 /// Room for the encoding of [`Message::Fleet`] around its payload.
 const ENVELOPE_BYTES: usize = 16;
@@ -70,7 +71,7 @@ pub(crate) struct FleetState {
     silence: silence::Silence,
     /// The time until which a relay or seed is expected to connect.
     startup_ends: Mono,
-    successors_due: Mono,
+    stand_ins: stand_ins::StandIns,
     /// When to stop waiting for the removals from before this run; `None` once that is over.
     catch_up_ends: Option<Mono>,
     /// When a sleep began that wait again. What a link said before then is outdated.
@@ -92,6 +93,7 @@ impl FleetState {
         machine.handle_wakeup(*now);
         machine.set_configured_name(*now, settings.name.clone());
         let catch_up_ends = machine.ids(None).next().map(|_| now.mono.after(CATCH_UP));
+        machine.set_catching_up(catch_up_ends.is_some());
         Self {
             machine,
             up: BTreeMap::new(),
@@ -110,7 +112,7 @@ impl FleetState {
             replica_commands: BTreeMap::new(),
             silence: silence::Silence::default(),
             startup_ends: now.mono.after(STARTUP),
-            successors_due: now.mono,
+            stand_ins: stand_ins::StandIns::default(),
             catch_up_ends,
             woke_at: None,
             excluded: BTreeSet::new(),
@@ -214,8 +216,6 @@ impl Part for Context<'_, FleetState> {
                 self.note_interruption();
             }
             Change::NetworkChanged | Change::EndpointChanged { .. } => self.note_interruption(),
-            Change::FellowsNeeded => self.need_fellows(),
-            Change::AddressesFound { peer, .. } => self.own().machine.presume_running(now, *peer),
             Change::GrantNarrowed(peer) => self.apply_policy(*peer),
             Change::ContactAdded(peer) => {
                 for fact in self.own().unaudited.remove(peer).unwrap_or_default() {
@@ -238,6 +238,7 @@ impl Part for Context<'_, FleetState> {
         self.follow_publishers(change);
         self.follow_restart(change);
         self.follow_exclusions(change);
+        self.follow_change_for_stand_ins(change);
         if let Some(peer) = change.peer() {
             self.touch_doubt(peer);
             self.update_wait(peer);
@@ -249,7 +250,6 @@ impl Part for Context<'_, FleetState> {
         self.own().needs_tick = false;
         self.update_peers();
         self.await_returning_relay();
-        self.search_after_relay_loss();
         self.spare_slow_relay();
         self.review_silence();
         self.own().machine.handle_wakeup(now);
@@ -260,8 +260,7 @@ impl Part for Context<'_, FleetState> {
         self.review_wanted();
         self.advance_commands();
         self.answer_replica_commands();
-        self.request_successors();
-        self.deposit_addresses();
+        self.review_stand_ins();
         self.pump();
         self.update_own_memberships();
     }
@@ -280,6 +279,7 @@ impl Part for Context<'_, FleetState> {
             state.commands.deadlines.next(),
             state.replica_commands.values().map(|command| command.deadline).min(),
             state.silence.deadline(),
+            state.stand_ins.deadline(now.mono),
             self.contacts_deadline(),
         ];
         all.into_iter().flatten().min()
@@ -320,6 +320,8 @@ impl Protocol for Context<'_, FleetState> {
         }
         if is_seed {
             self.note_planned_stops(message.listings_mut());
+        } else if has_notices {
+            self.note_news();
         }
         self.own().machine.handle_message(now, peer, message);
         if is_hello {
@@ -340,6 +342,9 @@ impl Protocol for Context<'_, FleetState> {
 impl Context<'_, FleetState> {
     pub(crate) fn on_command(&mut self, request: RequestId, command: FleetCommand) {
         let (now, active, name) = (self.now, self.check_active(), self.settings.name.clone());
+        if matches!(command, FleetCommand::Publish(_) | FleetCommand::PassOn(_)) {
+            self.note_news();
+        }
         let FleetState { machine, startup_ends, .. } = self.own();
         let changed = match command {
             FleetCommand::Join { token, ephemeral, default_name } => {
@@ -435,6 +440,10 @@ impl Context<'_, FleetState> {
         if seed {
             let listed_as = self.dialer.listed_as(peer);
             self.own().machine.set_listed_as(peer, listed_as);
+            if let Some(relay) = self.dialer.relay_of(peer).cloned() {
+                let is_configured = self.dialer.is_configured(peer);
+                self.own().machine.set_relay_of(peer, &relay, is_configured);
+            }
         }
     }
 
@@ -487,14 +496,14 @@ impl Context<'_, FleetState> {
                     self.emit(Change::RecordFound { record, from: None })
                 }
                 FleetsOutput::Addresses(peer, direct) => {
-                    self.emit(Change::AddressesFound { peer, direct })
+                    let known = self.connections.last_addresses.get(&peer);
+                    if known.is_none_or(|known| !known.starts_with(&direct)) {
+                        self.emit(Change::AddressesFound { peer, direct });
+                    }
                 }
                 FleetsOutput::Doubt(peer) => self.doubt(peer),
                 FleetsOutput::EpochReturned(epoch) => self.emit(Change::EpochReturned(epoch)),
                 FleetsOutput::Found(request) => self.on_found(request),
-                FleetsOutput::Roster(request, roster) if successors::is_own_request(request) => {
-                    self.on_successors(roster)
-                }
                 FleetsOutput::Roster(request, mut roster) => {
                     for entry in &mut roster.entries {
                         let local = self.newest_record(entry.membership.node_id()).cloned();
@@ -585,6 +594,7 @@ fn is_routine(message: &FleetMessage) -> bool {
                     | Exchange::Addresses(_)
                     | Exchange::Want(..)
                     | Exchange::Tagged(..)
+                    | Exchange::Resume(..)
                     | Exchange::Unwatch(_)
                     | Exchange::Suspect(_)
             )

@@ -7,20 +7,18 @@ use std::time::Duration;
 use homing_base::fleet::{FleetId, Membership, TagRef};
 use homing_base::{Mono, NodeId, Now, Service};
 
-use super::FleetState;
 use super::lookups::{awaits_seed, is_joining};
-use crate::agent::change::Change;
+use super::stand_ins::is_relay_unreliable;
+use super::{FleetState, awaits_stand_in};
 use crate::agent::context::{Context, Outcome};
 use crate::agent::overload;
-use crate::agent::protocols::introductions;
 use crate::agent::state::State;
 use crate::fleets::Status;
 use crate::fleets::limits::HANDOVER;
 use crate::io::{
     Answer, Failure, FleetCause, FleetFailure, Output, Replica, ReplicaHealth, RequestId,
 };
-use crate::limits::{COMMANDS_MAX, SEARCH_PAUSE_SLOW_MAX};
-use crate::message::Sought;
+use crate::limits::COMMANDS_MAX;
 use crate::replicas::Changes;
 
 /// A request for the replicas of a tag.
@@ -29,14 +27,6 @@ pub(super) struct ReplicaCommand {
     service: Option<Service>,
     /// When it stops waiting for a seed's list, early enough to leave time to connect.
     pub deadline: Mono,
-}
-
-impl ReplicaCommand {
-    /// Returns the search that finds the replicas without a relay.
-    pub(super) fn search(&self, now: Mono) -> Change {
-        let TagRef { fleet, tag } = self.tag.clone();
-        Change::Search { fleet, sought: Sought::Tag(tag), until: now.after(SEARCH_PAUSE_SLOW_MAX) }
-    }
 }
 
 impl Context<'_, FleetState> {
@@ -54,7 +44,6 @@ impl Context<'_, FleetState> {
         }
         let deadline = self.now.mono.after(HANDOVER.min(timeout / 2));
         let command = ReplicaCommand { tag, service, deadline };
-        self.emit(command.search(self.now.mono));
         self.own().replica_commands.insert(request, command);
     }
 
@@ -86,19 +75,22 @@ impl Context<'_, FleetState> {
         let mut knows_member = offering_self(self, now, tag, service.as_ref()).is_some();
         let awaits_seed = awaits_seed(self) || is_joining(self);
         let is_cut_off = overload::is_cut_off(self, tag.fleet.as_ref());
-        let awaits_answers = introductions::awaits_answers(self, &Sought::Tag(tag.tag.clone()));
-        let machine = &mut self.own().machine;
-        let fleets: Vec<FleetId> = machine.ids(tag.fleet.as_ref()).collect();
+        let fleets: Vec<FleetId> = self.fleets.machine.ids(tag.fleet.as_ref()).collect();
         // After a start with only the key, a seed may yet return the membership.
         let mut is_ready = !fleets.is_empty() || !awaits_seed;
         for id in fleets {
+            let is_unreliable = is_relay_unreliable(self, id) && !overload::awaits_first_seed(self);
+            let machine = &mut self.own().machine;
             let has_policy = machine.ledger(id).is_some_and(|ledger| ledger.policy().is_some());
             let is_listed = machine.watch_tag(now, id, &tag.tag)? && has_policy;
-            is_ready &= is_listed || !(awaits_seed || machine.expects_seed(now, id));
-            knows_member |= is_cut_off
-                && machine.replicas(now, id, &tag.tag).any(|(it, _)| it.until > now.wall);
+            let has_member = is_unreliable && machine.sample_tag(now, id, &tag.tag) && has_policy;
+            is_ready &= has_member || is_listed || !(awaits_seed || machine.expects_seed(now, id));
+            knows_member |= has_member
+                || (is_cut_off
+                    && machine.replicas(now, id, &tag.tag).any(|(it, _)| it.until > now.wall));
+            is_ready &= has_member || !is_unreliable || !awaits_stand_in(self, None);
         }
-        Ok(is_ready && !awaits_answers && (knows_member || !is_cut_off))
+        Ok(is_ready && (knows_member || !is_cut_off))
     }
 
     /// Answers with the whole list. An agent that is alone with a tag stands for it even if the
@@ -119,7 +111,10 @@ impl Context<'_, FleetState> {
     /// Explains why a tag may have members although none is known.
     fn doubt_of_absence(&self, tag: &TagRef) -> Option<Failure> {
         let (fleet, machine) = (tag.fleet.as_ref(), &self.fleets.machine);
-        if machine.ids(fleet).any(|id| machine.lacks_list(id, &tag.tag)) {
+        if machine
+            .ids(fleet)
+            .any(|id| machine.lacks_list(id, &tag.tag) || machine.is_crowd_returning(id))
+        {
             return Some(list_is_coming(tag));
         }
         machine.doubt_of_absence(fleet)
@@ -134,6 +129,8 @@ impl Context<'_, FleetState> {
         let machine = &self.fleets.machine;
         let is_returning = |id| machine.expects_seed(self.now, id) && !machine.has_seed(id);
         let is_coming = is_joining(self)
+            || awaits_stand_in(self, None)
+            || machine.ids(fleet).any(|id| machine.lacks_list(id, &command.tag.tag))
             || is_listing(self, &command.tag)
             || (known.is_ok() && machine.ids(fleet).any(is_returning));
         if !has_members && is_coming && self.fleets.has_joined() {
@@ -258,6 +255,8 @@ fn describe(
     let record = state.newest_record(peer);
     let can_be_found = has_relay
         || state.connections.links.is_connected(peer)
+        || state.connections.last_addresses.contains_key(&peer)
+        || state.fleets.machine.addresses_of(membership.fleet(), peer).is_some()
         || record.is_some_and(|record| record.check_lifetime(now).is_ok());
     let is_running = status.running && membership.until > now.wall;
     let health = if !is_running || !can_be_found || state.fleets.silence.is_in_doubt(peer) {

@@ -7,36 +7,28 @@
 //! ```
 //! `caller` and `host` are the two sides, and this file has the relay's. Whatever is unusual ends in
 //! `Declined`, and the caller then dials the front door.
-//!
-//! Without a relay, members take its place: `seeker` searches, and each `member` passes that on. The
-//! welcome then only says where the host is, and the link that follows earns the admission.
 
 mod caller;
 mod host;
-mod member;
-mod seeker;
+mod searches;
 
 use homing_base::{Mono, NodeId};
 
 use super::{Budget, Protocol};
 use crate::agent::change::Change;
 use crate::agent::context::{Context, Part};
-use crate::agent::naming::{fleet_of, lookup_key};
 use crate::agent::state::{Setup, State};
 use crate::introductions::{IntroductionMessage, Step};
 use crate::io::LinkId;
 use crate::limits::INTRODUCTION_BYTES_MAX;
-use crate::message::{Message, Sought};
+use crate::message::Message;
 pub(crate) use caller::{awaits_turn, hello_for, may_request};
-pub(crate) use seeker::{awaits_answers, is_searching};
 
 /// The introductions that are under way.
 #[derive(Default)]
 pub(crate) struct IntroductionState {
     outgoing: caller::Outgoing,
     incoming: host::Incoming,
-    searches: seeker::Searches,
-    seen: member::Seen,
 }
 
 impl IntroductionState {
@@ -59,10 +51,6 @@ impl Part for Context<'_, IntroductionState> {
             Change::PeerMoved(record) | Change::KeyReplaced { record, .. } => {
                 self.set_stage(record.node_id(), None)
             }
-            Change::Search { fleet, sought, until } => self.search(fleet.as_ref(), sought, *until),
-            Change::FindMember { reference, ends, .. } => {
-                self.search(fleet_of(reference), &Sought::Member(lookup_key(reference)), *ends)
-            }
             Change::GoalChanged(peer) => self.follow_goal(*peer),
             Change::LinkDown { link, peer, .. } if self.dialer.is_seed(*peer) => {
                 self.on_relay_lost(*link)
@@ -81,13 +69,12 @@ impl Part for Context<'_, IntroductionState> {
     fn tick(&mut self) {
         self.review_requests();
         self.review_turns();
-        self.review_searches();
     }
 
     fn next_wakeup(&self) -> Option<Mono> {
-        let IntroductionState { outgoing, incoming, searches, .. } = &self.introductions;
+        let IntroductionState { outgoing, incoming } = &self.introductions;
         let turn = incoming.next_end().map(|(at, _)| at);
-        [outgoing.deadlines.next(), turn, searches.due.next()].into_iter().flatten().min()
+        outgoing.deadlines.next().into_iter().chain(turn).min()
     }
 }
 
@@ -110,8 +97,8 @@ impl Protocol for Context<'_, IntroductionState> {
                 }
             }
             Ok(IntroductionMessage::From(peer, step)) => self.on_answer(link, peer, &step),
-            Ok(IntroductionMessage::Search(search)) => self.on_search(sender, search),
-            Ok(IntroductionMessage::Found(found)) => self.on_answer_to_search(sender, found),
+            Ok(IntroductionMessage::Search(search)) => self.on_search(sender, &search),
+            Ok(IntroductionMessage::Found(_)) => {}
             Err(_) => self.emit(Change::GarbageReceived(link)),
         }
     }

@@ -132,18 +132,14 @@ fn the_only_server_gets_its_values_back_after_a_restart() {
 }
 
 #[test]
-fn members_serve_and_gossip_only_after_a_long_outage() {
-    let (mut fleet, _) = Fleet::idle(on_lan);
-    let gossip_peers = |fleet: &Fleet| fleet.world.agent(3).gossip_view().unwrap().peers;
-    fleet.world.kill(9);
-    fleet.world.run_for(secs(40));
-    assert!(fleet.world.links(3, DB) > 0, "notices spread along the ring");
-    assert_eq!((fleet.dht(3).serving, gossip_peers(&fleet)), (false, 0));
-    fleet.world.run_for(secs(400));
-    assert!(fleet.dht(3).serving && gossip_peers(&fleet) > 0);
-    fleet.start_public_node(9, 3);
-    fleet.world.run_for(secs(60));
-    assert_eq!((fleet.dht(3).serving, gossip_peers(&fleet)), (false, 0));
+fn members_neither_serve_nor_gossip_however_long_an_outage_is() {
+    for settings in BOTH {
+        let (mut fleet, _) = Fleet::idle(settings);
+        fleet.world.kill(9);
+        fleet.world.run_for(secs(1_000));
+        let gossip_peers = fleet.world.agent(3).gossip_view().unwrap().peers;
+        assert_eq!((fleet.dht(3).serving, gossip_peers), (false, 0));
+    }
 }
 
 #[test]

@@ -51,6 +51,10 @@ fn relayed(n: u8, run: u64) -> Settings {
     Settings { gossip: Some(GossipSettings::default()), ..member(n, run) }
 }
 
+fn lasting(invitation: &mut Invitation) {
+    invitation.lasting = Some(true);
+}
+
 impl Fleet {
     fn empty(settings: fn(u8, u64) -> Settings) -> Self {
         let mut world = World::new();

@@ -3,22 +3,28 @@
 use std::ops::Range;
 
 use super::*;
-use crate::fleets::limits::RING_LINKS;
+use crate::fleets::limits::{STAND_IN_IDLE, STAND_INS_MIN};
+use crate::fleets::wire::{Exchange, FleetMessage};
 use crate::introductions::{IntroductionMessage, Search};
-use crate::links::redial::Goal;
 use crate::message::{LookupKey, Message, Sought};
 
 /// Enough that most pairs neither remember each other nor have a common link.
 const MANY: Range<u8> = 10..34;
 const FEW: Range<u8> = 10..15;
+/// `postgres`, `worker-1` and the first three jobs have been there longest.
+const STAND_INS: [u8; STAND_INS_MIN] = [DB, WORKER, 10, 11, 12];
 
 impl Fleet {
     /// Starts `postgres` and some workers, none of which has called another.
     fn unacquainted(workers: Range<u8>) -> Self {
-        let (mut fleet, _, token) = Self::new(member);
+        let mut fleet = Self::empty(member);
+        let [db, token] = ["db", "worker"].map(|tag| fleet.invite(tag, lasting));
+        fleet.add(DB, "postgres", &db);
+        fleet.add(WORKER, "worker-1", &token);
         for n in workers {
             fleet.start(n, &format!("job-{n}"));
             fleet.join(n, &token).unwrap();
+            fleet.world.run_for(millis(1));
         }
         fleet.world.run_for(secs(5));
         fleet.world.kill(ADMIN);
@@ -27,8 +33,45 @@ impl Fleet {
 
     fn lose_only_relay(&mut self) {
         self.world.kill(9);
-        self.world.run_for(secs(30));
+        self.set_relay_connected(false);
         self.world.log.clear();
+        self.world.run_for(secs(30));
+    }
+
+    /// Tells all members what their transports have found out.
+    fn set_relay_connected(&mut self, online: bool) {
+        for n in Vec::from_iter(self.world.nodes.keys().copied().filter(|n| *n != 9)) {
+            let relays = Vec::from_iter(online.then(|| relay(9)));
+            let facts =
+                EndpointFacts { relays, direct: vec![addr(n)], online, ..Default::default() };
+            self.world.input(n, Input::Endpoint(Box::new(facts)));
+        }
+    }
+
+    fn stand_ins(&self, n: u8) -> Vec<u8> {
+        let named = self.view(n).stand_ins;
+        (1..60).filter(|other| named.iter().any(|(node, _)| *node == id(*other))).collect()
+    }
+
+    /// Counts the dials of some members, other than to the relay.
+    fn dials_by(&self, members: impl Fn(u8) -> bool) -> usize {
+        let is_dial = |output: &Output| matches!(output, Output::Dial { target, .. } if !matches!(target, DialTarget::Relay(_)));
+        self.world.log.iter().filter(|(n, output)| members(*n) && is_dial(output)).count()
+    }
+
+    /// Lists the fleet's exchanges that a node has sent.
+    fn exchanges_of(&self, sender: u8) -> Vec<Exchange> {
+        let sent = self.world.log.iter().filter_map(|(n, output)| match output {
+            Output::Send { message: Message::Fleet(bytes), .. } if *n == sender => {
+                FleetMessage::decode(bytes).ok()
+            }
+            _ => None,
+        });
+        let exchanges = sent.filter_map(|message| match message {
+            FleetMessage::About(_, exchange) => Some(exchange),
+            FleetMessage::FleetHello(_) => None,
+        });
+        exchanges.collect()
     }
 
     fn pings_job(&mut self, from: u8, to: u8) -> bool {
@@ -36,19 +79,101 @@ impl Fleet {
         self.world.command(from, ping).is_ok()
     }
 
+    fn set_policy_at(&mut self, n: u8, json: &str) {
+        self.publish_at(n, self.ledger.next_policy(serde_json::from_str(json).unwrap()));
+    }
+
     fn remove_at(&mut self, n: u8, removed: u8) {
-        let removal = Body::Removal { members: vec![id(removed)] };
-        self.ledger.sign(self.world.clock(n).wall, &self.signer, removal).unwrap();
+        self.publish_at(n, Body::Removal { members: vec![id(removed)] });
+    }
+
+    fn publish_at(&mut self, n: u8, body: Body) {
+        self.ledger.sign(self.world.clock(n).wall, &self.signer, body).unwrap();
         self.command(n, FleetCommand::Publish(self.ledger.notices().cloned().collect())).unwrap();
         self.world.run_for(secs(1));
     }
 
-    fn introductions_sent(&self) -> usize {
-        let outputs = self.world.log.iter().map(|(_, output)| output);
-        outputs
-            .filter(|it| matches!(it, Output::Send { message: Message::Introduction(_), .. }))
-            .count()
+    /// Links an agent with a member, sends a message for it, and returns the answers.
+    fn answers_to(&mut self, n: u8, member: u8, message: Message) -> Vec<Message> {
+        let peers = vec![PeerHint::At { peer: None, direct: vec![addr(member)] }];
+        self.world.kill(n);
+        self.world.start(n, Settings { peers, ..settings(n, 99) });
+        self.world.run_for(secs(1));
+        let link = self.world.agent(member).state.connections.best_link(id(n)).unwrap().id;
+        self.world.log.clear();
+        self.world.inject(member, link, message);
+        let sent = self.world.log.iter().filter_map(|(_, output)| match output {
+            Output::Send { link: over, message } => {
+                assert_eq!(*over, link, "{message:?} was passed on");
+                Some(message.clone())
+            }
+            _ => None,
+        });
+        sent.collect()
     }
+}
+
+#[test]
+fn the_oldest_members_stand_in_and_are_replaced_when_they_go() {
+    let mut fleet = Fleet::unacquainted(MANY);
+    assert_eq!(fleet.stand_ins(33), STAND_INS);
+    fleet.world.kill(10);
+    fleet.world.run_for(secs(61));
+    assert_eq!(fleet.stand_ins(33), [DB, WORKER, 11, 12, 13]);
+    fleet.lose_only_relay();
+    fleet.world.dark.extend([DB, WORKER, 11, 12]);
+    assert!(fleet.pings_job(33, 20));
+}
+
+#[test]
+fn a_guest_with_an_end_date_never_stands_in() {
+    let (mut fleet, ..) = Fleet::new(member);
+    let token = fleet.invite("worker", lasting);
+    fleet.add(10, "job-10", &token);
+    assert_eq!(fleet.stand_ins(WORKER), [10]);
+}
+
+#[test]
+fn a_restart_of_the_relay_makes_nobody_dial_and_keeps_the_stand_ins() {
+    let mut fleet = Fleet::unacquainted(MANY);
+    fleet.world.log.clear();
+    fleet.world.kill(9);
+    fleet.set_relay_connected(false);
+    fleet.world.run_for(secs(2));
+    fleet.restart_relay();
+    fleet.set_relay_connected(true);
+    fleet.world.run_for(secs(70));
+    assert_eq!(fleet.dials_by(|_| true), 0);
+    for exchange in fleet.exchanges_of(9) {
+        if let Exchange::StandIns(list) = exchange {
+            assert!(STAND_INS.iter().all(|n| list.members.contains(&id(*n))), "{list:?}");
+        }
+    }
+}
+
+#[test]
+fn a_restarted_relay_sends_only_what_has_changed_about_a_tag() {
+    let mut fleet = Fleet::unacquainted(MANY);
+    fleet.set_policy_at(DB, r#"{"default": "allow"}"#);
+    assert_eq!(fleet.replicas(33, "tag:worker", "http").unwrap().len(), MANY.len());
+    fleet.world.kill(9);
+    fleet.world.kill(20);
+    fleet.set_relay_connected(false);
+    fleet.world.log.clear();
+    fleet.restart_relay();
+    fleet.set_relay_connected(true);
+    fleet.world.run_for(secs(10));
+    let listed = fleet.exchanges_of(9).into_iter().flat_map(|exchange| match exchange {
+        Exchange::Members(_, listings) | Exchange::Changed(listings) => listings,
+        _ => Vec::new(),
+    });
+    assert_eq!(Vec::from_iter(listed.map(|it| it.member)), [id(20)]);
+
+    fleet.world.kill(21);
+    fleet.world.run_for(secs(1));
+    let mut stopped = fleet.replicas(33, "tag:worker", "http").unwrap();
+    stopped.retain(|it| it.health == ReplicaHealth::Offline);
+    assert!(stopped.len() == 2 && stopped.iter().all(|it| [id(20), id(21)].contains(&it.peer)));
 }
 
 #[test]
@@ -69,12 +194,71 @@ fn members_find_each_other_by_name_and_by_tag() {
 }
 
 #[test]
-fn a_call_wakes_the_members_whose_relay_has_fallen_silent() {
-    let mut fleet = Fleet::unacquainted(10..18);
+fn a_call_waits_about_a_second_for_a_relay_that_has_fallen_silent() {
+    let mut fleet = Fleet::unacquainted(10..22);
     fleet.world.run_for(secs(100));
     fleet.world.dark.insert(9);
-    for n in 11..18 {
-        assert!(fleet.pings_job(10, n), "{n}");
+    for n in 10..21 {
+        let began = fleet.world.now;
+        assert!(fleet.pings_job(21, n), "{n}");
+        assert!(fleet.world.now.since(began) < millis(2_200), "{n}");
+    }
+}
+
+#[test]
+fn a_name_passes_to_its_standby_without_the_relay() {
+    let mut fleet = Fleet::unacquainted(FEW);
+    fleet.start(ADMIN, "laptop");
+    fleet.world.run_for(secs(1));
+    let token = fleet.invite("cache", lasting);
+    fleet.add(20, "cache", &token);
+    fleet.add(21, "cache", &token);
+    fleet.lose_only_relay();
+    fleet.world.kill(21);
+    let answer = fleet.world.command(14, Command::Ping { peer: name("cache"), timeout: secs(9) });
+    assert!(matches!(answer, Ok(Answer::Pinged { peer, .. }) if peer == id(20)), "{answer:?}");
+}
+
+#[test]
+fn a_member_that_moves_in_an_outage_tells_a_stand_in() {
+    let mut fleet = Fleet::unacquainted(MANY);
+    fleet.lose_only_relay();
+    // The same member on host 50, which has another address.
+    fleet.world.kill(20);
+    let disk = fleet.world.disks.remove(&20).unwrap();
+    fleet.world.disks.insert(50, disk);
+    fleet.world.keys.insert(50, key(20));
+    fleet.start(50, "job-20");
+    fleet.world.run_for(secs(6));
+    for n in 21..34 {
+        assert!(fleet.pings_job(n, 20), "{n}");
+    }
+}
+
+#[test]
+fn an_idle_member_hears_of_a_removal_before_it_takes_the_removed_ones_call() {
+    let mut fleet = Fleet::unacquainted(MANY);
+    assert!(fleet.pings_job(20, 21));
+    fleet.world.run_for(secs(60));
+    fleet.lose_only_relay();
+    fleet.remove_at(33, 20);
+    assert_eq!(fleet.world.links(21, 20), 0);
+    assert!(!fleet.pings_job(20, 21));
+    assert!(fleet.view(21).ledger.removal(id(20)).is_some());
+}
+
+#[test]
+fn a_removal_ends_open_streams_at_once_and_reaches_the_idle_within_two_minutes() {
+    let mut fleet = Fleet::unacquainted(MANY);
+    fleet.set_policy_at(DB, r#"{"default": "allow"}"#);
+    assert_eq!(fleet.connect(20, "job-21.research", "http"), Ok(id(21)));
+    fleet.command(21, in_use(&[id(20)])).unwrap();
+    fleet.lose_only_relay();
+    fleet.remove_at(33, 20);
+    assert!(fleet.has_severed(21, 20));
+    fleet.world.run_for(secs(90));
+    for n in MANY {
+        assert!(fleet.view(n).ledger.removal(id(20)).is_some(), "{n}");
     }
 }
 
@@ -148,75 +332,81 @@ fn a_member_that_hears_from_nobody_stops_waiting_unless_it_is_behind() {
 }
 
 #[test]
-fn nobody_answers_or_passes_on_the_search_of_a_stranger_or_a_removed_member() {
+fn a_search_is_answered_only_for_a_member_and_never_passed_on() {
     let mut fleet = Fleet::unacquainted(FEW);
     fleet.lose_only_relay();
-    fleet.remove_at(DB, 10);
-    fleet.world.kill(10);
-    for n in [10, 50] {
-        let peers = vec![PeerHint::At { peer: None, direct: vec![addr(11)] }];
-        fleet.world.start(n, Settings { peers, ..settings(n, 99) });
-        fleet.world.run_for(secs(1));
-        let link = fleet.world.agent(11).state.connections.best_link(id(n)).unwrap().id;
+    fleet.remove_at(DB, 13);
+    for (n, sought, answers) in [(14, 11, 1), (14, 12, 0), (13, 11, 0), (50, 11, 0)] {
         let search = Search {
             id: n.into(),
             fleet: fleet.ledger.id(),
-            sought: Sought::Member(LookupKey::Name("job-11".parse().unwrap())),
+            sought: Sought::Member(LookupKey::NodeId(id(sought))),
             endpoint: instance(n, 99, 1),
-            path: vec![id(12)],
+            path: vec![id(10)],
         };
-        let bytes = IntroductionMessage::Search(search).encode();
-        fleet.world.inject(11, link, Message::Introduction(bytes));
+        let message = Message::Introduction(IntroductionMessage::Search(search).encode());
+        assert_eq!(fleet.answers_to(n, 11, message).len(), answers, "{n}, {sought}");
     }
-    assert_eq!(fleet.introductions_sent(), 0);
 }
 
 #[test]
-fn an_idle_outage_needs_no_search_and_its_links_end_with_it() {
-    let mut fleet = Fleet::unacquainted(MANY);
-    let links = |fleet: &Fleet| -> usize {
-        MANY.map(|n| fleet.world.agent(n).state.connections.links.peers().count()).sum()
-    };
-    assert_eq!(links(&fleet), MANY.len());
-    fleet.world.kill(DB);
+fn a_stand_in_tells_addresses_only_to_members() {
+    let mut fleet = Fleet::unacquainted(10..16);
     fleet.lose_only_relay();
-    fleet.world.run_for(secs(60));
-    assert_eq!(fleet.introductions_sent(), 0);
-    assert!((4 * MANY.len()..=8 * MANY.len()).contains(&links(&fleet)), "{}", links(&fleet));
+    fleet.remove_at(DB, 13);
+    let find = Exchange::Find(1, LookupKey::NodeId(id(15)));
+    let tagged = Exchange::Tagged(1, "worker".parse().unwrap(), id(1));
+    for question in [find, tagged] {
+        for (n, is_told) in [(14, true), (13, false), (50, false)] {
+            let message = FleetMessage::About(fleet.ledger.id(), question.clone());
+            let answers = fleet.answers_to(n, 11, Message::Fleet(message.encode()));
+            assert_eq!(answers.iter().any(has_addresses), is_told, "{n}: {answers:?}");
+        }
+    }
+}
+
+fn has_addresses(message: &Message) -> bool {
+    let Message::Fleet(bytes) = message else { return false };
+    FleetMessage::decode(bytes).unwrap().listings_mut().iter().any(|it| it.addresses.is_some())
+}
+
+#[test]
+fn an_idle_member_waits_a_minute_and_then_has_one_link_until_the_relay_is_back() {
+    let mut fleet = Fleet::unacquainted(MANY);
+    let links = |fleet: &Fleet, n| fleet.world.agent(n).state.connections.links.peers().count();
+    fleet.lose_only_relay();
+    fleet.world.run_for(secs(30));
+    assert_eq!(fleet.dials_by(|_| true), 0);
+    fleet.world.run_for(secs(600));
+    for n in MANY.filter(|n| !STAND_INS.contains(n)) {
+        assert_eq!((links(&fleet, n), fleet.dials_by(|it| it == n)), (1, 1), "{n}");
+    }
     fleet.restart_relay();
-    fleet.world.run_for(secs(60) + 2 * crate::limits::LINK_IDLE);
-    assert_eq!(links(&fleet), MANY.len());
+    fleet.set_relay_connected(true);
+    fleet.world.run_for(2 * crate::limits::LINK_IDLE);
+    assert!(MANY.into_iter().all(|n| links(&fleet, n) == 1 && fleet.world.links(n, 9) == 1));
 }
 
 #[test]
-fn members_that_are_behind_spread_no_search_until_they_have_caught_up() {
+fn a_caller_of_an_absent_name_keeps_no_bystander_busy() {
     let mut fleet = Fleet::unacquainted(MANY);
-    fleet.world.kill(DB);
-    fleet.world.kill(WORKER);
     fleet.lose_only_relay();
-    fleet.world.run_behind(&Vec::from_iter(MANY), 1);
-    fleet.world.begin(10, Command::Ping { peer: name("nobody"), timeout: secs(4) });
-    fleet.world.run_behind(&Vec::from_iter(MANY), 5);
-    let mut senders = fleet.world.log.iter().filter_map(|(n, output)| {
-        matches!(output, Output::Send { message: Message::Introduction(_), .. }).then_some(*n)
-    });
-    assert!(fleet.introductions_sent() > 0 && senders.all(|n| n == 10));
-    for n in MANY.skip(1) {
-        assert!(fleet.pings_job(10, n), "{n}");
+    for _ in 0..10 {
+        let outcome = fleet.world.command(33, Command::Ping { peer: name("x"), timeout: secs(2) });
+        assert!(matches!(outcome, Err(Failure::Timeout { .. })), "{outcome:?}");
     }
+    let is_bystander = |n: u8| n != 33 && !STAND_INS.contains(&n);
+    let has_sent = |(n, it): &(u8, Output)| is_bystander(*n) && matches!(it, Output::Send { .. });
+    assert!(!fleet.world.log.iter().any(has_sent));
 }
 
 #[test]
-fn a_member_that_is_behind_tries_no_further_fellows_until_it_has_caught_up() {
-    let mut fleet = Fleet::unacquainted(MANY);
-    let dialled = |fleet: &Fleet| {
-        let goals = &fleet.world.agent(10).state.dialer.goals;
-        goals.keys().filter(|goal| matches!(goal, Goal::Peer(_))).count()
-    };
-    fleet.world.dark.extend(MANY.skip(1).chain([DB, WORKER]));
-    fleet.world.kill(9);
-    fleet.world.run_behind(&[10], 9);
-    assert_eq!(dialled(&fleet), RING_LINKS);
-    fleet.world.run_for(secs(10));
-    assert!(dialled(&fleet) > RING_LINKS);
+fn a_member_that_reaches_no_stand_in_tries_ever_more_rarely() {
+    let mut fleet = Fleet::unacquainted(10..14);
+    fleet.world.dark.insert(13);
+    fleet.lose_only_relay();
+    fleet.world.run_for(2 * STAND_IN_IDLE.max);
+    fleet.world.log.clear();
+    fleet.world.run_for(STAND_IN_IDLE.max);
+    assert!((1..=4 * STAND_INS_MIN).contains(&fleet.dials_by(|n| n == 13)));
 }

@@ -180,6 +180,7 @@ fn assert_lies_are_ignored(mut fleet: Fleet, worker: &Token) {
         seniority: Some(i64::MIN),
         departure: Some(vec![0xd2].into()),
         confirmation: None,
+        addresses: None,
     };
     let lies = [(WORKER, true), (FAR, true), (4, false)];
     let listings = lies.map(|(n, left)| forged(fleet.view(n).membership.unwrap(), left));

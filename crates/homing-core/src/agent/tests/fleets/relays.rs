@@ -4,8 +4,6 @@ use homing_base::RelayRef;
 use homing_base::fleet::rank_relays;
 
 use super::*;
-use crate::Message;
-use crate::introductions::IntroductionMessage;
 
 const FIRST: u8 = 9;
 const SECOND: u8 = 10;
@@ -36,7 +34,7 @@ impl Fleet {
     }
 
     fn token(&mut self, named: &[u8]) -> Token {
-        let mut token = self.invite("worker", |_| {});
+        let mut token = self.invite("worker", lasting);
         token.relays = relays(named);
         token
     }
@@ -117,8 +115,8 @@ fn a_member_follows_the_list_and_links_to_one_relay_in_use() {
 }
 
 #[test]
-fn a_search_makes_members_dial_their_fellows_only_if_no_other_relay_is_connected() {
-    let members = 20..32;
+fn a_call_that_loses_its_relay_succeeds_and_makes_no_bystander_dial() {
+    let members = 20..40;
     let ping = |n| Command::Ping { peer: PeerRef::NodeId(id(n)), timeout: secs(15) };
     for has_spare in [true, false] {
         let (mut fleet, token) = Fleet::with_relays();
@@ -129,6 +127,8 @@ fn a_search_makes_members_dial_their_fellows_only_if_no_other_relay_is_connected
         }
         fleet.world.run_for(secs(15));
         let moving: Vec<u8> = members.clone().filter(|n| preferred(*n)[0] == FIRST).collect();
+        let is_ordinary = |n: &u8| fleet.view(*n).stand_ins.iter().all(|(it, _)| *it != id(*n));
+        let moving: Vec<u8> = moving.into_iter().filter(is_ordinary).collect();
         let [caller, bystander, .., callee] = moving[..] else { panic!("too few: {moving:?}") };
         fleet.world.command(caller, ping(bystander)).unwrap();
 
@@ -150,16 +150,9 @@ fn a_search_makes_members_dial_their_fellows_only_if_no_other_relay_is_connected
             _ => None,
         });
         let dialled: Vec<_> = dialled.collect();
-        assert_eq!(dialled.is_empty(), has_spare, "{dialled:?}");
-        let has_searched = fleet.world.log.iter().any(|(_, output)| {
-            let Output::Send { message: Message::Introduction(bytes), .. } = output else {
-                return false;
-            };
-            matches!(IntroductionMessage::decode(bytes), Ok(IntroductionMessage::Search(_)))
-        });
-        assert_eq!(has_searched, !has_spare);
+        assert!(dialled.is_empty(), "{dialled:?}");
         fleet.world.run_for(secs(13));
-        assert!(!has_spare || fleet.world.replies[&call].is_ok());
+        assert!(fleet.world.replies[&call].is_ok());
     }
 }
 
@@ -184,10 +177,10 @@ fn the_call_that_finds_the_relays_silent_reaches_a_member_that_it_never_met() {
         let known = &fleet.world.agent(20).state.connections.last_addresses;
         let (fellows, others): (Vec<u8>, Vec<u8>) =
             (21..32).partition(|n| known.contains_key(&id(*n)));
-        assert!(!fellows.is_empty() && (listed.len() > 1 || !others.is_empty()));
+        assert!(!fellows.is_empty() && !others.is_empty());
         let calls = [fellows, others]
             .map(|all| all.into_iter().map(|n| fleet.world.begin(20, ping(n))).collect::<Vec<_>>());
-        for (calls, wait) in calls.iter().zip([secs(6), secs(14)]) {
+        for (calls, wait) in calls.iter().zip([secs(2), secs(1)]) {
             fleet.world.run_for(wait);
             for call in calls {
                 let reply = fleet.world.replies.get(call);
@@ -208,6 +201,36 @@ fn a_member_also_links_to_the_next_relay_if_the_node_of_the_first_fails() {
     fleet.world.kill(home);
     fleet.world.run_for(secs(3));
     assert_eq!(fleet.linked_relays(WORKER), [spare]);
+}
+
+#[test]
+fn a_member_of_two_fleets_asks_each_fleets_own_relay() {
+    let (mut fleet, token) = Fleet::with_relays();
+    fleet.set_policy(r#"{"default": "allow"}"#);
+    for n in [20, WORKER] {
+        fleet.start_with(n, &token);
+        fleet.set_connected(n, &[FIRST]);
+    }
+
+    fleet.signer = key(101);
+    fleet.ledger = Ledger::new(FleetId(fleet.signer.public()), "client".parse().unwrap());
+    fleet.world.kill(ADMIN);
+    fleet.world.disks.remove(&ADMIN);
+    fleet.world.start(ADMIN, Settings { relays: relays(&[SECOND]), ..member(ADMIN, 99) });
+    fleet.set_policy(r#"{"default": "allow"}"#);
+    fleet.list(&[SECOND], &[]);
+    let token = fleet.token(&[SECOND]);
+    fleet.start_with(21, &token);
+    fleet.set_connected(21, &[SECOND]);
+    fleet.join(WORKER, &token).unwrap();
+    fleet.set_connected(WORKER, &[FIRST, SECOND]);
+    fleet.world.run_for(secs(10));
+
+    for (tag, n) in [("tag:worker.research", 20), ("tag:worker.client", 21)] {
+        let replicas = fleet.replicas(WORKER, tag, "http").unwrap();
+        let found: Vec<_> = replicas.iter().map(|it| (it.peer, it.health)).collect();
+        assert_eq!(found, [(id(n), ReplicaHealth::Ready)], "{tag}");
+    }
 }
 
 #[test]

@@ -1,34 +1,15 @@
-//! Prepares a member for the time without a relay, and has it catch up if it starts in that time.
-
-use std::net::SocketAddr;
+//! Holds the calls of members while this one may have missed a removal.
 
 use homing_base::fleet::FleetId;
-use homing_base::limits::DIRECT_ADDRESSES_MAX;
 use homing_base::{Mono, NodeId};
 
 use super::FleetState;
 use crate::agent::change::Change;
 use crate::agent::context::Context;
-use crate::agent::locality::own_addresses;
 use crate::agent::overload;
 use crate::agent::state::State;
 use crate::fleets::limits::{CATCH_UP, CATCH_UP_POLL, CATCH_UP_SLEEP, CATCH_UP_SOURCES};
 use crate::limits::BUSY_MAX;
-
-/// Lists the fleets that this member would reach through a relay, if one were linked.
-pub(crate) fn without_relay(state: &State) -> impl Iterator<Item = FleetId> {
-    let machine = &state.fleets.machine;
-    let relies_on_relay = state.has_relay_node() && !state.settings.public;
-    machine.ids(None).filter(move |id| relies_on_relay && machine.carriers(*id).next().is_none())
-}
-
-/// Returns whether this member has just lost one of the fleet's relays, and has another to link to.
-pub(crate) fn is_changing_relays(state: &State, id: FleetId) -> bool {
-    let machine = &state.fleets.machine;
-    machine.ledger(id).is_some_and(|it| it.relays().len() > 1)
-        && state.instance.is_relayed()
-        && !machine.judges_alone(state.now, id)
-}
 
 /// Returns whether a peer's addresses are worth keeping although it is not a contact.
 pub(crate) fn is_fellow(state: &State, peer: NodeId) -> bool {
@@ -37,32 +18,6 @@ pub(crate) fn is_fellow(state: &State, peer: NodeId) -> bool {
 }
 
 impl Context<'_, FleetState> {
-    /// Leaves this member's addresses with the relays that it is connected to.
-    pub(super) fn deposit_addresses(&mut self) {
-        let (now, machine) = (self.now, &self.fleets.machine);
-        let all = machine.ids(None).flat_map(|id| machine.carriers(id).map(move |it| (id, it)));
-        let direct = self.shown_addresses();
-        let due = all.filter(|(id, relay)| {
-            machine.needs_deposit(now, *relay, *id, direct)
-                && self.dialer.is_connected_relay(*relay)
-                && self.is_active()
-                && !self.settings.public
-        });
-        let due: Vec<_> = due.map(|(id, relay)| (id, relay, direct.to_vec())).collect();
-        for (id, relay, direct) in due {
-            self.own().machine.deposit(relay, id, direct);
-        }
-    }
-
-    /// An ephemeral member is not worth remembering. One that has shut out a peer shows nothing
-    /// either, because its relay cannot know that. Both still learn where others are.
-    fn shown_addresses(&self) -> &[SocketAddr] {
-        let direct = own_addresses(self);
-        let is_hidden =
-            self.fleets.machine.is_ephemeral(self.me) || !self.fleets.excluded.is_empty();
-        if is_hidden { &[] } else { &direct[..direct.len().min(DIRECT_ADDRESSES_MAX)] }
-    }
-
     /// Keeps track of the members that a statement shuts out.
     pub(super) fn follow_exclusions(&mut self, change: &Change) {
         let peers: Vec<NodeId> = match change {
@@ -85,12 +40,19 @@ impl Context<'_, FleetState> {
     /// Treats a sleep without a relay like a start.
     pub(super) fn catch_up_after_sleep(&mut self) {
         let now = self.now;
+        let machine = &self.fleets.machine;
+        let lacks_relay = |id| machine.carriers(id).next().is_none() && self.expects_carrier(id);
         if now.wall.since(self.fleets.review.at) >= CATCH_UP_SLEEP
-            && without_relay(self).next().is_some()
+            && machine.ids(None).any(lacks_relay)
         {
             self.own().woke_at = Some(now.mono);
-            self.own().catch_up_ends = Some(now.mono.after(CATCH_UP));
+            self.begin_catch_up();
         }
+    }
+
+    pub(super) fn begin_catch_up(&mut self) {
+        self.own().catch_up_ends = Some(self.now.mono.after(CATCH_UP));
+        self.own().machine.set_catching_up(true);
     }
 
     pub(super) fn catch_up_deadline(&self) -> Option<Mono> {
@@ -110,6 +72,7 @@ impl Context<'_, FleetState> {
             || self.fleets.machine.ids(None).all(|id| self.has_caught_up(id))
         {
             self.own().catch_up_ends = None;
+            self.own().machine.set_catching_up(false);
             self.emit(Change::CaughtUp);
         }
     }

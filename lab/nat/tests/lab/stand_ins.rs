@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use homing_lab::agent::Agent;
 use homing_lab::nat::Nat::PortRestricted;
 use homing_lab::topology::Router;
@@ -29,6 +29,11 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         name: "timed::the_calls_that_find_the_only_relay_silent_succeed",
         needs_binary: true,
         run: silent_relay,
+    },
+    Scenario {
+        name: "idle_members_start_no_work_when_their_relay_is_lost",
+        needs_binary: true,
+        run: idle_outage,
     },
 ];
 
@@ -147,16 +152,40 @@ fn silent_relay(notes: &mut Notes) -> Result<()> {
     let admin = Member::start(&world, &router, "m0", None, false)?;
     let join = |n| Member::start(&world, &router, &format!("m{n}"), Some(admin.agent()), false);
     let members: Vec<_> = (1..=MEMBERS).map(join).collect::<Result<_>>()?;
-    // The relay takes a moment to tell each member where its fellows are.
+    // The relay takes a moment to tell each member where the stand-ins are.
     std::thread::sleep(Duration::from_secs(1));
     world.relay_hosts[0].cable(false)?;
 
-    // The last to join knows only its fellows.
+    // The last to join knows only the stand-ins.
     let (caller, began) = (members[MEMBERS - 1].agent(), Instant::now());
     in_parallel(1..MEMBERS, |n| {
         caller.json(&["ping", &format!("m{n}.lab"), "-c", "1", "--timeout", "20s"]).map(drop)
     })?;
     notes.add(format!("the slowest call took {}", ms(began.elapsed())));
+    Ok(())
+}
+
+/// Only the caller, the host and the stand-ins have anything to do with a first call in an outage.
+fn idle_outage(_: &mut Notes) -> Result<()> {
+    let mut world = World::with_relays(1)?;
+    let router = world.lab.router(PortRestricted, world.lab.public())?;
+    let admin = Member::start(&world, &router, "m0", None, false)?;
+    let join = |n| Member::start(&world, &router, &format!("m{n}"), Some(admin.agent()), false);
+    let members: Vec<_> = (1..MEMBERS).map(join).collect::<Result<_>>()?;
+    let [.., bystander, caller, _] = &members[..] else { bail!("too few members") };
+    for member in &members {
+        wait("the relay names the members that have run longest", || {
+            let said = member.agent().run(&["status"]);
+            said.is_ok_and(|it| it.stdout.contains("relay of lab: m0, m1, m2, m3, m4\n"))
+        })?;
+    }
+    world.relays[0].kill();
+    // Version 0.4 linked every member with six others after 4 s.
+    std::thread::sleep(Duration::from_secs(10));
+    reach(&mut caller.caller.client(), "tag:role-m9")?;
+    let status = bystander.agent().json(&["status"])?;
+    let mut peers = status["peers"].as_array().into_iter().flatten();
+    ensure!(peers.all(|peer| peer["path"]["kind"] != "direct"), "{status}");
     Ok(())
 }
 

@@ -1,0 +1,340 @@
+//! Decides when a member turns to a stand-in, and which.
+//!
+//! Losing the relay starts nothing. A member links to one stand-in in the relay's place:
+//!
+//! | if it | then |
+//! |---|---|
+//! | has a call that the relay leaves waiting | after a second |
+//! | has started, woken or moved, or has a notice to pass on | at once |
+//! | has streams or links with other members, one of which could be removed | once a restart of the relay would be over |
+//! | is idle | after a minute or two |
+//!
+//! It tries them in *rounds*, because behind NATs it may reach none. A stand-in links to all others.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+
+use homing_base::fleet::FleetId;
+use homing_base::limits::DIRECT_ADDRESSES_MAX;
+use homing_base::{Mono, NodeId, Wall};
+
+use super::FleetState;
+use crate::agent::change::Change;
+use crate::agent::context::Context;
+use crate::agent::locality::own_addresses;
+use crate::agent::overload;
+use crate::agent::state::State;
+use crate::deadlines::Deadlines;
+use crate::fleets::Need;
+use crate::fleets::limits::{
+    CATCH_UP_SOURCES, HANDOVER, STAND_IN_AFTER, STAND_IN_HEAD_START, STAND_IN_IDLE, STAND_IN_ROUND,
+};
+use crate::fleets::wire::Addresses;
+use crate::io::Output;
+use crate::links::redial::Goal;
+use crate::message::LookupKey;
+
+/// This member's dealings with stand-ins.
+#[derive(Default)]
+pub(super) struct StandIns {
+    rounds: BTreeMap<FleetId, Rounds>,
+    /// The stand-ins to be linked with.
+    pub wanted: BTreeSet<NodeId>,
+    /// When to ask where each member is that is being dialled.
+    questions: Deadlines<NodeId>,
+    /// Since when this run has been awake at its present addresses.
+    settled_at: Wall,
+    /// What the transport has been told.
+    crowd: u32,
+}
+
+/// The attempts to reach a stand-in of one fleet.
+#[derive(Clone, Copy, Default)]
+struct Rounds {
+    /// Since when neither a relay nor a stand-in has been linked.
+    alone_since: Option<Mono>,
+    /// When the relay should have taken this member's news.
+    news_due: Option<Mono>,
+    /// When the next round begins without a reason.
+    next: Option<Mono>,
+    /// When the running round began.
+    began: Option<Mono>,
+    /// The rounds in a row that have failed.
+    failed: u32,
+}
+
+impl StandIns {
+    pub(super) fn deadline(&self, now: Mono) -> Option<Mono> {
+        let times = self.rounds.values().flat_map(|rounds| {
+            let next_try = rounds.began.map(|at| at.after(next_try(now.since(at)).1));
+            [rounds.news_due, rounds.next, next_try]
+        });
+        times.flatten().filter(|at| *at > now).chain(self.questions.next()).min()
+    }
+}
+
+/// Returns how many stand-ins a round of this age has tried, and at which age that changes. The head
+/// start doubles, so that members which are merely slow do not each dial them all.
+fn next_try(age: std::time::Duration) -> (usize, std::time::Duration) {
+    let mut tried = 1;
+    let mut next = STAND_IN_HEAD_START;
+    while next <= age && next < STAND_IN_ROUND {
+        tried += 1;
+        next = 2 * next + STAND_IN_HEAD_START;
+    }
+    (tried, next.min(STAND_IN_ROUND))
+}
+
+/// Lists the linked relays that could introduce this member. Without a relay, it publishes its
+/// addresses, and a registry will do.
+fn relays(state: &State, id: FleetId) -> impl Iterator<Item = NodeId> {
+    let carriers = state.fleets.machine.carriers(id);
+    carriers.filter(|it| state.dialer.is_connected_relay(*it) || !state.has_relay_node())
+}
+
+/// Returns whether a fleet has a relay that is gone, or has left a probe unanswered.
+fn is_relay_late(state: &State, id: FleetId) -> bool {
+    let is_late = |relay: NodeId| {
+        let link = state.connections.best_link(relay);
+        link.is_none_or(|link| overload::is_overdue(state.now.mono, link))
+    };
+    relays(state, id).all(is_late) && state.expects_carrier(id)
+}
+
+/// Returns whether that is so, or the relay has just returned and lacks some of its members.
+pub(super) fn is_relay_unreliable(state: &State, id: FleetId) -> bool {
+    is_relay_late(state, id) || state.fleets.machine.is_crowd_returning(id)
+}
+
+/// Returns whether a relay cannot be relied on to introduce a member.
+pub(crate) fn is_stranded(state: &State, peer: NodeId) -> bool {
+    let machine = &state.fleets.machine;
+    let mut fleets = machine.claims_of(peer).map(|claim| claim.fleet());
+    state.access(state.now, peer).on_return().is_member()
+        && (state.fleets.stand_ins.wanted.contains(&peer)
+            || fleets.any(|id| is_relay_unreliable(state, id)))
+}
+
+/// Returns whether a stand-in is linked, or may be soon. After a round has failed, calls do not wait
+/// for the next.
+fn is_within_reach(state: &State, id: FleetId) -> bool {
+    let machine = &state.fleets.machine;
+    state.fleets.stand_ins.rounds.get(&id).is_none_or(|rounds| rounds.failed == 0)
+        || machine.stand_ins(state.now, id).any(|it| state.connections.links.is_connected(it))
+}
+
+/// Returns whether a stand-in's answer about a member or a tag is due.
+pub(crate) fn awaits_stand_in(state: &State, key: Option<&LookupKey>) -> bool {
+    let machine = &state.fleets.machine;
+    let is_awaited = |id| machine.awaits_stand_in(state.now, id, key) && is_within_reach(state, id);
+    machine.ids(None).any(is_awaited)
+}
+
+impl Context<'_, FleetState> {
+    pub(super) fn follow_change_for_stand_ins(&mut self, change: &Change) {
+        match change {
+            Change::Started | Change::Resumed | Change::EndpointChanged { moved: true, .. } => {
+                self.own().stand_ins.settled_at = self.now.wall;
+                if !matches!(change, Change::Resumed) {
+                    self.note_news();
+                }
+            }
+            Change::LinkUp { peer, .. } => self.on_first_link(*peer),
+            Change::PeerNeeded(peer) | Change::GoalChanged(peer) => self.plan_question(*peer),
+            _ => {}
+        }
+    }
+
+    /// Has a stand-in linked, unless a relay has answered within a second.
+    pub(super) fn note_news(&mut self) {
+        let due = self.now.mono.after(STAND_IN_AFTER);
+        let FleetState { machine, stand_ins, .. } = self.own();
+        for id in machine.ids(None) {
+            stand_ins.rounds.entry(id).or_default().news_due.get_or_insert(due);
+        }
+    }
+
+    /// An idle member puts off its link with a stand-in, so it may not know that a caller has been
+    /// removed. It catches up before it takes the call. A stand-in is told of removals anyway.
+    fn on_first_link(&mut self, peer: NodeId) {
+        let (now, machine) = (self.now, &self.fleets.machine);
+        let is_out_of_touch = |(id, rounds): (&FleetId, &Rounds)| {
+            rounds.failed == 0
+                && rounds.alone_since.is_some_and(|at| now.mono.since(at) >= HANDOVER)
+                && machine.is_valid_member(now, *id, peer)
+                && !machine.stands_in(*id)
+        };
+        if self.connections.links.of(peer).all(|link| link.dial.is_none())
+            && self.fleets.stand_ins.rounds.iter().any(is_out_of_touch)
+        {
+            self.begin_catch_up();
+        }
+    }
+
+    pub(super) fn review_stand_ins(&mut self) {
+        self.ask_due_questions();
+        let machine = &self.fleets.machine;
+        let fleets: Vec<FleetId> = machine.ids(None).filter(|_| !self.settings.public).collect();
+        let crowd = fleets.iter().map(|id| machine.crowd(*id)).max().unwrap_or(0);
+        if std::mem::replace(&mut self.own().stand_ins.crowd, crowd) != crowd {
+            self.output(Output::RelayCrowd(crowd));
+        }
+        self.own().stand_ins.rounds.retain(|id, _| fleets.contains(id));
+        let mut wanted = BTreeSet::new();
+        for id in fleets {
+            let mut rounds = self.fleets.stand_ins.rounds.get(&id).copied().unwrap_or_default();
+            let stand_ins = self.review_rounds(id, &mut rounds);
+            self.own().stand_ins.rounds.insert(id, rounds);
+            self.deposit_addresses(id, &stand_ins);
+            wanted.extend(stand_ins);
+        }
+        let before = std::mem::replace(&mut self.own().stand_ins.wanted, wanted.clone());
+        for peer in &wanted ^ &before {
+            self.emit(Change::NeedChanged(peer));
+        }
+    }
+
+    /// Begins and ends a fleet's rounds, and returns the stand-ins to be linked with.
+    fn review_rounds(&mut self, id: FleetId, rounds: &mut Rounds) -> Vec<NodeId> {
+        let now = self.now.mono;
+        let machine = &self.fleets.machine;
+        let is_awaited = machine.awaits_stand_in(self.now, id, None);
+        if !is_awaited && !is_relay_late(self, id) {
+            let news_due = rounds.news_due.filter(|at| *at > now);
+            *rounds = Rounds { news_due, ..Rounds::default() };
+            return Vec::new();
+        }
+        let mut others = machine.stand_ins_to_try(self.now, id, own_addresses(self));
+        let enough = self.stand_ins_needed(id).min(others.len());
+        let is_linked = |peer: &mut NodeId| self.connections.links.carries(*peer);
+        let mut linked: Vec<NodeId> = others.extract_if(.., is_linked).collect();
+        if linked.len() >= enough {
+            *rounds = Rounds::default();
+            linked.truncate(enough);
+            return linked;
+        }
+        let is_alone = linked.is_empty() && relays(self, id).next().is_none();
+        rounds.alone_since = is_alone.then(|| rounds.alone_since.unwrap_or(now));
+        if rounds.began.take_if(|at| now.since(*at) >= STAND_IN_ROUND).is_some() {
+            rounds.failed += 1;
+        }
+        let is_due = rounds.began.is_none() && (self.is_round_due(id, rounds) || is_awaited);
+        if is_due {
+            *rounds = Rounds { began: Some(now), news_due: None, next: None, ..*rounds };
+        }
+        if let Some(began) = rounds.began {
+            let (tried, _) = next_try(now.since(began));
+            // Later rounds begin with those that the earlier ones had no time for.
+            let skipped = rounds.failed as usize * next_try(STAND_IN_ROUND).0 % others.len();
+            others.rotate_left(skipped);
+            let missing = enough - linked.len();
+            linked.extend(others.into_iter().take(missing + tried - 1));
+        }
+        linked
+    }
+
+    fn stand_ins_needed(&self, id: FleetId) -> usize {
+        let machine = &self.fleets.machine;
+        let is_other_member = |peer: &NodeId| {
+            machine.is_valid_member(self.now, id, *peer)
+                && !machine.is_stand_in(self.now, id, *peer)
+        };
+        if machine.stands_in(id) {
+            usize::MAX
+        } else if self.fleets.is_catching_up() && !self.fleets.up.keys().any(is_other_member) {
+            CATCH_UP_SOURCES
+        } else {
+            1
+        }
+    }
+
+    /// Returns whether to begin a round although no call waits, and plans the next one.
+    fn is_round_due(&mut self, id: FleetId, rounds: &mut Rounds) -> bool {
+        let now = self.now.mono;
+        if relays(self, id).next().is_some() {
+            return rounds.news_due.is_some_and(|at| at <= now);
+        }
+        if overload::awaits_seed(self) {
+            return false;
+        }
+        let idle = STAND_IN_IDLE.nth(rounds.failed);
+        let mut next = rounds.next.unwrap_or_else(|| now.after(self.rng().jitter(idle)));
+        let is_working = || {
+            !self.fleets.in_use.is_empty()
+                || self.fleets.up.keys().any(|peer| self.fleets.is_contact(*peer))
+        };
+        if rounds.failed == 0 && is_working() {
+            let grace = self.fleets.machine.return_time(id);
+            next = next.min(rounds.alone_since.map_or(now, |since| since.after(grace)));
+        }
+        rounds.next = Some(next);
+        next <= now || rounds.news_due.is_some() || self.fleets.is_catching_up()
+    }
+
+    /// Leaves this member's addresses with its relays, and with the stand-ins in their place.
+    fn deposit_addresses(&mut self, id: FleetId, stand_ins: &[NodeId]) {
+        let direct = self.shown_addresses();
+        let holders = relays(self, id).chain(stand_ins.iter().copied());
+        let due = holders.filter(|it| self.fleets.machine.needs_deposit(self.now, *it, id, direct));
+        let due: Vec<NodeId> = due.filter(|_| self.is_active()).collect();
+        let direct = if due.is_empty() { Vec::new() } else { direct.to_vec() };
+        let own = Addresses { direct, since: Some(self.fleets.stand_ins.settled_at) };
+        for holder in due {
+            self.own().machine.deposit(holder, id, own.clone());
+        }
+    }
+
+    /// A job that offers nothing is not worth remembering. A member that has shut out a peer shows
+    /// nothing either, because its relay cannot know that. Both still learn where the stand-ins are.
+    fn shown_addresses(&self) -> &[SocketAddr] {
+        let direct = own_addresses(self);
+        let offers_nothing = self.instance.own.record().is_none_or(|it| it.services.is_empty());
+        let is_hidden = (offers_nothing && self.fleets.machine.is_ephemeral(self.me))
+            || !self.fleets.excluded.is_empty();
+        if is_hidden { &[] } else { &direct[..direct.len().min(DIRECT_ADDRESSES_MAX)] }
+    }
+
+    fn is_sought(&self, peer: NodeId) -> bool {
+        (self.requests.needs_link(peer) || self.dialer.goals.contains_key(&Goal::Peer(peer)))
+            && !self.connections.links.carries(peer)
+            && !self.fleets.stand_ins.wanted.contains(&peer)
+    }
+
+    /// Gives the relay, or a member's last addresses, a second before a stand-in is asked.
+    fn plan_question(&mut self, peer: NodeId) {
+        if self.settings.public || !self.fleets.has_joined() {
+            return;
+        }
+        if self.fleets.stand_ins.questions.get(&peer).is_none() && self.is_sought(peer) {
+            let has_addresses = self.connections.last_addresses.contains_key(&peer);
+            let mut at = self.now.mono;
+            if has_addresses || !is_stranded(self, peer) {
+                at = at.after(STAND_IN_AFTER);
+            }
+            self.own().stand_ins.questions.set(peer, Some(at));
+        }
+    }
+
+    fn ask_due_questions(&mut self) {
+        let now = self.now;
+        for peer in self.own().stand_ins.questions.take_due(now.mono) {
+            if !self.is_sought(peer) {
+                continue;
+            }
+            let is_call = self.requests.needs_link(peer);
+            let mut pause = STAND_IN_AFTER;
+            if is_stranded(self, peer) {
+                // Mail for an absent member must not keep rounds going that reach nobody.
+                if is_call || self.fleets.machine.ids(None).all(|id| is_within_reach(self, id)) {
+                    self.find_in_background(&LookupKey::NodeId(peer), Need::Addresses);
+                }
+                if is_call {
+                    self.emit(Change::DialAgain(peer));
+                }
+                pause *= 2;
+            }
+            // Anything but a call asks again when its next dial has failed.
+            self.own().stand_ins.questions.set(peer, is_call.then(|| now.mono.after(pause)));
+        }
+    }
+}

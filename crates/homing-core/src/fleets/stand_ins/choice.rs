@@ -1,0 +1,134 @@
+//! Chooses the stand-ins among the members that may be one.
+//!
+//! A relay cannot test who reaches whom, because it is often outside the members' networks. So each
+//! network gets places in proportion to its members, who can at least reach each other. Within a
+//! network, those go first that have been at their addresses longest, as they are the likeliest to
+//! stay. The choice depends on nothing else, so all the relays of a fleet make the same one.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+
+use homing_base::{NodeId, Wall};
+
+use crate::fleets::limits::{MEMBERS_PER_STAND_IN, STAND_INS_MAX, STAND_INS_MIN};
+use crate::fleets::wire::Addresses;
+use crate::ip::is_public;
+
+/// A group of members that can probably reach each other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Network {
+    /// They have only public addresses.
+    Internet,
+    /// They share this NAT's address.
+    Behind(IpAddr),
+    /// They know of no public address.
+    Private,
+}
+
+impl Network {
+    pub(super) fn of(direct: &[SocketAddr]) -> Self {
+        let hosts = || direct.iter().map(SocketAddr::ip);
+        match hosts().filter(|ip| is_public(*ip)).min() {
+            None => Self::Private,
+            Some(_) if hosts().all(is_public) => Self::Internet,
+            Some(nat) => Self::Behind(nat),
+        }
+    }
+}
+
+/// A running member that shows its addresses. The least is the best.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Candidate {
+    /// Version 0.4 cannot stand in. Its members still need somebody to pass on their searches.
+    is_old: bool,
+    since: Option<Wall>,
+    node: NodeId,
+    network: Network,
+}
+
+impl Candidate {
+    pub(super) fn new(node: NodeId, Addresses { direct, since }: &Addresses) -> Self {
+        Self { is_old: since.is_none(), since: *since, node, network: Network::of(direct) }
+    }
+}
+
+/// Returns the number of stand-ins for so many members.
+pub(super) fn places(members: usize) -> usize {
+    (members / MEMBERS_PER_STAND_IN).clamp(STAND_INS_MIN, STAND_INS_MAX)
+}
+
+/// Returns the stand-ins, sorted. The `incumbents` keep the places that no candidate can take, so
+/// that a fleet which is switched off host by host does not end with a single one.
+pub(super) fn choose(
+    mut candidates: Vec<Candidate>,
+    incumbents: impl Iterator<Item = NodeId>,
+) -> Vec<NodeId> {
+    let places = places(candidates.len());
+    let mut sizes = BTreeMap::<Network, usize>::new();
+    for candidate in &candidates {
+        *sizes.entry(candidate.network).or_default() += 1;
+    }
+    // The n-th of a network would serve an n-th of its members.
+    let mut ranks = BTreeMap::<Network, usize>::new();
+    candidates.sort_unstable();
+    let shares = candidates.into_iter().map(|candidate| {
+        let rank = ranks.entry(candidate.network).or_default();
+        *rank += 1;
+        (candidate.is_old, Reverse(sizes[&candidate.network] / *rank), candidate)
+    });
+    let mut ranked: Vec<_> = shares.collect();
+    ranked.sort_unstable();
+    let mut chosen: Vec<_> = ranked.into_iter().take(places).map(|(.., it)| it.node).collect();
+    for incumbent in incumbents {
+        if chosen.len() < places && !chosen.contains(&incumbent) {
+            chosen.push(incumbent);
+        }
+    }
+    chosen.sort_unstable();
+    chosen
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn node(n: u8) -> NodeId {
+        NodeId([n; 32])
+    }
+
+    /// Returns a member behind the NAT of a site, which has been there since `n`.
+    fn at(site: u8, n: u8) -> Candidate {
+        let direct = vec![([10, 0, 0, n], 1).into(), ([203, 0, 113, site], 1).into()];
+        Candidate::new(node(n), &Addresses { direct, since: Some(Wall(n.into())) })
+    }
+
+    #[test]
+    fn each_network_gets_its_share_and_names_its_oldest_members() {
+        let laptops = (1..10).map(|n| at(100 + n, n));
+        let (east, west) = ((10..40).map(|n| at(1, n)), (40..60).map(|n| at(2, n)));
+        let chosen = choose(laptops.chain(east).chain(west).collect(), [node(1)].into_iter());
+        assert_eq!(chosen, [10, 11, 12, 40, 41].map(node));
+    }
+
+    #[test]
+    fn older_versions_and_absent_incumbents_only_fill_empty_places() {
+        let old = |n| Candidate { is_old: true, since: None, ..at(1, n) };
+        let upgraded = (20..24).map(|n| at(2, n));
+        let chosen = choose((1..10).map(old).chain(upgraded).collect(), [].into_iter());
+        assert_eq!(chosen, [1, 20, 21, 22, 23].map(node));
+        assert_eq!(choose(vec![at(1, 9)], (1..6).map(node)), [1, 2, 3, 4, 9].map(node));
+    }
+
+    proptest! {
+        #[test]
+        fn the_order_of_arrival_does_not_matter(sites in prop::collection::vec(0..4u8, 0..40)) {
+            let all: Vec<_> = sites.iter().zip(0..).map(|(site, n)| at(*site, n)).collect();
+            let chosen = choose(all.iter().rev().copied().collect(), [].into_iter());
+            prop_assert_eq!(chosen.len(), all.len().min(STAND_INS_MIN));
+            prop_assert_eq!(chosen, choose(all, [].into_iter()));
+        }
+    }
+}
