@@ -1,4 +1,4 @@
-//! The part of a call that waits for one peer, and tells a slow one from a dead one.
+//! The part of a call that waits for one peer, for as long as that shows signs of life.
 
 use std::time::Duration;
 

@@ -18,6 +18,7 @@ mod attempt;
 mod call;
 pub mod call_limit;
 mod first_bytes;
+mod judge;
 mod limits;
 #[cfg(test)]
 mod tests;
@@ -26,4 +27,5 @@ pub use attempt::{Attempt, Setback};
 pub use call::{Call, Fate, Loss, Recipient, Verdict};
 pub use call_limit::CallLimit;
 pub use first_bytes::FirstBytes;
-pub use limits::{FIRST_BYTES_MAX, SEARCH_MAX};
+pub use judge::{Cause, Evidence, Judgement, judge};
+pub use limits::{FIRST_BYTES_MAX, SEARCH_MAX, SILENCE_MIN};

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use homing_base::backoff::Backoff;
 
+/// A live peer accepts or refuses a stream within this time; a shorter timeout proves nothing.
+pub const SILENCE_MIN: Duration = Duration::from_millis(950);
 /// How long a call waits for a sign of life: enough to find a peer that has moved, yet under 2 s.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_millis(1_800);
 /// The longest silence that is excused after a call has been held up for long.

@@ -1,6 +1,6 @@
 //! Waits for one peer, for its link and then for a stream, as long as an [`Attempt`] allows.
 //!
-//! This file gathers the evidence that tells a busy peer from a silent one.
+//! This file gathers the [`Evidence`] by which [`judge`] tells a busy peer from a silent one.
 
 use std::time::Duration;
 
@@ -12,7 +12,9 @@ use homing_control::problem;
 use homing_core::io::DialTarget;
 use homing_core::message::Refusal;
 use homing_core::{Answer, Command, Failure};
-use homing_retry::{Attempt, Call, CallLimit, FirstBytes, Setback};
+use homing_retry::{
+    Attempt, Call, CallLimit, Cause, Evidence, FirstBytes, SILENCE_MIN, Setback, judge,
+};
 use homing_system::boxed;
 use homing_transport::StreamError;
 use tokio::time::{sleep, timeout};
@@ -21,9 +23,6 @@ use tracing::debug;
 use crate::attestation::wire::{self, Request};
 use crate::dialer::{CORE_AHEAD, Callee, Dialer, Failed};
 use crate::streams::Stream;
-
-/// A live peer accepts or refuses a stream within this time; a shorter timeout proves nothing.
-const SILENCE_MIN: Duration = Duration::from_millis(950);
 
 /// What arrives this soon after a wait began may have been sent by a peer that has died since.
 const IN_FLIGHT_MAX: Duration = Duration::from_millis(250);
@@ -150,12 +149,12 @@ impl Dialer {
             let is_linked = unlinked.is_none();
             let is_acknowledged = || is_linked && acknowledgements() > count;
             let failed = match unlinked.filter(|failed| failed.setback == Setback::Busy) {
-                Some(failed) => failed,
+                Some(failed) => self.of_report(callee, failed).await,
                 None => self.of_delay(callee, peer, since, is_acknowledged).await,
             };
             is_first_period = false;
             since.stream_id = self.streams.next_id();
-            if let Err(failed) = self.pause_after(callee, failed, attempt).await {
+            if let Err(failed) = self.pause(failed, attempt).await {
                 return failed;
             }
         }
@@ -189,17 +188,19 @@ impl Dialer {
         self.ask_core(callee, command, attempt).await
     }
 
-    /// Returns when the attempt goes on, or returns the failure if it does not.
+    /// Judges what the core or the peer has said, and then works like [`Self::pause`].
     async fn pause_after(
         &self,
         callee: Callee<'_>,
-        mut failed: Failed,
+        failed: Failed,
         attempt: &mut Attempt,
     ) -> Result<(), Failed> {
-        if matches!(failed.setback, Setback::Busy | Setback::Silent) && self.transport.is_cut_off()
-        {
-            failed = Box::pin(self.of_cut_off(callee, failed)).await;
-        }
+        let failed = self.of_report(callee, failed).await;
+        self.pause(failed, attempt).await
+    }
+
+    /// Returns when the attempt goes on, or returns the failure if it does not.
+    async fn pause(&self, failed: Failed, attempt: &mut Attempt) -> Result<(), Failed> {
         let Some(pause) = attempt.on_setback(self.agent.clock.mono(), failed.setback) else {
             return Err(failed);
         };
@@ -228,24 +229,14 @@ impl Dialer {
         };
         let error = self.explain_failure(callee.label, &failure).await;
         if error.code == Code::Timeout && self.exchanges.delay(callee.peer).await {
-            return Err(attesting(callee.label));
+            return Err(busy(attesting(callee.label)));
         }
         Err(if matches!(failure, Failure::Busy { .. }) { busy(error) } else { error.into() })
     }
 
-    /// Puts a delay down to this agent's network, unless the core still expects an answer on a link.
-    async fn of_cut_off(&self, callee: Callee<'_>, failed: Failed) -> Failed {
-        let relays = self.transport.relays();
-        let error = match self.agent.view(callee.peer).await {
-            Some(view) if !view.links.is_empty() || view.node_id == self.agent.node_id => {
-                return failed;
-            }
-            // The error for silence names the relays already.
-            _ if failed.setback == Setback::Silent => failed.error,
-            Some(_) => problem::cut_off(callee.label, &relays),
-            None => problem::blame_relays(failed.error, &relays),
-        };
-        Failed { setback: Setback::CutOff, error }
+    async fn of_report(&self, callee: Callee<'_>, failed: Failed) -> Failed {
+        let evidence = Evidence { reported: Some(failed.setback), ..Evidence::default() };
+        Box::pin(self.conclude(callee, evidence, failed.error)).await
     }
 
     /// Finds out why a linked peer has neither accepted nor refused a stream.
@@ -256,28 +247,67 @@ impl Dialer {
         since: Since,
         is_acknowledged: impl FnOnce() -> bool,
     ) -> Failed {
-        let (label, began) = (callee.label, since.time);
-        let waited = self.agent.clock.mono().since(began);
-        if self.exchanges.delay(callee.peer).await {
-            return attesting(label);
+        let label = callee.label;
+        let began = since.time;
+        let mut evidence = Evidence {
+            waited: self.agent.clock.mono().since(began),
+            is_attesting: self.exchanges.delay(callee.peer).await,
+            has_accepted_another: peer == self.agent.node_id
+                || self.streams.has_opened(peer, since.stream_id),
+            ..Evidence::default()
+        };
+        // A crowd of waiting calls would add its queries to the load of the core.
+        if judge(&evidence).cause == Cause::Silence {
+            let now = self.agent.now();
+            let is_busy = self.agent.query(move |agent| agent.is_busy(now, peer, began)).await;
+            evidence.core_says_busy = is_busy.unwrap_or(false);
+            // This comes last, because the core's answer may have taken long.
+            evidence.has_acknowledged = is_acknowledged();
         }
-        if waited < SILENCE_MIN {
-            return problem::timeout_too_short(label).into();
+        let error = match judge(&evidence).cause {
+            Cause::Attestation => attesting(label),
+            Cause::ShortTimeout => problem::timeout_too_short(label),
+            Cause::Queue => {
+                let message = format!("{label} is too busy to accept a stream");
+                ApiError::new(Code::Timeout, message)
+                    .hint("try again, with fewer connections at once")
+            }
+            Cause::Overload => problem::timeout_too_short(label)
+                .why("it, its relay or this agent may be overloaded, or the path may have changed"),
+            Cause::Silence | Cause::Reported(_) => {
+                self.with_own_fault(problem::silent(label, evidence.waited))
+            }
+        };
+        Box::pin(self.conclude(callee, evidence, error)).await
+    }
+
+    /// Adds the evidence about this agent's own network, which the error names if it is to blame.
+    async fn conclude(
+        &self,
+        callee: Callee<'_>,
+        mut evidence: Evidence,
+        error: ApiError,
+    ) -> Failed {
+        evidence.is_isolated = self.transport.is_cut_off();
+        let mut view = None;
+        if judge(&evidence).setback == Setback::CutOff {
+            view = self.agent.view(callee.peer).await;
+            evidence.has_link = view
+                .as_ref()
+                .is_some_and(|view| !view.links.is_empty() || view.node_id == self.agent.node_id);
         }
-        if peer == self.agent.node_id || self.streams.has_opened(peer, since.stream_id) {
-            let message = format!("{label} is too busy to accept a stream");
-            let hint = "try again, with fewer connections at once";
-            return busy(ApiError::new(Code::Timeout, message).hint(hint));
-        }
-        let now = self.agent.now();
-        let is_busy = self.agent.query(move |agent| agent.is_busy(now, peer, began)).await;
-        // The core knows only the link, which a crowded host can neglect while it reads the streams.
-        // Those are looked at last, because the core's answer may have taken long.
-        if is_busy.unwrap_or(false) || is_acknowledged() {
-            let why = "it, its relay or this agent may be overloaded, or the path may have changed";
-            return busy(problem::timeout_too_short(label).why(why));
-        }
-        self.with_own_fault(problem::silent(label, waited)).into()
+        let judgement = judge(&evidence);
+        // The error for silence names the relays already.
+        let error = if judgement.setback != Setback::CutOff
+            || judgement.cause.setback() == Setback::Silent
+        {
+            error
+        } else if view.is_some() {
+            problem::cut_off(callee.label, &self.transport.relays())
+        } else {
+            problem::blame_relays(error, &self.transport.relays())
+        };
+        Failed { setback: judgement.setback, error }
     }
 
     async fn of_stream(
@@ -358,8 +388,8 @@ fn busy(error: ApiError) -> Failed {
     Failed { setback: Setback::Busy, error }
 }
 
-fn attesting(peer: &str) -> Failed {
+fn attesting(peer: &str) -> ApiError {
     let message = format!("attestation with {peer} did not finish in time");
     let why = "the peer was reached, but the hardware has not produced its evidence yet";
-    busy(ApiError::new(Code::Timeout, message).why(why).hint(LONGER_TIMEOUT))
+    ApiError::new(Code::Timeout, message).why(why).hint(LONGER_TIMEOUT)
 }

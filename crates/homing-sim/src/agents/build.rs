@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use homing_base::limits::RECORD_LIFETIME_MAX;
-use homing_base::{Address, IdentityKey, InstanceId, NodeId, RelayRef, Ticket};
+use homing_base::{Address, IdentityKey, InstanceId, Mono, NodeId, RelayRef, Ticket};
 use homing_core::Agent;
 use homing_core::io::{Door, PeerHint, PeerRef, ReferenceSettings, Settings};
 
@@ -194,6 +194,8 @@ impl Mesh {
             waiting: BTreeMap::new(),
             answered: BTreeMap::new(),
             attached: BTreeMap::new(),
+            offline_since: None,
+            heard_at: Mono(0),
             outputs: 0,
             crash_at: None,
             next_number: 0,

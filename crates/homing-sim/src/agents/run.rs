@@ -1,6 +1,7 @@
 //! The state of one simulated process: an agent's core and its driver.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use homing_base::{InstanceId, Mono, NodeId};
 use homing_core::Agent;
@@ -10,6 +11,9 @@ use super::driver::Driver;
 use super::hostile::Hostile;
 use super::link::{LinkIx, RelayIx};
 use super::network::{HostIx, Socket};
+
+/// How long the transport must have had no relay, or heard no peer, before it says so.
+const CUT_OFF_AFTER: Duration = Duration::from_millis(2_500);
 
 /// The index of an identity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -102,6 +106,10 @@ pub struct Run {
     pub answered: BTreeMap<RequestId, CommandResult>,
     /// The time from which each relay forwards packets to this run.
     pub attached: BTreeMap<RelayIx, Mono>,
+    /// Since when it has known that it has no relay.
+    pub(super) offline_since: Option<Mono>,
+    /// When its latest message arrived.
+    pub(super) heard_at: Mono,
     /// Outputs performed so far.
     pub outputs: u64,
     /// The output number at which the run crashes.
@@ -141,6 +149,16 @@ impl Run {
     /// Returns whether this is a running agent that no newer run has superseded.
     pub(crate) fn is_active(&self) -> bool {
         self.core().is_some_and(|core| core.superseded_by().is_none())
+    }
+
+    /// Returns whether it has been without a relay for longer than a restart explains.
+    pub(super) fn has_lost_relays(&self, now: Mono) -> bool {
+        self.offline_since.is_some_and(|since| now.since(since) >= CUT_OFF_AFTER)
+    }
+
+    /// Returns whether it reaches no relay and hears no peer.
+    pub(super) fn is_isolated(&self, now: Mono) -> bool {
+        self.has_lost_relays(now) && now.since(self.heard_at) >= CUT_OFF_AFTER
     }
 
     /// Returns the key of the run's store and audit log.

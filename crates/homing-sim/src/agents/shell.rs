@@ -212,6 +212,7 @@ impl Mesh {
         if self.thief_ignores(run, bytes) {
             return;
         }
+        self.runs[run.0].heard_at = self.now();
         if let Some(driver) = &mut self.runs[run.0].driver {
             driver.questions.remove(&link);
         }
@@ -316,6 +317,8 @@ impl Mesh {
             return;
         }
         let facts = self.facts(run);
+        let since = self.runs[run.0].offline_since.unwrap_or(self.now());
+        self.runs[run.0].offline_since = (!facts.online).then_some(since);
         self.feed(run, Input::Endpoint(Box::new(facts)));
     }
 

@@ -6,7 +6,7 @@ use homing_base::{InstanceId, Mono};
 use homing_core::io::{DialTarget, FleetCause, PeerRef};
 use homing_core::replicas::OpenCall;
 use homing_core::{Answer, Command, Failure};
-use homing_retry::{Attempt, Setback};
+use homing_retry::{Attempt, Evidence, Setback, judge};
 
 use super::CallIx;
 use super::streams::StreamIx;
@@ -100,7 +100,8 @@ impl Mesh {
     /// Reports that there was no link, or that the stream was not accepted.
     pub(super) fn dial_again(&mut self, ix: DialIx, failed: Failed) {
         self.calls.dials[ix.0].opening = None;
-        self.on_setback(ix, failed, move |mesh| mesh.await_link(ix));
+        let evidence = Evidence { reported: Some(failed.setback), ..Evidence::default() };
+        self.on_setback(ix, evidence, failed.cause, move |mesh| mesh.await_link(ix));
     }
 
     fn on_linked(&mut self, ix: DialIx, endpoint: InstanceId) {
@@ -110,29 +111,35 @@ impl Mesh {
         let dial = &mut self.calls.dials[ix.0];
         dial.attempt.on_linked(now);
         dial.opening = Some(stream);
-        self.await_answer(ix, stream, false);
+        self.await_answer(ix, stream, None);
     }
 
-    /// Lets the period pass, and then asks the core why the stream has had no answer.
-    fn await_answer(&mut self, ix: DialIx, stream: StreamIx, is_link_busy: bool) {
+    /// Lets the period pass, and then finds out why the stream has had no answer. `unlinked` is what
+    /// the core has said in this period instead of confirming the link.
+    fn await_answer(&mut self, ix: DialIx, stream: StreamIx, unlinked: Option<Setback>) {
         let Dial { call, began, .. } = self.calls.dials[ix.0];
         let run = self.caller(call);
         let since = self.now();
-        let judge = move |mesh: &mut Mesh| {
+        let gather = move |mesh: &mut Mesh| {
             if mesh.calls.dials[ix.0].opening != Some(stream) {
                 return;
             }
             let peer = mesh.host_of(stream);
-            let is_busy = is_link_busy
-                || mesh.running_core(run).is_busy(mesh.now_of(run), peer, began)
-                || mesh.has_accepted(run, peer, since);
-            let setback = if is_busy { Setback::Busy } else { Setback::Silent };
-            let failed = Failed { setback, cause: "the stream was not answered".into() };
-            mesh.on_setback(ix, failed, move |mesh| mesh.keep_link(ix, stream));
+            let now = mesh.now_of(run);
+            let evidence = Evidence {
+                reported: unlinked.filter(|setback| *setback == Setback::Busy),
+                waited: now.mono.since(began),
+                has_accepted_another: mesh.has_accepted(run, peer, since),
+                core_says_busy: mesh.running_core(run).is_busy(now, peer, began),
+                has_acknowledged: unlinked.is_none() && mesh.is_acknowledged(stream),
+                ..Evidence::default()
+            };
+            let cause = "the stream was not answered".into();
+            mesh.on_setback(ix, evidence, cause, move |mesh| mesh.keep_link(ix, stream));
         };
         self.plan_in(run, self.period(ix), move |mesh| {
             if mesh.calls.dials[ix.0].opening == Some(stream) {
-                mesh.query(run, judge);
+                mesh.query(run, gather);
             }
         });
     }
@@ -141,19 +148,27 @@ impl Mesh {
     fn keep_link(&mut self, ix: DialIx, stream: StreamIx) {
         let run = self.caller(self.calls.dials[ix.0].call);
         self.ask(run, self.connect_command(ix), move |mesh, answer| {
-            mesh.await_answer(ix, stream, matches!(answer, Err(Failure::Busy { .. })));
+            mesh.await_answer(ix, stream, answer.err().map(|it| Failed::from(it).setback));
         });
     }
 
+    /// Adds the evidence about the caller's own network, and acts on the judgement.
     fn on_setback(
         &mut self,
         ix: DialIx,
-        mut failed: Failed,
+        mut evidence: Evidence,
+        cause: String,
         go_on: impl FnOnce(&mut Mesh) + Send + 'static,
     ) {
         let Dial { call, lease, .. } = self.calls.dials[ix.0];
         let run = self.caller(call);
         let now = self.time_of(call);
+        let core = self.running_core(run);
+        let callee = core.resolve_locally(self.now_of(run), &self.calls.dials[ix.0].peer);
+        evidence.has_link =
+            callee.is_ok_and(|it| !core.peer(self.now_of(run), it).links.is_empty());
+        evidence.is_isolated = self.runs[run.0].is_isolated(self.now());
+        let mut failed = Failed { setback: judge(&evidence).setback, cause };
         if failed.setback == Setback::Busy && self.options.canary == Some(Canary::BusyIsOffline) {
             failed.setback = Setback::Silent;
         }

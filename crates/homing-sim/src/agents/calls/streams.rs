@@ -106,6 +106,13 @@ impl Mesh {
         recent.into_iter().any(|ix| self.host_of(ix) == peer)
     }
 
+    /// Returns whether the host's transport acknowledges packets, which it does however busy it is.
+    pub(super) fn is_acknowledged(&self, ix: StreamIx) -> bool {
+        let HttpStream { caller, host, .. } = self.calls.streams[ix.0];
+        let mut links = self.runs[caller.0].links.values().map(|link| &self.links[link.0]);
+        links.any(|link| link.far_end(caller).run == host && link.broken_since.is_none())
+    }
+
     /// Sends a request on a kept stream to the peer, and returns whether there was one.
     pub(super) fn send_on_kept(&mut self, call: CallIx, peer: NodeId) -> bool {
         let exchange = &self.calls.exchanges[call.0];
