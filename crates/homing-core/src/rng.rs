@@ -25,6 +25,11 @@ impl SeededRng {
         bytes
     }
 
+    /// Returns a random share of a duration.
+    pub(crate) fn below(&mut self, duration: Duration) -> Duration {
+        duration * u32::from(self.0.next_u32() as u8) / 256
+    }
+
     pub(crate) fn jitter(&mut self, duration: Duration) -> Duration {
         let share = u32::try_from(self.0.next_u64() % 501).expect("below 501") + 750;
         duration * share / 1_000

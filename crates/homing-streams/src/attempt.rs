@@ -281,6 +281,12 @@ impl Dialer {
         Box::pin(self.conclude(callee, evidence, error)).await
     }
 
+    /// Returns whether this agent reaches no relay, hears no peer, and has no stand-in left to try.
+    pub(crate) async fn is_isolated(&self) -> bool {
+        self.transport.is_cut_off()
+            && !self.agent.query(|agent| agent.awaits_stand_in()).await.unwrap_or(false)
+    }
+
     /// Adds the evidence about this agent's own network, which the error names if it is to blame.
     async fn conclude(
         &self,
@@ -288,7 +294,7 @@ impl Dialer {
         mut evidence: Evidence,
         error: ApiError,
     ) -> Failed {
-        evidence.is_isolated = self.transport.is_cut_off();
+        evidence.is_isolated = self.is_isolated().await;
         let mut view = None;
         if judge(&evidence).setback == Setback::CutOff {
             view = self.agent.view(callee.peer).await;

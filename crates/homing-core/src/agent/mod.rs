@@ -159,6 +159,12 @@ impl Agent {
             || overload::was_heard(&self.state, now, peer, since)
     }
 
+    /// Returns whether a stand-in may yet answer a call, although no relay or peer is heard.
+    #[must_use]
+    pub fn awaits_stand_in(&self) -> bool {
+        protocols::fleets::awaits_stand_in(&self.state, None)
+    }
+
     /// Returns whether streams may use the connection that a dial makes. Severing them then ends the
     /// link too, so this excludes peers to whom it would have to carry a revocation.
     #[must_use]

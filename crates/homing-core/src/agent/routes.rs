@@ -44,6 +44,11 @@ pub(super) fn to_peer(state: &State, peer: NodeId) -> Vec<Route> {
     with_leads(state, peer, routes)
 }
 
+/// Lists the routes to a stand-in that need no relay.
+pub(super) fn to_stand_in(state: &State, peer: NodeId) -> Vec<Route> {
+    with_leads(state, peer, Vec::from_iter(to_last_addresses(state, peer)))
+}
+
 /// Lists the routes to try while a member's welcome is awaited.
 pub(super) fn beside_introduction(state: &State, peer: NodeId) -> Vec<Route> {
     let mut routes = Vec::from_iter(to_main_door(state, peer));

@@ -73,7 +73,7 @@ impl Dialer {
             let began = clock.mono();
             let mut attempt = call.attempt(began);
             while let Err(error) = self.refresh(&set, attempt.period(clock.mono())).await {
-                let is_hopeless = self.transport.is_cut_off()
+                let is_hopeless = self.is_isolated().await
                     || (self.transport.has_lost_relays()
                         && clock.mono().since(began) >= SEARCH_MAX);
                 let is_slow = error.code == Code::Timeout && !is_hopeless;

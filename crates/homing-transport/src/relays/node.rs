@@ -11,7 +11,6 @@ use homing_system::clock;
 use iroh::EndpointId;
 
 use super::Relays;
-use super::uplink::State;
 use crate::https::{self, RelayNode};
 use crate::relay_server::RelayServer;
 
@@ -47,7 +46,8 @@ impl Relays {
         }
     }
 
-    /// Waits while the relay is in doubt, and fails if it is down. Only its uplinks try it then.
+    /// Waits while the relay is in doubt or being reconnected, and fails if it is down. Only its
+    /// uplinks try it then.
     pub(crate) async fn until_usable(&self, relay: &RelayRef) -> Result<(), DialError> {
         let mut changed = self.changed.subscribe();
         loop {
@@ -60,8 +60,8 @@ impl Relays {
             if let Some(error) = uplinks.iter().find_map(|uplink| uplink.state().error()) {
                 return Err(DialError::Relay(error));
             }
-            let is_doubted = uplinks.iter().any(|uplink| uplink.state() == State::Doubted);
-            if !is_doubted || changed.changed().await.is_err() {
+            let is_pending = uplinks.iter().any(|uplink| uplink.is_recovering());
+            if !is_pending || changed.changed().await.is_err() {
                 return Ok(());
             }
         }

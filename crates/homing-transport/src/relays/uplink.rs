@@ -57,6 +57,7 @@ struct Status {
     state: State,
     /// Since when the current connection takes packets from the queue.
     opened: Option<Mono>,
+    was_connected: bool,
     /// Whether the latest attempt since the last connection was denied.
     is_denied: bool,
     /// Whether the relay's port has stopped accepting connections. A busy relay's still does.
@@ -81,6 +82,7 @@ impl Uplink {
         let status = Mutex::new(Status {
             state: State::Connecting,
             opened: None,
+            was_connected: false,
             is_denied: false,
             is_unreachable: false,
             is_overdue: false,
@@ -180,6 +182,13 @@ impl Uplink {
         self.status.lock().state == State::Up
     }
 
+    /// Returns whether a connection is in doubt, or is being replaced.
+    pub(super) fn is_recovering(&self) -> bool {
+        let status = self.status.lock();
+        status.state == State::Doubted
+            || (status.state == State::Connecting && status.was_connected)
+    }
+
     pub(super) fn state(&self) -> State {
         self.status.lock().state.clone()
     }
@@ -208,6 +217,7 @@ impl Uplink {
         self.departures.clear();
         let mut status = self.status.lock();
         status.opened = opened;
+        status.was_connected = true;
         status.is_denied = false;
     }
 

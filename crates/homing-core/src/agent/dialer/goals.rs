@@ -210,7 +210,8 @@ impl Context<'_, Dialer> {
     /// Returns the member whose introduction the next attempt asks for.
     fn host_to_ask(&self, goal: Goal) -> Option<NodeId> {
         let Goal::Peer(peer) = goal else { return None };
-        introductions::may_request(self, peer).then_some(peer)
+        let may_ask = introductions::may_request(self, peer);
+        (may_ask && !fleets::is_only_stand_in(self, peer)).then_some(peer)
     }
 
     fn awaits_introduction(&self, goal: Goal) -> bool {
@@ -239,6 +240,9 @@ impl Context<'_, Dialer> {
     /// Lists a goal's routes, except those that are being dialled.
     fn new_routes(&self, goal: Goal) -> Vec<Route> {
         let mut routes = match goal {
+            Goal::Peer(peer) if fleets::is_only_stand_in(self, peer) => {
+                routes::to_stand_in(self, peer)
+            }
             Goal::Peer(peer) if !self.relies_on_introduction(peer) => routes::to_peer(self, peer),
             Goal::Peer(peer) if introductions::awaits_turn(self, peer) => Vec::new(),
             Goal::Peer(peer) => routes::beside_introduction(self, peer),
@@ -266,6 +270,7 @@ impl Context<'_, Dialer> {
         }
         // An introduction brings a newer record by itself.
         if let Goal::Peer(peer) = goal
+            && !fleets::is_only_stand_in(self, peer)
             && (dials.is_empty() || !self.relies_on_introduction(peer))
             && lookups::is_possible(self, &LookupKey::NodeId(peer))
             && (!has_route

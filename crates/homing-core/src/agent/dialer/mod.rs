@@ -26,6 +26,7 @@ use super::seeds::Handover;
 use super::state::{Setup, State};
 use super::{naming, routes, seeds};
 use crate::deadlines::Deadlines;
+use crate::fleets::return_spread;
 use crate::io::{
     Answer, DialError, DialId, DialTarget, Failure, Output, PeerHint, PeerRef, RequestId,
     TrustState,
@@ -488,7 +489,23 @@ impl Context<'_, Dialer> {
         {
             wait = wait.min(PEERING_REDIAL_MAX);
         }
+        let spread = self.spread_of(goal);
+        if !spread.is_zero() {
+            wait += self.rng().below(spread);
+        }
         self.with_goal(goal, |redial| change(redial, wait));
+    }
+
+    /// Returns the time over which a relay's members spread their dials of its node. The transport
+    /// does the same for their connections, and a new connection ends this wait.
+    fn spread_of(&self, goal: Goal) -> Duration {
+        let is_for_relay = |seed: &Seed| matches!(seed.target, SeedTarget::Relay(_));
+        match goal {
+            Goal::Seed(id) if self.dialer.seed(id).is_some_and(is_for_relay) => {
+                return_spread(self.fleets.crowd())
+            }
+            _ => Duration::ZERO,
+        }
     }
 
     fn skip_backoff(&mut self, peer: NodeId) {
@@ -553,7 +570,8 @@ impl Context<'_, Dialer> {
             lost.extend(seeds.map(|seed| Goal::Seed(seed.id)));
         }
         for goal in lost {
-            self.with_backoff(goal, |redial, wait| redial.on_lost(now, was_stable, wait));
+            let is_at_once = was_stable && self.spread_of(goal).is_zero();
+            self.with_backoff(goal, |redial, wait| redial.on_lost(now, is_at_once, wait));
         }
     }
 }

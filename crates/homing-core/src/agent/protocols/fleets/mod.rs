@@ -38,7 +38,7 @@ pub(crate) use catch_up::is_fellow;
 pub(crate) use claims::has_unchecked_claim;
 pub(crate) use replicas::{is_listing, replica_changes};
 pub(crate) use silence::{has_just_restarted, is_in_doubt, is_vouched_for};
-pub(crate) use stand_ins::{awaits_stand_in, is_stranded};
+pub(crate) use stand_ins::{awaits_stand_in, is_only_stand_in, is_stranded};
 pub(crate) use wanted::wants_member;
 
 /// Room for the encoding of [`Message::Fleet`] around its payload.

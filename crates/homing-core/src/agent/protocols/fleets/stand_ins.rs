@@ -6,7 +6,7 @@
 //! |---|---|
 //! | has a call that the relay leaves waiting | after a second |
 //! | has started, woken or moved, or has a notice to pass on | at once |
-//! | has streams or links with other members, one of which could be removed | once a restart of the relay would be over |
+//! | has streams or links with other members, one of which could be removed | once a restart of the relay would be over, which is after 4 s in a small fleet |
 //! | is idle | after a minute or two |
 //!
 //! It tries them in *rounds*, because behind NATs it may reach none. A stand-in links to all others.
@@ -25,12 +25,13 @@ use crate::agent::locality::own_addresses;
 use crate::agent::overload;
 use crate::agent::state::State;
 use crate::deadlines::Deadlines;
-use crate::fleets::Need;
 use crate::fleets::limits::{
-    CATCH_UP_SOURCES, HANDOVER, STAND_IN_AFTER, STAND_IN_HEAD_START, STAND_IN_IDLE, STAND_IN_ROUND,
+    CATCH_UP_SOURCES, STAND_IN_AFTER, STAND_IN_HEAD_START, STAND_IN_IDLE, STAND_IN_ROUND,
 };
 use crate::fleets::wire::Addresses;
+use crate::fleets::{Need, return_spread};
 use crate::io::Output;
+use crate::limits::DIAL_STALE;
 use crate::links::redial::Goal;
 use crate::message::LookupKey;
 
@@ -55,10 +56,12 @@ struct Rounds {
     alone_since: Option<Mono>,
     /// When the relay should have taken this member's news.
     news_due: Option<Mono>,
-    /// When the next round begins without a reason.
-    next: Option<Mono>,
+    /// When the next round begins if this member is idle, and if it is working with others.
+    next: Option<(Mono, Mono)>,
     /// When the running round began.
     began: Option<Mono>,
+    /// Whether a call waits for that round.
+    is_urgent: bool,
     /// The rounds in a row that have failed.
     failed: u32,
 }
@@ -66,23 +69,34 @@ struct Rounds {
 impl StandIns {
     pub(super) fn deadline(&self, now: Mono) -> Option<Mono> {
         let times = self.rounds.values().flat_map(|rounds| {
-            let next_try = rounds.began.map(|at| at.after(next_try(now.since(at)).1));
-            [rounds.news_due, rounds.next, next_try]
+            let (idle, working) = rounds.next.unzip();
+            [rounds.news_due, idle, working, rounds.progress(now).map(|(_, next)| next)]
         });
         times.flatten().filter(|at| *at > now).chain(self.questions.next()).min()
     }
 }
 
-/// Returns how many stand-ins a round of this age has tried, and at which age that changes. The head
-/// start doubles, so that members which are merely slow do not each dial them all.
-fn next_try(age: std::time::Duration) -> (usize, std::time::Duration) {
-    let mut tried = 1;
-    let mut next = STAND_IN_HEAD_START;
-    while next <= age && next < STAND_IN_ROUND {
-        tried += 1;
-        next = 2 * next + STAND_IN_HEAD_START;
+impl FleetState {
+    /// Returns how many members share this agent's busiest relay, or zero if they are few.
+    pub(crate) fn crowd(&self) -> u32 {
+        self.stand_ins.crowd
     }
-    (tried, next.min(STAND_IN_ROUND))
+}
+
+impl Rounds {
+    /// Returns how many stand-ins the running round has tried, and when that changes. The head start
+    /// doubles, so that members which are merely slow do not each dial them all.
+    fn progress(&self, now: Mono) -> Option<(usize, Mono)> {
+        let began = self.began?;
+        let head_start = if self.is_urgent { STAND_IN_HEAD_START } else { DIAL_STALE };
+        let mut tried = 1;
+        let mut next = head_start;
+        while next <= now.since(began) && next < STAND_IN_ROUND {
+            tried += 1;
+            next = 2 * next + head_start;
+        }
+        Some((tried, began.after(next.min(STAND_IN_ROUND))))
+    }
 }
 
 /// Lists the linked relays that could introduce this member. Without a relay, it publishes its
@@ -113,6 +127,14 @@ pub(crate) fn is_stranded(state: &State, peer: NodeId) -> bool {
     state.access(state.now, peer).on_return().is_member()
         && (state.fleets.stand_ins.wanted.contains(&peer)
             || fleets.any(|id| is_relay_unreliable(state, id)))
+}
+
+/// Returns whether a member is dialled only to stand in, which must not take the relay's help.
+pub(crate) fn is_only_stand_in(state: &State, peer: NodeId) -> bool {
+    state.fleets.stand_ins.wanted.contains(&peer)
+        && !state.requests.needs_link(peer)
+        && !state.fleets.has_streams(peer)
+        && !state.mail.wants_link(peer)
 }
 
 /// Returns whether a stand-in is linked, or may be soon. After a round has failed, calls do not wait
@@ -160,7 +182,9 @@ impl Context<'_, FleetState> {
         let (now, machine) = (self.now, &self.fleets.machine);
         let is_out_of_touch = |(id, rounds): (&FleetId, &Rounds)| {
             rounds.failed == 0
-                && rounds.alone_since.is_some_and(|at| now.mono.since(at) >= HANDOVER)
+                && rounds
+                    .alone_since
+                    .is_some_and(|at| now.mono.since(at) >= machine.return_time(*id))
                 && machine.is_valid_member(now, *id, peer)
                 && !machine.stands_in(*id)
         };
@@ -217,15 +241,16 @@ impl Context<'_, FleetState> {
         rounds.alone_since = is_alone.then(|| rounds.alone_since.unwrap_or(now));
         if rounds.began.take_if(|at| now.since(*at) >= STAND_IN_ROUND).is_some() {
             rounds.failed += 1;
+            rounds.is_urgent = false;
         }
-        let is_due = rounds.began.is_none() && (self.is_round_due(id, rounds) || is_awaited);
-        if is_due {
-            *rounds = Rounds { began: Some(now), news_due: None, next: None, ..*rounds };
+        if rounds.began.is_none() && (self.is_round_due(id, rounds) || is_awaited) {
+            let is_urgent = rounds.news_due.is_some();
+            *rounds = Rounds { began: Some(now), is_urgent, news_due: None, next: None, ..*rounds };
         }
-        if let Some(began) = rounds.began {
-            let (tried, _) = next_try(now.since(began));
-            // Later rounds begin with those that the earlier ones had no time for.
-            let skipped = rounds.failed as usize * next_try(STAND_IN_ROUND).0 % others.len();
+        rounds.is_urgent |= rounds.began.is_some() && (is_awaited || self.fleets.is_catching_up());
+        if let Some((tried, _)) = rounds.progress(now) {
+            // Later rounds begin with those that the earlier ones may have had no time for.
+            let skipped = 3 * rounds.failed as usize % others.len();
             others.rotate_left(skipped);
             let missing = enough - linked.len();
             linked.extend(others.into_iter().take(missing + tried - 1));
@@ -257,18 +282,30 @@ impl Context<'_, FleetState> {
         if overload::awaits_seed(self) {
             return false;
         }
-        let idle = STAND_IN_IDLE.nth(rounds.failed);
-        let mut next = rounds.next.unwrap_or_else(|| now.after(self.rng().jitter(idle)));
+        let (idle, working) = rounds.next.unwrap_or_else(|| self.plan_round(id, rounds));
+        rounds.next = Some((idle, working));
         let is_working = || {
             !self.fleets.in_use.is_empty()
                 || self.fleets.up.keys().any(|peer| self.fleets.is_contact(*peer))
         };
-        if rounds.failed == 0 && is_working() {
-            let grace = self.fleets.machine.return_time(id);
-            next = next.min(rounds.alone_since.map_or(now, |since| since.after(grace)));
+        idle <= now
+            || (working <= now && is_working())
+            || rounds.news_due.is_some()
+            || self.fleets.is_catching_up()
+    }
+
+    /// A link costs more than a return to the relay. When 400 members made theirs at the same moment,
+    /// the calls that needed the stand-ins waited for up to 18 s. So a crowd spreads them even wider.
+    fn plan_round(&mut self, id: FleetId, rounds: &Rounds) -> (Mono, Mono) {
+        let now = self.now.mono;
+        let idle = now.after(self.rng().jitter(STAND_IN_IDLE.nth(rounds.failed)));
+        if rounds.failed > 0 {
+            return (idle, idle);
         }
-        rounds.next = Some(next);
-        next <= now || rounds.news_due.is_some() || self.fleets.is_catching_up()
+        let machine = &self.fleets.machine;
+        let spread = return_spread(machine.crowd(id));
+        let earliest = rounds.alone_since.unwrap_or(now).after(machine.return_time(id) + spread);
+        (idle, earliest.after(self.rng().below(8 * spread)))
     }
 
     /// Leaves this member's addresses with its relays, and with the stand-ins in their place.
