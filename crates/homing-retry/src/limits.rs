@@ -16,9 +16,9 @@ pub(crate) const PERIOD_MAX: Duration = Duration::from_secs(5);
 pub(crate) const BUSY_MAX: Duration = Duration::from_secs(120);
 /// The longest that a call waits for a successor, unless the user chose a timeout.
 pub(crate) const SUCCESSOR_WAIT_MAX: Duration = Duration::from_secs(30);
-/// How long a call waits for the other members to find a tag while no relay is reachable. Nobody
-/// can then say that the tag is unknown.
-pub const SEARCH_MAX: Duration = Duration::from_secs(15);
+/// How long a call waits for a tag's members while no relay is reachable. Only a relay can say that
+/// a tag is unknown.
+pub const TAG_WAIT_MAX: Duration = Duration::from_secs(15);
 /// A wait that ends this much too late shows that this agent is busy, and may have missed an answer.
 pub(crate) const LATENESS_MAX: Duration = Duration::from_millis(400);
 /// The time that a peer gets to accept a stream, however long its link took.

@@ -14,7 +14,7 @@ use homing_api::{ApiError, Code};
 use homing_base::fleet::TagRef;
 use homing_base::{NodeId, Service};
 use homing_core::{Answer, Command};
-use homing_retry::{Call, CallLimit, Recipient, SEARCH_MAX, Setback};
+use homing_retry::{Call, CallLimit, Recipient, Setback, TAG_WAIT_MAX};
 use homing_system::{boxed, task};
 use homing_transport::reset::ResetCause;
 use tokio::time::{sleep, timeout};
@@ -75,7 +75,7 @@ impl Dialer {
             while let Err(error) = self.refresh(&set, attempt.period(clock.mono())).await {
                 let is_hopeless = self.is_isolated().await
                     || (self.transport.has_lost_relays()
-                        && clock.mono().since(began) >= SEARCH_MAX);
+                        && clock.mono().since(began) >= TAG_WAIT_MAX);
                 let is_slow = error.code == Code::Timeout && !is_hopeless;
                 let setback = if is_slow { Setback::Busy } else { Setback::Final };
                 sleep(attempt.on_setback(clock.mono(), setback).ok_or(error)?).await;
