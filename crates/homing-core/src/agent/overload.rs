@@ -27,6 +27,7 @@ fn is_recent(now: Mono, since: Mono, at: Option<Mono>) -> bool {
 }
 
 /// Returns whether this agent itself has just been behind with its work.
+/// Test: `a_caller_that_is_behind_keeps_its_dials_until_it_has_caught_up`.
 pub(super) fn is_behind(state: &State) -> bool {
     state.connections.stalled_at.is_some_and(|at| state.now.mono.since(at) < BUSY_MEMORY)
 }
@@ -38,6 +39,8 @@ pub(super) fn is_overdue(now: Mono, link: &Link) -> bool {
 }
 
 /// Returns whether this agent or its relay has been behind with its work `since` then.
+/// Tests: `a_peer_is_offline_only_once_this_agent_has_caught_up` for this agent, and
+/// `a_slow_relay_is_not_asked_the_same_again_at_once` for an overdue relay.
 pub(super) fn is_congested(state: &State, now: Mono, since: Mono) -> bool {
     let connections = &state.connections;
     // A relay that lags is probed less often, so its next late answer may come after the wait.
@@ -53,6 +56,7 @@ pub(super) fn is_congested(state: &State, now: Mono, since: Mono) -> bool {
 }
 
 /// Returns whether to leave a relay alone with what can wait, because it is behind or has a crowd.
+/// Test: `a_crowded_relay_may_take_back_its_verdict_while_an_introduction_is_under_way`.
 pub(super) fn spares_relay(state: &State, now: Mono, since: Mono) -> bool {
     let mut seeds = state.dialer.seed_peers().filter_map(|peer| state.connections.best_link(peer));
     seeds.any(|link| !link.liveness.pace.is_zero() || !link.liveness.lag(now).is_zero())
@@ -66,6 +70,8 @@ pub(super) fn leaves_to_relay(state: &State, now: Mono, peer: NodeId) -> bool {
 
 /// Returns whether to do nothing about a hub that has just stopped, until the relay sends its next
 /// record. The dials and questions of all its callers would keep the successor from that relay.
+/// Tests: `a_hub_that_has_stopped_is_left_alone_until_it_is_back_or_overdue` and
+/// `a_hub_that_has_stopped_unseen_is_not_dialled_again_in_a_congestion`.
 pub(super) fn awaits_hub(state: &State, now: Mono, peer: NodeId) -> bool {
     let Some(door) = state.connections.doors.get(&peer).filter(|door| door.had_crowd) else {
         return false;
@@ -83,6 +89,7 @@ pub(super) fn awaits_hub(state: &State, now: Mono, peer: NodeId) -> bool {
 
 /// Returns whether an introduction through a busy relay is under way. That outweighs the relay's word
 /// that the host has stopped, because the host's answer to its probe may only be in a queue.
+/// Test: `a_crowded_relay_may_take_back_its_verdict_while_an_introduction_is_under_way`.
 pub(super) fn awaits_welcome(state: &State, now: Mono, host: NodeId) -> bool {
     state.introductions.is_under_way(host) && spares_relay(state, now, now)
 }
@@ -97,6 +104,7 @@ pub(super) fn awaits_seed(state: &State) -> bool {
 }
 
 /// Returns whether no seed is linked, and a relay has neither answered nor refused since the start.
+/// Test: `a_new_member_calls_neither_a_name_nor_a_tag_unknown_before_its_relay_has_spoken`.
 pub(super) fn awaits_first_seed(state: &State) -> bool {
     awaits_relay(state, |seed, _, redial| seed.peer.is_none() && redial.refused_at.is_none())
 }
@@ -133,6 +141,7 @@ fn awaits_relay(state: &State, is_expected: impl Fn(&Seed, &RelayRef, &Redial) -
 }
 
 /// Returns whether an answer on a link is late because of overload.
+/// Test: `a_peer_whose_transport_responds_keeps_its_link_but_not_for_ever`.
 pub(super) fn is_delayed(state: &State, now: Mono, link: &Link, since: Mono) -> bool {
     is_recent(now, since, link.liveness.lagged_at())
         || is_recent(now, since, link.proven.map(|proven| proven.at))

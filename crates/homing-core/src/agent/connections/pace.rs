@@ -15,6 +15,7 @@ use crate::links::liveness::probe_after;
 use crate::message::Message;
 
 /// Returns the silence that each peer should allow this agent.
+/// Test: `a_crowd_shares_one_budget_of_probes_and_still_misses_its_host`.
 fn own_pace(state: &State) -> Duration {
     let Connections { schedule, probers, .. } = &state.connections;
     let linked = schedule.pace.max(probers.keys().len());

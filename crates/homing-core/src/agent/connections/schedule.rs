@@ -84,6 +84,7 @@ impl Context<'_, Connections> {
         } else if is_large_relay(self) && self.counts_as_load(peer) {
             // Its callers learn of its silence without this. Members that lost their link in a burst
             // would all dial again.
+            // Test: `a_large_relay_reports_a_silent_member_long_before_it_closes_its_link`.
             BUSY_MAX
         } else if self.fleets.is_mere_caller(peer) {
             // It may be calling hundreds. Nothing here waits for it, and it checks the link itself.

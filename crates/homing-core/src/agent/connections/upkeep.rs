@@ -106,6 +106,7 @@ impl Context<'_, Connections> {
     /// Probes every link, ignoring the silence so far. A public node leaves out those at rest: it is
     /// usually late because it is overloaded, and its neighbours probe it themselves. An agent with a
     /// crowd spreads the probes over its pace, because all answers at once would make it late again.
+    /// Test: `a_hub_that_wakes_up_late_spreads_its_probes_over_its_pace`.
     pub(crate) fn probe_after_suspend(&mut self) {
         let (now, is_public) = (self.now.mono, self.settings.public);
         let ids = self.connections.links.select(|link| !(is_public && link.liveness.is_at_rest()));

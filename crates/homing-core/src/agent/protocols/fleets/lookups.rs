@@ -214,6 +214,7 @@ impl Context<'_, FleetState> {
         }
     }
 
+    /// Test: `a_slow_relay_is_not_asked_the_same_again_at_once`.
     pub(super) fn spare_slow_relay(&mut self) {
         let now = self.now.mono;
         if self.fleets.member_lookups() > 0 && overload::is_congested(self, now, Mono::default()) {
