@@ -3109,6 +3109,18 @@ type Spender struct {
 	Limits []string `json:"limits"`
 }
 
+// StandIn is a member that answers for a fleet's relays while they are away.
+type StandIn struct {
+	// The name of the fleet.
+	Fleet string `json:"fleet"`
+	// The peer's alias or, without one, the name it claims.
+	Name string `json:"name,omitzero"`
+	// Its address.
+	Address string `json:"address"`
+	// Its node ID.
+	NodeID string `json:"node_id"`
+}
+
 // StatementFacts is the user-visible fields of a signed statement.
 type StatementFacts struct {
 	// request, grant, reject or revoke.
@@ -3137,6 +3149,8 @@ type Status struct {
 	Health []HealthItem `json:"health"`
 	// The network interface, when there is one.
 	Tun *TunFacts `json:"tun,omitzero"`
+	// The members that answer for the relays of this agent's fleets while those are away.
+	StandIns []StandIn `json:"stand_ins,omitzero"`
 }
 
 // StreamOutcome is the state of a stream, and how it ended.

@@ -3159,6 +3159,18 @@ export interface Spender {
   limits: Array<string>;
 }
 
+/** A member that answers for a fleet's relays while they are away. */
+export interface StandIn {
+  /** The name of the fleet. */
+  fleet: string;
+  /** The peer's alias or, without one, the name it claims. */
+  name: string | null;
+  /** Its address. */
+  address: string;
+  /** Its node ID. */
+  node_id: string;
+}
+
 /** The user-visible fields of a signed statement. */
 export interface StatementFacts {
   /** `request`, `grant`, `reject` or `revoke`. */
@@ -3188,6 +3200,8 @@ export interface Status {
   health: Array<HealthItem>;
   /** The network interface, when there is one. */
   tun: TunFacts | null;
+  /** The members that answer for the relays of this agent's fleets while those are away. */
+  stand_ins?: Array<StandIn>;
 }
 
 /** The state of a stream, and how it ended. */

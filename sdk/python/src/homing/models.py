@@ -189,6 +189,7 @@ __all__ = [
     "Shares",
     "SignedChange",
     "Spender",
+    "StandIn",
     "StatementFacts",
     "Status",
     "StepState",
@@ -3359,6 +3360,20 @@ class Spender(Model):
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
+class StandIn(Model):
+    """A member that answers for a fleet's relays while they are away."""
+
+    fleet: str
+    """The name of the fleet."""
+    name: str | None = None
+    """The peer's alias or, without one, the name it claims."""
+    address: str
+    """Its address."""
+    node_id: str
+    """Its node ID."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
 class StatementFacts(Model):
     """The user-visible fields of a signed statement."""
 
@@ -3391,6 +3406,8 @@ class Status(Model):
     """The current health conditions."""
     tun: TunFacts | None = None
     """The network interface, when there is one."""
+    stand_ins: list[StandIn] = dataclasses.field(default_factory=list)
+    """The members that answer for the relays of this agent's fleets while those are away."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
