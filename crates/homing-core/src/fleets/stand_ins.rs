@@ -14,7 +14,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use homing_base::fleet::{FleetId, NoticeId};
-use homing_base::{NodeId, Now, cbor};
+use homing_base::{Mono, NodeId, Now, cbor};
 
 use super::directory::Member;
 use super::limits::{CROWD_MIN, HANDOVER, RETURN_PER_MEMBER, RETURN_SPREAD_MAX, STAND_INS_BATCH};
@@ -121,7 +121,7 @@ impl Fleets {
         self.set_addresses(now, id, from, theirs);
         self.report(from);
         self.queue_for_stand_ins(id, from);
-        self.schedule_list(now, id, from);
+        self.schedule_list(now.mono, id, from);
     }
 
     /// Has a relay choose again soon if a place is empty, or the crowd has changed.
@@ -186,16 +186,18 @@ impl Fleets {
         }
     }
 
+    /// Has the members told one after another. Links without a direct path share iroh's queue of 256
+    /// packets, and a list to 900 of them at once left it jammed (`bench fleet crowd`).
     fn schedule_lists(&mut self, now: Now, id: FleetId) {
         let depositors = self.peers.iter().filter(|(_, peer)| peer.deposits.contains_key(&id));
-        for node in depositors.map(|(node, _)| *node).collect::<Vec<_>>() {
-            self.schedule_list(now, id, node);
+        for (turn, node) in (0..).zip(depositors.map(|(node, _)| *node).collect::<Vec<_>>()) {
+            self.schedule_list(now.mono.after(RETURN_PER_MEMBER * turn), id, node);
         }
     }
 
-    fn schedule_list(&mut self, now: Now, id: FleetId, node: NodeId) {
+    fn schedule_list(&mut self, from: Mono, id: FleetId, node: NodeId) {
         if self.lists_due.get(&(id, node)).is_none() {
-            self.lists_due.set((id, node), Some(now.mono.after(STAND_INS_BATCH)));
+            self.lists_due.set((id, node), Some(from.after(STAND_INS_BATCH)));
         }
     }
 
