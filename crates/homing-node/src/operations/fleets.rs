@@ -317,7 +317,11 @@ impl Node {
             self.done("the fleet", Command::Fleet(FleetCommand::Confirm(confirmations))).await?;
         }
         self.wait_for_new_relays(&earlier).await?;
-        let is_settled = |fleet: &FleetView| fleet.synced > 0 || fleet.peers == 0;
+        // Without a relay, an idle member links to a stand-in only now.
+        let is_alone = |fleet: &FleetView| {
+            fleet.peers == 0 && fleet.stand_ins.iter().all(|(node, _)| *node == self.node_id())
+        };
+        let is_settled = |fleet: &FleetView| fleet.synced > 0 || is_alone(fleet);
         let fleet = self.wait_for_fleet(ledger.id(), SYNC_TIMEOUT, &is_settled).await?;
         let confirmed_by = fleet.synced as u64;
         Ok(FleetChange { changed, published: true, confirmed_by, ..view::change(&fleet.ledger) })
