@@ -14,7 +14,8 @@ use iroh::{Endpoint, Watcher};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::limits::{DISCOVERY_LINGER, DISCOVERY_PERIOD_IDLE};
+use crate::limits::{DISCOVERY_LINGER, DISCOVERY_PERIOD_IDLE, REBIND_DELAY};
+use crate::network_watch::own_v4;
 use crate::relays::loopback;
 use crate::shared::Shared;
 use crate::types::Change;
@@ -28,8 +29,13 @@ pub(crate) async fn run(shared: Arc<Shared>, mut changes: watch::Receiver<Option
     let mut asked = shared.book.discovery();
     let (mut is_measuring, mut is_needed) = (!shared.book.in_use().is_empty(), true);
     let mut timer = pin!(sleep(DISCOVERY_LINGER));
-    let mut was_connected = false;
+    let (mut was_connected, mut has_moved) = (false, false);
     loop {
+        if has_moved && shared.relays.are_unreachable() {
+            has_moved = false;
+            sleep(REBIND_DELAY).await;
+            read_interfaces(&main).await;
+        }
         let best = choose(&shared, &mut silent);
         let is_new = best != asked && best.is_some();
         asked = best;
@@ -47,6 +53,7 @@ pub(crate) async fn run(shared: Arc<Shared>, mut changes: watch::Receiver<Option
             report = reports.updated() => {
                 let Ok(report) = report else { return };
                 let Some(report) = report else { continue };
+                has_moved = false;
                 for addr in std::mem::take(&mut kept) {
                     main.remove_external_addr(&addr).await;
                 }
@@ -64,7 +71,7 @@ pub(crate) async fn run(shared: Arc<Shared>, mut changes: watch::Receiver<Option
             () = shared.main_used.notified() => is_needed = true,
             Ok(()) = changes.changed() => {
                 silent.clear();
-                is_needed = true;
+                (is_needed, has_moved) = (true, true);
             }
             Ok(()) = changed.changed() => {}
         }
@@ -78,6 +85,17 @@ fn choose(shared: &Shared, silent: &mut Vec<RelayRef>) -> Option<RelayRef> {
     working.retain(|relay| relay.url.starts_with("https://"));
     silent.retain(|relay| working.contains(relay));
     working.iter().find(|relay| !silent.contains(relay)).or(working.first()).cloned()
+}
+
+/// Makes iroh list the host's addresses again. By itself, it does so only when a measurement differs
+/// from the last one, and all are alike while no relay answers.
+/// Test: `a_member_that_moves_in_an_outage_is_found`.
+async fn read_interfaces(main: &Endpoint) {
+    let port = main.bound_sockets().into_iter().find(SocketAddr::is_ipv4).map(|it| it.port());
+    if let Some(own) = own_v4().zip(port).map(SocketAddr::from) {
+        main.add_external_addr(own).await;
+        main.remove_external_addr(&own).await;
+    }
 }
 
 /// Stops iroh's measurements, and returns the external addresses that it is told to keep.

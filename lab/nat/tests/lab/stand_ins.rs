@@ -35,6 +35,16 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         needs_binary: true,
         run: idle_outage,
     },
+    Scenario {
+        name: "a_member_that_moves_in_an_outage_is_found",
+        needs_binary: true,
+        run: move_in_outage,
+    },
+    Scenario {
+        name: "an_idle_administrator_hands_a_removal_to_a_stand_in",
+        needs_binary: true,
+        run: removal_in_outage,
+    },
 ];
 
 const MEMBERS: usize = 10;
@@ -186,6 +196,44 @@ fn idle_outage(_: &mut Notes) -> Result<()> {
     let status = bystander.agent().json(&["status"])?;
     let mut peers = status["peers"].as_array().into_iter().flatten();
     ensure!(peers.all(|peer| peer["path"]["kind"] != "direct"), "{status}");
+    Ok(())
+}
+
+/// Starts an administrator and two members, all of them idle, and kills their relay.
+fn three_without_relay(world: &mut World, router: &Router) -> Result<[Member; 3]> {
+    let admin = Member::start(world, router, "m0", None, false)?;
+    let join = |name| Member::start(world, router, name, Some(admin.agent()), false);
+    let (first, second) = (join("m1")?, join("m2")?);
+    let members = [admin, first, second];
+    for member in &members {
+        wait("the relay names its stand-ins", || {
+            let said = member.agent().run(&["status"]);
+            said.is_ok_and(|it| it.stdout.contains("relay of lab: m0, m1, m2\n"))
+        })?;
+    }
+    world.relays[0].kill();
+    Ok(members)
+}
+
+/// After the second move, the measurement of the address fails just as after the first.
+fn move_in_outage(_: &mut Notes) -> Result<()> {
+    let mut world = World::with_relays(1)?;
+    let router = world.lab.router(PortRestricted, world.lab.public())?;
+    let [admin, mut mover, other] = three_without_relay(&mut world, &router)?;
+    for caller in [&admin, &other] {
+        mover.caller.machine.host.readdress()?;
+        reach(&mut caller.caller.client(), "m1.lab")?;
+    }
+    Ok(())
+}
+
+/// A laptop is closed as soon as the command has ended.
+fn removal_in_outage(_: &mut Notes) -> Result<()> {
+    let mut world = World::with_relays(1)?;
+    let router = world.lab.router(PortRestricted, world.lab.public())?;
+    let [admin, _first, _second] = three_without_relay(&mut world, &router)?;
+    let change = admin.agent().json(&["fleet", "remove", "m2"])?;
+    ensure!(change["confirmed_by"].as_u64() > Some(0), "{change}");
     Ok(())
 }
 

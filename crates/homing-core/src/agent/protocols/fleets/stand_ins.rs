@@ -6,7 +6,7 @@
 //! |---|---|
 //! | has a call that the relay leaves waiting | after a second |
 //! | has started, woken or moved, or has a notice to pass on | at once |
-//! | has streams or links with other members, one of which could be removed | once a restart of the relay would be over, which is after 4 s in a small fleet |
+//! | works with other members, who could be removed | once a restart of the relay would be over: 4 s in a small fleet |
 //! | is idle | after a minute or two |
 //!
 //! It tries them in *rounds*, because behind NATs it may reach none. A stand-in links to all others.
@@ -161,6 +161,7 @@ impl Context<'_, FleetState> {
                     self.note_news();
                 }
             }
+            Change::NetworkChanged => self.note_news(),
             Change::LinkUp { peer, .. } => self.on_first_link(*peer),
             Change::PeerNeeded(peer) | Change::GoalChanged(peer) => self.plan_question(*peer),
             _ => {}
