@@ -203,7 +203,7 @@ struct Peer {
     info: PeerInfo,
     /// If set, it counts as a seed only of the fleets that list one of these relays.
     listed_as: Option<Vec<RelayRef>>,
-    /// This agent's fleets for which it is no seed, because it is the relay of another.
+    /// This agent's fleets that it does not serve, because it is the relay of another.
     foreign: BTreeSet<FleetId>,
     /// Whether it has sent a hello. Older versions do not, and tolerate few unknown messages.
     hello_received: bool,

@@ -1,7 +1,7 @@
 //! Resumes the watch of a tag on a new link, without listing its members again.
 //!
 //! ```text
-//! member ──Resume {8 bytes for each member}──► relay ──Gone, and Changed for what differs──► member
+//! member ──Resume {8 bytes each}──► relay ──Gone, and Changed for what differs──► member
 //! ```
 //! A listing has about 1.6 kB. If 500 members call their own tag, listing it again for each would
 //! cost a restarted relay 400 MB.

@@ -1,7 +1,7 @@
 //! Decides which peers should be connected and dials them.
 //!
 //! The goals are trusted peers, peers with an undelivered statement or a pending command, seeds and
-//! main doors. Each attempt tries all known [`routes`] in parallel.
+//! main doors. Each attempt tries all known [routes](super::routes) in parallel.
 //!
 //! `goals` keeps the goals up to date and attempts them, and `queue` limits the attempts. This file
 //! has the seeds and the dials.
@@ -10,6 +10,7 @@ mod goals;
 mod inquiries;
 mod lan;
 mod leads;
+mod progress;
 mod queue;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,12 +20,12 @@ use homing_base::fleet::FleetId;
 use homing_base::{Mono, NodeId, RelayRef};
 use tracing::debug;
 
+pub(super) use self::progress::{is_expected, is_joining, is_reached, is_unroutable};
 use super::change::Change;
 use super::context::{Context, Outcome, Part};
-use super::protocols::fleets;
+use super::seeds;
 use super::seeds::Handover;
-use super::state::{Setup, State};
-use super::{naming, routes, seeds};
+use super::state::Setup;
 use crate::deadlines::Deadlines;
 use crate::fleets::return_spread;
 use crate::io::{
@@ -34,7 +35,6 @@ use crate::io::{
 use crate::limits::{PEERING_REDIAL_MAX, RELAY_BRIEFING, SEEDS_MAX};
 use crate::links::rate::Bucket;
 use crate::links::redial::{Goal, Redial, backoff};
-use crate::message::LookupKey;
 
 /// The links that should exist, and the dials in progress.
 #[derive(Default)]
@@ -574,74 +574,4 @@ impl Context<'_, Dialer> {
             self.with_backoff(goal, |redial, wait| redial.on_lost(now, is_at_once, wait));
         }
     }
-}
-
-pub(super) fn is_reached(state: &State, goal: Goal) -> bool {
-    let connections = &state.connections;
-    match goal {
-        Goal::Peer(peer) => connections.links.carries(peer),
-        Goal::Main(peer) => connections.main_links(peer).any(|link| {
-            // A crowded link is replaced by the side that dialled it.
-            let is_ours_to_replace = link.is_crowded && link.dial.is_some();
-            !link.liveness.is_suspected() && !is_ours_to_replace
-        }),
-        Goal::Dht(_) | Goal::Inquiry => true,
-        Goal::Seed(id) => (state.dialer.seed(id).and_then(|seed| seed.peer))
-            .is_some_and(|peer| peer == state.me || connections.links.carries(peer)),
-    }
-}
-
-/// Returns whether the peer that answered a dial is the one that was meant.
-pub(super) fn is_expected(state: &State, dial: DialId, peer: NodeId) -> bool {
-    let seed = match state.dialer.dials.get(&dial) {
-        None | Some(Goal::Peer(_)) => return true,
-        Some(Goal::Main(expected) | Goal::Dht(expected)) => return *expected == peer,
-        // An ordinary link serves such a node, and its `Hello` has brought its own record.
-        Some(Goal::Inquiry) => {
-            return !state.dialer.needs(peer) && !state.connections.links.has_persistent(peer);
-        }
-        Some(Goal::Seed(id)) => state.dialer.seed(*id),
-    };
-    let Some(seed) = seed else { return true };
-    let named = match &seed.target {
-        SeedTarget::Relay(_) => return true,
-        SeedTarget::Hint(PeerHint::Ticket { record, .. }) => return record.node_id() == peer,
-        SeedTarget::Hint(PeerHint::At { peer, .. } | PeerHint::Named { peer, .. }) => peer,
-    };
-    let Some(named) = named else { return true };
-    match (named, naming::resolve(state, state.now, named, 0)) {
-        (PeerRef::NodeId(id), _) => *id == peer,
-        (PeerRef::Address(address), _) => address.matches(&peer),
-        (_, Ok(found)) => found.peer == peer,
-        (PeerRef::Member(_), Err(_)) => false,
-        (PeerRef::Name(name), Err(_)) => {
-            let record = state.directory.known.record(peer);
-            record.is_some_and(|record| record.name.as_ref() == Some(name))
-                || peer.to_string().starts_with(name.as_str())
-        }
-    }
-}
-
-/// Returns whether the first dial of any seed is pending, in which case neighbours may appear.
-pub(super) fn is_joining(state: &State) -> bool {
-    let is_pending = |goal| {
-        !is_reached(state, goal) && state.dialer.goals.get(&goal).is_none_or(|r| !r.attempted)
-    };
-    state.is_active() && state.dialer.seeds.iter().map(|seed| Goal::Seed(seed.id)).any(is_pending)
-}
-
-/// Returns whether the peer has no running attempt and no route left to try.
-pub(super) fn is_unroutable(state: &State, peer: NodeId) -> bool {
-    !state.connections.links.is_connected(peer)
-        && state.dialer.goals.get(&Goal::Peer(peer)).is_none_or(Redial::is_idle)
-        && !state.dialer.is_seed(peer)
-        && routes::to_peer(state, peer).is_empty()
-        && !state.dialer.inquiries.values().any(|inquiry| inquiry.is_about(peer))
-        && !state.dialer.lan.searches.contains_key(&peer)
-        && leads::pointer_key(state, peer).is_none()
-        && !state.lookups.resolver.is_in_flight(&LookupKey::NodeId(peer))
-        && !state.fleets.machine.is_seed_late(state.now.mono, peer)
-        && !fleets::awaits_stand_in(state, Some(&LookupKey::NodeId(peer)))
-        && !is_joining(state)
-        && state.instance.own.record().is_some()
 }

@@ -4,8 +4,8 @@
 //! and of peers being looked up also go to the directory; the others stay in the gossip table until
 //! they are requested.
 //!
-//! An ordinary member of a fleet is a *leaf* if it has a relay, even one that is down. It gossips with nobody: the relay
-//! spreads its record, and it asks the relay for the records that it needs.
+//! An ordinary member of a fleet is a *leaf* if it has a relay, even one that is down. It gossips with
+//! nobody: the relay spreads its record, and it asks the relay for the records that it needs.
 
 use std::mem::take;
 

@@ -55,7 +55,10 @@ impl Fleet {
 
     /// Counts the dials of some members, other than to the relay.
     fn dials_by(&self, members: impl Fn(u8) -> bool) -> usize {
-        let is_dial = |output: &Output| matches!(output, Output::Dial { target, .. } if !matches!(target, DialTarget::Relay(_)));
+        let is_dial = |output: &Output| match output {
+            Output::Dial { target, .. } => !matches!(target, DialTarget::Relay(_)),
+            _ => false,
+        };
         self.world.log.iter().filter(|(n, output)| members(*n) && is_dial(output)).count()
     }
 
