@@ -14,7 +14,7 @@ use homing_sim::dht::{self, StudyArgs};
 use homing_sim::references::{self, ReferenceScenario};
 use homing_sim::swarm::{Outcome, run_with};
 use homing_sim::sweep::{FIRST_SEED, sweep};
-use homing_sim::{Canary, Scenario, gossip, scenario_file};
+use homing_sim::{Canary, Scenario, gossip, outage, scenario_file};
 
 /// Run deterministic simulations of the Homing core.
 #[derive(Parser)]
@@ -58,6 +58,16 @@ enum Command {
         /// The number of threads.
         #[arg(long, default_value_t = 2)]
         jobs: usize,
+    },
+    /// Count what it costs each member when a fleet loses its relays and gets them back.
+    Outage {
+        /// The sizes of the fleets.
+        #[arg(long, value_delimiter = ',', default_value = "100,1000")]
+        #[arg(value_parser = clap::value_parser!(u16).range(8..))]
+        members: Vec<u16>,
+        /// The seed, decimal or 0x….
+        #[arg(long, value_parser = seed, default_value_t = 1)]
+        seed: u64,
     },
     /// Simulate a reference whose owner is online one hour a day.
     References {
@@ -127,6 +137,15 @@ fn main() -> anyhow::Result<ExitCode> {
         Command::Study(args) => {
             println!("{}", dht::study(&args, &mut |line| eprintln!("{line}"))?);
             return Ok(ExitCode::SUCCESS);
+        }
+        Command::Outage { members, seed } => {
+            let mut passed = true;
+            for size in members {
+                let report = outage::play(size.into(), seed);
+                println!("{size} members\n{report}");
+                passed &= report.passed();
+            }
+            return Ok(if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE });
         }
         Command::References { seed, keepers, helpers, turnover, lifetime_hours, days } => {
             let lifetime = std::time::Duration::from_secs(lifetime_hours * 3_600);

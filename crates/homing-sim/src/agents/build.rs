@@ -137,7 +137,9 @@ impl Mesh {
     /// Starts an agent on a host, or returns the run already there. Runs on other hosts continue.
     pub(crate) fn start_on(&mut self, agent: AgentIx, host: HostIx, takeover: bool) -> RunIx {
         let here = |run: &Run| run.alive() && run.agent == agent && run.socket.host == host;
-        if let Some(there) = self.runs.iter().position(here) {
+        if self.identities[agent.0].run.is_some()
+            && let Some(there) = self.runs.iter().position(here)
+        {
             return RunIx(there);
         }
         let ix = RunIx(self.runs.len());
@@ -195,6 +197,7 @@ impl Mesh {
             answered: BTreeMap::new(),
             attached: BTreeMap::new(),
             offline_since: None,
+            relay_crowd: 0,
             heard_at: Mono(0),
             outputs: 0,
             crash_at: None,

@@ -13,6 +13,7 @@ use homing_base::sign1::Envelope;
 use homing_base::{AgentRecord, Mono, NodeId, Rank, StatementKind, UnverifiedRecord};
 use homing_core::Message;
 use homing_core::io::{Answer, DialTarget, Door, Event as Notice, Failure, Write};
+use homing_core::limits::{LINKS_MAX, LINKS_PUBLIC_MAX};
 
 use super::clock::timestamp;
 use super::hostile::keep;
@@ -24,8 +25,6 @@ use super::run::RunIx;
 const OUTPUTS_MAX: u64 = 160;
 /// Outputs that one input may cause per link.
 const OUTPUTS_PER_LINK_MAX: u64 = 8;
-/// Maximum links per run, matching the core's limit.
-const LINKS_MAX: usize = 1_024;
 /// Maximum links to one peer, allowing for a burst of unauthenticated links after a partition.
 const LINKS_PER_PEER_MAX: usize = 16;
 /// Time allowed to notice an expiry. Links are checked every 0.8 s.
@@ -62,6 +61,8 @@ pub struct Checks {
     untrusted: BTreeMap<(usize, usize), u32>,
     /// Number of streams accepted.
     pub authorized: u64,
+    /// Dials begun.
+    pub(super) dials: u64,
     /// DHT messages sent.
     pub dht_messages: u64,
     /// Gossip messages sent.
@@ -128,7 +129,9 @@ impl Mesh {
                 *by_peer.entry(self.links[link.0].far_end(ix).run).or_default() += 1;
             }
             let most = by_peer.values().copied().max().unwrap_or(0);
-            if run.links.len() > LINKS_MAX || most > LINKS_PER_PEER_MAX {
+            let is_public = self.identities[run.agent.0].serves.is_some();
+            let links_max = if is_public { LINKS_PUBLIC_MAX } else { LINKS_MAX };
+            if run.links.len() > links_max || most > LINKS_PER_PEER_MAX {
                 let what = format!("{} links, {most} of them with one peer", run.links.len());
                 self.found(ix, what);
             }
@@ -290,6 +293,7 @@ impl Mesh {
     }
 
     pub(crate) fn check_dial(&mut self, run: RunIx, target: &DialTarget) {
+        self.checks.dials += 1;
         let DialTarget::Endpoint { endpoint, from: Door::Main, .. } = target else { return };
         if !self.runs[run.0].two_doors() {
             return;

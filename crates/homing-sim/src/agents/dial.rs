@@ -84,7 +84,9 @@ impl Mesh {
             DialTarget::Relay(reference) => {
                 let relay = self.relay_by_url(reference)?;
                 let to = self.relay_run(relay)?;
-                let reached = to != run && self.reaches_relay(run, relay);
+                // After an outage, the transport dials the node only once it has reconnected.
+                let is_waiting = self.runs[run.0].has_lost_relays(self.now());
+                let reached = to != run && !is_waiting && self.reaches_relay(run, relay);
                 let from = if self.runs[run.0].two_doors() { Door::Front } else { Door::Main };
                 let paths = Paths { relay: Some(relay), direct: false };
                 reached.then_some(Route { to, door: Door::Main, from, paths })

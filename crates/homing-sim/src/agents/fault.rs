@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use homing_core::fleets::return_spread;
 use homing_core::io::Command;
 
 use super::link::{Frame, IDLE_TIMEOUT, LinkIx, RelayIx};
@@ -246,7 +247,14 @@ impl Mesh {
     /// Reconnects clients to a restarted relay at staggered times.
     pub(crate) fn relay_returns(&mut self, relay: RelayIx) {
         for run in self.clients_of(relay) {
-            let back = Duration::from_millis(100 + self.world.random.below(900));
+            let mut back = Duration::from_millis(100 + self.world.random.below(900));
+            let spread = return_spread(self.runs[run.0].relay_crowd);
+            if !spread.is_zero() {
+                // Each pause of the transport is a random share of the spread. What is left of the
+                // running one is distributed like the shorter of two.
+                let mut share = || self.world.random.between(Duration::ZERO, spread);
+                back += share().min(share());
+            }
             let at = self.now().after(back);
             let since = self.runs[run.0].attached.entry(relay).or_insert(at);
             *since = (*since).max(at);

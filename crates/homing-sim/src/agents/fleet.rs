@@ -55,11 +55,28 @@ impl Admin {
         self.publish(mesh, self.ledger.next_policy(policy))
     }
 
+    /// Lists all relays as the fleet's, so that their nodes link to each other.
+    pub(super) fn list_relays(&mut self, mesh: &mut Mesh) {
+        let relays: Vec<_> = mesh.relays.iter().map(|relay| relay.reference.clone()).collect();
+        self.publish(mesh, self.ledger.relay_change(&relays, &[]));
+    }
+
+    /// Invites guests, whose membership ends with the token.
     pub(super) fn invite(&mut self, mesh: &mut Mesh, tag: &str) -> Token {
+        self.issue_token(mesh, tag, None)
+    }
+
+    /// Invites lasting members, which may stand in for a relay.
+    pub(super) fn invite_for_good(&mut self, mesh: &mut Mesh, tag: &str) -> Token {
+        self.issue_token(mesh, tag, Some(true))
+    }
+
+    fn issue_token(&mut self, mesh: &mut Mesh, tag: &str, lasting: Option<bool>) -> Token {
         let secret = IdentityKey::from_seed(mesh.world.random.bytes());
         let expires = mesh.world.now().wall.after(TOKEN_LIFETIME);
         let mut invitation = Invitation::new(secret.public(), expires);
         invitation.tags = vec![tag.parse().expect("a label")];
+        invitation.lasting = lasting;
         self.publish(mesh, Body::Invitation(invitation));
         Token::new(&self.ledger, secret).expect("the invitation is in the ledger")
     }

@@ -18,6 +18,7 @@ mod mailbox;
 mod mesh;
 mod nat;
 mod network;
+pub mod outage;
 mod run;
 mod scenario;
 mod shell;

@@ -108,6 +108,8 @@ pub struct Run {
     pub attached: BTreeMap<RelayIx, Mono>,
     /// Since when it has known that it has no relay.
     pub(super) offline_since: Option<Mono>,
+    /// How many members share its relay, as the core has last said.
+    pub(super) relay_crowd: u32,
     /// When its latest message arrived.
     pub(super) heard_at: Mono,
     /// Outputs performed so far.

@@ -104,10 +104,10 @@ impl Mesh {
             // Registries and the relay lists of fleets are not simulated.
             Output::Heard { .. }
             | Output::FleetRelays(_)
-            | Output::RelayCrowd(_)
             | Output::ConfiguredRelays(_)
             | Output::Lan(_)
             | Output::FetchPointer { .. } => {}
+            Output::RelayCrowd(crowd) => self.runs[run.0].relay_crowd = crowd,
             Output::ReplicasChanged => self.on_replicas_changed(run),
             Output::PermitsChanged { peer } => self.refresh_permits(run, peer),
             Output::Audit { time, fact } => self.log_fact(run, time, &fact),

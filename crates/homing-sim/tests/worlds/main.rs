@@ -19,6 +19,7 @@ mod lab;
 mod logs;
 mod messages;
 mod moves;
+mod outage;
 mod privacy;
 mod references;
 mod relays;

@@ -63,26 +63,40 @@ impl Mesh {
 
     pub(super) fn end_call(&mut self, ix: CallIx, failure: Option<String>) {
         self.trace_call(ix, &failure.as_deref().unwrap_or("served"));
+        let failure = failure.map(|cause| format!("{} failed: {cause}", self.describe(ix)));
         let exchange = &mut self.calls.exchanges[ix.0];
-        assert!(!exchange.has_ended, "a call ends once");
-        exchange.has_ended = true;
+        assert!(exchange.outcome.is_none(), "a call ends once");
+        exchange.outcome = Some(failure.clone().map_or(Ok(()), Err));
         let counts = &mut self.calls.counts;
         let took = self.world.time.since(exchange.began);
         counts.slowest_ms = counts.slowest_ms.max(took.as_millis() as u64);
         counts.served += usize::from(failure.is_none());
         counts.failed += usize::from(failure.is_some());
-        if let Some(cause) = failure.filter(|_| exchange.request.must_succeed) {
-            self.found(self.caller(ix), format!("{} failed: {cause}", self.describe(ix)));
+        if let Some(failure) = failure.filter(|_| exchange.request.must_succeed) {
+            self.found(self.caller(ix), failure);
         }
     }
 
     /// Advances time until every call has ended.
     pub(in crate::agents) fn await_calls(&mut self) {
-        let open = |mesh: &Mesh| mesh.calls.exchanges.iter().position(|it| !it.has_ended);
-        self.run_until(CALL_MAX, |mesh| open(mesh).is_none());
-        if let Some(ix) = open(self).map(CallIx).filter(|_| self.findings().is_empty()) {
+        self.run_until(CALL_MAX, |mesh| {
+            let counts = mesh.calls.counts;
+            counts.served + counts.failed == counts.made
+        });
+        let open = self.calls.exchanges.iter().position(|it| it.outcome.is_none());
+        if let Some(ix) = open.map(CallIx).filter(|_| self.findings().is_empty()) {
             self.found(self.caller(ix), format!("{} never ended", self.describe(ix)));
         }
+    }
+
+    /// Lists the caller, the start and the failure of each call that has ended.
+    pub(in crate::agents) fn ended_calls(
+        &self,
+    ) -> impl Iterator<Item = (AgentIx, Mono, Option<&str>)> {
+        self.calls.exchanges.iter().filter_map(|it| {
+            let failure = it.outcome.as_ref()?.as_ref().err();
+            Some((it.request.from, it.began, failure.map(String::as_str)))
+        })
     }
 
     fn describe(&self, ix: CallIx) -> String {

@@ -90,7 +90,7 @@ impl Mesh {
         if self.options.canary == Some(Canary::KeepStreamsAfterRevoke) {
             return Vec::new();
         }
-        self.streams_where(|stream| {
+        self.streams_of(host, |stream| {
             stream.host == host && stream.permit.is_some() && is_meant(&self.runs[stream.caller.0])
         })
     }
@@ -124,7 +124,7 @@ impl Mesh {
     }
 
     fn stop_when_idle(&mut self, run: RunIx) {
-        let open = self.streams_where(|stream| stream.host == run && stream.permit.is_some());
+        let open = self.streams_of(run, |stream| stream.host == run && stream.permit.is_some());
         if open.is_empty() {
             return self.ask(run, Command::Stop, move |mesh, _| {
                 mesh.driver(run).is_stopping = true;
@@ -144,7 +144,7 @@ impl Mesh {
         if self.driver(run).is_committing {
             return self.plan_in(run, CHECK_PERIOD, move |mesh| mesh.exit_when_saved(run));
         }
-        for ix in self.streams_where(|stream| stream.host == run) {
+        for ix in self.streams_of(run, |stream| stream.host == run) {
             self.close_as_host(ix, Fate::Broken);
         }
         self.stopped(run);

@@ -67,7 +67,8 @@ struct Exchange {
     run: RunIx,
     call: Call,
     began: Mono,
-    has_ended: bool,
+    /// How it has ended, if it has.
+    outcome: Option<Result<(), String>>,
     /// How often a program has run it.
     executions: u32,
     was_kept: bool,
@@ -84,6 +85,8 @@ pub(crate) struct Calls {
     exchanges: Vec<Exchange>,
     dials: Vec<Dial>,
     streams: Vec<HttpStream>,
+    /// The streams that each run is at either end of, oldest first.
+    streams_by_run: BTreeMap<RunIx, Vec<StreamIx>>,
     replicas: BTreeMap<RunIx, ReplicaSet>,
     draining: BTreeSet<RunIx>,
     /// The peers with open streams, as last reported to each core.
@@ -105,7 +108,7 @@ impl Mesh {
             run: self.run_of(request.from),
             call,
             began: self.now(),
-            has_ended: false,
+            outcome: None,
             executions: 0,
             was_kept: false,
             lease: None,

@@ -84,6 +84,9 @@ impl Mesh {
             one_way,
             lanes: Default::default(),
         });
+        for run in [caller, host] {
+            self.calls.streams_by_run.entry(run).or_default().push(ix);
+        }
         self.tell_host(ix, move |mesh| mesh.admit_stream(ix, mesh.now()));
         if !self.runs[host.0].alive() {
             self.give_up_later(ix);
@@ -95,14 +98,19 @@ impl Mesh {
         self.runs[self.calls.streams[ix.0].host.0].node_id
     }
 
-    pub(super) fn streams_where(&self, wanted: impl Fn(&HttpStream) -> bool) -> Vec<StreamIx> {
-        let all = self.calls.streams.iter().enumerate();
-        all.filter(|(_, stream)| wanted(stream)).map(|(ix, _)| StreamIx(ix)).collect()
+    /// Lists the wanted ones among the streams that a run has opened or been asked for.
+    pub(super) fn streams_of(
+        &self,
+        run: RunIx,
+        wanted: impl Fn(&HttpStream) -> bool,
+    ) -> Vec<StreamIx> {
+        let all = self.calls.streams_by_run.get(&run).into_iter().flatten().copied();
+        all.filter(|ix| wanted(&self.calls.streams[ix.0])).collect()
     }
 
     /// Returns whether a peer has accepted one of a run's streams `since` then.
     pub(super) fn has_accepted(&self, run: RunIx, peer: NodeId, since: Mono) -> bool {
-        let recent = self.streams_where(|it| it.caller == run && it.accepted_at >= Some(since));
+        let recent = self.streams_of(run, |it| it.caller == run && it.accepted_at >= Some(since));
         recent.into_iter().any(|ix| self.host_of(ix) == peer)
     }
 
@@ -117,16 +125,16 @@ impl Mesh {
     pub(super) fn send_on_kept(&mut self, call: CallIx, peer: NodeId) -> bool {
         let exchange = &self.calls.exchanges[call.0];
         let serving = self.running_core(exchange.run).serving_endpoint(peer);
-        let kept = self.calls.streams.iter().rposition(|stream| {
+        let kept = self.streams_of(exchange.run, |stream| {
             let host = &self.runs[stream.host.0];
             stream.caller == exchange.run
                 && stream.state == State::Kept
                 && host.node_id == peer
                 && (serving == Some(host.main) || stream.ignores_rules)
         });
-        let Some(kept) = kept.filter(|_| exchange.call.may_reuse()) else { return false };
+        let Some(&kept) = kept.last().filter(|_| exchange.call.may_reuse()) else { return false };
         self.exchange(call).was_kept = true;
-        self.send_request(call, StreamIx(kept));
+        self.send_request(call, kept);
         true
     }
 
@@ -193,15 +201,17 @@ impl Mesh {
 
     /// Closes every kept stream, as the gateways do after a while.
     pub(in crate::agents) fn close_kept_streams(&mut self) {
-        for ix in self.streams_where(|stream| stream.state == State::Kept) {
-            self.close_as_caller(ix);
+        for ix in (0..self.calls.streams.len()).map(StreamIx) {
+            if self.calls.streams[ix.0].state == State::Kept {
+                self.close_as_caller(ix);
+            }
         }
     }
 
     /// Ends a run's streams to and from the peers that have lost their access.
     pub(in crate::agents) fn cut_calls(&mut self, run: RunIx, is_meant: impl Fn(&Run) -> bool) {
         self.cut_callers(run, &is_meant);
-        let outgoing = self.streams_where(|stream| {
+        let outgoing = self.streams_of(run, |stream| {
             stream.caller == run
                 && stream.state != State::Closed
                 && !stream.ignores_rules
@@ -226,7 +236,7 @@ impl Mesh {
 
     /// Lets the streams to a run that has ended time out.
     pub(in crate::agents) fn silence_streams(&mut self, host: RunIx) {
-        for ix in self.streams_where(|it| it.host == host && it.state != State::Closed) {
+        for ix in self.streams_of(host, |it| it.host == host && it.state != State::Closed) {
             self.give_up_later(ix);
         }
     }
