@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::network::{Host, Network};
 use super::options::Options;
-use super::usage::Meter;
+use super::usage::{Meter, Metrics};
 
 /// The name that stands for all of a fleet's `members`.
 pub const TAG: &str = "tag:worker";
@@ -213,11 +213,15 @@ impl Relay {
         Ok(())
     }
 
+    /// Stops the relay cleanly.
+    pub fn stop(&mut self) -> Result<()> {
+        self.daemon.signal(Signal::SIGTERM)?;
+        self.daemon.wait_exit()
+    }
+
     /// Returns the number of links of the relay's node.
     pub fn links(&self) -> Result<usize> {
-        let metrics = self.daemon.request("/v1/metrics", None)?;
-        let links = metrics.lines().find_map(|line| line.strip_prefix("homing_links "));
-        Ok(links.context("the relay reports no links")?.parse()?)
+        Ok(Metrics::of(&self.daemon)?.sum("links") as usize)
     }
 }
 

@@ -17,6 +17,7 @@ mod moves;
 mod network;
 mod open;
 mod options;
+mod outage;
 mod overload;
 mod removal;
 pub(super) mod results;
@@ -97,6 +98,7 @@ fn measure_inside(options: &Options, scratch: PathBuf) -> Result<bool> {
         Measurement::Failover => failover::measure(&network, options, &mut results),
         Measurement::Overload => overload::measure(&network, options, &mut results),
         Measurement::Fan => fan::measure(&network, options, &mut results),
+        Measurement::Outage => outage::measure(&network, options, &mut results),
         Measurement::Churn => churn::measure(&network, options, &mut results),
         Measurement::Trips => trips::measure(&network, options, &mut results),
         Measurement::Open => open::measure(&network, options, &mut results),

@@ -7,6 +7,7 @@ use anyhow::{Context, Result, bail, ensure};
 
 use super::churn::BATCHES;
 use super::failover::Fault;
+use super::outage::Outage;
 
 pub const USAGE: &str = "\
 usage: cargo xtask bench fleet [MEASUREMENT...] [OPTIONS]
@@ -41,6 +42,11 @@ fan: one hub calls all members, all call one, and all call one that restarts; sl
   --sizes N,N...     Start a fleet of each of these sizes [default: 40,150,500]
   --baseline PATH    Allow hubs half of this binary's CPU time per peer at the first size
 
+outage: the only relay goes away, or all members restart, while each makes a first call a minute
+  --sizes N,N...     Start a fleet of each of these sizes [default: 100,400]
+  --outages LIST     Any of restart, freeze, kill, members and tagkill [default: all five]
+  --window SECONDS   How long the relay is frozen or dead [default: 60]
+
 churn: short-lived members call one server, which is idle for a --window before and afterwards
   --callers N        The number of such members [default: 5000]
   --settle SECONDS   The wait before the first window [default: 40]
@@ -62,6 +68,7 @@ pub enum Measurement {
     Failover,
     Overload,
     Fan,
+    Outage,
     Churn,
     Trips,
     Open,
@@ -88,6 +95,7 @@ pub struct Options {
     pub members: usize,
     pub rate: u32,
     pub faults: Vec<Fault>,
+    pub outages: Vec<Outage>,
     pub share_percent: u32,
     pub callers: usize,
     pub rest: Duration,
@@ -111,6 +119,7 @@ impl Options {
             members: 50,
             rate: 10,
             faults: Fault::ALL.to_vec(),
+            outages: Outage::ALL.to_vec(),
             share_percent: 5,
             callers: 5_000,
             rest: Duration::from_secs(120),
@@ -141,6 +150,7 @@ impl Options {
             "failover" => self.measurements.push(Measurement::Failover),
             "overload" => self.measurements.push(Measurement::Overload),
             "fan" => self.measurements.push(Measurement::Fan),
+            "outage" => self.measurements.push(Measurement::Outage),
             "churn" => self.measurements.push(Measurement::Churn),
             "trips" => self.measurements.push(Measurement::Trips),
             "open" => self.measurements.push(Measurement::Open),
@@ -162,6 +172,9 @@ impl Options {
             "--rate" => self.rate = positive(value()?)?,
             "--faults" => {
                 self.faults = value()?.split(',').map(Fault::named).collect::<Result<_>>()?
+            }
+            "--outages" => {
+                self.outages = value()?.split(',').map(Outage::named).collect::<Result<_>>()?
             }
             "--share" => self.share_percent = positive(value()?)?,
             "--callers" => self.callers = positive(value()?)?,
@@ -200,6 +213,7 @@ mod tests {
             "--members 1",
             "--window",
             "--faults melt",
+            "--outages stop",
             "--callers 4",
             "idle --baseline /",
             "x",

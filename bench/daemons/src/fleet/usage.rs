@@ -1,4 +1,4 @@
-//! Reads from the kernel what daemons have used, without waking them.
+//! Reads what daemons have used: from the kernel, which does not wake them, or from their metrics.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -45,6 +45,24 @@ impl<'a> Meter<'a> {
 
     pub fn read(&self) -> Result<Usage> {
         Ok(since(&[self.daemon], &self.before)?.remove(0))
+    }
+}
+
+/// A daemon's own counters at one moment.
+pub struct Metrics(String);
+
+impl Metrics {
+    pub fn of(daemon: &Daemon) -> Result<Self> {
+        daemon.request("/v1/metrics", None).map(Self)
+    }
+
+    /// Adds up the samples of `homing_NAME`, whatever their labels.
+    pub fn sum(&self, name: &str) -> f64 {
+        let value = |line: &str| {
+            let rest = line.strip_prefix("homing_")?.strip_prefix(name)?;
+            rest.strip_prefix([' ', '{'])?.rsplit(' ').next()?.parse::<f64>().ok()
+        };
+        self.0.lines().filter_map(value).sum()
     }
 }
 
@@ -126,6 +144,14 @@ mod tests {
             process_seconds,
             written_bytes: 0,
         }
+    }
+
+    #[test]
+    fn a_metric_is_summed_over_its_labels_but_not_over_longer_names() {
+        let text =
+            "homing_links 3\nhoming_links_total 9\nhoming_in{a=\"b c\"} 1\nhoming_in{a=\"d\"} 4";
+        let metrics = Metrics(text.to_owned());
+        assert_eq!([metrics.sum("links"), metrics.sum("in")], [3.0, 5.0]);
     }
 
     #[test]
