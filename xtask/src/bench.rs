@@ -58,7 +58,9 @@ pub fn all(root: &Path, args: &[String]) -> Result<bool> {
     let selected = match args {
         [] => DEFAULT.to_vec(),
         [name, rest @ ..] if name == "fleet" || name == "replicas" => {
-            let mut program = program(root)?;
+            // Unoptimised, thousands of light clients would take the processors from their relay.
+            let profile = if rest.iter().any(|arg| arg == "crowd") { "release" } else { "debug" };
+            let mut program = program(root, profile)?;
             if !rest.iter().any(|arg| ["--binary", "--help", "-h"].contains(&arg.as_str())) {
                 program.env("HOMING_BIN", run::binary(root, "release")?);
             }
@@ -89,13 +91,15 @@ fn cargo_bench(root: &Path, package: &str, name: &str) -> Result<bool> {
 
 fn daemons(root: &Path, name: &str) -> Result<bool> {
     let binary = run::binary(root, "release")?;
-    Ok(program(root)?.arg(name).env("HOMING_BIN", binary).status()?.success())
+    Ok(program(root, "debug")?.arg(name).env("HOMING_BIN", binary).status()?.success())
 }
 
 /// Builds the program in `bench/daemons`.
-fn program(root: &Path) -> Result<Command> {
-    run::cargo(root, &["build", "--quiet", "--package", "homing-bench"]).text()?;
-    Ok(Command::new(root.join(run::target_dir(root)).join("debug/homing-bench")))
+fn program(root: &Path, profile: &str) -> Result<Command> {
+    let name = if profile == "debug" { "dev" } else { profile };
+    // With `--package`, the dependencies would get other features, and be compiled a second time.
+    run::cargo(root, &["build", "--quiet", "--bin", "homing-bench", "--profile", name]).text()?;
+    Ok(Command::new(root.join(run::target_dir(root)).join(profile).join("homing-bench")))
 }
 
 fn anchor(root: &Path) -> Result<bool> {

@@ -3,6 +3,7 @@
 //! They are not part of xtask, because every task would then wait for `homing-testing` to compile.
 
 mod agent;
+mod clients;
 mod clusters;
 mod fleet;
 mod forecast;
@@ -33,6 +34,7 @@ fn dispatch(args: &[String]) -> Result<bool> {
     let measure = match name.as_str() {
         "fleet" => return fleet::measure(rest),
         "replicas" => return replicas::measure(rest),
+        "clients" => return clients::run(rest),
         "agent" => agent::measure,
         "clusters" => clusters::measure,
         "forecast" => forecast::measure,

@@ -98,6 +98,11 @@ impl<'a> Fleet<'a> {
         Ok(())
     }
 
+    /// Returns the token with which `members` join.
+    pub fn token(&self) -> &str {
+        &self.token
+    }
+
     /// Starts a member's daemon without waiting for it.
     pub fn start(&mut self, index: usize) -> Result<()> {
         self.members[index].spawn(&["--join", &self.token])

@@ -7,6 +7,7 @@
 //! whatever reason. The kernel then ends every daemon, and the shell removes their homes.
 
 mod churn;
+mod crowd;
 mod failing;
 mod failover;
 mod fan;
@@ -97,6 +98,7 @@ fn measure_inside(options: &Options, scratch: PathBuf) -> Result<bool> {
         Measurement::Moves => moves::measure(&network, options, &mut results),
         Measurement::Failover => failover::measure(&network, options, &mut results),
         Measurement::Overload => overload::measure(&network, options, &mut results),
+        Measurement::Crowd => crowd::measure(&network, options, &mut results),
         Measurement::Fan => fan::measure(&network, options, &mut results),
         Measurement::Outage => outage::measure(&network, options, &mut results),
         Measurement::Churn => churn::measure(&network, options, &mut results),

@@ -38,6 +38,10 @@ overload: a fleet starts at once while its relay is short of CPU for one --windo
   --members N        The size of the fleet [default: 50]
   --share PERCENT    The share of the time in which the relay runs [default: 5]
 
+crowd: one relay with light clients, which are idle for a --window and then return after its restart
+  --clients N        Their number, which must be below half of `ulimit -Hn` [default: 8000]
+  --settle SECONDS   The wait before the window [default: 40]
+
 fan: one hub calls all members, all call one, and all call one that restarts; slow jobs to a tag
   --sizes N,N...     Start a fleet of each of these sizes [default: 40,150,500]
   --baseline PATH    Allow hubs half of this binary's CPU time per peer at the first size
@@ -67,6 +71,7 @@ pub enum Measurement {
     Moves,
     Failover,
     Overload,
+    Crowd,
     Fan,
     Outage,
     Churn,
@@ -97,6 +102,7 @@ pub struct Options {
     pub faults: Vec<Fault>,
     pub outages: Vec<Outage>,
     pub share_percent: u32,
+    pub clients: usize,
     pub callers: usize,
     pub rest: Duration,
     pub requests: usize,
@@ -121,6 +127,7 @@ impl Options {
             faults: Fault::ALL.to_vec(),
             outages: Outage::ALL.to_vec(),
             share_percent: 5,
+            clients: 8_000,
             callers: 5_000,
             rest: Duration::from_secs(120),
             requests: 10_000,
@@ -149,6 +156,7 @@ impl Options {
             "moves" => self.measurements.push(Measurement::Moves),
             "failover" => self.measurements.push(Measurement::Failover),
             "overload" => self.measurements.push(Measurement::Overload),
+            "crowd" => self.measurements.push(Measurement::Crowd),
             "fan" => self.measurements.push(Measurement::Fan),
             "outage" => self.measurements.push(Measurement::Outage),
             "churn" => self.measurements.push(Measurement::Churn),
@@ -177,6 +185,7 @@ impl Options {
                 self.outages = value()?.split(',').map(Outage::named).collect::<Result<_>>()?
             }
             "--share" => self.share_percent = positive(value()?)?,
+            "--clients" => self.clients = positive(value()?)?,
             "--callers" => self.callers = positive(value()?)?,
             "--rest" => self.rest = Duration::from_secs(value()?.parse()?),
             "--requests" => self.requests = positive(value()?)?,

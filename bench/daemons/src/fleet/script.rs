@@ -1,4 +1,5 @@
-//! Runs the Python scripts that make the system calls which the standard library lacks.
+//! Runs a helper that takes commands on its input: the light clients, or a Python script that makes
+//! the system calls which the standard library lacks.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -6,16 +7,19 @@ use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result};
 
-/// A running Python script. Dropping it ends the process.
+/// A running helper. Dropping it ends the process.
 pub struct Script(Child);
 
 impl Script {
-    /// Starts the script at `path` in the repository.
+    /// Starts the Python script at `path` in the repository.
     pub fn start(path: &str, args: &[&str]) -> Result<Self> {
         let mut command = Command::new("python3");
         command.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path)).args(args);
-        let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
-        Ok(Self(child.context("starting `python3`; install Python 3.9 or later")?))
+        Self::spawn(command).context("starting `python3`; install Python 3.9 or later")
+    }
+
+    pub fn spawn(mut command: Command) -> Result<Self> {
+        Ok(Self(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?))
     }
 
     pub fn write(&mut self, text: &str) -> Result<()> {
