@@ -16,7 +16,6 @@ use crate::limits::{
     CHUNK_BYTES_MAX, FIELDS_MAX, HEAD_BYTES_MAX, HTTP2_WINDOW_BYTES, LINGER_IDLE_MAX, LINGER_MAX,
     REQUESTS_PER_CONNECTION_MAX,
 };
-use crate::shared::is_upgrade;
 
 /// Returns an HTTP/1 server with the limits on a request's head and trailers.
 #[must_use]
@@ -62,8 +61,7 @@ impl LastRequest {
     /// Notes a request.
     pub fn set(&self, request: &Request<Incoming>) {
         self.is_http10.store(request.version() == Version::HTTP_10, Relaxed);
-        // Frames follow an upgrade at once, and are as unread as a body if it is declined.
-        self.has_body.store(!request.body().is_end_stream() || is_upgrade(request), Relaxed);
+        self.has_body.store(!request.body().is_end_stream(), Relaxed);
     }
 
     /// Decides how to close the connection once hyper has ended with this result.

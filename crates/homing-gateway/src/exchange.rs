@@ -211,12 +211,12 @@ impl<'a> Exchange<'a> {
         if !self.was_kept {
             note_farewell(connection, &response);
         }
-        let Some(record) = record else { return Ok(response.map(Received::Plain)) };
+        let Some(record) = record else { return Ok(response.map(Received::unrecorded)) };
         record.on_response(response.status(), response.headers());
         if response.body().is_end_stream() {
             record.on_end(None);
         }
-        Ok(response.map(|body| Received::Recorded(body, record)))
+        Ok(response.map(|body| Received { body, record: Some(record) }))
     }
 
     pub(crate) fn request(&self, connection: &Connection) -> Result<Request<Outgoing>, Failure> {

@@ -44,7 +44,7 @@ pub const FAREWELL_GIVEN: &str = "homing-farewell=given";
 
 /// The parameters of a kept connection, which every proxy removes.
 pub const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
-pub(crate) const PROXY_CONNECTION: HeaderName = HeaderName::from_static("proxy-connection");
+const PROXY_CONNECTION: HeaderName = HeaderName::from_static("proxy-connection");
 const HTTP2_SETTINGS: HeaderName = HeaderName::from_static("http2-settings");
 
 /// Prepares request headers for the next hop, removes those matching `dropped`, and returns the
@@ -151,7 +151,7 @@ fn join_lengths(headers: &mut HeaderMap) {
     }
 }
 
-pub(crate) fn switch(headers: &mut HeaderMap, to: HeaderValue) {
+fn switch(headers: &mut HeaderMap, to: HeaderValue) {
     headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
     headers.insert(UPGRADE, to);
 }

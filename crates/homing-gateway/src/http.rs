@@ -145,7 +145,7 @@ async fn proxy(
             let response = Box::pin(external.send(gateway, *request)).await?;
             relay_response(
                 gateway,
-                response.map(Received::Plain).map(Forwarded::new),
+                response.map(Received::unrecorded).map(Forwarded::new),
                 version,
                 near,
             )

@@ -13,7 +13,7 @@
 //! Only the daemon's user and root may connect (checked on Linux), and requests from web pages are
 //! refused. See `docs/reference/gateway.md`. Trust, names and transport are hidden behind [`Mesh`].
 //!
-//! Exposed services share the duties of a proxy: [`hop`], [`client`], [`downstream`] and [`shared`].
+//! Exposed services share the duties of a proxy: [`hop`], [`client`] and [`downstream`].
 
 mod affinity;
 mod answer;
@@ -41,13 +41,12 @@ pub mod outcome;
 mod owner;
 mod pool;
 mod problem;
-pub mod received;
+mod received;
 mod replay;
 mod running;
 mod seldom;
 mod serve;
 mod sessions;
-pub mod shared;
 mod socks;
 mod splice;
 mod target;

@@ -1,4 +1,4 @@
-//! The body of a message from the previous hop, whichever way it came.
+//! The body of a response from the next hop, which the call log follows if that is a peer.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -8,36 +8,32 @@ use bytes::Bytes;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 
 use crate::mesh::RequestRecord;
-use crate::shared::SharedBody;
 
-/// A request's or response's body.
-pub enum Received {
-    /// From a connection that hyper reads.
-    Plain(Incoming),
-    /// A peer's response in HTTP/2, which the call log cannot read from the stream.
-    Recorded(Incoming, Arc<dyn RequestRecord>),
-    /// A request from a [shared stream](crate::shared).
-    Shared(SharedBody),
+/// A response's body.
+pub(crate) struct Received {
+    pub(crate) body: Incoming,
+    pub(crate) record: Option<Arc<dyn RequestRecord>>,
 }
 
 /// Why a body is incomplete.
 #[derive(Debug, thiserror::Error)]
-pub enum BodyError {
+pub(crate) enum BodyError {
     /// Its connection has failed.
     #[error(transparent)]
-    Plain(hyper::Error),
-    /// Its request or its shared stream has been reset.
-    #[error(transparent)]
-    Shared(h2::Error),
-    /// The peer's daemon got only a part of it.
+    Connection(hyper::Error),
+    /// It has ended before the response that the client waits for.
     #[error("the body was truncated")]
     Truncated,
 }
 
 impl Received {
+    pub(crate) fn unrecorded(body: Incoming) -> Self {
+        Self { body, record: None }
+    }
+
     /// Shows a response's next frame, error or end to the call log.
-    fn record(&self, next: Option<&Result<Frame<Bytes>, BodyError>>) {
-        let Self::Recorded(_, record) = self else { return };
+    fn record(&self, next: Option<&hyper::Result<Frame<Bytes>>>) {
+        let Some(record) = &self.record else { return };
         match next {
             Some(Ok(frame)) => {
                 if let Some(data) = frame.data_ref() {
@@ -58,31 +54,19 @@ impl Body for Received {
     type Error = BodyError;
 
     fn poll_frame(
-        self: Pin<&mut Self>,
+        mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
-        let this = self.get_mut();
-        let frame = ready!(match this {
-            Self::Plain(body) | Self::Recorded(body, _) => {
-                Pin::new(body).poll_frame(cx).map_err(BodyError::Plain)
-            }
-            Self::Shared(body) => body.poll_frame(cx),
-        });
-        this.record(frame.as_ref());
-        Poll::Ready(frame)
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        self.record(frame.as_ref());
+        Poll::Ready(frame).map_err(BodyError::Connection)
     }
 
     fn is_end_stream(&self) -> bool {
-        match self {
-            Self::Plain(body) | Self::Recorded(body, _) => body.is_end_stream(),
-            Self::Shared(body) => body.remaining() == Some(0),
-        }
+        self.body.is_end_stream()
     }
 
     fn size_hint(&self) -> SizeHint {
-        match self {
-            Self::Plain(body) | Self::Recorded(body, _) => body.size_hint(),
-            Self::Shared(body) => body.remaining().map_or_else(SizeHint::new, SizeHint::with_exact),
-        }
+        self.body.size_hint()
     }
 }

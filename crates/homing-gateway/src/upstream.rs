@@ -231,6 +231,6 @@ impl Upstream {
         let (response, host) = tokio::try_join!(sending, opening)?;
         connection.host = host;
         note_farewell(&mut connection, &response);
-        Ok((response.map(Received::Plain), connection))
+        Ok((response.map(Received::unrecorded), connection))
     }
 }

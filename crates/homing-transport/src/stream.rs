@@ -67,6 +67,7 @@ struct Reply {
     draining: Option<bool>,
     #[n(4)]
     promise_ms: Option<u32>,
+    /// Only older hosts set this.
     #[n(5)]
     shareable: Option<bool>,
     #[n(7)]
@@ -259,12 +260,6 @@ impl IncomingStream {
     pub fn promise_answers(&mut self) {
         let promise = self.promises.make(in_use::rtt(&self.connection));
         self.reply.promise_ms = Some(promise.as_millis() as u32);
-    }
-
-    /// Lets the peer share the stream among HTTP requests, once it is accepted.
-    #[doc(hidden)]
-    pub fn offer_sharing(&mut self) {
-        self.reply.shareable = Some(true);
     }
 
     /// Tells the peer how the service is treated, once the stream is accepted.

@@ -9,9 +9,7 @@ use futures_util::{FutureExt, TryFutureExt};
 use homing_api::{ApiError, Code};
 use homing_gateway::downstream::{self, Close, DeferredError, FlushWatch, LastRequest};
 use homing_gateway::hop::{INTERCHANGEABLE, ON_DEMAND, STICKY, UNPROCESSED};
-use homing_gateway::received::Received;
 use homing_gateway::seldom;
-use homing_gateway::shared::{declining, is_upgrade, switching};
 use homing_mcp::headers::{SESSION_ID, VERSION};
 use homing_streams::streams::{Activity, Stream};
 use http_body_util::{Either, Full};
@@ -20,7 +18,6 @@ use hyper::header::{CONNECTION, CONTENT_TYPE, HeaderValue};
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode, Version};
 use hyper_util::rt::TokioIo;
-use parking_lot::Mutex;
 use tracing::{Instrument, Span, debug};
 
 use super::context::{Content, StreamContext};
@@ -31,11 +28,11 @@ use super::guard::{self, FormCheck, Refusal};
 use super::limits::{HEADER_TIMEOUT, HTTP2_PING};
 use super::problem::problem;
 use super::process::Caller;
-use super::record::{OptionalBody, Record, RecordedBody};
+use super::record::{Record, RecordedBody};
 use super::replay::ReplayStream;
 use super::tasks::{self, ScreenedBody};
 use super::tools::{RequestBody, ResponseBody};
-use super::{continuing, farewell, headers, origin, roots, run, sessions, shared, tools};
+use super::{continuing, farewell, headers, origin, roots, run, sessions, tools};
 
 /// The rest of a request's body that hyper can skip with one read. After more, it closes.
 const SKIPPED_BYTES_MAX: u64 = 8 << 10;
@@ -103,29 +100,12 @@ async fn connection(
         }
     };
     let last = LastRequest::default();
-    let upgrade = Mutex::new(None);
-    let answer = service_fn(|mut request: Request<Incoming>| {
+    let answer = service_fn(|request: Request<Incoming>| {
         let context = context.clone();
         let activity = activity.clone();
         let tally = failures.begin();
         last.set(&request);
-        let is_upgrade = is_upgrade(&request);
-        let is_shared = is_upgrade && context.place.try_share();
-        if is_shared {
-            *upgrade.lock() = Some(hyper::upgrade::on(&mut request));
-        }
-        async move {
-            if is_shared {
-                return Ok(switching(OptionalBody(None)));
-            }
-            if is_upgrade {
-                debug!("the caller has too many shared streams");
-                return Ok(declining(OptionalBody(None)));
-            }
-            let request = request.map(Received::Plain);
-            let response = answer_counted(request, &context, &activity, tally).await;
-            Ok::<_, Infallible>(response.map(|body| OptionalBody(Some(body))))
-        }
+        async move { Ok::<_, Infallible>(answer_counted(request, &context, &activity, tally).await) }
     });
     if is_http2 {
         let mut server = downstream::http2();
@@ -147,10 +127,6 @@ async fn connection(
     let serving = async { serve_or_drain!(Pin::new(&mut served), closing) };
     let ended = downstream::watch_flushes(serving).await;
     let Some(mut io) = served.into_parts().map(|parts| parts.io.into_inner().0) else {
-        let upgrade = upgrade.lock().take();
-        if let Some(upgrade) = upgrade {
-            Box::pin(shared::serve(upgrade, &context, &activity)).await;
-        }
         return ended;
     };
     if activity.owes_farewell() {
@@ -182,8 +158,8 @@ async fn stay_cancellable(stream: &mut Stream, context: &StreamContext) {
 
 /// Answers a request, which counts as running until its response is complete, and is then recorded.
 /// While the agent drains or the target fails, the response tells the client to connect again.
-pub(super) async fn answer_counted(
-    mut request: Request<Received>,
+async fn answer_counted(
+    mut request: Request<Incoming>,
     context: &Arc<StreamContext>,
     activity: &Arc<Activity>,
     mut tally: Tally,
@@ -259,7 +235,7 @@ pub(super) async fn answer_counted(
 
 /// Applies the caller's rules to a request, and passes it on if they allow it.
 async fn answer(
-    request: Request<Received>,
+    request: Request<Incoming>,
     context: &Arc<StreamContext>,
     activity: &Activity,
     record: &mut Record,

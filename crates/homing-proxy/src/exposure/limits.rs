@@ -12,9 +12,6 @@ pub(super) const FILE_BYTES_MAX: u64 = 16 * 1_024 * 1_024;
 pub(super) const CHANGES_SHOWN: Duration = Duration::from_secs(600);
 /// The streams that a service serves at once. Further ones wait.
 pub(super) const STREAMS_MAX: usize = 16_384;
-/// The shared streams of one peer to one service, each of which may hold 64 MiB unread. A gateway
-/// needs one for each name by which it calls the host. Further upgrades are declined.
-pub(super) const SHARED_PER_PEER_MAX: usize = 8;
 /// A peer gets another place while it holds less than this many times the free ones. One peer alone
 /// can therefore take seven eighths.
 pub(super) const HELD_PER_FREE_MAX: usize = 7;

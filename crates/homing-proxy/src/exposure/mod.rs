@@ -59,7 +59,6 @@ pub mod secret;
 mod secret_files;
 mod serve;
 mod sessions;
-mod shared;
 mod sources;
 mod staged;
 mod startup;

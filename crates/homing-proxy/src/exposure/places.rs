@@ -11,7 +11,7 @@ use homing_base::NodeId;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use super::limits::{HELD_PER_FREE_MAX, SHARED_PER_PEER_MAX, WAITING_PER_PEER_MAX};
+use super::limits::{HELD_PER_FREE_MAX, WAITING_PER_PEER_MAX};
 
 /// A fixed number of places, and the calls that wait for one.
 #[derive(Clone, Debug)]
@@ -38,8 +38,6 @@ struct State {
 #[derive(Debug, Default)]
 struct Account {
     held: usize,
-    /// The tickets of the held places whose streams are shared.
-    shared: BTreeSet<u64>,
     turn: u64,
     waiting: BTreeMap<u64, oneshot::Sender<()>>,
 }
@@ -70,13 +68,6 @@ impl Place {
     pub(super) fn is_wanted(&self) -> bool {
         self.places.is_crowded()
     }
-
-    /// Counts this place's stream as shared. Returns `false` if its peer has too many of those.
-    pub(super) fn try_share(&self) -> bool {
-        self.places.0.lock().change(self.peer, |account| {
-            account.shared.len() < SHARED_PER_PEER_MAX && account.shared.insert(self.ticket)
-        })
-    }
 }
 
 impl Drop for Place {
@@ -85,7 +76,6 @@ impl Drop for Place {
         let released = state.change(self.peer, |account| {
             let released = usize::from(account.waiting.remove(&self.ticket).is_none());
             account.held -= released;
-            account.shared.remove(&self.ticket);
             released
         });
         state.free += released;

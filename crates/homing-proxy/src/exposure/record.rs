@@ -195,26 +195,3 @@ impl Body for RecordedBody {
         self.body.size_hint()
     }
 }
-
-/// A [`RecordedBody`], or none for the upgrade to a shared stream, which is not a call.
-pub(super) struct OptionalBody(pub(super) Option<RecordedBody>);
-
-impl Body for OptionalBody {
-    type Data = Bytes;
-    type Error = BoxError;
-
-    fn poll_frame(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
-        self.get_mut().0.as_mut().map_or(Poll::Ready(None), |body| Pin::new(body).poll_frame(cx))
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.0.as_ref().is_none_or(Body::is_end_stream)
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.0.as_ref().map_or(SizeHint::with_exact(0), Body::size_hint)
-    }
-}

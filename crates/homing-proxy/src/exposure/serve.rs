@@ -106,15 +106,8 @@ impl RunningService {
             }
         };
         let upstream = upstream_of(&content).cloned();
-        // A command may speak HTTP itself, and the workers of a group take turns by the stream.
-        let may_share = entry.options.mode != Mode::Tcp
-            && !matches!(content, Content::Command(_))
-            && group.is_none();
         let listener = streams.listen(entry.name.clone(), entry.protocol(), group)?;
         listener.announce(entry.handling());
-        if may_share {
-            listener.offer_sharing();
-        }
         if entry.options.mode != Mode::Tcp {
             listener.admit_late_streams();
         }

@@ -129,11 +129,6 @@ impl Streams {
         if !self.is_draining() && !service.is_reserved() {
             incoming.promise_answers();
         }
-        if !is_late
-            && self.tables().listeners.get(&service).is_some_and(|queues| queues.offers_sharing)
-        {
-            incoming.offer_sharing();
-        }
         if let Some(queues) = self.tables().listeners.get(&service) {
             incoming.announce(queues.handling);
         }

@@ -48,7 +48,6 @@ pub(super) type Place = (Protocol, mpsc::OwnedPermit<Stream>);
 pub(super) struct Queues {
     pub(super) protocol: Protocol,
     pub(super) admits_late: bool,
-    pub(super) offers_sharing: bool,
     pub(super) handling: Handling,
     group: Option<Group>,
     /// The queue whose turn it is comes first.
@@ -121,14 +120,6 @@ impl Listener {
     pub fn admit_late_streams(&self) {
         if let Some(queues) = self.streams.tables().listeners.get_mut(&self.service) {
             queues.admits_late = true;
-        }
-    }
-
-    /// Tells later callers of the service that they may share a stream among HTTP requests.
-    #[doc(hidden)]
-    pub fn offer_sharing(&self) {
-        if let Some(queues) = self.streams.tables().listeners.get_mut(&self.service) {
-            queues.offers_sharing = true;
         }
     }
 
@@ -234,7 +225,6 @@ impl Streams {
         let first = Queues {
             protocol,
             admits_late: false,
-            offers_sharing: false,
             handling: Handling::default(),
             group,
             senders: VecDeque::new(),

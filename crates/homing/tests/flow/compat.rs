@@ -445,7 +445,7 @@ fn streams(from: &Home, to: &Home, name: &str) {
     std::fs::create_dir(to.path("site")).unwrap();
     std::fs::write(to.path("site/index.html"), "a page").unwrap();
     to.json(&["expose", to.path("site").to_str().unwrap()]);
-    // A gateway of 0.3.0 shares its stream from the second request on.
+    // A gateway of 0.3.0 shares its stream from the second request on, if the host offers that.
     for _ in 0..3 {
         let page = request_to(from, "GET", name, "site");
         assert!(page.starts_with("HTTP/1.1 200") && page.contains("a page"), "{page}");

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use homing_api::exposures::Target;
-use homing_gateway::received::Received;
 use http_body_util::Either;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -94,7 +93,7 @@ impl TrialRoute {
 
     async fn forward(&self, request: Request<Incoming>) -> Option<Answer> {
         let Host { agent, entry, content, .. } = &*self.host;
-        let request = request.map(|body| RequestBody::new(Received::Plain(body), Arc::default()));
+        let request = request.map(|body| RequestBody::new(body, Arc::default()));
         let request = roots::of_request(request, entry).ok()?;
         let (summary, fleets) = agent.caller(agent.node_id).await.ok()?;
         if let Content::Proxy(proxy) = content {

@@ -5,9 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, ready};
 
-use homing_gateway::received::{BodyError, Received};
 use homing_mcp::observe::Seen;
-use hyper::body::{Body, Bytes, Frame, SizeHint};
+use hyper::body::{Body, Bytes, Frame, Incoming, SizeHint};
 use tokio::sync::OwnedSemaphorePermit;
 
 /// Is told of each message in a body.
@@ -26,7 +25,7 @@ pub(crate) struct RequestBody {
 }
 
 enum Source {
-    Streamed(Received),
+    Streamed(Incoming),
     /// It has been read and judged. Empty once it has been passed on.
     Held {
         bytes: Bytes,
@@ -36,7 +35,7 @@ enum Source {
 
 impl RequestBody {
     /// Wraps a body, and adds to `received` the bytes that are read from the peer.
-    pub(crate) fn new(body: Received, received: Arc<AtomicU64>) -> Self {
+    pub(crate) fn new(body: Incoming, received: Arc<AtomicU64>) -> Self {
         Self {
             ahead: None,
             source: Source::Streamed(body),
@@ -59,12 +58,12 @@ impl RequestBody {
 
 impl Body for RequestBody {
     type Data = Bytes;
-    type Error = BodyError;
+    type Error = hyper::Error;
 
     fn poll_frame(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
         let this = self.get_mut();
         if let Some((bytes, _)) = this.ahead.take() {
             return Poll::Ready(Some(Ok(Frame::data(bytes))));

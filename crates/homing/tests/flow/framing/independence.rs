@@ -1,15 +1,9 @@
 //! Requests to one service do not hold each other up.
 
-use std::io::{BufReader, Cursor, Read, Write};
+use std::io::{BufReader, Read, Write};
 use std::sync::mpsc::{Receiver, channel};
 
-use homing_testing::{WAIT_LIMIT, until};
-use http_body_util::{BodyExt, Empty};
-use hyper::Request;
-use hyper::body::Bytes;
-use hyper::client::conn::http2::{SendRequest, handshake};
-use hyper_util::rt::{TokioExecutor, TokioIo};
-use tokio::io::AsyncReadExt;
+use homing_testing::WAIT_LIMIT;
 
 use super::World;
 use super::wire::{self, Message, Socket};
@@ -63,35 +57,6 @@ fn a_stalled_download_holds_up_neither_running_nor_new_requests() {
     writer.join().unwrap().unwrap();
 }
 
-#[test]
-fn an_older_gateway_may_share_eight_streams() {
-    let stage = Stage::unused();
-    let upgrade = || {
-        let request = "OPTIONS * HTTP/1.1\r\nConnection: upgrade\r\nUpgrade: homing-shared\r\n\r\n";
-        let mut socket = stage.world.forward().send(request);
-        let response = Message::read_head(&mut socket).unwrap();
-        (response.status() == "101").then_some(socket)
-    };
-    let mut held: Vec<_> = (0..8).map(|_| upgrade().unwrap()).collect();
-    assert!(upgrade().is_none());
-
-    for _ in 0..2 {
-        for call in ["/a", "/b", "/c"].map(|path| stage.begin(path)) {
-            call.finish();
-        }
-    }
-    assert!(stage.arrivals.try_recv().is_err());
-
-    tokio::runtime::Runtime::new().unwrap().block_on(async {
-        let mut sender = http2_on(held.pop().unwrap()).await;
-        let request = Request::get("http://host/").header("host", &stage.world.forward().host);
-        let response = sender.send_request(request.body(Empty::new()).unwrap());
-        answer(&mut stage.arrivals.recv_timeout(WAIT_LIMIT).unwrap());
-        assert_eq!(response.await.unwrap().collect().await.unwrap().to_bytes(), "ok");
-    });
-    until("a closed stream makes room", || upgrade().is_some());
-}
-
 /// Two agents with a kept stream to a server whose responses the test writes.
 struct Stage {
     world: World,
@@ -106,15 +71,6 @@ struct Call {
 
 impl Stage {
     fn new() -> Self {
-        let stage = Self::unused();
-        for path in ["/first", "/second"] {
-            stage.begin(path).finish();
-        }
-        stage
-    }
-
-    /// Starts the agents and the server, but opens no stream.
-    fn unused() -> Self {
         let (arrived, arrivals) = channel();
         let world = World::exposing(&wire::server(move |socket| {
             Message::read_head(socket)?.read_body(socket)?;
@@ -122,7 +78,11 @@ impl Stage {
             arrived.send(BufReader::new(socket.get_ref().try_clone()?)).ok();
             Ok(())
         }));
-        Self { world, arrivals }
+        let stage = Self { world, arrivals };
+        for path in ["/first", "/second"] {
+            stage.begin(path).finish();
+        }
+        stage
     }
 
     fn begin(&self, path: &str) -> Call {
@@ -139,25 +99,10 @@ impl Stage {
 
 impl Call {
     fn finish(mut self) {
-        answer(&mut self.server);
+        let answer = "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\nok";
+        wire::write(&mut self.server, answer).unwrap();
         let mut response = Message::read_head(&mut self.client).unwrap();
         response.read_body(&mut self.client).unwrap();
         assert_eq!(response.body, b"ok");
     }
-}
-
-fn answer(server: &mut Socket) {
-    let response = "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\nok";
-    wire::write(server, response).unwrap();
-}
-
-async fn http2_on(socket: Socket) -> SendRequest<Empty<Bytes>> {
-    let ahead = Cursor::new(socket.buffer().to_vec());
-    let socket = socket.into_inner();
-    socket.set_nonblocking(true).unwrap();
-    let (input, output) = tokio::net::TcpStream::from_std(socket).unwrap().into_split();
-    let io = TokioIo::new(tokio::io::join(AsyncReadExt::chain(ahead, input), output));
-    let (sender, connection) = handshake(TokioExecutor::new(), io).await.unwrap();
-    tokio::spawn(connection);
-    sender
 }
