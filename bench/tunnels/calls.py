@@ -47,6 +47,8 @@ LOADS: dict[str, tuple[str, Callable[[Stage, int, str], int]]] = {
     "1MB": ("web", partial(flood, 8, 1_000_000)),
     "tokens": ("events", partial(scripted, "tokens")),
     "paced": ("web", partial(scripted, "paced")),
+    "paced-tool": ("mcp", partial(scripted, "paced")),
+    "300ms": ("model", partial(scripted, "thinking")),
 }
 
 

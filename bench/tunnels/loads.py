@@ -3,10 +3,12 @@
 import asyncio
 import json
 import sys
+from contextlib import suppress
 
-EVENTS = 5004
+EVENTS, MODEL = 5004, 5005
 PACED_CALLS, PACED_PER_SECOND = 80, 20
 STREAMS, TOKENS, TOKENS_PER_SECOND = 100, 100, 40
+THINKING_CLIENTS, THINKING_CALLS, THINKING_SECONDS = 20, 10, 0.3
 ANSWER = '{"jsonrpc":"2.0","id":1,"result":{"content":[]}}'
 HEADERS = {
     "Content-Type": "application/json",
@@ -36,6 +38,21 @@ async def paced(port: int, path: str) -> int:
         await asyncio.sleep(1 / PACED_PER_SECOND)
     writer.close()
     return PACED_CALLS
+
+
+async def thinking(port: int, path: str) -> int:
+    """Has several clients call a server that takes as long as a model, and counts the calls."""
+
+    async def call(number: int) -> None:
+        await asyncio.sleep(THINKING_SECONDS * number / THINKING_CLIENTS)
+        reader, writer = await asyncio.open_connection("127.0.0.1", port)
+        for _ in range(THINKING_CALLS):
+            writer.write(post(port, path, tool_call(100)))
+            await reader.readuntil(ANSWER.encode())
+        writer.close()
+
+    await asyncio.gather(*map(call, range(THINKING_CLIENTS)))
+    return THINKING_CLIENTS * THINKING_CALLS
 
 
 async def tokens(port: int, path: str) -> int:
@@ -69,11 +86,21 @@ async def write_answer(reader: asyncio.StreamReader, writer: asyncio.StreamWrite
     return writer.close()
 
 
+async def think(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    head = f"HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: {len(ANSWER)}"
+    with suppress(asyncio.IncompleteReadError, ConnectionError):
+        while await reader.readuntil(tool_call(100).encode()):
+            await asyncio.sleep(THINKING_SECONDS)
+            writer.write(f"{head}\r\n\r\n{ANSWER}".encode())
+    writer.close()
+
+
 async def main(load: str, *args: str) -> None:
     if load == "serve":
         server = await asyncio.start_server(write_answer, "127.0.0.1", EVENTS, backlog=512)
-        await server.serve_forever()
-    run = {"paced": paced, "tokens": tokens}[load]
+        async with await asyncio.start_server(think, "127.0.0.1", MODEL):
+            await server.serve_forever()
+    run = {"paced": paced, "thinking": thinking, "tokens": tokens}[load]
     print(await asyncio.wait_for(run(int(args[0]), args[1]), 60))
 
 

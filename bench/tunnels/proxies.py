@@ -8,7 +8,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 
-from loads import ANSWER, EVENTS
+from loads import ANSWER, EVENTS, MODEL
 from stage import ADDR, A, B, Stage, retry
 from ways import WEB, certificate
 
@@ -17,7 +17,7 @@ POLICY = """default = "deny"
 [[rule]]
 from = "*"
 to = "*"
-services = ["web", "events"]
+services = ["web", "events", "model"]
 methods = ["POST"]
 
 [[rule]]
@@ -73,6 +73,7 @@ def homing(stage: Stage, program: str, *settings: str) -> Pair:
     b.start("--hostname", "b", "--listen", f"{ADDR[B]}:0", "--join", token, *flags)
     b.json("expose", WEB, "--name", "web", "--http")
     b.json("expose", EVENTS, "--name", "events", "--http")
+    b.json("expose", MODEL, "--name", "model", "--http")
     b.json("mcp", "expose", "--url", f"http://127.0.0.1:{WEB}/mcp")
     return working(stage, Pair(port, "/@b/", [a.process.pid, b.process.pid]))
 
@@ -100,9 +101,12 @@ def haproxy(stage: Stage) -> Pair:
         B: f"""bind {ADDR[B]}:{port} {tls}
             http-request deny unless METH_POST
             use_backend events if {{ path_beg /events }}
+            use_backend model if {{ path_beg /model }}
             server web 127.0.0.1:{WEB}
         backend events
-            server events 127.0.0.1:{EVENTS}""",
+            server events 127.0.0.1:{EVENTS}
+        backend model
+            server model 127.0.0.1:{MODEL}""",
     }
     files = {it: stage.file(f"haproxy-{it}", f"{common}\n{sections[it]}\n") for it in (B, A)}
     pids = [stage.start(it, "haproxy", "-f", files[it]) for it in files]
@@ -118,12 +122,14 @@ def nginx(stage: Stage) -> Pair:
         access_log {stage.dir}/access.log combined buffer=64k;"""
     far = f"""upstream web {{ server 127.0.0.1:{WEB}; {kept} }}
         upstream events {{ server 127.0.0.1:{EVENTS}; {kept} }}
+        upstream model {{ server 127.0.0.1:{MODEL}; {kept} }}
         server {{
             listen {ADDR[B]}:{port} ssl; ssl_protocols TLSv1.3;
             ssl_certificate {cert}; ssl_certificate_key {cert}.key;
             ssl_client_certificate {cert}; ssl_verify_client on;
             location / {{ limit_except POST {{ deny all; }} proxy_pass http://web; }}
             location /events {{ limit_except POST {{ deny all; }} proxy_pass http://events; }}
+            location /model {{ limit_except POST {{ deny all; }} proxy_pass http://model; }}
         }}"""
     near = f"""upstream b {{ server {ADDR[B]}:{port}; {kept} }}
         server {{
