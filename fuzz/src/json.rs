@@ -165,7 +165,8 @@ pub fn mcp_tasks(data: &[u8]) {
     for format in [Format::Json, Format::Events, Format::Grpc, Format::GrpcTask] {
         for lists in [false, true] {
             let mut output = Output::new(format, Asked { lists, ..Asked::default() });
-            output.push(data.to_vec().into(), &Guest).and_then(|_| output.finish(&Guest)).ok();
+            let pushed = output.push(data.to_vec().into(), &Guest, &mut drop);
+            pushed.and_then(|_| output.finish(&Guest)).ok();
         }
     }
 }

@@ -131,7 +131,12 @@ pub(super) fn members(json: &str) -> Result<Vec<(String, &str)>, Unreadable> {
     if all.len() > VALUES_MAX {
         return Err(Unreadable);
     }
-    let key = |raw: &str| parse::<String>(&format!("\"{raw}\"")).map(|key| folded(&key));
+    let key = |raw: &str| {
+        if !raw.contains('\\') {
+            return Ok(folded(raw));
+        }
+        parse::<String>(&format!("\"{raw}\"")).map(|key| folded(&key))
+    };
     all.into_iter().map(|(raw, value)| Ok((key(raw)?, value.get()))).collect()
 }
 

@@ -77,15 +77,21 @@ impl Output {
         self.asked.lists || (self.format == Format::Events && !self.asked.starts)
     }
 
-    /// Reads more of the response, and returns the bytes to pass on.
-    pub fn push(&mut self, bytes: Bytes, caller: &dyn Caller) -> Result<Bytes, Unreadable> {
+    /// Reads more of the response, and returns the bytes to pass on. Unless the response
+    /// [may change](Self::may_change), `found` gets each message of JSON that they complete.
+    pub fn push(
+        &mut self,
+        bytes: Bytes,
+        caller: &dyn Caller,
+        found: &mut dyn FnMut(Seen),
+    ) -> Result<Bytes, Unreadable> {
         match self.format {
             Format::Events if self.may_change() => {
                 return self.push_events(&bytes, caller).map(Bytes::from);
             }
             _ if self.asked.lists => return self.hold(&bytes).map(|()| Bytes::new()),
             Format::Grpc | Format::GrpcTask => self.watch_grpc(&bytes, caller),
-            Format::Json | Format::Events => self.watch(&bytes, caller),
+            Format::Json | Format::Events => self.watch(&bytes, caller, found),
         }
         // The result of a call may have a member of that name, but the call cannot list.
         let is_call = self.asked.starts && self.asked.methods == 1 && !self.asked.has_session;
@@ -120,7 +126,7 @@ impl Output {
     fn push_events(&mut self, mut rest: &[u8], caller: &dyn Caller) -> Result<Vec<u8>, Unreadable> {
         let mut passed = Vec::new();
         while let Some((token, text)) = self.lexer.read(&mut rest) {
-            self.watch(text, caller);
+            self.watch(text, caller, &mut drop);
             let is_filler =
                 matches!(token, Token::LineFeed | Token::Line { field: Field::Comment, .. });
             if self.unit.is_released && self.unit.has_list {
@@ -146,7 +152,7 @@ impl Output {
         if self.unit.held.len() > MESSAGE_BYTES_MAX { Err(Unreadable) } else { Ok(()) }
     }
 
-    fn watch(&mut self, bytes: &[u8], caller: &dyn Caller) {
+    fn watch(&mut self, bytes: &[u8], caller: &dyn Caller, found: &mut dyn FnMut(Seen)) {
         let Self { observer, asked, unit, .. } = self;
         observer.push(bytes, |seen| {
             unit.on_message(&seen, caller);
@@ -154,6 +160,7 @@ impl Output {
             if is_answer && !asked.lists && (seen.state.is_some() || seen.context.is_some()) {
                 claim(seen.task.as_deref(), seen.context.as_deref(), asked, caller);
             }
+            found(seen);
         });
         if let Some(seen) = observer.unfinished() {
             unit.on_message(&seen, caller);

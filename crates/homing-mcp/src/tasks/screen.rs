@@ -139,5 +139,8 @@ impl Role {
 /// finds a UUID in either case, and with or without its hyphens.
 pub fn folded(text: &str) -> String {
     let letters = text.chars().filter(|c| c.is_alphanumeric());
+    if text.is_ascii() {
+        return letters.map(|c| c.to_ascii_lowercase()).collect();
+    }
     letters.flat_map(char::to_uppercase).flat_map(char::to_lowercase).collect()
 }

@@ -48,7 +48,7 @@ fn passed(
 ) -> Result<Vec<u8>, Unreadable> {
     let mut passed = Vec::new();
     for piece in all.chunks(size) {
-        passed.extend(output.push(Bytes::copy_from_slice(piece), guest)?);
+        passed.extend(output.push(Bytes::copy_from_slice(piece), guest, &mut drop)?);
     }
     Ok([passed, output.finish(guest)?].concat())
 }

@@ -7,30 +7,22 @@
 //! ```
 //! Both answers have `Homing-Unprocessed`, so the caller can send the request elsewhere.
 
-use std::sync::{Arc, LazyLock};
-
 use homing_api::Code;
 use homing_gateway::hop::IF_HELD;
-use homing_mcp::headers::{LAST_EVENT_ID, SESSION_ID};
-use homing_mcp::observe::{Framing, Handle, Observer, Seen};
-use homing_mcp::wire::MESSAGE_BYTES_MAX;
+use homing_mcp::headers::LAST_EVENT_ID;
+use homing_mcp::observe::{Framing, Handle, Observer};
 use homing_mcp::work::Admission;
 use homing_streams::streams::Activity;
-use http_body_util::{BodyExt, Full};
+use http_body_util::Full;
 use hyper::body::Bytes;
 use hyper::{Method, Request, Response, StatusCode};
-use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use super::context::StreamContext;
+use super::inspection::{RequestBody, Signs};
 use super::limits::HEADER_TIMEOUT;
 use super::problem::problem;
-use super::tools::RequestBody;
 use super::{guard, sessions};
-
-/// The memory for the bodies that are read here. A request that does not fit is turned away.
-static BUDGET: LazyLock<Arc<Semaphore>> =
-    LazyLock::new(|| Arc::new(Semaphore::new(2 * MESSAGE_BYTES_MAX)));
 
 /// Returns whether a request has to pass [`refusal`].
 pub(super) fn is_conditional<B>(request: &Request<B>, activity: &Activity) -> bool {
@@ -40,28 +32,33 @@ pub(super) fn is_conditional<B>(request: &Request<B>, activity: &Activity) -> bo
 /// Returns the response to a request that must go elsewhere.
 pub(super) async fn refusal(
     request: &mut Request<RequestBody>,
+    signs: &Signs,
     context: &StreamContext,
     activity: &Activity,
 ) -> Option<Response<Full<Bytes>>> {
     let calls = &context.calls;
     let must_be_held = request.headers_mut().remove(IF_HELD).is_some();
     let uri = request.uri();
-    let rest = Seen::of_rest(request.method().as_str(), uri.path(), request.headers());
     let mut is_held = Handle::in_url(uri.path(), uri.query()).any(|handle| calls.holds(&handle));
-    let by_head = match &rest {
+    let by_head = match &signs.rest {
         Some(rest) => calls.admission_in_drain(rest),
-        None => admission_by_head(request, is_held),
+        None => admission_by_head(request, signs, is_held),
     };
     let mut by_body = None;
-    let reading = read(request, |mut seen| {
-        if let Some(rest) = &rest {
+    let mut body = Some(Bytes::new());
+    if signs.is_json {
+        let read = timeout(HEADER_TIMEOUT, request.body_mut().held.whole()).await;
+        body = read.ok().and_then(Result::ok);
+    }
+    let is_whole = body.is_some();
+    Observer::new(Framing::Json).push(&body.unwrap_or_default(), |mut seen| {
+        if let Some(rest) = &signs.rest {
             seen.method.clone_from(&rest.method);
             seen.task = rest.task.clone().or(seen.task);
         }
         is_held |= seen.handles().any(|handle| calls.holds(&handle));
         by_body = by_body.max(Some(calls.admission_in_drain(&seen)));
     });
-    let is_whole = timeout(HEADER_TIMEOUT, reading).await.ok().flatten().is_some();
     is_held |= sessions::is_held(context.peer, &context.host.entry.target, request.headers());
     if must_be_held && !(is_whole && is_held) {
         let why = "this agent does not hold the request's session, task or question";
@@ -80,41 +77,16 @@ pub(super) async fn refusal(
 }
 
 /// Decides on a request without a message. `is_held` says whether its URL names a known task.
-fn admission_by_head<B>(request: &Request<B>, is_held: bool) -> Admission {
-    let headers = request.headers();
-    let is_in_session = headers.contains_key(SESSION_ID);
+fn admission_by_head<B>(request: &Request<B>, signs: &Signs, is_held: bool) -> Admission {
+    let resumes = signs.has_session && request.headers().contains_key(LAST_EVENT_ID);
     // An A2A client needs the card to find the endpoint at which it continues its task.
     let is_card = request.uri().path().contains("/.well-known/agent");
     let continues = match *request.method() {
-        Method::GET => is_held || is_card || (is_in_session && headers.contains_key(LAST_EVENT_ID)),
-        Method::DELETE => is_in_session,
+        Method::GET => is_held || is_card || resumes,
+        Method::DELETE => signs.has_session,
         _ => false,
     };
     if continues { Admission::Harmless } else { Admission::Refused }
-}
-
-/// Shows the messages of a JSON body to `found`. Returns `None` if a part of the body is lost.
-async fn read(request: &mut Request<RequestBody>, mut found: impl FnMut(Seen)) -> Option<()> {
-    if request.method() != Method::POST || Framing::of(request.headers()) != Some(Framing::Json) {
-        return Some(());
-    }
-    let reserve = |bytes: usize| BUDGET.clone().try_acquire_many_owned(bytes as u32).ok();
-    let mut memory = reserve(0)?;
-    let mut bytes = Vec::new();
-    let mut observer = Observer::new(Framing::Json);
-    while let Some(frame) = request.body_mut().frame().await {
-        let Ok(data) = frame.ok()?.into_data() else { continue };
-        if bytes.len() + data.len() > MESSAGE_BYTES_MAX {
-            return None;
-        }
-        memory.merge(reserve(data.len())?);
-        bytes.extend_from_slice(&data);
-        observer.push(&data, &mut found);
-    }
-    if !bytes.is_empty() {
-        request.body_mut().put_back(bytes.into(), memory);
-    }
-    Some(())
 }
 
 fn refuse(status: StatusCode, code: Code, why: &str) -> Response<Full<Bytes>> {

@@ -10,7 +10,6 @@ use homing_api::{ApiError, Code};
 use homing_gateway::downstream::{self, Close, DeferredError, FlushWatch, LastRequest};
 use homing_gateway::hop::{INTERCHANGEABLE, ON_DEMAND, STICKY, UNPROCESSED};
 use homing_gateway::seldom;
-use homing_mcp::headers::{SESSION_ID, VERSION};
 use homing_streams::streams::{Activity, Stream};
 use http_body_util::{Either, Full};
 use hyper::body::{Body as _, Bytes, Incoming};
@@ -25,13 +24,14 @@ use super::detect::DetectedProtocol;
 use super::directory::{self, FileBody};
 use super::failures::{Failures, Tally};
 use super::guard::{self, FormCheck, Refusal};
+use super::inspection::{RequestBody, Signs};
 use super::limits::{HEADER_TIMEOUT, HTTP2_PING};
 use super::problem::problem;
 use super::process::Caller;
 use super::record::{Record, RecordedBody};
 use super::replay::ReplayStream;
 use super::tasks::{self, ScreenedBody};
-use super::tools::{RequestBody, ResponseBody};
+use super::tools::ResponseBody;
 use super::{continuing, farewell, headers, origin, roots, run, sessions, tools};
 
 /// The rest of a request's body that hyper can skip with one read. After more, it closes.
@@ -166,24 +166,22 @@ async fn answer_counted(
 ) -> Response<RecordedBody> {
     let mut running = activity.request();
     let mut record = Record::begin(&context.calls, &mut request);
-    let (is_get, is_http1) =
-        (request.method() == Method::GET, request.version() != Version::HTTP_2);
-    let is_mcp_feed =
-        is_get && [SESSION_ID, VERSION].iter().any(|it| request.headers().contains_key(it));
+    let signs = Signs::of(&request, &context.host.entry);
+    let is_get = request.method() == Method::GET;
+    let is_http1 = request.version() != Version::HTTP_2;
     let is_health_watch = request.uri().path() == GRPC_HEALTH_WATCH;
     let is_delete = request.method() == Method::DELETE;
     let length = request.body().size_hint().lower();
-    let had_session = request.headers().contains_key(SESSION_ID);
     let wants_farewell = farewell::is_wanted(&request);
-    let grpc = guard::grpc_type(request.headers());
     let span = record.call.as_ref().map_or_else(Span::none, |call| call.span.clone());
-    let mut response =
-        pin!(answer(request, context, activity, &mut record)).instrument(span.clone()).await;
+    let mut response = pin!(answer(request, &signs, context, activity, &mut record))
+        .instrument(span.clone())
+        .await;
     span.in_scope(|| debug!(status = response.status().as_u16(), "sending the response"));
     let kind = response.headers().get(CONTENT_TYPE);
     let is_events = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/event-stream"));
     if (is_get && is_events) || is_health_watch {
-        running.set_feed(is_mcp_feed || is_health_watch);
+        running.set_feed(signs.listens || is_health_watch);
     }
     if let Some(call) = record.call.as_ref().filter(|_| is_delete && response.status().is_success())
     {
@@ -201,7 +199,7 @@ async fn answer_counted(
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
     record.on_response(&response);
-    if let Some(kind) = grpc
+    if let Some(kind) = signs.grpc
         && let Some(refusal) = response.extensions_mut().remove::<Refusal>()
     {
         let is_unprocessed = response.headers().contains_key(UNPROCESSED);
@@ -216,13 +214,13 @@ async fn answer_counted(
     for (mark, applies) in [
         (STICKY, options.sticky),
         (INTERCHANGEABLE, options.interchangeable),
-        (ON_DEMAND, !had_session && matches!(context.host.content, Content::Command(_))),
+        (ON_DEMAND, !signs.has_session && matches!(context.host.content, Content::Command(_))),
     ] {
         if applies {
             response.headers_mut().insert(mark, HeaderValue::from_static("1"));
         }
     }
-    run::name(&context.host.content, had_session, &mut response);
+    run::name(&context.host.content, signs.has_session, &mut response);
     farewell::on_response(&mut response, wants_farewell, activity);
     response.map(|body| RecordedBody {
         body,
@@ -236,6 +234,7 @@ async fn answer_counted(
 /// Applies the caller's rules to a request, and passes it on if they allow it.
 async fn answer(
     request: Request<Incoming>,
+    signs: &Signs,
     context: &Arc<StreamContext>,
     activity: &Activity,
     record: &mut Record,
@@ -244,10 +243,13 @@ async fn answer(
         debug!(peer = %context.peer.fmt_short(), why, "an ambiguous request was refused");
         return own(problem(StatusCode::BAD_REQUEST, "usage", why)).map(Either::Left);
     }
-    let mut request = request.map(|body| RequestBody::new(body, record.received.clone()));
+    let state = &context.host.tools;
+    let received = Some(record.received.clone());
+    let mut request = request.map(|body| RequestBody::new(body, &state.budget, received));
     // A request that goes on to another host is neither recorded nor counted against a rate here.
     if continuing::is_conditional(&request, activity)
-        && let Some(refusal) = Box::pin(continuing::refusal(&mut request, context, activity)).await
+        && let Some(refusal) =
+            Box::pin(continuing::refusal(&mut request, signs, context, activity)).await
     {
         if let Some(call) = record.call.take() {
             call.discard();
@@ -255,34 +257,33 @@ async fn answer(
         return own(refusal).map(Either::Left);
     }
     let calls = &context.calls;
-    let is_mcp =
-        matches!(context.host.content, Content::Command(_)) || calls.service.as_str() == "mcp";
-    let scope = tools::Scope::new(&request, &record.permit, calls, &context.host.tools, is_mcp);
+    let scope = tools::Scope::new(&request, &record.permit, calls, state, signs);
     match (guard::admit(&request, &record.permit, calls, !scope.is_admitted), &mut record.call) {
         (Err(refusal), _) => return own(refusal.into_unprocessed()).map(Either::Left),
         (Ok(Some(rule)), Some(call)) => call.rule = Some(rule),
         (Ok(_), _) => {}
     }
     let form = guard::form_check(&request, &record.permit);
-    let forward = |request| forward_screened(request, context, form);
+    let forward = |request| forward_screened(request, signs, context, form);
     tools::answer(request, &scope, &mut record.call, forward).await
 }
 
 /// Forwards a request so that it neither reaches nor shows the tasks of other callers.
 async fn forward_screened(
     mut request: Request<RequestBody>,
+    signs: &Signs,
     context: &Arc<StreamContext>,
     form: Option<Box<FormCheck>>,
 ) -> Response<Body> {
     let state = &context.host.tools;
     let mut reader = None;
     if let Some(caller) = state.tasks_of(context.peer) {
-        match tasks::screen(&mut request, caller, &state.budget).await {
+        match tasks::screen(&mut request, signs, caller).await {
             Ok(screened) => reader = screened,
             Err(refusal) => return own(*refusal),
         }
     }
-    let response = forward(request, context, form).await;
+    let response = forward(request, signs, context, form).await;
     let Some(reader) = reader else { return response.map(ScreenedBody::unread) };
     reader.read(response).unwrap_or_else(|_| {
         let why = "the server compressed its list of tasks although it was asked not to";
@@ -294,10 +295,11 @@ async fn forward_screened(
 /// the request's method.
 async fn forward(
     request: Request<RequestBody>,
+    signs: &Signs,
     context: &Arc<StreamContext>,
     form: Option<Box<FormCheck>>,
 ) -> Response<ContentBody> {
-    let request = match roots::of_request(request, &context.host.entry) {
+    let request = match roots::of_request(request, signs, &context.host.entry) {
         Ok(request) => request,
         Err(why) => return as_content(problem(StatusCode::UNSUPPORTED_MEDIA_TYPE, "usage", why)),
     };

@@ -35,6 +35,7 @@ mod headers;
 mod health;
 mod hold;
 mod http;
+mod inspection;
 mod limits;
 mod listing;
 mod method_field;

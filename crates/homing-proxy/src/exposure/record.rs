@@ -18,12 +18,11 @@ use hyper::{Method, Request, Response, StatusCode};
 
 use super::failures::Tally;
 use super::guard::{self, Refusal};
+use super::inspection::BoxError;
 use super::problem::ProblemCode;
 use super::tools::ResponseBody;
 
 const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
-
-type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// The record of one request, which is written when this is dropped.
 pub(super) struct Record {

@@ -2,28 +2,25 @@
 //!
 //! A server takes roots for folders of its own host, and some let them replace the folders that
 //! they were started with. No setting says that a service is MCP, so a [`RootsFilter`] reads every
-//! POST that has a [`Sign`] of MCP, after the caller's rules. The call log learns of the body's
+//! POST that has [`Signs`] of MCP, after the caller's rules. The call log learns of the body's
 //! messages from the same reading. Not here: stdio ([`super::tools::attach`]).
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use homing_api::exposures::Target;
 use homing_mcp::message::Frame as MessageFrame;
 use homing_mcp::observe::roots::RootsFilter;
 use homing_mcp::observe::{Framing, Observer};
 use hyper::body::{Body, Bytes, Frame, SizeHint};
-use hyper::header::ACCEPT;
 use hyper::{Method, Request};
-use percent_encoding::percent_decode_str;
 
 use super::file::Entry;
-use super::headers::is_plain_utf8;
-use super::tools::{RequestBody, Watcher};
+use super::inspection::{BoxError, HeldBody, RequestBody, Signs, Watcher};
 
 /// The body of a request, without roots.
 pub(super) struct FilteredBody {
-    body: RequestBody,
+    body: HeldBody,
+    watcher: Option<Watcher>,
     filter: Option<RootsFilter>,
     /// Reads a body that is watched and not filtered.
     observer: Option<Box<Observer>>,
@@ -34,60 +31,24 @@ pub(super) struct FilteredBody {
 /// Filters a request's body. Fails for an MCP message that the server would decode first.
 pub(super) fn of_request(
     request: Request<RequestBody>,
+    signs: &Signs,
     entry: &Entry,
 ) -> Result<Request<FilteredBody>, &'static str> {
     let is_read = request.method() == Method::POST
         && !entry.options.allow_roots
         && !request.body().is_without_roots;
-    let filter = match is_read.then(|| Sign::of(&request, entry)).flatten() {
-        Some(Sign::Certain) if !is_plain_utf8(request.headers()) => {
-            return Err("an MCP message must be in UTF-8 and not compressed");
-        }
-        sign => sign.map(|sign| RootsFilter::of_body(sign == Sign::Certain)),
-    };
-    Ok(request.map(|body| FilteredBody { body, filter, observer: None, end: None }))
-}
-
-/// How clearly the head of a POST shows that it is for an MCP server.
-#[derive(Clone, Copy, PartialEq)]
-enum Sign {
-    Certain,
-    /// The body decides.
-    Possible,
-}
-
-impl Sign {
-    /// A caller cannot avoid every sign: a server accepts a list of roots only with its session or
-    /// version in a header, or, for HTTP+SSE, its session in the query.
-    fn of(request: &Request<RequestBody>, entry: &Entry) -> Option<Self> {
-        let headers = request.headers();
-        let has_header = headers.keys().any(|name| name.as_str().starts_with("mcp-"));
-        if has_header || matches!(entry.target, Target::Command { .. }) {
-            return Some(Self::Certain);
-        }
-        let plain = |text: &str| percent_decode_str(text).decode_utf8_lossy().to_ascii_lowercase();
-        let path = plain(request.uri().path());
-        let has_session =
-            request.uri().query().is_some_and(|query| plain(query).contains("session"));
-        let is_json = Framing::declared(headers) == Some(Framing::Json);
-        let endpoint = match &entry.target {
-            Target::Url { url } if path == "/" => url.split('?').next().unwrap_or(url),
-            _ => path.as_str(),
-        };
-        let is_named = (entry.name.as_str() == "mcp" && path == "/")
-            || endpoint.trim_end_matches('/').ends_with("/mcp");
-        if is_json && (is_named || (has_session && path.contains("/message"))) {
-            return Some(Self::Certain);
-        }
-        let accepts = |kind: &str| {
-            let mut lists = headers.get_all(ACCEPT).iter();
-            lists.any(|list| list.to_str().is_ok_and(|list| list.contains(kind)))
-        };
-        let is_possible = has_session
-            || is_named
-            || (accepts("application/json") && accepts("text/event-stream"));
-        is_possible.then_some(Self::Possible)
+    let is_mcp = if is_read { signs.of_roots(request.uri(), entry) } else { None };
+    if is_mcp == Some(true) && !signs.is_plain_utf8 {
+        return Err("an MCP message must be in UTF-8 and not compressed");
     }
+    let filter = is_mcp.map(RootsFilter::of_body);
+    Ok(request.map(|RequestBody { held, watcher, .. }| FilteredBody {
+        body: held,
+        watcher,
+        filter,
+        observer: None,
+        end: None,
+    }))
 }
 
 /// Does the work of a [`FilteredBody`] for a reader that holds the whole body.
@@ -114,9 +75,8 @@ impl BodyParser {
 
 impl FilteredBody {
     /// Returns the body as the caller sends it, and the parser that it must go through.
-    pub(super) fn into_parts(mut self) -> (RequestBody, BodyParser) {
-        let watcher = self.body.watcher.take();
-        (self.body, BodyParser { is_filtered: self.filter.is_some(), watcher })
+    pub(super) fn into_parts(self) -> (HeldBody, BodyParser) {
+        (self.body, BodyParser { is_filtered: self.filter.is_some(), watcher: self.watcher })
     }
 
     fn held_bytes(&self) -> u64 {
@@ -126,7 +86,7 @@ impl FilteredBody {
 
 impl Body for FilteredBody {
     type Data = Bytes;
-    type Error = Box<dyn std::error::Error + Send + Sync>;
+    type Error = BoxError;
 
     fn poll_frame(
         self: Pin<&mut Self>,
@@ -140,7 +100,7 @@ impl Body for FilteredBody {
             let frame = ready!(Pin::new(&mut this.body).poll_frame(cx)).transpose()?;
             let Some(filter) = &mut this.filter else {
                 let data = frame.as_ref().and_then(Frame::data_ref);
-                if let Some((data, watcher)) = data.zip(this.body.watcher.as_mut()) {
+                if let Some((data, watcher)) = data.zip(this.watcher.as_mut()) {
                     let new = || Box::new(Observer::new(Framing::Json));
                     this.observer.get_or_insert_with(new).push(data, |seen| watcher(&seen));
                 }
@@ -150,7 +110,7 @@ impl Body for FilteredBody {
                 return Poll::Ready(frame.map(Ok));
             }
             let passed = match frame.map(Frame::into_data) {
-                Some(Ok(data)) => match &mut this.body.watcher {
+                Some(Ok(data)) => match &mut this.watcher {
                     Some(watcher) => filter.observe(data.into(), &mut |seen| watcher(&seen))?,
                     None => filter.push(data.into())?,
                 },

@@ -21,8 +21,6 @@ pub(super) const INPUT_QUEUE_MAX: usize = 2 * PENDING_MAX;
 pub(super) const OUTPUT_QUEUE_MAX: usize = 16;
 /// How long a client may block the process, or take to send a body, before it is dropped.
 pub(super) const STALL_MAX: Duration = Duration::from_secs(120);
-/// Request bodies held in memory per service. Further requests get a 429.
-pub(super) const BODY_BUDGET_BYTES: usize = 128 * 1_024 * 1_024;
 /// Messages kept for a client that has no event stream open. The oldest are dropped.
 pub(super) const BACKLOG_MAX: usize = OUTPUT_QUEUE_MAX;
 /// The interval of comments on a silent event stream, which keep proxies and clients from timing out.

@@ -27,11 +27,11 @@ use homing_mcp::headers::SESSION_ID;
 use homing_mcp::message::{Message, NO_ID, Part};
 use homing_system::random::random_seed;
 use hyper::{HeaderMap, Method, Request, StatusCode};
-use tokio::sync::{Mutex, Semaphore};
+use tokio::sync::Mutex;
 use tokio::time::timeout;
 use tracing::{debug, warn};
 
-use self::limits::{BODY_BUDGET_BYTES, KEEP_ALIVE_PERIOD};
+use self::limits::KEEP_ALIVE_PERIOD;
 use self::request::Post;
 use self::response::{EVENT_STREAM, Rejection, Response};
 use self::session::{Key, Session};
@@ -49,7 +49,6 @@ pub(super) struct Bridge {
     id: u64,
     agent: AgentHandle,
     has_answered: AtomicBool,
-    budget: Arc<Semaphore>,
     /// Held while a stateless process is looked up or started, so that a peer gets only one.
     starting: Mutex<()>,
 }
@@ -61,7 +60,6 @@ impl Bridge {
             id: NEXT_BRIDGE.fetch_add(1, Ordering::Relaxed),
             agent,
             has_answered: AtomicBool::new(false),
-            budget: Arc::new(Semaphore::new(BODY_BUDGET_BYTES)),
             starting: Mutex::new(()),
         }
     }
@@ -100,7 +98,7 @@ impl Bridge {
         match head.method {
             Method::POST => {
                 debug!("waiting for the request's body");
-                let post = Post::read(headers, body, &self.budget).await?;
+                let post = Post::read(headers, body).await?;
                 self.close_if_outdated(headers, caller);
                 let id = post.single().and_then(Message::request_id).unwrap_or(NO_ID).to_owned();
                 Ok(self.post(headers, post, caller).await.unwrap_or_else(|e| e.into_response(&id)))

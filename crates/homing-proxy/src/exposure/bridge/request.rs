@@ -1,24 +1,22 @@
 //! Checks the HTTP requests to the bridge, and reads their bodies.
 
-use std::sync::Arc;
-
 use homing_mcp::handshake::Handshake;
 use homing_mcp::headers::{VERSION, represents};
 use homing_mcp::message::{Frame, Message};
+use homing_mcp::rules::strict::Doubt;
 use homing_mcp::wire::{
-    HEADER_MISMATCH, INVALID_PARAMS, MESSAGE_BYTES_MAX, METHOD_NOT_FOUND, PARSE_ERROR,
-    SESSION_VERSIONS, too_large,
+    HEADER_MISMATCH, INVALID_PARAMS, METHOD_NOT_FOUND, PARSE_ERROR, SESSION_VERSIONS, too_large,
 };
-use http_body_util::BodyExt;
+use hyper::body::Bytes;
 use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderName};
 use hyper::{HeaderMap, StatusCode};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 
 use super::limits::STALL_MAX;
 use super::response::{EVENT_STREAM, JSON, Rejection};
+use crate::exposure::inspection::HeldBody;
 use crate::exposure::roots::FilteredBody;
-use crate::exposure::tools::RequestBody;
 
 /// A valid POST.
 pub(super) struct Post {
@@ -31,14 +29,10 @@ pub(super) struct Post {
 }
 
 impl Post {
-    pub(super) async fn read(
-        headers: &HeaderMap,
-        body: FilteredBody,
-        budget: &Arc<Semaphore>,
-    ) -> Result<Self, Rejection> {
-        let (body, parser) = body.into_parts();
+    pub(super) async fn read(headers: &HeaderMap, body: FilteredBody) -> Result<Self, Rejection> {
+        let (mut body, parser) = body.into_parts();
         // Read first: a client that is still sending would not see the rejection.
-        let (bytes, memory) = collect(body, budget).await?;
+        let bytes = collect(&mut body).await?;
         let Frame { messages, is_batch, defect } = parser.parse(&bytes);
         if !media_types(headers, CONTENT_TYPE).any(|kind| kind == JSON) {
             let why = format!("Content-Type must be {JSON}");
@@ -52,7 +46,7 @@ impl Post {
             return Err(Rejection::new(StatusCode::BAD_REQUEST, "expected a JSON-RPC 2.0 message"));
         }
         let accepts_events = media_types(headers, ACCEPT).any(|kind| kind == EVENT_STREAM);
-        Ok(Self { messages, is_batch, accepts_events, memory })
+        Ok(Self { messages, is_batch, accepts_events, memory: body.into_memory() })
     }
 
     /// Returns the message, unless the body is a batch.
@@ -61,29 +55,29 @@ impl Post {
     }
 }
 
-async fn collect(
-    mut body: RequestBody,
-    budget: &Arc<Semaphore>,
-) -> Result<(Vec<u8>, OwnedSemaphorePermit), Rejection> {
-    let reserve = |bytes: usize| {
-        budget.clone().try_acquire_many_owned(bytes as u32).map_err(|_| {
-            Rejection::new(StatusCode::TOO_MANY_REQUESTS, "too many large requests at once")
-        })
-    };
-    let stalled = |_| Rejection::new(StatusCode::REQUEST_TIMEOUT, "the body did not arrive");
-    let (mut bytes, mut memory) = (Vec::new(), reserve(0)?);
-    while let Some(frame) = timeout(STALL_MAX, body.frame()).await.map_err(stalled)? {
-        let frame = frame.map_err(|e| Rejection::new(StatusCode::BAD_REQUEST, e.to_string()))?;
-        let Some(data) = frame.data_ref() else { continue };
-        if bytes.len() + data.len() > MESSAGE_BYTES_MAX {
-            drop((bytes, memory));
-            timeout(STALL_MAX, async { while let Some(Ok(_)) = body.frame().await {} }).await.ok();
-            return Err(Rejection::new(StatusCode::PAYLOAD_TOO_LARGE, too_large().message));
+/// Reads a body, which may take any time while it keeps arriving.
+async fn collect(body: &mut HeldBody) -> Result<Bytes, Rejection> {
+    let doubt = loop {
+        let before = body.start().len();
+        match timeout(STALL_MAX, body.whole()).await {
+            Ok(Ok(bytes)) => return Ok(bytes),
+            Ok(Err(doubt)) => break doubt,
+            Err(_) if body.start().len() > before => {}
+            Err(_) => {
+                return Err(Rejection::new(StatusCode::REQUEST_TIMEOUT, "the body did not arrive"));
+            }
         }
-        memory.merge(reserve(data.len())?);
-        bytes.extend_from_slice(data);
-    }
-    Ok((bytes, memory))
+    };
+    Err(match doubt {
+        Doubt::Size => {
+            timeout(STALL_MAX, body.discard()).await.ok();
+            Rejection::new(StatusCode::PAYLOAD_TOO_LARGE, too_large().message)
+        }
+        Doubt::Busy => {
+            Rejection::new(StatusCode::TOO_MANY_REQUESTS, "too many large requests at once")
+        }
+        _ => Rejection::new(StatusCode::BAD_REQUEST, "the body is incomplete"),
+    })
 }
 
 fn media_types(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = String> {

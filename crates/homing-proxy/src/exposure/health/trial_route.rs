@@ -20,11 +20,11 @@ use super::monitor::{Monitor, State};
 use crate::exposure::bridge::Bridge;
 use crate::exposure::context::{Content, Host};
 use crate::exposure::headers::Identity;
+use crate::exposure::inspection::{RequestBody, Signs};
 use crate::exposure::problem::problem;
 use crate::exposure::process::{Caller, CommandLine};
 use crate::exposure::proxy::Answer;
 use crate::exposure::roots;
-use crate::exposure::tools::RequestBody;
 
 pub(super) struct TrialRoute {
     host: Arc<Host>,
@@ -92,9 +92,10 @@ impl TrialRoute {
     }
 
     async fn forward(&self, request: Request<Incoming>) -> Option<Answer> {
-        let Host { agent, entry, content, .. } = &*self.host;
-        let request = request.map(|body| RequestBody::new(body, Arc::default()));
-        let request = roots::of_request(request, entry).ok()?;
+        let Host { agent, entry, content, tools, .. } = &*self.host;
+        let signs = Signs::of(&request, entry);
+        let request = request.map(|body| RequestBody::new(body, &tools.budget, None));
+        let request = roots::of_request(request, &signs, entry).ok()?;
         let (summary, fleets) = agent.caller(agent.node_id).await.ok()?;
         if let Content::Proxy(proxy) = content {
             let identity = Identity::new(&summary, &entry.name, fleets.first());

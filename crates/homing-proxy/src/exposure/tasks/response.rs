@@ -2,6 +2,7 @@
 
 use std::mem::take;
 use std::pin::Pin;
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, ready};
 
 use homing_mcp::observe::{Framing, is_encoded};
@@ -10,8 +11,9 @@ use hyper::Response;
 use hyper::body::{Body, Bytes, Frame, SizeHint};
 use hyper::header::CONTENT_LENGTH;
 
+use crate::exposure::inspection::BoxError;
 use crate::exposure::task_owners::CallerTasks;
-use crate::exposure::tools::{BoxError, mark_filtered};
+use crate::exposure::tools::{KnownMessages, mark_filtered};
 
 /// What a request has settled about the reading of its response.
 pub(crate) struct Reader {
@@ -54,10 +56,15 @@ impl Reader {
             return Ok(response.map(ScreenedBody::unread));
         };
         let output = Output::new(format, self.asked);
+        let mut known = Weak::new();
         if output.may_change() {
             response.headers_mut().remove(CONTENT_LENGTH);
+        } else if self.grpc.is_none() {
+            let messages = Arc::<KnownMessages>::default();
+            known = Arc::downgrade(&messages);
+            response.extensions_mut().insert(messages);
         }
-        let reading = Box::new(Reading { caller: self.caller, output, end: None });
+        let reading = Box::new(Reading { caller: self.caller, output, known, end: None });
         Ok(response.map(|body| ScreenedBody { body, reading: Some(reading) }))
     }
 }
@@ -71,6 +78,8 @@ pub(crate) struct ScreenedBody<B> {
 struct Reading {
     caller: CallerTasks,
     output: Output,
+    /// Spares the call log a second reading, for as long as that follows the response.
+    known: Weak<KnownMessages>,
     /// What ended the body, once it has: its trailers, or nothing.
     end: Option<Option<Frame<Bytes>>>,
 }
@@ -94,7 +103,7 @@ impl<B: Body<Data = Bytes, Error = BoxError> + Unpin> Body for ScreenedBody<B> {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
         let Self { body, reading } = self.get_mut();
-        let Some(Reading { caller, output, end }) = reading.as_deref_mut() else {
+        let Some(Reading { caller, output, known, end }) = reading.as_deref_mut() else {
             return Pin::new(body).poll_frame(cx);
         };
         loop {
@@ -103,7 +112,11 @@ impl<B: Body<Data = Bytes, Error = BoxError> + Unpin> Body for ScreenedBody<B> {
             }
             let frame = ready!(Pin::new(&mut *body).poll_frame(cx)).transpose()?;
             let passed = match frame.map(Frame::into_data) {
-                Some(Ok(data)) => output.push(data, &*caller)?,
+                Some(Ok(data)) => output.push(data, &*caller, &mut |seen| {
+                    if let Some(known) = known.upgrade() {
+                        known.push(seen);
+                    }
+                })?,
                 last => {
                     *end = Some(last.and_then(Result::err));
                     output.finish(&*caller)?.into()

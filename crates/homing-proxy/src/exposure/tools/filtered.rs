@@ -15,8 +15,8 @@ use tokio::sync::mpsc;
 
 use super::dialogue::Outbound;
 use super::limits::KEEP_ALIVE_PERIOD;
+use crate::exposure::inspection::BoxError;
 
-pub(crate) type BoxError = Box<dyn std::error::Error + Send + Sync>;
 pub(super) type OwnBody = UnsyncBoxBody<Bytes, BoxError>;
 
 /// A body that is shown to a watcher as it passes.

@@ -2,10 +2,6 @@
 
 use std::time::Duration;
 
-/// Request bodies held for judging, per service. Further requests get a 429.
-pub(super) const BODY_BUDGET_BYTES: usize = 128 * 1_024 * 1_024;
-/// How long a body that is held may take to arrive.
-pub(crate) const BODY_TIMEOUT: Duration = Duration::from_secs(120);
 /// Own responses that wait for a client to read them. A full queue blocks the client's input.
 pub(super) const ANSWERS_QUEUED_MAX: usize = 16;
 /// URLs of a service that are known to be MCP endpoints. The oldest has to prove that again.

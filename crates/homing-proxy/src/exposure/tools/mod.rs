@@ -13,7 +13,6 @@
 //! See docs/reference/rules.md. Not here: rules for methods and paths ([`super::guard`]).
 
 mod batches;
-mod body;
 mod dialogue;
 mod endpoints;
 mod feeds;
@@ -31,7 +30,6 @@ use std::sync::Arc;
 
 use homing_api::Code;
 use homing_api::calls::CallOutcome;
-use homing_mcp::observe::{Framing, Seen};
 use homing_streams::calls::{Origin, RunningCall};
 use http_body_util::Either;
 use hyper::body::{Body, Bytes};
@@ -40,11 +38,8 @@ use parking_lot::Mutex;
 
 use self::dialogue::{Dialogue, Inbound};
 use self::response::Head;
+use super::inspection::{BoxError, RequestBody, Watcher};
 
-pub(super) use self::body::{RequestBody, Watcher};
-pub(super) use self::filtered::BoxError;
-pub(super) use self::limits::BODY_TIMEOUT;
-pub(super) use self::request::hold;
 pub(super) use self::response::{KnownMessages, ResponseBody, mark_filtered};
 pub(super) use self::scope::{Scope, ServiceState};
 pub(super) use self::stdio::{attach, looks_like_mcp};
@@ -63,11 +58,9 @@ where
     F: Future<Output = Response<B>>,
     B: Body<Data = Bytes, Error = BoxError> + Send + Unpin + 'static,
 {
-    let (headers, method) = (request.headers(), request.method());
-    let is_json = method == Method::POST && Framing::of(headers) == Some(Framing::Json);
-    let rest = Seen::of_rest(method.as_str(), request.uri().path(), headers);
+    let signs = scope.signs;
     let head = Head::of(&request);
-    let is_plain = !is_json && rest.is_none() && !head.listens;
+    let is_plain = !signs.is_json && signs.rest.is_none() && !signs.listens;
     if scope.is_admitted && is_plain && !batches::may_hold(&request, scope) {
         let trial = scope.trial(&request);
         let dialogue = || Dialogue::new(trial, scope.state.tasks_of(scope.peer));
@@ -75,16 +68,13 @@ where
         return response::pass(Box::pin(forward(request)).await, &head, dialogue, scope);
     }
     // Its large state would otherwise be moved for every plain request too.
-    Box::pin(answer_messages(request, head, is_json, rest, scope, call, forward)).await
+    Box::pin(answer_messages(request, head, scope, call, forward)).await
 }
 
-/// Answers a request that may hold messages, or that has to be judged. `rest` is the A2A call that
-/// its path names.
+/// Answers a request that may hold messages, or that has to be judged.
 async fn answer_messages<B, F>(
     mut request: Request<RequestBody>,
     head: Head,
-    is_json: bool,
-    rest: Option<Seen>,
     scope: &Scope<'_>,
     call: &mut Option<RunningCall>,
     forward: impl FnOnce(Request<RequestBody>) -> F,
@@ -122,12 +112,13 @@ where
             return response.map(Either::Right);
         }
     };
-    let rest = rest.filter(|_| !admission.is_judged && !admission.needs_mcp);
-    if let Some(rest) = &rest {
+    let is_judged = admission.is_judged || admission.needs_mcp;
+    let rest = if is_judged { None } else { scope.signs.rest.as_deref() };
+    if let Some(rest) = rest {
         inbound.origin.on_rest(rest);
     }
     let inbound = Arc::new(Mutex::new(inbound));
-    if is_json && !admission.is_judged {
+    if scope.signs.is_json && !admission.is_judged {
         request.body_mut().watcher = Some(watcher(&inbound, rest.is_some()));
     }
 

@@ -9,33 +9,26 @@
 //!
 //! Not here: upgrades and overrides, which `guard` has judged before.
 
-use std::sync::Arc;
-
 use homing_base::permit::{Ask, Clause, McpAsk, Permit};
-use homing_mcp::headers::{METHOD, NAME, SESSION_ID};
+use homing_mcp::headers::{METHOD, NAME};
 use homing_mcp::observe::Framing;
 use homing_mcp::rules::joined;
 use homing_mcp::rules::sign_in::Step;
 use homing_mcp::rules::strict::{Batch, Doubt, is_other_data};
-use homing_mcp::wire::MESSAGE_BYTES_MAX;
 use homing_streams::calls::{Denial, Origin};
-use http_body_util::BodyExt;
 use hyper::body::Bytes;
-use hyper::header::{
-    ACCEPT, ACCEPT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HeaderValue, TRANSFER_ENCODING,
-};
+use hyper::header::{ACCEPT_ENCODING, CONTENT_TYPE, HeaderValue};
 use hyper::{HeaderMap, Method, Request};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
 use super::batches;
-use super::body::RequestBody;
 use super::dialogue::Inbound;
 use super::judge::{self, Ruling, Way};
-use super::limits::BODY_TIMEOUT;
 use super::scope::Scope;
 use crate::exposure::guard::Upgrade;
-use crate::exposure::headers::is_plain_utf8;
+use crate::exposure::inspection::{
+    BODY_TIMEOUT, HeldBody, RequestBody, Signs, replace_body, state_length,
+};
 
 /// How a request was admitted.
 #[derive(Debug, Default)]
@@ -89,11 +82,11 @@ pub(super) async fn admit(
         ask(&mut inbound.origin, &plain, true)?;
         return batches::count(request, inbound, scope).await;
     }
-    let (body, memory) = read(request.body_mut(), &scope.state.budget).await.map_err(unread)?;
+    let body = read(&mut request.body_mut().held).await.map_err(unread)?;
     // The permit may have changed while the body arrived.
     let is_open = scope.calls.permit().decide(&plain).allows;
     let doubtful = |doubt| Refusal::Doubt(doubt, body.clone());
-    check_head(request.headers_mut()).map_err(doubtful)?;
+    check_head(request.headers_mut(), scope.signs).map_err(doubtful)?;
     let headers = request.headers();
     let batch = match Batch::parse(&body) {
         Ok(batch) if is_open || (is_endpoint && method == Method::POST) => batch,
@@ -105,7 +98,7 @@ pub(super) async fn admit(
             // JSON-RPC has no part in signing in, and metadata is asked for without a body.
             let step =
                 step.filter(|it| parsed.is_err() && (body.is_empty() || *it != Step::Metadata));
-            let is_session = is_endpoint && body.is_empty() && is_of_session(&method, headers);
+            let is_session = is_endpoint && body.is_empty() && is_of_session(&method, scope.signs);
             let mcp = (is_session || step.is_some()).then_some(McpAsk::Session);
             let counts = mcp.is_none() || scope.always_counts || Upgrade::of(request).is_some();
             ask(&mut inbound.origin, &Ask { mcp, ..plain }, counts)?;
@@ -119,7 +112,7 @@ pub(super) async fn admit(
                     request.headers_mut().remove(name);
                 }
             }
-            hold(request, body.clone(), memory);
+            state_length(request);
             return Ok(Admission { needs_mcp, needs_metadata, ..Admission::default() });
         }
     };
@@ -132,14 +125,14 @@ pub(super) async fn admit(
     let way = Way { http: plain.http, feeds: &feeds, always_counts, is_counted: false };
     request.body_mut().is_without_roots = batch.is_without_roots();
     let ruling = judge::judge(batch.messages, way, inbound);
-    let answered = apply(ruling, batch.is_array, request, &body, memory)?;
+    let answered = apply(ruling, batch.is_array, request)?;
     Ok(Admission { is_judged: true, needs_mcp: !is_open, needs_metadata: false, answered })
 }
 
 /// Returns the step of signing in that a request is taken for. `plain` decides on it otherwise.
 fn sign_in_step<B>(request: &Request<B>, plain: &Clause, scope: &Scope<'_>) -> Option<Step> {
     // A denial that names this method or path holds wherever it stands among the rules.
-    let applies = if plain.allows { scope.is_mcp } else { plain.filter.is_empty() };
+    let applies = if plain.allows { scope.signs.is_at_mcp } else { plain.filter.is_empty() };
     scope.state.sign_in.lock().step(request.method(), request.uri()).filter(|_| applies)
 }
 
@@ -148,16 +141,17 @@ pub(super) fn apply(
     ruling: Ruling<'_>,
     is_array: bool,
     request: &mut Request<RequestBody>,
-    body: &Bytes,
-    memory: OwnedSemaphorePermit,
 ) -> Result<Option<Answered>, Refusal> {
     let Ruling { allowed, answers: responses, denial, is_changed } = ruling;
     let answered = Answered { denial, responses, is_array };
     if allowed.is_empty() {
         return Err(Refusal::Messages(answered));
     }
-    let passed = if is_changed { joined(&allowed, is_array).into() } else { body.clone() };
-    hold(request, passed, memory);
+    if is_changed {
+        replace_body(request, joined(&allowed, is_array).into());
+    } else {
+        state_length(request);
+    }
     Ok(Some(answered).filter(|it| it.denial.is_some() || !it.responses.is_empty()))
 }
 
@@ -172,50 +166,28 @@ fn is_restricted_by_tools(permit: &Permit, plain: &Ask<'_>) -> bool {
     permit.decide(plain).allows && permit.against_some_tool(plain).is_some()
 }
 
-fn is_of_session(method: &Method, headers: &HeaderMap) -> bool {
-    let mut accepted = headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok());
-    (method == Method::GET && accepted.any(|kinds| kinds.contains("text/event-stream")))
-        || (method == Method::DELETE && headers.contains_key(SESSION_ID))
+fn is_of_session(method: &Method, signs: &Signs) -> bool {
+    (method == Method::GET && signs.accepts_events)
+        || (method == Method::DELETE && signs.has_session)
 }
 
 /// Refuses a request whose bytes the server would read differently, and asks for a plain response.
-pub(super) fn check_head(headers: &mut HeaderMap) -> Result<(), Doubt> {
-    if headers.get_all(CONTENT_TYPE).iter().count() > 1 || !is_plain_utf8(headers) {
+pub(super) fn check_head(headers: &mut HeaderMap, signs: &Signs) -> Result<(), Doubt> {
+    if headers.get_all(CONTENT_TYPE).iter().count() > 1 || !signs.is_plain_utf8 {
         return Err(Doubt::Encoding);
     }
     headers.insert(ACCEPT_ENCODING, HeaderValue::from_static("identity"));
     Ok(())
 }
 
-/// Reads a body to its end, even if it cannot be held: a client that is sending sees no refusal.
-pub(super) async fn read(
-    body: &mut RequestBody,
-    budget: &Arc<Semaphore>,
-) -> Result<(Bytes, OwnedSemaphorePermit), Doubt> {
-    let reserve =
-        |bytes: usize| budget.clone().try_acquire_many_owned(bytes as u32).map_err(|_| Doubt::Busy);
+/// Reads a body to its end, even if it cannot be held.
+async fn read(body: &mut HeldBody) -> Result<Bytes, Doubt> {
     let reading = async {
-        let mut held = reserve(0).map(|memory| (Vec::new(), memory));
-        while let Some(frame) = body.frame().await {
-            let Ok(data) = frame.map_err(|_| Doubt::Incomplete)?.into_data() else { continue };
-            held = held.and_then(|(mut bytes, mut memory)| {
-                if bytes.len() + data.len() > MESSAGE_BYTES_MAX {
-                    return Err(Doubt::Size);
-                }
-                memory.merge(reserve(data.len())?);
-                bytes.extend_from_slice(&data);
-                Ok((bytes, memory))
-            });
+        let whole = body.whole().await;
+        if matches!(whole, Err(Doubt::Size | Doubt::Busy)) {
+            body.discard().await;
         }
-        held.map(|(bytes, memory)| (Bytes::from(bytes), memory))
+        whole
     };
     timeout(BODY_TIMEOUT, reading).await.unwrap_or(Err(Doubt::Incomplete))
-}
-
-pub(crate) fn hold(request: &mut Request<RequestBody>, body: Bytes, memory: OwnedSemaphorePermit) {
-    let headers = request.headers_mut();
-    if headers.remove(TRANSFER_ENCODING).is_some() || !body.is_empty() {
-        headers.insert(CONTENT_LENGTH, body.len().into());
-    }
-    request.body_mut().replace(body, memory);
 }

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use homing_mcp::headers::{SESSION_ID, VERSION};
 use homing_mcp::message::Message;
 use homing_mcp::observe::{Framing, Observer, Seen, is_encoded};
 use homing_mcp::rules::strict::Doubt;
@@ -17,26 +16,32 @@ use tokio::sync::mpsc;
 
 use super::dialogue::{Dialogue, Outbound};
 use super::feeds::Feed;
-use super::filtered::{BoxError, Filtered, OwnBody, Watched, idle_events};
+use super::filtered::{Filtered, OwnBody, Watched, idle_events};
 use super::judge;
 use super::limits::{ANSWERS_QUEUED_MAX, DOCUMENT_BYTES_MAX};
 use super::request::{Admission, Answered, Refusal};
 use super::scope::Scope;
 use crate::exposure::guard;
+use crate::exposure::inspection::BoxError;
 use crate::exposure::problem::problem;
 
 /// The body that `forward` returned, or one that is watched, filtered or made here.
 pub(crate) type ResponseBody<B> = Either<B, OwnBody>;
 
-/// The messages of a response that the bridge has read already. Each is added before its bytes pass.
+/// The messages of a response that the bridge or the screen for tasks has read already. Each is
+/// added before its bytes pass.
 #[derive(Default)]
 pub(crate) struct KnownMessages(Mutex<Vec<Seen>>);
 
 impl KnownMessages {
     /// Keeps what was seen of a message, and returns its text.
     pub(crate) fn add(&self, message: Message) -> String {
-        self.0.lock().push(Seen { bytes: message.line.len() as u64, ..*message.seen });
+        self.push(Seen { bytes: message.line.len() as u64, ..*message.seen });
         message.line
+    }
+
+    pub(crate) fn push(&self, seen: Seen) {
+        self.0.lock().push(seen);
     }
 }
 
@@ -44,16 +49,11 @@ impl KnownMessages {
 pub(super) struct Head {
     pub(super) method: Method,
     pub(super) uri: Uri,
-    /// Whether it is the GET with which a client of Streamable HTTP listens to its server.
-    pub(super) listens: bool,
 }
 
 impl Head {
     pub(super) fn of<B>(request: &Request<B>) -> Self {
-        let method = request.method().clone();
-        let has = |name| request.headers().contains_key(name);
-        let listens = method == Method::GET && (has(SESSION_ID) || has(VERSION));
-        Self { method, uri: request.uri().clone(), listens }
+        Self { method: request.method().clone(), uri: request.uri().clone() }
     }
 
     fn outbound(&self, framing: Framing, dialogue: Arc<Dialogue>, scope: &Scope<'_>) -> Outbound {
@@ -110,7 +110,7 @@ impl Exchange {
             return self.pass_responses(response, scope).await;
         }
         // The handshake has promised news of the caller's tools, also for a server that sends none.
-        let is_declined = head.listens && status == StatusCode::METHOD_NOT_ALLOWED;
+        let is_declined = scope.signs.listens && status == StatusCode::METHOD_NOT_ALLOWED;
         if is_declined && scope.calls.permit().names_tools() {
             let stream = event_stream(idle_events());
             return pass_events(stream, &self.head, self.dialogue, scope).map(Either::Right);
@@ -206,7 +206,7 @@ fn pass_events(
         mark_filtered(response.headers_mut());
     }
     let mut outbound = head.outbound(Framing::Events, dialogue.clone(), scope);
-    if head.listens {
+    if scope.signs.listens {
         response.headers_mut().remove(CONTENT_LENGTH);
         dialogue.listeners.lock().on_session();
         outbound.sieve.observe();

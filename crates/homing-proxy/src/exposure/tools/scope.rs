@@ -9,11 +9,10 @@ use homing_mcp::rules::sign_in::SignIn;
 use homing_streams::calls::CallSource;
 use hyper::Request;
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
 
 use super::endpoints::{Endpoints, Trial};
 use super::feeds::Feeds;
-use super::limits::BODY_BUDGET_BYTES;
+use crate::exposure::inspection::{Budget, Signs};
 use crate::exposure::task_owners::{CallerTasks, ServiceTasks};
 
 /// The circumstances of one request.
@@ -23,8 +22,7 @@ pub(crate) struct Scope<'a> {
     pub(super) state: &'a ServiceState,
     /// Whether the request is admitted as a whole before it comes here, and not by its messages.
     pub(crate) is_admitted: bool,
-    /// Whether the service is known to be an MCP server.
-    pub(super) is_mcp: bool,
+    pub(super) signs: &'a Signs,
     /// Whether it counts against a rate even if it is not a call, as its URL may not be MCP.
     pub(super) always_counts: bool,
 }
@@ -35,11 +33,11 @@ impl<'a> Scope<'a> {
         permit: &Permit,
         calls: &'a Arc<CallSource>,
         state: &'a ServiceState,
-        is_mcp: bool,
+        signs: &'a Signs,
     ) -> Self {
         let is_admitted = !permit.names_tools();
         let peer = calls.peer;
-        let mut scope = Self { peer, calls, state, is_admitted, is_mcp, always_counts: false };
+        let mut scope = Self { peer, calls, state, is_admitted, signs, always_counts: false };
         if has_rate_without_tools(request, permit) {
             scope.always_counts = !scope.reaches_mcp(request, permit);
             scope.is_admitted &= scope.always_counts;
@@ -62,7 +60,7 @@ impl<'a> Scope<'a> {
         );
         let signs_in = || self.state.sign_in.lock().step(request.method(), uri).is_some();
         (is_exposed_endpoint && uri.path() == "/")
-            || (self.is_mcp && (permit.is_mcp_endpoint(uri.path()) || signs_in()))
+            || (self.signs.is_at_mcp && (permit.is_mcp_endpoint(uri.path()) || signs_in()))
             || self.state.endpoints.contains(uri)
             || self.state.feeds.find(self.peer, uri).is_some()
     }
@@ -78,12 +76,12 @@ fn has_rate_without_tools<B>(request: &Request<B>, permit: &Permit) -> bool {
 }
 
 /// What the streams of one service share.
+#[derive(Default)]
 pub(crate) struct ServiceState {
     pub(super) feeds: Arc<Feeds>,
     pub(super) endpoints: Arc<Endpoints>,
     pub(super) sign_in: Mutex<SignIn>,
-    /// The memory for bodies that are held.
-    pub(crate) budget: Arc<Semaphore>,
+    pub(crate) budget: Budget,
     /// `None` unless the service keeps its callers' tasks apart.
     tasks: Option<Arc<ServiceTasks>>,
 }
@@ -95,18 +93,6 @@ impl ServiceState {
 
     pub(crate) fn tasks_of(&self, peer: NodeId) -> Option<CallerTasks> {
         self.tasks.clone().map(|service| CallerTasks { service, peer })
-    }
-}
-
-impl Default for ServiceState {
-    fn default() -> Self {
-        Self {
-            feeds: Arc::default(),
-            endpoints: Arc::default(),
-            sign_in: Mutex::default(),
-            budget: Arc::new(Semaphore::new(BODY_BUDGET_BYTES)),
-            tasks: None,
-        }
     }
 }
 
