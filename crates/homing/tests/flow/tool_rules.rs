@@ -304,17 +304,17 @@ fn a2a_calls_are_recorded_as_tasks_in_both_bindings() {
     std::thread::spawn(move || {
         for stream in server.incoming().take(100) {
             let mut stream = BufReader::new(stream.unwrap());
-            // Each request ends with the only bar in it.
-            stream.read_until(b'|', &mut Vec::new()).ok();
+            // Each request ends with the only tab in it.
+            stream.read_until(b'\t', &mut Vec::new()).ok();
             let head = "HTTP/1.1 200 OK\r\ncontent-type: application/json\r\nconnection: close";
             write!(stream.get_mut(), "{head}\r\ncontent-length: {}\r\n\r\n{body}", body.len()).ok();
         }
     });
     let url = url(&a, "agent");
     let root = url.trim_end_matches('/');
-    let message = r#"{"jsonrpc":"2.0","id":1,"method":"message/send","params":{}}|"#;
+    let message = concat!(r#"{"jsonrpc":"2.0","id":1,"method":"message/send","params":{}}"#, "\t");
     assert_eq!(send(&url, "POST", "", message).1, body);
-    assert_eq!(send(&format!("{root}/tasks/t2:cancel"), "POST", "", "{}|").1, body);
+    assert_eq!(send(&format!("{root}/tasks/t2:cancel"), "POST", "", "{}\t").1, body);
     let tasks = records(&b, &[], "kind", "task", 2);
     let seen: Vec<_> =
         tasks.iter().map(|c| json!([c["method"], c["task"], c["outcome"]])).collect();
