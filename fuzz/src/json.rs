@@ -1,10 +1,12 @@
 //! Compares the readers of JSON-RPC with `serde_json`, on the same bytes.
 
+use std::hash::{BuildHasher, RandomState};
+
 use homing_mcp::message::{self, Part};
 use homing_mcp::observe::roots::RootsFilter;
 use homing_mcp::observe::{Framing, Observer, Seen, TEXT_BYTES_MAX};
 use homing_mcp::rules::sieve::RESULT_HELD_BYTES_MAX;
-use homing_mcp::tasks::{Asked, Caller, Format, Kind, Output, Owner, Screen};
+use homing_mcp::tasks::{Abridger, Asked, Caller, Format, Kind, Output, Owner, Piece, Screen};
 use homing_node::fuzzing;
 use homing_node::mcp::scan::{OUTLINE_BYTES_MAX, Outline, replace_lone_surrogates};
 use homing_node::mcp::wire::Frame;
@@ -15,6 +17,7 @@ use super::replay::Target;
 /// The targets in this file, keyed by corpus name.
 pub const TARGETS: &[Target] = &[
     ("json_scan", json_scan),
+    ("mcp_abridge", mcp_abridge),
     ("mcp_observe", mcp_observe),
     ("mcp_roots", mcp_roots),
     ("mcp_sieve", mcp_sieve),
@@ -167,6 +170,33 @@ pub fn mcp_tasks(data: &[u8]) {
             let mut output = Output::new(format, Asked { lists, ..Asked::default() });
             let pushed = output.push(data.to_vec().into(), &Guest, &mut drop);
             pushed.and_then(|_| output.finish(&Guest)).ok();
+        }
+    }
+}
+
+/// Checks that an abridged body is restored, and screened like the whole one or refused. Each `@`
+/// stands for a run that makes a string long.
+pub fn mcp_abridge(data: &[u8]) {
+    let body = data.splitn(8, |byte| *byte == b'@').collect::<Vec<_>>().join(&[b'-'; 4_090][..]);
+    let json = |body: &[u8]| Screen::new(&Guest, &mut Asked::default()).json(body);
+    for size in [7, usize::MAX] {
+        // A fuzzer could learn a nonce that does not depend on its input.
+        let mut abridger = Abridger::new(RandomState::new().hash_one(data).into());
+        let aside: Result<Vec<_>, _> = body.chunks(size).map(|it| abridger.push(it)).collect();
+        let (Ok(aside), Ok(text)) = (aside, abridger.finish()) else {
+            return assert!(json(&body).is_err());
+        };
+        let aside = aside.concat();
+        let restored = |text: &[u8]| -> Vec<u8> {
+            let bytes = |piece| match piece {
+                Piece::Text(range) => &text[range],
+                Piece::Aside(range) => &aside[range.start as usize..range.end as usize],
+            };
+            abridger.restore(text).into_iter().flat_map(bytes).copied().collect()
+        };
+        assert_eq!(restored(&text), body);
+        if let Ok(screened) = json(&text) {
+            assert_eq!(Ok(screened.as_deref().map(restored)), json(&body));
         }
     }
 }

@@ -8,6 +8,7 @@
 //! callers that choose the same name for a context each get their own.
 //! Not here: who owns what. The host answers that, through a [`Caller`].
 
+mod abridge;
 mod grpc;
 mod json;
 mod lists;
@@ -18,6 +19,7 @@ mod screen;
 mod tests;
 mod url;
 
+pub use self::abridge::{Abridger, Piece};
 pub use self::grpc::is_a2a_grpc;
 pub use self::output::{Format, Output};
 pub use self::screen::{Asked, Caller, Kind, Owner, Screen, Unreadable, folded};

@@ -7,6 +7,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
+use super::abridge::MARK;
 use super::screen::{Role, Screen, TASK, Unreadable, folded};
 use crate::methods::{METHODS, Method, Subject};
 use crate::rules::members::Members;
@@ -63,6 +64,9 @@ impl<'a> Walk<'_, '_, 'a> {
         let mut is_call = is_rest;
         self.names_tool = !is_rest;
         for (_, value) in members.iter().filter(|(key, _)| key == "method") {
+            if value.contains(MARK) {
+                return Err(Unreadable);
+            }
             let name = parse::<String>(value).unwrap_or_else(|_| (*value).to_owned());
             let entry = Method::named(&name);
             // Extensions and other versions have methods that the table lacks.

@@ -1,6 +1,9 @@
 use std::cell::RefCell;
 
 use hyper::body::Bytes;
+use proptest::collection::vec;
+use proptest::prelude::*;
+use proptest::sample::select;
 
 use super::*;
 
@@ -136,4 +139,52 @@ fn grpc_is_screened_and_its_tasks_are_noted() {
     let response = grpc::framed(b"\x0a\x06\x0a\x01t\x12\x01c");
     assert_eq!(passed(Output::new(Format::Grpc, asked), &guest, &response, 1), Ok(response));
     assert_eq!(*guest.0.borrow(), ["Task t", "Context c"]);
+}
+
+/// Screens a body by way of its abridged text, which it reads in pieces of `size`.
+fn screened_abridged(body: &[u8], size: usize) -> Result<Vec<u8>, Unreadable> {
+    let mut abridger = Abridger::new(7);
+    let mut aside = Vec::new();
+    for piece in body.chunks(size) {
+        aside.append(&mut abridger.push(piece)?);
+    }
+    let text = abridger.finish()?;
+    let text = Screen::new(&Guest::default(), &mut Asked::default()).json(&text)?.unwrap_or(text);
+    assert!(text.len() < 500, "{} bytes are held", text.len());
+    let bytes = |piece| match piece {
+        Piece::Text(range) => &text[range],
+        Piece::Aside(range) => &aside[range.start as usize..range.end as usize],
+    };
+    Ok(abridger.restore(&text).into_iter().flat_map(bytes).copied().collect())
+}
+
+proptest! {
+    #[test]
+    fn an_abridged_body_is_screened_like_the_whole_one(
+        unit in r#"(a|é|😀|\\"|\\\\|\\n|\\u00e9|\\udead){1,4}"#,
+        flaws in vec((0..4_096usize, select(&b"\"\\\n\xc3\xffu"[..])), 0..2),
+        size in 1..10_000usize,
+    ) {
+        let mut long = unit.repeat(5_000).into_bytes();
+        for (at, byte) in flaws {
+            long[at] = byte;
+        }
+        let body = br#"{"params":{"message":{"parts":["@"],"taskId":"7","text":"@"}},"method":"SendMessage"}"#;
+        let body = body.split(|byte| *byte == b'@').collect::<Vec<_>>().join(&long[..]);
+        let whole = Screen::new(&Guest::default(), &mut Asked::default()).json(&body);
+        prop_assert!(screened_abridged(&body, size) == whole.map(Option::unwrap));
+    }
+}
+
+#[test]
+fn a_long_string_cannot_hide_an_id_a_key_or_a_method() {
+    for body in [
+        r#"{"method":"GetTask","params":{"id":"@theirs"}}"#,
+        r#"{"method":"GetTask","params":{"@id":"theirs"}}"#,
+        r#"{"method":"Get@Task","params":{"id":"theirs"}}"#,
+        r#"{"method":["Get@Task"],"params":{"id":"theirs"}}"#,
+    ] {
+        let body = body.replace('@', &"-".repeat(5_000));
+        assert_eq!(screened_abridged(body.as_bytes(), 100), Err(Unreadable));
+    }
 }

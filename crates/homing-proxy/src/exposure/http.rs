@@ -40,9 +40,7 @@ const SKIPPED_BYTES_MAX: u64 = 8 << 10;
 const GRPC_HEALTH_WATCH: &str = "/grpc.health.v1.Health/Watch";
 
 /// The body of a response from a web server, a directory, the bridge or this node.
-type ContentBody = Either<super::announced::UpstreamBody, FileBody>;
-/// That body as its caller may see it.
-pub(super) type Body = ScreenedBody<ContentBody>;
+pub(super) type ContentBody = Either<super::announced::UpstreamBody, FileBody>;
 
 /// Serves one connection until it closes, trust ends or the service is removed.
 pub(super) async fn serve(io: ReplayStream, first: DetectedProtocol, context: Arc<StreamContext>) {
@@ -238,7 +236,7 @@ async fn answer(
     context: &Arc<StreamContext>,
     activity: &Activity,
     record: &mut Record,
-) -> Response<ResponseBody<Body>> {
+) -> Response<ResponseBody<ScreenedBody>> {
     if let Some(why) = headers::ambiguity(request.version(), request.headers()) {
         debug!(peer = %context.peer.fmt_short(), why, "an ambiguous request was refused");
         return own(problem(StatusCode::BAD_REQUEST, "usage", why)).map(Either::Left);
@@ -274,7 +272,7 @@ async fn forward_screened(
     signs: &Signs,
     context: &Arc<StreamContext>,
     form: Option<Box<FormCheck>>,
-) -> Response<Body> {
+) -> Response<ScreenedBody> {
     let state = &context.host.tools;
     let mut reader = None;
     if let Some(caller) = state.tasks_of(context.peer) {
@@ -285,9 +283,9 @@ async fn forward_screened(
     }
     let response = forward(request, signs, context, form).await;
     let Some(reader) = reader else { return response.map(ScreenedBody::unread) };
-    reader.read(response).unwrap_or_else(|_| {
-        let why = "the server compressed its list of tasks although it was asked not to";
-        own(problem(StatusCode::BAD_GATEWAY, "target_broken", why))
+    reader.read(response, &state.budget).await.unwrap_or_else(|why| {
+        let why = format!("cannot take other callers' tasks out of the server's list: {why}");
+        own(problem(StatusCode::BAD_GATEWAY, "target_broken", &why))
     })
 }
 
@@ -338,7 +336,7 @@ async fn forward(
 }
 
 /// Converts a response that this node has made.
-fn own(response: Response<Full<Bytes>>) -> Response<Body> {
+fn own(response: Response<Full<Bytes>>) -> Response<ScreenedBody> {
     as_content(response).map(ScreenedBody::unread)
 }
 

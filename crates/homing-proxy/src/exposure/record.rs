@@ -20,6 +20,7 @@ use super::failures::Tally;
 use super::guard::{self, Refusal};
 use super::inspection::BoxError;
 use super::problem::ProblemCode;
+use super::tasks::ScreenedBody;
 use super::tools::ResponseBody;
 
 const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
@@ -141,7 +142,7 @@ impl Drop for Record {
 /// It is not generic: with a boxed error among its parameters, rustc cannot prove that a future
 /// which holds hyper's connection is `Send`.
 pub(super) struct RecordedBody {
-    pub(super) body: ResponseBody<super::http::Body>,
+    pub(super) body: ResponseBody<ScreenedBody>,
     pub(super) error: DeferredError<BoxError>,
     pub(super) record: Record,
     pub(super) tally: Tally,

@@ -79,3 +79,35 @@ fn callers_of_the_official_sdk_are_kept_apart_in_every_binding_and_version() {
     let done = finished(check.output().unwrap());
     assert_eq!(done.code, 0, "{done:?}");
 }
+
+#[test]
+fn an_attachment_passes_whoever_else_has_called() {
+    let Some(python) = python() else { return skip("A2A attachments") };
+    let (_relay, caller, host, url) = pair();
+    let guest = agent("guest", &url);
+    establish_trust(&guest, &host, "agent-b");
+    let server = Program::with_port("a2a_callers.py", &host.path("port"), &[], None);
+    host.json(&["expose", &server.port.to_string(), "--name", "web"]);
+    let forwards = [&caller, &guest].map(|home| forward(home, &["0", "agent-b:web"]));
+    let mut check = Command::new(python);
+    check.arg(script("a2a_callers.py")).args(forwards.iter().map(|(_, address)| address));
+    let done = finished(check.output().unwrap());
+    assert_eq!(done.code, 0, "{done:?}");
+}
+
+#[test]
+fn what_cannot_be_screened_is_refused_to_the_first_caller_too() {
+    let (_relay, caller, host, _) = pair();
+    expose_server(&host);
+    let post = |headers, body: &str| send(&format!("{}/mcp", root(&caller)), "POST", headers, body);
+    let invalid = r#"{"method":NaN}"#;
+    assert!(post("", invalid).0.contains(" 405 "), "a server that is no agent answers for itself");
+
+    let numbers = format!("[{}0]", "0,".repeat(8 << 20));
+    let long = "-".repeat(16 << 20);
+    let padded = format!(r#"{{"method":"tasks/get","params":{{"taskId":"{long}own"}}}}"#);
+    for (body, status) in [(invalid, " 400 "), (&numbers, " 413 "), (&padded, " 400 ")] {
+        let (head, body) = post("mcp-protocol-version: 2025-06-18\r\n", body);
+        assert!(head.contains(status) && body.contains("--shared-tasks"), "{head}{body}");
+    }
+}

@@ -1,7 +1,8 @@
 """Two callers of one agent, in every binding and version of the official SDK.
 
 `a2a_callers.py PORT-FILE` is the agent, which writes its gRPC port to the file.
-`a2a_callers.py HTTP GRPC HTTP GRPC` checks it, given each caller's addresses for it."""
+`a2a_callers.py HTTP GRPC HTTP GRPC` checks it, given each caller's addresses for it.
+`a2a_callers.py HTTP HTTP` checks it with attachments."""
 
 import asyncio
 import os
@@ -133,4 +134,27 @@ async def check(*addresses: str) -> None:
         assert (await listed(owner), await listed(guest)) == (owners, guests), owner
 
 
-asyncio.run(serve(sys.argv[1]) if len(sys.argv) == 2 else check(*sys.argv[1:]))
+async def attach(*addresses: str) -> None:
+    """Sends a file whose base64 exceeds 16 MiB, before and after another caller has a task."""
+    owner, guest = (transports(web, web)[3] for web in addresses)
+    file = os.urandom(14_000_000)
+
+    async def send(client: ClientTransport, **ids: str) -> pb.Task:
+        request = message(**ids)
+        request.message.parts.add(raw=file)
+        task = (await client.send_message(request)).task
+        assert task.history[0].parts[1].raw == file
+        return task
+
+    first = await send(owner)
+    theirs = (await guest.send_message(message())).task
+    second = await send(owner, context_id=theirs.context_id)
+    assert second.context_id != theirs.context_id
+    (error,) = await asyncio.gather(send(owner, task_id=theirs.id), return_exceptions=True)
+    assert isinstance(error, A2AError) and "not found" in str(error).lower(), error
+    page = await owner.list_tasks(pb.ListTasksRequest(history_length=1))
+    assert {task.id: task.history[0].parts[1].raw == file for task in page.tasks} == {first.id: True, second.id: True}
+    assert await listed(guest) == {theirs.id}
+
+
+asyncio.run({2: serve, 3: attach, 5: check}[len(sys.argv)](*sys.argv[1:]))

@@ -92,13 +92,20 @@ impl HeldBody {
         self.start = bytes;
     }
 
+    /// Replaces such a body with one that is made as it is sent.
+    pub(super) fn replace_with(&mut self, body: UnsyncBoxBody<Bytes, BoxError>) {
+        self.start = Bytes::new();
+        self.rest = Some(body);
+        self.received = None;
+    }
+
     /// Returns the share of the budget, for a reader that keeps the body's messages.
     pub(crate) fn into_memory(self) -> OwnedSemaphorePermit {
         self.memory
     }
 
     /// Raises the share of the budget to `bytes`.
-    fn reserve(&mut self, bytes: usize) -> Result<(), Doubt> {
+    pub(super) fn reserve(&mut self, bytes: usize) -> Result<(), Doubt> {
         if bytes > MESSAGE_BYTES_MAX {
             return Err(Doubt::Size);
         }

@@ -12,6 +12,7 @@
 mod held;
 mod limits;
 mod signs;
+mod spool;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -19,12 +20,13 @@ use std::sync::atomic::AtomicU64;
 use homing_mcp::observe::Seen;
 use http_body_util::BodyExt;
 use hyper::Request;
-use hyper::body::{Body, Bytes, Incoming};
+use hyper::body::{Body, Incoming};
 use hyper::header::{CONTENT_LENGTH, TRANSFER_ENCODING};
 
 pub(super) use self::held::{Budget, HeldBody};
 pub(super) use self::limits::BODY_TIMEOUT;
 pub(super) use self::signs::{Signs, TaskSign};
+pub(super) use self::spool::{Json, Unheld};
 
 pub(super) type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
@@ -46,12 +48,6 @@ impl RequestBody {
         let held = HeldBody::new(body.map_err(BoxError::from).boxed_unsync(), budget, received);
         Self { held, watcher: None, is_without_roots: false }
     }
-}
-
-/// Replaces a body that has been read to its end, and makes the head agree.
-pub(super) fn replace_body(request: &mut Request<RequestBody>, bytes: Bytes) {
-    request.body_mut().held.replace(bytes);
-    state_length(request);
 }
 
 /// Gives a request the length of its body, which has been read to its end.

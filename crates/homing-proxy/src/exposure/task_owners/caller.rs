@@ -1,5 +1,6 @@
 //! The table of owners, as one caller of one service sees it.
 
+use std::path::Path;
 use std::sync::{Arc, LazyLock};
 
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
@@ -57,9 +58,9 @@ impl CallerTasks {
         *is_declared || owners.ask(|table| table.has_caller(name, |_| true))
     }
 
-    /// Returns whether other callers have tasks or contexts at the service.
-    pub(crate) fn has_others(&self) -> bool {
-        self.service.owners.ask(|table| table.has_caller(&self.service.name, |it| *it != self.peer))
+    /// Returns where a large body waits while it is screened, which is the agent's home.
+    pub(crate) fn spool_folder(&self) -> &Path {
+        self.service.owners.folder()
     }
 
     fn cursor_scope(&self) -> Aad<String> {

@@ -5,7 +5,7 @@
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::mem::{replace, take};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use homing_system::disk::replace_file;
@@ -50,6 +50,10 @@ impl TaskOwners {
             Err(error) => warn!(path = %path.display(), %error, "cannot read the owners of tasks"),
         }
         Arc::new(Self { path, state: Mutex::new(state) })
+    }
+
+    pub(super) fn folder(&self) -> &Path {
+        self.path.parent().unwrap_or(&self.path)
     }
 
     pub(super) fn ask<T>(&self, question: impl FnOnce(&Table) -> T) -> T {

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 use super::response::Reader;
 use crate::exposure::inspection::{
-    BODY_TIMEOUT, RequestBody, Signs, TaskSign as Sign, replace_body, state_length,
+    BODY_TIMEOUT, Json, RequestBody, Signs, TaskSign as Sign, Unheld, state_length,
 };
 use crate::exposure::problem::problem;
 use crate::exposure::task_owners::CallerTasks;
@@ -30,19 +30,23 @@ pub(crate) async fn screen(
     let Some(sign) = signs.of_tasks(request, &caller) else { return Ok(None) };
     let mut asked = Asked { has_session: signs.has_session, ..Asked::default() };
     if sign == Sign::Agent {
-        screen_url(request, &caller, &mut asked).ok_or_else(|| refusal(Doubt::Size))?;
+        screen_url(request, &caller, &mut asked).ok_or_else(|| refusal(&Doubt::Size.into()))?;
     }
     let read = Box::pin(screen_body(request, signs, sign, &caller, &mut asked)).await;
-    if let Err(doubt) = read
-        // gRPC usually has a service of its own, which need not have seen the others' tasks.
-        && (doubt == Doubt::Incomplete || sign == Sign::Grpc || caller.has_others())
+    // An agent refuses what it cannot read from its first caller on. If that passed until a second
+    // one had tasks, a program would work in development and fail in production. Any other web
+    // server has no tasks to protect, unless it has shown one while this body arrived.
+    if let Err(why) = &read
+        && (sign != Sign::Possible
+            || matches!(why, Unheld::Doubt(Doubt::Incomplete))
+            || caller.is_at_agent())
     {
-        return Err(refusal(doubt));
+        return Err(refusal(why));
     }
     // What was not read may ask for anything.
     asked.starts &= read.is_ok();
     let listens = request.method() == Method::GET;
-    let is_call = asked.methods > 0 || (read.is_err() && sign == Sign::Agent);
+    let is_call = asked.methods > 0;
     if !is_call && !listens {
         return Ok(None);
     }
@@ -72,41 +76,43 @@ fn screen_url<B>(request: &mut Request<B>, caller: &CallerTasks, asked: &mut Ask
     Some(())
 }
 
-/// Screens a body. Unless the doubt is `Incomplete`, the request can still be passed on.
+/// Screens a body. With `Sign::Possible`, one that has arrived can be passed on after an error too.
 async fn screen_body(
     request: &mut Request<RequestBody>,
     signs: &Signs,
     sign: Sign,
     caller: &CallerTasks,
     asked: &mut Asked,
-) -> Result<(), Doubt> {
+) -> Result<(), Unheld> {
     if request.method() != Method::POST && sign != Sign::Grpc {
         return Ok(());
     }
     if !signs.is_plain_utf8 {
-        return Err(Doubt::Encoding);
+        return Err(Doubt::Encoding.into());
     }
     let held = &mut request.body_mut().held;
-    let read = async {
-        let is_wanted = held.read_until(|piece| is_wanted(sign, piece)).await? == Some(true);
-        if is_wanted { held.whole().await.map(Some) } else { Ok(None) }
+    let start = timeout(BODY_TIMEOUT, held.read_until(|piece| is_wanted(sign, piece))).await;
+    if start.unwrap_or(Err(Doubt::Incomplete))? != Some(true) {
+        return Ok(());
+    }
+    let mut body = match sign {
+        Sign::Agent => Json::read(held, caller.spool_folder()).await?,
+        Sign::Grpc | Sign::Possible => Json::in_memory(held).await?,
     };
-    let read = timeout(BODY_TIMEOUT, read).await.unwrap_or(Err(Doubt::Incomplete));
-    let Some(body) = read? else { return Ok(()) };
     let mut screen = Screen::new(caller, asked);
     let screened = match sign {
-        Sign::Grpc => screen.grpc(request.uri().path(), &body).map_err(|_| Doubt::Encoding),
-        Sign::Agent | Sign::Possible => screen.json(&body).map_err(|_| Doubt::Syntax),
+        Sign::Grpc => screen.grpc(request.uri().path(), &body.text).map_err(|_| Doubt::Encoding),
+        Sign::Agent | Sign::Possible => screen.json(&body.text).map_err(|_| Doubt::Syntax),
     };
-    let Ok(Some(new)) = screened else {
-        state_length(request);
-        return screened.map(drop);
-    };
-    // The call log names the task that was asked for.
-    if let Some(mut watcher) = request.body_mut().watcher.take() {
-        Observer::new(Framing::Json).push(&body, |seen| watcher(&seen));
+    if let Some(new) = screened? {
+        // The call log names the task that was asked for.
+        if let Some(mut watcher) = request.body_mut().watcher.take() {
+            Observer::new(Framing::Json).push(&body.text, |seen| watcher(&seen));
+        }
+        body.text = new.into();
     }
-    replace_body(request, new.into());
+    body.put_back(&mut request.body_mut().held);
+    state_length(request);
     Ok(())
 }
 
@@ -141,12 +147,15 @@ fn prepare_head<B>(request: &mut Request<B>, sign: Sign, asked: &Asked) {
     headers.insert(ACCEPT_ENCODING, identity);
 }
 
-fn refusal(doubt: Doubt) -> Box<Response<Full<Bytes>>> {
+fn refusal(doubt: &Unheld) -> Box<Response<Full<Bytes>>> {
     let (status, code) = match doubt {
-        Doubt::Size => (StatusCode::PAYLOAD_TOO_LARGE, "limit_reached"),
-        Doubt::Busy => (StatusCode::TOO_MANY_REQUESTS, "rate_limited"),
-        Doubt::Encoding => (StatusCode::UNSUPPORTED_MEDIA_TYPE, "usage"),
-        _ => (StatusCode::BAD_REQUEST, "usage"),
+        Unheld::Size | Unheld::Doubt(Doubt::Size) => {
+            (StatusCode::PAYLOAD_TOO_LARGE, "limit_reached")
+        }
+        Unheld::Disk(_) => (StatusCode::INSUFFICIENT_STORAGE, "limit_reached"),
+        Unheld::Doubt(Doubt::Busy) => (StatusCode::TOO_MANY_REQUESTS, "rate_limited"),
+        Unheld::Doubt(Doubt::Encoding) => (StatusCode::UNSUPPORTED_MEDIA_TYPE, "usage"),
+        Unheld::Doubt(_) => (StatusCode::BAD_REQUEST, "usage"),
     };
     let why = format!(
         "cannot check the request for other callers' tasks: {doubt}; the owner of the service can \

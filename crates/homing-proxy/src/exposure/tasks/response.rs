@@ -6,12 +6,15 @@ use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, ready};
 
 use homing_mcp::observe::{Framing, is_encoded};
-use homing_mcp::tasks::{Asked, Format, Output, Unreadable};
+use homing_mcp::rules::strict::Doubt;
+use homing_mcp::tasks::{Asked, Format, Output};
+use http_body_util::{BodyExt, Either};
 use hyper::Response;
 use hyper::body::{Body, Bytes, Frame, SizeHint};
 use hyper::header::CONTENT_LENGTH;
 
-use crate::exposure::inspection::BoxError;
+use crate::exposure::http::ContentBody;
+use crate::exposure::inspection::{BoxError, Budget, HeldBody, Json, Unheld};
 use crate::exposure::task_owners::CallerTasks;
 use crate::exposure::tools::{KnownMessages, mark_filtered};
 
@@ -34,11 +37,12 @@ impl Reader {
         Self { caller, asked, grpc, is_call }
     }
 
-    /// Wraps the body of a response. Fails for a list that the server has compressed unasked.
-    pub(crate) fn read<B: Body>(
+    /// Wraps the body of a response, or returns why its list of tasks cannot be passed on.
+    pub(crate) async fn read(
         self,
-        mut response: Response<B>,
-    ) -> Result<Response<ScreenedBody<B>>, Unreadable> {
+        mut response: Response<ContentBody>,
+        budget: &Budget,
+    ) -> Result<Response<ScreenedBody>, Unheld> {
         let format = self.grpc.or(match Framing::declared(response.headers()) {
             Some(Framing::Events) => Some(Format::Events),
             _ if self.asked.lists || self.asked.starts => Some(Format::Json),
@@ -48,14 +52,18 @@ impl Reader {
         let is_compressed = is_encoded(response.headers());
         if has_answer && self.asked.lists {
             if is_compressed {
-                return Err(Unreadable);
+                return Err(Doubt::Encoding.into());
             }
             mark_filtered(response.headers_mut());
         }
         let Some(format) = format.filter(|_| has_answer && !is_compressed) else {
             return Ok(response.map(ScreenedBody::unread));
         };
+        let is_json_list = self.asked.lists && format == Format::Json;
         let output = Output::new(format, self.asked);
+        if is_json_list {
+            return Box::pin(narrowed(response, output, &self.caller, budget)).await;
+        }
         let mut known = Weak::new();
         if output.may_change() {
             response.headers_mut().remove(CONTENT_LENGTH);
@@ -65,13 +73,29 @@ impl Reader {
             response.extensions_mut().insert(messages);
         }
         let reading = Box::new(Reading { caller: self.caller, output, known, end: None });
-        Ok(response.map(|body| ScreenedBody { body, reading: Some(reading) }))
+        Ok(response.map(|body| ScreenedBody { body: Either::Left(body), reading: Some(reading) }))
     }
 }
 
+/// Reads a list to its end before the head goes on, so that a failure can still be told.
+async fn narrowed(
+    response: Response<ContentBody>,
+    mut output: Output,
+    caller: &CallerTasks,
+    budget: &Budget,
+) -> Result<Response<ScreenedBody>, Unheld> {
+    let (head, body) = response.into_parts();
+    let mut body = HeldBody::new(body.boxed_unsync(), budget, None);
+    let mut list = Json::read(&mut body, caller.spool_folder()).await?;
+    let own = output.push(list.text, caller, &mut drop).and_then(|_| output.finish(caller));
+    list.text = own.map_err(|_| Doubt::Syntax)?.into();
+    list.put_back(&mut body);
+    Ok(Response::from_parts(head, ScreenedBody { body: Either::Right(body), reading: None }))
+}
+
 /// A body without the tasks of other callers.
-pub(crate) struct ScreenedBody<B> {
-    body: B,
+pub(crate) struct ScreenedBody {
+    body: Either<ContentBody, HeldBody>,
     reading: Option<Box<Reading>>,
 }
 
@@ -84,9 +108,9 @@ struct Reading {
     end: Option<Option<Frame<Bytes>>>,
 }
 
-impl<B> ScreenedBody<B> {
-    pub(crate) fn unread(body: B) -> Self {
-        Self { body, reading: None }
+impl ScreenedBody {
+    pub(crate) fn unread(body: ContentBody) -> Self {
+        Self { body: Either::Left(body), reading: None }
     }
 
     fn may_change(&self) -> bool {
@@ -94,7 +118,7 @@ impl<B> ScreenedBody<B> {
     }
 }
 
-impl<B: Body<Data = Bytes, Error = BoxError> + Unpin> Body for ScreenedBody<B> {
+impl Body for ScreenedBody {
     type Data = Bytes;
     type Error = BoxError;
 

@@ -26,9 +26,7 @@ use super::dialogue::Inbound;
 use super::judge::{self, Ruling, Way};
 use super::scope::Scope;
 use crate::exposure::guard::Upgrade;
-use crate::exposure::inspection::{
-    BODY_TIMEOUT, HeldBody, RequestBody, Signs, replace_body, state_length,
-};
+use crate::exposure::inspection::{BODY_TIMEOUT, HeldBody, RequestBody, Signs, state_length};
 
 /// How a request was admitted.
 #[derive(Debug, Default)]
@@ -148,10 +146,9 @@ pub(super) fn apply(
         return Err(Refusal::Messages(answered));
     }
     if is_changed {
-        replace_body(request, joined(&allowed, is_array).into());
-    } else {
-        state_length(request);
+        request.body_mut().held.replace(joined(&allowed, is_array).into());
     }
+    state_length(request);
     Ok(Some(answered).filter(|it| it.denial.is_some() || !it.responses.is_empty()))
 }
 
