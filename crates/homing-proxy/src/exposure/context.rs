@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use homing_api::ApiError;
 use homing_base::NodeId;
 use homing_control::agent::AgentHandle;
+use homing_control::decisions::Caller;
 use homing_gateway::client::Client;
 use homing_streams::calls::CallSource;
 use homing_streams::streams::Streams;
@@ -49,6 +50,8 @@ pub(super) struct StreamContext {
     /// The connection to the target for this stream's gRPC calls. On a common one, the uploads of
     /// one channel could use up the server's window, or its limit of calls, for all.
     pub(super) grpc: OnceLock<Client>,
+    /// The caller as it was at the latest request, and the headers that say so.
+    pub(super) identity: Mutex<Option<(Arc<Caller>, Arc<Identity>)>>,
 }
 
 impl StreamContext {
@@ -72,9 +75,16 @@ impl StreamContext {
     }
 
     /// Describes the caller as it is now. Its stream can outlast a name or a tag.
-    pub(super) fn identity(&self) -> Identity {
-        let (summary, memberships) = &*self.calls.caller();
-        Identity::new(summary, &self.host.entry.name, memberships.first())
+    pub(super) fn identity(&self) -> Arc<Identity> {
+        let caller = self.calls.caller();
+        let mut known = self.identity.lock();
+        known.take_if(|(described, _)| !Arc::ptr_eq(described, &caller));
+        let (_, identity) = known.get_or_insert_with(|| {
+            let (summary, memberships) = &*caller;
+            let identity = Identity::new(summary, &self.host.entry.name, memberships.first());
+            (caller, Arc::new(identity))
+        });
+        identity.clone()
     }
 
     /// Aborts the stream.

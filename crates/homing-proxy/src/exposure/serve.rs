@@ -212,6 +212,7 @@ pub(super) async fn serve(host: Arc<Host>, stream: Stream, places: Places) {
         calls: stream.calls(),
         place,
         grpc: OnceLock::new(),
+        identity: Mutex::default(),
         host: host.clone(),
     });
     let web = match (&host.content, host.entry.options.mode, &host.entry.target) {
