@@ -189,11 +189,7 @@ impl<'a> Exchange<'a> {
         let host = connection.host.clone();
         if let Some(host) = &host {
             let readings = self.readings();
-            if connection.is_shared() {
-                request.body_mut().record = host.record(&self.head, readings);
-            } else if let Some(readings) = readings {
-                host.share_readings(readings);
-            }
+            request.body_mut().record = host.record(&self.head, readings);
         }
         let record = request.body().record.clone();
         // A safe request can afford to wait for the stream to break, since it is then repeated.
@@ -211,12 +207,13 @@ impl<'a> Exchange<'a> {
         if !self.was_kept {
             note_farewell(connection, &response);
         }
-        let Some(record) = record else { return Ok(response.map(Received::unrecorded)) };
-        record.on_response(response.status(), response.headers());
-        if response.body().is_end_stream() {
-            record.on_end(None);
+        if let Some(record) = &record {
+            record.on_response(response.status(), response.headers());
+            if response.body().is_end_stream() {
+                record.on_end(None);
+            }
         }
-        Ok(response.map(|body| Received { body, record: Some(record) }))
+        Ok(response.map(|body| Received { body, record }))
     }
 
     pub(crate) fn request(&self, connection: &Connection) -> Result<Request<Outgoing>, Failure> {

@@ -132,12 +132,9 @@ pub trait Host: Send + Sync + 'static {
     /// Returns whether another HTTP/2 request might wait behind a large one, running or cancelled.
     fn has_bulk(&self) -> bool;
 
-    /// Begins the record of an HTTP/2 request.
+    /// Begins the record of a request.
     fn record(&self, request: &Parts, readings: Option<Readings>)
     -> Option<Arc<dyn RequestRecord>>;
-
-    /// Lets the call log share the readings of the next HTTP/1 request.
-    fn share_readings(&self, _readings: Readings) {}
 }
 
 /// A request's entry in the call log, which is written when this is dropped.

@@ -14,7 +14,7 @@ use homing_mcp::observe::shared::Readings;
 use homing_streams::call_limit::CallLimit;
 use homing_streams::dialer::Dialer;
 use homing_streams::streams::Stream;
-use homing_streams::streams::shared::{SharedCall, SharedCalls};
+use homing_streams::streams::reported::{ReportedRequest, Reporter};
 use hyper::http::request::Parts;
 use hyper::{HeaderMap, StatusCode};
 use iroh::endpoint::Connection;
@@ -43,17 +43,14 @@ struct WatchedHost {
 /// The other end of one stream.
 struct StreamHost {
     watched: Arc<WatchedHost>,
-    calls: SharedCalls,
+    calls: Reporter,
 }
 
-struct Record(SharedCall);
+struct Record(ReportedRequest);
 
 impl Hosts {
     pub(crate) fn of(&self, dialer: &Dialer, stream: &Stream) -> Arc<dyn Host> {
-        Arc::new(StreamHost {
-            watched: self.watched(dialer, stream),
-            calls: SharedCalls::of(stream),
-        })
+        Arc::new(StreamHost { watched: self.watched(dialer, stream), calls: Reporter::of(stream) })
     }
 
     fn watched(&self, dialer: &Dialer, stream: &Stream) -> Arc<WatchedHost> {
@@ -172,10 +169,6 @@ impl Host for StreamHost {
         readings: Option<Readings>,
     ) -> Option<Arc<dyn RequestRecord>> {
         Some(Arc::new(Record(self.calls.begin(request, readings)?)))
-    }
-
-    fn share_readings(&self, readings: Readings) {
-        self.calls.share_readings(readings);
     }
 }
 

@@ -10,7 +10,7 @@ use super::{Framing, Observer, Seen};
 
 /// The messages of a request that are kept. Only the observer that is ahead gets further ones.
 const KEPT_MAX: usize = 1_024;
-/// The same for a response, where one observer is ahead by at most a read buffer.
+/// The same for a response, where the call log is ahead by one piece of the body.
 const AHEAD_MAX: usize = 16_384;
 
 /// The readings of one request and its response.

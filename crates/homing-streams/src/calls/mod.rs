@@ -4,9 +4,10 @@
 //! a stream's CallSource ──begin──► RunningCall ──dropped──► the call log
 //!        └─ admit: the permit, then the rate
 //! ```
-//! The serving side's handlers begin the records of their requests. On the calling side, [`Tap`]
-//! finds the requests in the stream's bytes.
+//! The serving side's handlers begin the records of their requests. On the calling side, the gateway
+//! reports its own, and [`Tap`] finds those of other programs in the stream's bytes.
 
+mod exchange;
 mod feed;
 mod pending;
 mod rates;
@@ -20,6 +21,7 @@ mod unfinished;
 mod verdict;
 mod work;
 
+pub(crate) use exchange::Exchange;
 pub use feed::Feed;
 use homing_base::Service;
 pub use pending::Pending;
@@ -31,7 +33,7 @@ pub use source::CallSource;
 pub(crate) use source::DatedParty;
 pub(crate) use source::OutcomeSink;
 pub(crate) use source::Party;
-pub(crate) use tap::{Exchange, Tap};
+pub(crate) use tap::Tap;
 pub use trace::continue_trace;
 pub(crate) use unfinished::Unfinished;
 pub(crate) use work::{SharedLedger, StreamWork, ledger_time};

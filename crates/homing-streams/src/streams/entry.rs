@@ -4,12 +4,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use homing_api::ApiError;
 use homing_api::calls::{CallKind, CallOutcome, Direction};
 use homing_api::streams::{Handling, Protocol, Reads, StreamState};
+use homing_api::{ApiError, Code};
 use homing_base::{InstanceId, NodeId, Service};
 use homing_core::replicas::Outcome::{Failed, Served};
-use homing_mcp::observe::shared::Readings;
 use homing_transport::lanes::Switch;
 use homing_transport::reset::ResetCause;
 use parking_lot::Mutex;
@@ -49,7 +48,10 @@ pub(crate) struct Entry {
     pub(super) severed: watch::Sender<bool>,
     /// The stream's own record, until it ends.
     pub(super) record: Mutex<Option<RunningCall>>,
-    tap: Mutex<Tap>,
+    pub(super) tap: Mutex<Tap>,
+    /// The requests that the gateway has reported, and whose records are not written yet.
+    pub(super) open_requests: AtomicU64,
+    has_ended: AtomicBool,
     /// The large HTTP/2 requests without a whole response. A cancelled one stays, as its bytes do.
     pub(super) bulk_requests: AtomicU64,
     /// Whether the local program has aborted the stream only because it was done with it.
@@ -102,6 +104,8 @@ impl Entry {
             severed: watch::Sender::new(false),
             record: Mutex::new(is_recorded.then(|| calls.begin(CallKind::Stream))),
             tap: Mutex::new(tap),
+            open_requests: AtomicU64::new(0),
+            has_ended: AtomicBool::new(false),
             bulk_requests: AtomicU64::new(0),
             is_dismissed: AtomicBool::new(false),
             calls,
@@ -161,25 +165,34 @@ impl Entry {
         }
     }
 
-    pub(super) fn share_readings(&self, readings: Readings) {
-        self.tap.lock().share_readings(readings);
-    }
-
     /// Writes the records of the stream and of the requests that were open on it.
     pub(super) fn record_end(&self) {
-        // At the host, a stream that its caller did not need is reset before its first byte.
-        let is_unused = self.incoming && self.bytes() == (0, 0) && self.state().1 == Some(gone());
-        let is_dismissed = is_unused || self.is_dismissed.load(Ordering::Acquire);
-        let error = self.state().1.filter(|_| !is_dismissed).map(|error| error.code);
+        let error = self.recorded_error();
         if error.is_some() {
             self.report_break();
         }
         self.tap.lock().on_end(error);
+        self.has_ended.store(true, Ordering::SeqCst);
+        self.write_record();
+    }
+
+    fn recorded_error(&self) -> Option<Code> {
+        // At the host, a stream that its caller did not need is reset before its first byte.
+        let is_unused = self.incoming && self.bytes() == (0, 0) && self.state().1 == Some(gone());
+        let is_dismissed = is_unused || self.is_dismissed.load(Ordering::Acquire);
+        if is_dismissed { None } else { self.state().1.map(|error| error.code) }
+    }
+
+    /// Writes the stream's own record, once it and all its reported requests have ended.
+    pub(super) fn write_record(&self) {
+        if !self.has_ended.load(Ordering::SeqCst) || self.open_requests.load(Ordering::SeqCst) > 0 {
+            return;
+        }
         let Some(mut call) = self.record.lock().take() else { return };
         (call.received_bytes, call.sent_bytes) = self.bytes();
         call.route = self.calls.route();
         // A service's own refusal stands, however the stream has ended after it.
-        let error = error.filter(|_| call.error.is_none());
+        let error = if call.error.is_none() { self.recorded_error() } else { None };
         error.into_iter().for_each(|code| call.fail(code));
         if error.is_some() && call.outcome == CallOutcome::Denied {
             // The rule that allowed the stream is not the one that has ended it.

@@ -26,7 +26,7 @@ mod peers;
 mod permits;
 mod raw;
 mod records;
-pub mod shared;
+pub mod reported;
 pub mod survey;
 #[cfg(test)]
 mod tests;
