@@ -12,14 +12,16 @@ use std::task::{Context, Poll, Waker, ready};
 use hyper::body::{Body, Frame};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use crate::repoll::repolled;
+
 tokio::task_local! {
     /// The body that waits for the connection's next flush.
     static WAITING: RefCell<Option<Waker>>;
 }
 
 /// Runs an HTTP/1 server's connection, which must be on a [`FlushWatch`].
-pub fn watch_flushes<F: Future>(connection: F) -> impl Future<Output = F::Output> {
-    WAITING.scope(RefCell::default(), connection)
+pub fn watch_flushes<F: Future + Unpin>(connection: F) -> impl Future<Output = F::Output> {
+    WAITING.scope(RefCell::default(), repolled(connection))
 }
 
 /// A client's connection whose flushes release a [`DeferredError`].

@@ -43,6 +43,7 @@ mod pool;
 mod problem;
 mod received;
 mod replay;
+mod repoll;
 mod running;
 mod seldom;
 mod serve;

@@ -122,8 +122,10 @@ async fn connection(
     let was_closed = AtomicBool::new(false);
     let closing = closing.map(|()| was_closed.store(true, Ordering::Relaxed));
     let closing = pin!(closing);
-    let serving = async { serve_or_drain!(Pin::new(&mut served), closing) };
-    let ended = downstream::watch_flushes(serving).await;
+    let ended = {
+        let serving = pin!(async { serve_or_drain!(Pin::new(&mut served), closing) });
+        downstream::watch_flushes(serving).await
+    };
     let Some(mut io) = served.into_parts().map(|parts| parts.io.into_inner().0) else {
         return ended;
     };
