@@ -4,10 +4,14 @@
 //! So a request that has been written and stays unanswered is *parked*: it takes the stream away
 //! from hyper, and waits for the first byte itself. A new hyper connection then reads the response.
 
+mod driver;
 #[cfg(test)]
 mod tests;
 mod wire;
 
+use std::future::poll_fn;
+
+use futures_util::FutureExt;
 use homing_http::Stream;
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{Builder, SendRequest};
@@ -16,6 +20,7 @@ use hyper::{Method, Request, Response};
 use hyper_util::rt::TokioIo;
 use tokio::time::timeout;
 
+use self::driver::Driver;
 use self::wire::{TrackedBody, Wire, WireHandle};
 use crate::connection::Unanswered;
 use crate::limits::{FIELDS_MAX, PARK_AFTER, RESPONSE_HEAD_BYTES_MAX};
@@ -26,6 +31,7 @@ pub(crate) struct Http1Sender {
     /// `None` while a request is parked, and for good if that request is dropped.
     hyper: Option<SendRequest<TrackedBody>>,
     wire: WireHandle,
+    driver: Driver,
 }
 
 impl Http1Sender {
@@ -44,8 +50,8 @@ impl Http1Sender {
             .allow_obsolete_multiline_headers_in_responses(true)
             .handshake(TokioIo::new(wire));
         let (sender, connection) = handshake.await?;
-        tokio::spawn(connection.with_upgrades());
-        Ok(Self { hyper: Some(sender), wire: handle })
+        let driver = Driver::spawn(connection.with_upgrades().map(drop).boxed());
+        Ok(Self { hyper: Some(sender), wire: handle, driver })
     }
 
     /// Sends a request, and waits for the head of its response.
@@ -55,9 +61,15 @@ impl Http1Sender {
     ) -> impl Future<Output = Result<Response<Incoming>, Unanswered>> {
         let method = request.method().clone();
         let options: Vec<_> = request.headers().get_all(CONNECTION).iter().cloned().collect();
-        let request = request.map(|body| self.wire.begin(body));
-        let mut sent = Box::pin(self.hyper().try_send_request(request));
+        let request = Box::new(request.map(|body| self.wire.begin(body)));
+        let turn = self.driver.turn();
         async move {
+            turn.begin().await;
+            let mut response = Box::pin(self.hyper().try_send_request(*request));
+            let mut sent = poll_fn(move |cx| {
+                turn.poll(cx);
+                response.poll_unpin(cx)
+            });
             let mut pause = PARK_AFTER;
             let stream = loop {
                 if let Ok(sent) = timeout(pause, &mut sent).await {
