@@ -87,7 +87,7 @@ impl RootsFilter {
         }
         let is_json = !self.passes[0].scanner.has_given_up;
         let is_body = self.passes.len() == 1;
-        if self.is_mcp && is_json && is_body && bytes.contains(&0) {
+        if self.is_mcp && is_json && is_body && memchr::memchr(0, &bytes).is_some() {
             return Err(Unfit::Encoding);
         }
         if !self.is_mcp && !is_json && self.passes.iter().any(|pass| pass.has_changed) {
