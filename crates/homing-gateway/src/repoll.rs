@@ -3,7 +3,7 @@
 //! hyper passes a request's body through a channel, also when one task holds both ends. Each use of
 //! it then wakes the task that is running. Tokio takes that for a yield, and wakes another thread
 //! to take over, which costs system calls and moves the connection between cores. That took about
-//! a quarter of the processor time of a small call (`bench/tunnels/calls.py`).
+//! a fifth of the processor time of a small call (`bench/tunnels/calls.py`).
 
 use std::future::poll_fn;
 use std::pin::Pin;

@@ -3,6 +3,7 @@
 //! hyper keeps 26 kB for a connection, and a server may think about thousands of requests at once.
 //! So a request that has been written and stays unanswered is *parked*: it takes the stream away
 //! from hyper, and waits for the first byte itself. A new hyper connection then reads the response.
+//! With 1,000 requests waiting, that saves 17 of 47 kB for each at the caller, and 18 of 58 at the host.
 
 mod driver;
 #[cfg(test)]
