@@ -21,7 +21,7 @@ use tracing::{Instrument, Span, debug};
 
 use super::context::{Content, StreamContext};
 use super::detect::DetectedProtocol;
-use super::directory::{self, FileBody};
+use super::directory;
 use super::failures::{Failures, Tally};
 use super::guard::{self, FormCheck, Refusal};
 use super::inspection::{RequestBody, Signs};
@@ -30,7 +30,7 @@ use super::problem::problem;
 use super::process::Caller;
 use super::record::{Record, RecordedBody};
 use super::replay::ReplayStream;
-use super::tasks::{self, ScreenedBody};
+use super::tasks::{self, ContentBody, ScreenedBody};
 use super::tools::ResponseBody;
 use super::{continuing, farewell, headers, origin, roots, run, sessions, tools};
 
@@ -38,9 +38,6 @@ use super::{continuing, farewell, headers, origin, roots, run, sessions, tools};
 const SKIPPED_BYTES_MAX: u64 = 8 << 10;
 /// The call that a gRPC channel with health checks keeps open.
 const GRPC_HEALTH_WATCH: &str = "/grpc.health.v1.Health/Watch";
-
-/// The body of a response from a web server, a directory, the bridge or this node.
-pub(super) type ContentBody = Either<super::announced::UpstreamBody, FileBody>;
 
 /// Serves one connection until it closes, trust ends or the service is removed.
 pub(super) async fn serve(io: ReplayStream, first: DetectedProtocol, context: Arc<StreamContext>) {

@@ -13,8 +13,9 @@ use http_body_util::combinators::UnsyncBoxBody;
 use hyper::body::{Body, Bytes, Frame, SizeHint};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::BoxError;
 use super::limits::BODY_BUDGET_BYTES;
+
+pub(crate) type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// The memory for the bodies that one service holds.
 pub(crate) struct Budget(Arc<Semaphore>);

@@ -23,12 +23,10 @@ use hyper::Request;
 use hyper::body::{Body, Incoming};
 use hyper::header::{CONTENT_LENGTH, TRANSFER_ENCODING};
 
-pub(super) use self::held::{Budget, HeldBody};
+pub(super) use self::held::{BoxError, Budget, HeldBody};
 pub(super) use self::limits::BODY_TIMEOUT;
 pub(super) use self::signs::{Signs, TaskSign};
 pub(super) use self::spool::{Json, Unheld};
-
-pub(super) type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Is told of each message in a body.
 pub(super) type Watcher = Box<dyn FnMut(&Seen) + Send + Sync>;

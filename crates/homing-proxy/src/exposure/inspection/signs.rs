@@ -16,12 +16,10 @@ use homing_gateway::hop::expects_continue;
 use homing_mcp::headers::{SESSION_ID, VERSION};
 use homing_mcp::observe::{Framing, Handle, Seen};
 use homing_mcp::tasks::{Caller, Kind, Owner, is_a2a_grpc};
-use hyper::body::Body;
 use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderValue};
 use hyper::{Method, Request, Uri, Version};
 use percent_encoding::percent_decode_str;
 
-use super::RequestBody;
 use crate::exposure::file::Entry;
 use crate::exposure::guard::grpc_type;
 use crate::exposure::headers::is_plain_utf8;
@@ -97,9 +95,10 @@ impl Signs {
     }
 
     /// Returns `None` if a request cannot name a task.
-    pub(crate) fn of_tasks(
+    pub(crate) fn of_tasks<B>(
         &self,
-        request: &Request<RequestBody>,
+        request: &Request<B>,
+        has_length: bool,
         caller: &CallerTasks,
     ) -> Option<TaskSign> {
         let path = request.uri().path();
@@ -127,9 +126,7 @@ impl Signs {
             return Some(TaskSign::Agent);
         }
         // Another program may stream its JSON, or wait to be asked for it.
-        let is_possible = self.is_json
-            && request.body().held.size_hint().exact().is_some()
-            && !expects_continue(request.headers());
+        let is_possible = self.is_json && has_length && !expects_continue(request.headers());
         is_possible.then_some(TaskSign::Possible)
     }
 

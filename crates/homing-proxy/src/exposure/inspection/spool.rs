@@ -9,7 +9,7 @@
 use std::collections::VecDeque;
 use std::io::{self, SeekFrom};
 use std::path::Path;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
 
 use futures_util::stream::{BoxStream, StreamExt, try_unfold};
@@ -24,10 +24,10 @@ use hyper::body::{Body, Bytes, Frame, SizeHint};
 use tokio::fs::File;
 use tokio::io::{AsyncReadExt, AsyncSeekExt, AsyncWriteExt};
 use tokio::sync::{Semaphore, SemaphorePermit};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{sleep, timeout};
 
+use super::held::{BoxError, HeldBody};
 use super::limits::{BODY_TIMEOUT, SPOOL_BUDGET_BYTES, SPOOL_READ_BYTES, SPOOLED_BYTES_MAX};
-use super::{BoxError, HeldBody};
 
 static BUDGET: Semaphore = Semaphore::const_new(SPOOL_BUDGET_BYTES);
 
@@ -86,16 +86,19 @@ impl Json {
         let mut room = reserve(0)?;
         let nonce = *random_seed().first_chunk().expect("a seed is longer");
         let mut abridger = Abridger::new(u128::from_be_bytes(nonce));
-        let mut deadline = Instant::now();
+        let mut deadline = pin!(sleep(BODY_TIMEOUT));
         // What may arrive before the deadline and the free space are looked at again.
         let mut step_bytes = 0;
         loop {
             if step_bytes == 0 {
                 step_bytes = MESSAGE_BYTES_MAX;
-                deadline = Instant::now() + BODY_TIMEOUT;
+                deadline.set(sleep(BODY_TIMEOUT));
                 check_space(folder, step_bytes as u64).map_err(io::Error::other)?;
             }
-            let frame = timeout_at(deadline, body.frame()).await.map_err(|_| Doubt::Incomplete)?;
+            let frame = tokio::select! {
+                frame = body.frame() => frame,
+                () = &mut deadline => return Err(Doubt::Incomplete.into()),
+            };
             let Some(frame) = frame else { break };
             let data = frame.map_err(|_| Doubt::Incomplete)?.into_data().unwrap_or_default();
             step_bytes = step_bytes.saturating_sub(data.len());

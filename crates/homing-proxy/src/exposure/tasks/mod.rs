@@ -7,4 +7,4 @@ mod request;
 mod response;
 
 pub(super) use self::request::screen;
-pub(super) use self::response::ScreenedBody;
+pub(super) use self::response::{ContentBody, ScreenedBody};

@@ -8,7 +8,7 @@ use homing_mcp::observe::{Framing, Observer};
 use homing_mcp::rules::strict::Doubt;
 use homing_mcp::tasks::{Asked, Caller, Format, Kind, Screen};
 use http_body_util::Full;
-use hyper::body::Bytes;
+use hyper::body::{Body, Bytes};
 use hyper::header::{ACCEPT_ENCODING, HeaderValue, RANGE};
 use hyper::{Method, Request, Response, StatusCode, Uri};
 use memchr::memmem;
@@ -27,7 +27,8 @@ pub(crate) async fn screen(
     signs: &Signs,
     caller: CallerTasks,
 ) -> Result<Option<Box<Reader>>, Box<Response<Full<Bytes>>>> {
-    let Some(sign) = signs.of_tasks(request, &caller) else { return Ok(None) };
+    let has_length = request.body().held.size_hint().exact().is_some();
+    let Some(sign) = signs.of_tasks(request, has_length, &caller) else { return Ok(None) };
     let mut asked = Asked { has_session: signs.has_session, ..Asked::default() };
     if sign == Sign::Agent {
         screen_url(request, &caller, &mut asked).ok_or_else(|| refusal(&Doubt::Size.into()))?;

@@ -13,10 +13,14 @@ use hyper::Response;
 use hyper::body::{Body, Bytes, Frame, SizeHint};
 use hyper::header::CONTENT_LENGTH;
 
-use crate::exposure::http::ContentBody;
+use crate::exposure::announced::UpstreamBody;
+use crate::exposure::directory::FileBody;
 use crate::exposure::inspection::{BoxError, Budget, HeldBody, Json, Unheld};
 use crate::exposure::task_owners::CallerTasks;
 use crate::exposure::tools::{KnownMessages, mark_filtered};
+
+/// The body of a response from a web server, a directory, the bridge or this node.
+pub(crate) type ContentBody = Either<UpstreamBody, FileBody>;
 
 /// What a request has settled about the reading of its response.
 pub(crate) struct Reader {
