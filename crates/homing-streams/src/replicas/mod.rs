@@ -13,6 +13,7 @@ use std::time::Duration;
 use homing_api::{ApiError, Code};
 use homing_base::fleet::TagRef;
 use homing_base::{NodeId, Service};
+use homing_control::problem;
 use homing_core::{Answer, Command};
 use homing_retry::{Call, CallLimit, Recipient, Setback, TAG_WAIT_MAX};
 use homing_system::{boxed, task};
@@ -43,6 +44,14 @@ impl Dialer {
         self.follow(&stream, lease.set.clone());
         stream.hold_lease(lease);
         Ok(stream)
+    }
+
+    /// Members that only a relay could reach seem offline while none answers.
+    fn with_lost_relays(&self, error: ApiError) -> ApiError {
+        if error.code != Code::PeerOffline || self.transport.facts().online {
+            return error;
+        }
+        problem::blame_relays(error, &self.transport.relays())
     }
 
     /// Chooses the member for the next call, other than those in `avoid`.
@@ -93,7 +102,7 @@ impl Dialer {
                     return Ok(lease);
                 }
             } else if !self.await_next_round(&set, call).await {
-                return Err(set.shortage());
+                return Err(self.with_lost_relays(set.shortage()));
             }
         }
     }

@@ -50,7 +50,7 @@ impl Dialer {
             let Some(latest) = running.last().cloned() else {
                 return Err(match call.owner().and_then(|_| failures.pop()) {
                     Some((_, _, error)) => error,
-                    None => explain::refusals(&set.tag, service, failures),
+                    None => self.with_lost_relays(explain::refusals(&set.tag, service, failures)),
                 });
             };
             let race_at = call.race_at(clock.mono());

@@ -45,6 +45,11 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         needs_binary: true,
         run: removal_in_outage,
     },
+    Scenario {
+        name: "a_call_by_tag_that_fails_in_an_outage_names_the_relay",
+        needs_binary: true,
+        run: tag_in_outage,
+    },
 ];
 
 const MEMBERS: usize = 10;
@@ -234,6 +239,16 @@ fn removal_in_outage(_: &mut Notes) -> Result<()> {
     let [admin, _first, _second] = three_without_relay(&mut world, &router)?;
     let change = admin.agent().json(&["fleet", "remove", "m2"])?;
     ensure!(change["confirmed_by"].as_u64() > Some(0), "{change}");
+    Ok(())
+}
+
+fn tag_in_outage(_: &mut Notes) -> Result<()> {
+    let mut world = World::with_relays(1)?;
+    let router = world.lab.router(PortRestricted, world.lab.public())?;
+    let [admin, worker, _other] = three_without_relay(&mut world, &router)?;
+    worker.caller.machine.host.cable(false)?;
+    let Err(error) = get(&mut admin.caller.client(), "tag:role-m1") else { bail!("it answered") };
+    ensure!(error.contains("no relay answers"), "{error}");
     Ok(())
 }
 
