@@ -11,6 +11,7 @@ use super::Fleets;
 use super::directory::Member;
 use super::limits::{
     CHANGES_INTERVAL, CHANGES_QUEUED_MAX, LISTED_STOPPED_MAX, PAGE_MEMBERS_MAX, ROSTER_PAGE_MAX,
+    STAND_INS_MIN,
 };
 use super::watches::Watchers;
 use super::wire::{Exchange, Listing};
@@ -22,6 +23,8 @@ pub(super) struct TagWatchers {
     /// The members that have changed, by watcher and fleet.
     queued: BTreeMap<(NodeId, FleetId, Feed), BTreeSet<NodeId>>,
     next_batch: Mono,
+    /// The stand-in that was sent a page last.
+    last_served: Option<(NodeId, FleetId)>,
 }
 
 /// Why a peer is told of changes.
@@ -42,6 +45,20 @@ impl TagWatchers {
         if changed.len() < CHANGES_QUEUED_MAX {
             changed.insert(node);
         }
+    }
+
+    /// Takes the queues that are served in one batch. The stand-ins take turns, because a page for
+    /// each of dozens is more than the queue of relayed packets holds (`bench fleet crowd`).
+    fn take_batch(&mut self) -> Vec<((NodeId, FleetId, Feed), BTreeSet<NodeId>)> {
+        let rosters = self.queued.keys().filter(|(.., feed)| *feed == Feed::Roster);
+        let mut turns: Vec<_> = rosters.map(|(to, id, _)| (*to, *id)).collect();
+        turns.sort_by_key(|turn| Some(*turn) <= self.last_served);
+        turns.truncate(STAND_INS_MIN);
+        self.last_served = turns.last().copied().or(self.last_served);
+        let is_served = |(to, id, feed): &(NodeId, FleetId, Feed), _: &mut BTreeSet<NodeId>| {
+            *feed == Feed::Tags || turns.contains(&(*to, *id))
+        };
+        self.queued.extract_if(.., is_served).collect()
     }
 
     /// Returns when the next changes can be sent, if there are any.
@@ -108,7 +125,7 @@ impl Fleets {
             return;
         }
         self.tag_watchers.next_batch = now.mono.after(CHANGES_INTERVAL);
-        for ((to, id, feed), mut changed) in std::mem::take(&mut self.tag_watchers.queued) {
+        for ((to, id, feed), mut changed) in self.tag_watchers.take_batch() {
             let Some(fleet) = self.fleets.get(&id).filter(|_| self.follows(to, id)) else {
                 continue;
             };
@@ -137,5 +154,25 @@ impl Fleets {
                 self.tag_watchers.queued.insert((to, id, feed), changed);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use homing_base::IdentityKey;
+
+    use super::*;
+
+    #[test]
+    fn many_stand_ins_get_their_pages_in_turn() {
+        let id = FleetId(IdentityKey::from_seed([1; 32]).public());
+        let mut watchers = TagWatchers::default();
+        let served = [0, 1, 2].map(|_| {
+            for n in 0..7 {
+                watchers.queue(NodeId([n; 32]), id, Feed::Roster).insert(NodeId([9; 32]));
+            }
+            Vec::from_iter(watchers.take_batch().into_iter().map(|((to, ..), _)| to.0[0]))
+        });
+        assert_eq!(served, [[0, 1, 2, 3, 4], [0, 1, 2, 5, 6], [0, 3, 4, 5, 6]]);
     }
 }
