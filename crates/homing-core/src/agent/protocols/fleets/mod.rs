@@ -3,11 +3,13 @@
 //! `contacts` admits and disconnects members, and `lookups` resolves them for commands.
 //! `replicas` lists the members that can stand for a tag, `silence` has those checked that do not
 //! answer, `stand_ins` and `catch_up` cover the time without a relay, and `wanted` says
-//! which members to dial. `events` reports changes to the user and the audit log.
-//! `claims` checks a caller's name before it is admitted, and `publishers` serves a subscriber.
+//! which members to dial. `commands` has the fleet's own commands. `events` reports changes to the
+//! user and the audit log. `claims` checks a caller's name before it is admitted, and `publishers`
+//! serves a subscriber.
 
 mod catch_up;
 mod claims;
+mod commands;
 mod contacts;
 mod events;
 pub(in crate::agent) mod lookups;
@@ -20,7 +22,7 @@ mod wanted;
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
-use homing_base::fleet::{Ledger, Membership, Notice};
+use homing_base::fleet::Membership;
 use homing_base::limits::MESSAGE_BYTES_MAX;
 use homing_base::{Mono, NodeId, Record, Service};
 
@@ -32,7 +34,7 @@ use crate::audit::entry::{Fact, FleetFact};
 use crate::fleets::limits::{CATCH_UP, STARTUP};
 use crate::fleets::wire::{Exchange, FleetMessage, Listing};
 use crate::fleets::{Fleets, FleetsOutput, Interest, PeerInfo};
-use crate::io::{Answer, Batch, Failure, FleetCommand, LinkId, RequestId, Write};
+use crate::io::{Answer, Batch, LinkId, RequestId, Write};
 use crate::message::Message;
 pub(crate) use catch_up::is_fellow;
 pub(crate) use claims::has_unchecked_claim;
@@ -340,70 +342,6 @@ impl Protocol for Context<'_, FleetState> {
 }
 
 impl Context<'_, FleetState> {
-    pub(crate) fn on_command(&mut self, request: RequestId, command: FleetCommand) {
-        let (now, active, name) = (self.now, self.check_active(), self.settings.name.clone());
-        if matches!(command, FleetCommand::Publish(_) | FleetCommand::PassOn(_)) {
-            self.note_news();
-        }
-        let FleetState { machine, startup_ends, .. } = self.own();
-        let changed = match command {
-            FleetCommand::Join { token, ephemeral, default_name } => {
-                machine.set_default_name(default_name.filter(|_| name.is_none()));
-                *startup_ends = now.mono.after(STARTUP);
-                active.and_then(|()| machine.join(now, &token, name, ephemeral))
-            }
-            FleetCommand::Offer(fleet, offer) => {
-                active.map(|()| machine.set_offer(now, fleet, offer))
-            }
-            FleetCommand::Leave(fleet) => active.map(|()| machine.leave(fleet)),
-            FleetCommand::Reclaim(fleet) => active.and_then(|()| machine.reclaim(now, fleet)),
-            FleetCommand::Publish(notices) => active.and_then(|()| self.publish(notices)),
-            FleetCommand::PassOn(notices) => {
-                let passed = active.map(|()| machine.pass_on(now, notices));
-                self.emit(Change::LedgersCompared);
-                passed
-            }
-            FleetCommand::DeclareComplete(fleet) => {
-                active.map(|()| machine.declare_complete(now, fleet))
-            }
-            FleetCommand::Announcement(fleet, notices) => {
-                Ok(machine.hear_announcement(now, fleet, notices))
-            }
-            FleetCommand::Confirm(notices) => active.map(|()| machine.confirm(now, notices)),
-            FleetCommand::Roster { fleet, after } => match machine.list(now, request, fleet, after)
-            {
-                Ok(()) => return self.pump(),
-                Err(failure) => Err(failure),
-            },
-            FleetCommand::ExposedPorts(ports) => {
-                machine.set_exposed_ports(ports);
-                Ok(false)
-            }
-            FleetCommand::InUse { peers, silent } => {
-                self.set_in_use(peers.into_iter().collect(), silent.into_iter().collect());
-                Ok(false)
-            }
-        };
-        self.tick();
-        self.finish(request, changed.map(|changed| Answer::Done { changed }));
-    }
-
-    /// Publishes notices, and has the relays that they add told about the fleet.
-    fn publish(&mut self, notices: Vec<Notice>) -> Result<bool, Failure> {
-        let (now, id) = (self.now, notices.first().map(Notice::fleet));
-        let machine = &mut self.own().machine;
-        let listed = |machine: &Fleets| {
-            id.and_then(|id| machine.ledger(id)).map(Ledger::relays).unwrap_or_default()
-        };
-        let before = listed(machine);
-        let changed = machine.publish(now, notices)?;
-        let added = listed(machine).into_iter().filter(|relay| !before.contains(relay));
-        for (id, relay) in added.filter_map(|relay| Some((id?, relay))) {
-            self.emit(Change::RelayListed(id, relay));
-        }
-        Ok(changed)
-    }
-
     /// Moves the records out of a carrier's report, and returns whether any was new.
     fn take_reported_records(&mut self, link: LinkId, message: &mut FleetMessage) -> bool {
         let FleetMessage::About(_, Exchange::Report(_, listings)) = message else { return false };
