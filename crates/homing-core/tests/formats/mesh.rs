@@ -382,6 +382,6 @@ fn fleet_messages_match_their_vectors() {
     let invalid = [json!({"name": "17 members", "bytes": bytes, "error": error})];
     compare(
         "fleet-messages.json",
-        &json!({"schema": "homing.vectors/v1", "about": "spec/20-fleets.md", "valid": valid, "invalid": invalid}),
+        &json!({"schema": "homing.vectors/v1", "about": "spec/20-fleets.md", "valid": valid.as_slice(), "invalid": invalid}),
     );
 }
