@@ -380,8 +380,10 @@ fn fleet_messages_match_their_vectors() {
     let (bytes, error) =
         (data_encoding::HEXLOWER.encode(&long), kind(&FleetMessage::decode(&long).unwrap_err()));
     let invalid = [json!({"name": "17 members", "bytes": bytes, "error": error})];
+    // Serde has no arrays of this length.
+    let valid = valid.as_slice();
     compare(
         "fleet-messages.json",
-        &json!({"schema": "homing.vectors/v1", "about": "spec/20-fleets.md", "valid": valid.as_slice(), "invalid": invalid}),
+        &json!({"schema": "homing.vectors/v1", "about": "spec/20-fleets.md", "valid": valid, "invalid": invalid}),
     );
 }

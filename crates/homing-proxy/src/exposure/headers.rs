@@ -108,12 +108,21 @@ pub(super) fn ambiguity(version: Version, headers: &HeaderMap) -> Option<&'stati
 
 /// Returns whether a server reads a body as the bytes that it has, in UTF-8.
 pub(super) fn is_plain_utf8(headers: &HeaderMap) -> bool {
-    let is_utf8 = |kind: &HeaderValue| {
+    is_plain_in(headers, &["utf-8", "utf8"])
+}
+
+/// Returns the same of the ASCII in a body, which tells whether it begins like JSON.
+pub(super) fn is_plain_ascii(headers: &HeaderMap) -> bool {
+    is_plain_in(headers, &["utf-8", "utf8", "us-ascii", "iso-8859-1", "windows-1252"])
+}
+
+fn is_plain_in(headers: &HeaderMap, known: &[&str]) -> bool {
+    let is_known = |kind: &HeaderValue| {
         let kind = String::from_utf8_lossy(kind.as_bytes()).to_ascii_lowercase().replace('"', "");
         let mut charsets = kind.split(';').map(str::trim).filter(|part| part.contains("charset"));
-        charsets.all(|charset| matches!(charset, "charset=utf-8" | "charset=utf8"))
+        charsets.all(|it| it.strip_prefix("charset=").is_some_and(|name| known.contains(&name)))
     };
-    !is_encoded(headers) && headers.get_all(CONTENT_TYPE).iter().all(is_utf8)
+    !is_encoded(headers) && headers.get_all(CONTENT_TYPE).iter().all(is_known)
 }
 
 /// Prepares request headers for the target and returns the requested upgrade.

@@ -111,3 +111,24 @@ fn what_cannot_be_screened_is_refused_to_the_first_caller_too() {
         assert!(head.contains(status) && body.contains("--shared-tasks"), "{head}{body}");
     }
 }
+
+#[test]
+fn an_agent_takes_uploads_unless_they_could_name_a_task() {
+    let (_relay, caller, host, _) = pair();
+    let server = expose_server(&host);
+    host.json(&["expose", &server, "--name", "lab", "--protocol", "a2a", "--replace"]);
+    let statuses = || {
+        let uploads = [
+            ("application/x-www-form-urlencoded; charset=ISO-8859-1", "code=1"),
+            ("application/x-ndjson", "{}\n{}\n"),
+            ("text/plain; charset=cp037", "code=1"),
+        ];
+        uploads.map(|(kind, body)| {
+            let url = format!("{}/upload", root(&caller));
+            send(&url, "POST", &format!("content-type: {kind}\r\n"), body).0[9..12].to_owned()
+        })
+    };
+    assert_eq!(statuses(), ["200", "200", "200"]);
+    start_task(&caller);
+    assert_eq!(statuses(), ["200", "400", "415"]);
+}

@@ -68,7 +68,9 @@ pub(super) fn begin(url: &str, method: &str, headers: &str, body: &str) -> TcpSt
     let mut stream = TcpStream::connect(host).unwrap();
     stream.set_read_timeout(Some(WAIT_LIMIT)).unwrap();
     let head = format!("{method} /{path} HTTP/1.0\r\nhost: {host}\r\n{headers}");
-    let fields = format!("content-type: application/json\r\ncontent-length: {}", body.len());
+    let has_type = headers.contains("content-type:");
+    let kind = if has_type { "" } else { "content-type: application/json\r\n" };
+    let fields = format!("{kind}content-length: {}", body.len());
     stream.write_all(format!("{head}{fields}\r\n\r\n{body}").as_bytes()).unwrap();
     stream
 }

@@ -83,6 +83,11 @@ impl Signs {
         }
     }
 
+    /// Returns whether nothing but its service suggests that a body is a call.
+    pub(crate) fn is_upload(&self) -> bool {
+        !self.declares_json && !self.has_mcp_header && self.rest.is_none()
+    }
+
     /// Returns whether a server may take a request for a batch of JSON-RPC.
     pub(crate) fn may_be_batch<B>(&self, request: &Request<B>) -> bool {
         // Some servers search the header for the type.

@@ -49,6 +49,9 @@ pub(crate) enum Unheld {
         MESSAGE_BYTES_MAX >> 20
     )]
     Size,
+    /// Unlike [`Doubt::Syntax`], this is found when a part of the body has been dropped.
+    #[error("{}", Doubt::Syntax)]
+    Malformed,
     #[error("the host has no room for it on disk ({0})")]
     Disk(#[from] io::Error),
 }
@@ -103,7 +106,7 @@ impl Json {
             let data = frame.map_err(|_| Doubt::Incomplete)?.into_data().unwrap_or_default();
             step_bytes = step_bytes.saturating_sub(data.len());
             for piece in data.chunks(SPOOL_READ_BYTES) {
-                let aside = abridger.push(piece).map_err(|_| Doubt::Syntax)?;
+                let aside = abridger.push(piece).map_err(|_| Unheld::Malformed)?;
                 if abridger.held_bytes() > MESSAGE_BYTES_MAX
                     || room.num_permits() + aside.len() > SPOOLED_BYTES_MAX
                 {
@@ -115,7 +118,7 @@ impl Json {
             }
         }
         file.flush().await?;
-        let text = abridger.finish().map_err(|_| Doubt::Syntax)?.into();
+        let text = abridger.finish().map_err(|_| Unheld::Malformed)?.into();
         Ok(Self { text, spool: Some(Box::new(Spool { abridger, file, _room: room })) })
     }
 

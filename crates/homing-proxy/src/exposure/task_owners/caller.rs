@@ -54,8 +54,12 @@ impl CallerTasks {
 
     /// Returns whether the owner has said, or the server has shown, that it speaks MCP or A2A.
     pub(crate) fn is_at_agent(&self) -> bool {
-        let ServiceTasks { owners, name, is_declared } = &*self.service;
-        *is_declared || owners.ask(|table| table.has_caller(name, |_| true))
+        self.service.is_declared || self.service_has_tasks()
+    }
+
+    /// Returns whether any caller has a task or a context at the service.
+    pub(crate) fn service_has_tasks(&self) -> bool {
+        self.service.owners.ask(|table| table.has_caller(&self.service.name, |_| true))
     }
 
     /// Returns where a large body waits while it is screened, which is the agent's home.

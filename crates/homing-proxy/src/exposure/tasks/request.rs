@@ -15,6 +15,7 @@ use memchr::memmem;
 use tokio::time::timeout;
 
 use super::response::Reader;
+use crate::exposure::headers::is_plain_ascii;
 use crate::exposure::inspection::{
     BODY_TIMEOUT, Json, RequestBody, Signs, TaskSign as Sign, Unheld, state_length,
 };
@@ -34,20 +35,17 @@ pub(crate) async fn screen(
         screen_url(request, &caller, &mut asked).ok_or_else(|| refusal(&Doubt::Size.into()))?;
     }
     let read = Box::pin(screen_body(request, signs, sign, &caller, &mut asked)).await;
-    // An agent refuses what it cannot read from its first caller on. If that passed until a second
-    // one had tasks, a program would work in development and fail in production. Any other web
-    // server has no tasks to protect, unless it has shown one while this body arrived.
-    if let Err(why) = &read
-        && (sign != Sign::Possible
-            || matches!(why, Unheld::Doubt(Doubt::Incomplete))
-            || caller.is_at_agent())
-    {
+    if let Some(why) = read.as_ref().err().filter(|why| !may_pass(why, sign, signs, &caller)) {
         return Err(refusal(why));
     }
     // What was not read may ask for anything.
     asked.starts &= read.is_ok();
     let listens = request.method() == Method::GET;
-    let is_call = asked.methods > 0;
+    let is_unread_call = match &read {
+        Err(why) => sign == Sign::Agent || matches!(why, Unheld::Doubt(Doubt::Size)),
+        Ok(()) => false,
+    };
+    let is_call = asked.methods > 0 || is_unread_call;
     if !is_call && !listens {
         return Ok(None);
     }
@@ -60,6 +58,23 @@ pub(crate) async fn screen(
     }
     let grpc = Format::of_grpc(request.uri().path()).filter(|_| sign == Sign::Grpc);
     Ok(Some(Box::new(Reader::new(caller, asked, grpc, is_call))))
+}
+
+/// Returns whether a body goes on although it cannot be screened.
+///
+/// An agent refuses such a call from its first caller on. If that passed until a second one had
+/// tasks, a program would work in development and fail in production. Any other web server has no
+/// tasks to protect, unless it has shown one while this body arrived. Nor have most MCP servers,
+/// which may also take uploads.
+fn may_pass(why: &Unheld, sign: Sign, signs: &Signs, caller: &CallerTasks) -> bool {
+    match (sign, why) {
+        (Sign::Grpc, _) | (_, Unheld::Doubt(Doubt::Incomplete)) => false,
+        (Sign::Possible, _) => !caller.is_at_agent(),
+        (Sign::Agent, Unheld::Doubt(Doubt::Encoding | Doubt::Syntax)) => {
+            signs.is_upload() && !caller.service_has_tasks()
+        }
+        (Sign::Agent, _) => false,
+    }
 }
 
 /// Returns `None` if the URL has become too long.
@@ -77,7 +92,7 @@ fn screen_url<B>(request: &mut Request<B>, caller: &CallerTasks, asked: &mut Ask
     Some(())
 }
 
-/// Screens a body. With `Sign::Possible`, one that has arrived can be passed on after an error too.
+/// Screens a body. It is still whole after the errors that [`may_pass`].
 async fn screen_body(
     request: &mut Request<RequestBody>,
     signs: &Signs,
@@ -88,13 +103,16 @@ async fn screen_body(
     if request.method() != Method::POST && sign != Sign::Grpc {
         return Ok(());
     }
-    if !signs.is_plain_utf8 {
+    if !signs.is_plain_utf8 && !is_plain_ascii(request.headers()) {
         return Err(Doubt::Encoding.into());
     }
     let held = &mut request.body_mut().held;
     let start = timeout(BODY_TIMEOUT, held.read_until(|piece| is_wanted(sign, piece))).await;
     if start.unwrap_or(Err(Doubt::Incomplete))? != Some(true) {
         return Ok(());
+    }
+    if !signs.is_plain_utf8 {
+        return Err(Doubt::Encoding.into());
     }
     let mut body = match sign {
         Sign::Agent => Json::read(held, caller.spool_folder()).await?,
@@ -105,7 +123,8 @@ async fn screen_body(
         Sign::Grpc => screen.grpc(request.uri().path(), &body.text).map_err(|_| Doubt::Encoding),
         Sign::Agent | Sign::Possible => screen.json(&body.text).map_err(|_| Doubt::Syntax),
     };
-    if let Some(new) = screened? {
+    let doubt = screened.as_ref().err().copied();
+    if let Ok(Some(new)) = screened {
         // The call log names the task that was asked for.
         if let Some(mut watcher) = request.body_mut().watcher.take() {
             Observer::new(Framing::Json).push(&body.text, |seen| watcher(&seen));
@@ -114,7 +133,7 @@ async fn screen_body(
     }
     body.put_back(&mut request.body_mut().held);
     state_length(request);
-    Ok(())
+    doubt.map_or(Ok(()), |doubt| Err(doubt.into()))
 }
 
 /// Returns whether a body has to be read whole, or `None` if this piece does not tell.
@@ -156,7 +175,7 @@ fn refusal(doubt: &Unheld) -> Box<Response<Full<Bytes>>> {
         Unheld::Disk(_) => (StatusCode::INSUFFICIENT_STORAGE, "limit_reached"),
         Unheld::Doubt(Doubt::Busy) => (StatusCode::TOO_MANY_REQUESTS, "rate_limited"),
         Unheld::Doubt(Doubt::Encoding) => (StatusCode::UNSUPPORTED_MEDIA_TYPE, "usage"),
-        Unheld::Doubt(_) => (StatusCode::BAD_REQUEST, "usage"),
+        Unheld::Doubt(_) | Unheld::Malformed => (StatusCode::BAD_REQUEST, "usage"),
     };
     let why = format!(
         "cannot check the request for other callers' tasks: {doubt}; the owner of the service can \
