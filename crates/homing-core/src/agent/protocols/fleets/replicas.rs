@@ -257,6 +257,7 @@ fn describe(
         || state.connections.links.is_connected(peer)
         || state.connections.last_addresses.contains_key(&peer)
         || state.fleets.machine.addresses_of(membership.fleet(), peer).is_some()
+        || state.fleets.machine.stand_ins(now, membership.fleet()).next().is_some()
         || record.is_some_and(|record| record.check_lifetime(now).is_ok());
     let is_running = status.running && membership.until > now.wall;
     let health = if !is_running || !can_be_found || state.fleets.silence.is_in_doubt(peer) {
