@@ -55,6 +55,7 @@ fn without_the_relay_an_unknown_tag_fails_and_a_takeover_says_that_it_waits() {
     let (token, _) = entrust(&admin, &url);
     let [caller, worker] = ["caller", "worker"].map(|name| join(Home::new(), name, &token));
     ping(&caller, "worker.research");
+    caller.until_json(&["status"], |status| status["stand_ins"][1].is_object());
     relay.kill();
 
     // With this link the caller is not cut off, but it must not wait as it would for a slow relay.
