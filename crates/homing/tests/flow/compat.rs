@@ -310,12 +310,14 @@ fn upgrade(order: [usize; 4], extension: [&str; 2]) {
     }
     call_all_pairs(&hosts, false);
 
-    until("the upgraded relay has named stand-ins", || {
-        hosts[2].json(&["status"])["stand_ins"].as_array().is_some_and(|all| all.len() == 3)
-    });
+    for host in &hosts[1..] {
+        host.until_json(&["status"], |status| status["stand_ins"][2].is_object());
+    }
     hosts[0].kill();
     hosts[3].kill();
-    start(&mut hosts[3], HOSTS[3], &[]);
+    // Without its relay, it does not come online.
+    hosts[3].spawn(&["daemon", "run", "--hostname", HOSTS[3], "--listen", "127.0.0.1:0"]);
+    hosts[3].until_ok(&["info"]);
     call_all_pairs(&hosts, true);
 }
 
