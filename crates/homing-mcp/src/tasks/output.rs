@@ -74,7 +74,8 @@ impl Output {
     /// Returns whether the response may change. An event stream that starts no work can carry the
     /// responses to other requests.
     pub fn may_change(&self) -> bool {
-        self.asked.lists || (self.format == Format::Events && !self.asked.starts)
+        let Asked { lists, starts, is_unread, .. } = self.asked;
+        lists || (self.format == Format::Events && !starts && !is_unread)
     }
 
     /// Reads more of the response, and returns the bytes to pass on. Unless the response
@@ -95,7 +96,8 @@ impl Output {
         }
         // The result of a call may have a member of that name, but the call cannot list.
         let is_call = self.asked.starts && self.asked.methods == 1 && !self.asked.has_session;
-        if self.unit.has_list && !is_call { Err(Unreadable) } else { Ok(bytes) }
+        let may_list = is_call || self.asked.is_unread;
+        if self.unit.has_list && !may_list { Err(Unreadable) } else { Ok(bytes) }
     }
 
     /// Returns what is held, at the end of an event or of the response.

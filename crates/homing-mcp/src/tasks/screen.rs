@@ -55,6 +55,9 @@ pub struct Asked {
     pub names_task: bool,
     /// Whether it is part of an MCP session.
     pub has_session: bool,
+    /// Whether its body has passed unread, to a server that has no tasks so far. Its response is
+    /// then only watched, because it may be that of any other program.
+    pub is_unread: bool,
     /// The context that the server is given.
     pub context: Option<String>,
     /// The tool that it calls.

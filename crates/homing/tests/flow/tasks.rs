@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::flow::forward::{forward, restart};
 use crate::flow::mcp::pair;
 use crate::flow::python::{Program, python, script, skip};
-use crate::flow::tool_rules::{approve, send};
+use crate::flow::tool_rules::{approve, request, send};
 use crate::flow::tool_use::{ask, expose_server, root};
 use crate::support::{Home, agent, establish_trust, finished};
 
@@ -46,6 +46,17 @@ fn a_task_stays_its_callers_through_a_restart_until_the_owner_shares_it() {
     host.json(&["expose", &server, "--name", "lab", "--shared-tasks", "--replace"]);
     assert_eq!(sight(&guest), (true, 2));
     assert_eq!(host.failure(&["expose", "1", "--tcp", "--shared-tasks"])["code"], "usage");
+}
+
+#[test]
+fn a_servers_first_task_has_an_owner_although_its_request_was_not_read() {
+    let (_relay, caller, host, url) = pair();
+    let guest = agent("guest", &url);
+    establish_trust(&guest, &host, "agent-b");
+    expose_server(&host);
+    let call = request(1, "tools/call", json!({ "name": "report" })).to_string();
+    send(&format!("{}/mcp", root(&caller)), "POST", "expect: 100-continue\r\n", &call);
+    assert_eq!([sight(&guest), sight(&caller)], [(false, 0), (true, 1)]);
 }
 
 #[test]

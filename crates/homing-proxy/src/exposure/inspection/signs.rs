@@ -12,7 +12,6 @@
 //! | roots | of a POST with any sign of MCP |
 
 use homing_api::exposures::Target;
-use homing_gateway::hop::expects_continue;
 use homing_mcp::headers::{SESSION_ID, VERSION};
 use homing_mcp::observe::{Framing, Handle, Seen};
 use homing_mcp::tasks::{Caller, Kind, Owner, is_a2a_grpc};
@@ -100,12 +99,7 @@ impl Signs {
     }
 
     /// Returns `None` if a request cannot name a task.
-    pub(crate) fn of_tasks<B>(
-        &self,
-        request: &Request<B>,
-        has_length: bool,
-        caller: &CallerTasks,
-    ) -> Option<TaskSign> {
+    pub(crate) fn of_tasks<B>(&self, request: &Request<B>, caller: &CallerTasks) -> Option<TaskSign> {
         let path = request.uri().path();
         if self.grpc.is_some() && is_grpc_path(path) {
             if is_a2a_grpc(path) {
@@ -130,9 +124,7 @@ impl Signs {
         if is_agent {
             return Some(TaskSign::Agent);
         }
-        // Another program may stream its JSON, or wait to be asked for it.
-        let is_possible = self.is_json && has_length && !expects_continue(request.headers());
-        is_possible.then_some(TaskSign::Possible)
+        self.is_json.then_some(TaskSign::Possible)
     }
 
     /// Returns `None` if a POST cannot have roots, and otherwise whether it is certainly MCP.

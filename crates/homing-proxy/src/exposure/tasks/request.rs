@@ -3,6 +3,7 @@
 //! Any web server may be an agent, so JSON-RPC is read everywhere. Once a service is known to be
 //! one, no header decides what is read: the official servers take JSON under any `Content-Type`.
 
+use homing_gateway::hop::expects_continue;
 use homing_mcp::headers::{NAME, field_value};
 use homing_mcp::observe::{Framing, Observer};
 use homing_mcp::rules::strict::Doubt;
@@ -28,9 +29,15 @@ pub(crate) async fn screen(
     signs: &Signs,
     caller: CallerTasks,
 ) -> Result<Option<Box<Reader>>, Box<Response<Full<Bytes>>>> {
-    let has_length = request.body().held.size_hint().exact().is_some();
-    let Some(sign) = signs.of_tasks(request, has_length, &caller) else { return Ok(None) };
+    let Some(sign) = signs.of_tasks(request, &caller) else { return Ok(None) };
     let mut asked = Asked { has_session: signs.has_session, ..Asked::default() };
+    // Another program may stream its JSON, or wait to be asked for it, so such a body is not awaited.
+    // An agent's first task still gets its owner, from the response.
+    let has_length = request.body().held.size_hint().exact().is_some();
+    if sign == Sign::Possible && (!has_length || expects_continue(request.headers())) {
+        asked.is_unread = true;
+        return Ok(Some(Box::new(Reader::new(caller, asked, None, true))));
+    }
     if sign == Sign::Agent {
         screen_url(request, &caller, &mut asked).ok_or_else(|| refusal(&Doubt::Size.into()))?;
     }
