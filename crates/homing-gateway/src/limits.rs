@@ -17,8 +17,6 @@ pub const RESPONSE_HEAD_BYTES_MAX: usize = 408 * 1_024;
 pub const FIELDS_MAX: usize = 1_024;
 /// How long a body waits for `100 Continue`, which old servers never send. curl waits as long.
 pub const CONTINUE_WAIT_MAX: Duration = Duration::from_secs(1);
-/// How long an HTTP/1 request waits for its response before it gives up its connection's buffers.
-pub const PARK_AFTER: Duration = Duration::from_millis(100);
 /// How long the rest of an upload is discarded after its response, as in nginx.
 pub const LINGER_MAX: Duration = Duration::from_secs(30);
 /// How long such an upload may pause.
