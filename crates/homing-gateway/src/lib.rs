@@ -59,7 +59,7 @@ mod upstream;
 pub use homing_retry::Call;
 pub use http::MESH_ONLY_USER;
 pub use local::{LocalResponse, LocalServer, TOOLS_PATH};
-pub use mesh::{Holder, Host, Mesh, MeshStream, Replica, RequestRecord};
+pub use mesh::{Holder, Host, Mesh, MeshStream, Replica};
 pub use seldom::seldom;
 pub use serve::{Gateway, Settings, listen, serve};
 pub use splice::splice;

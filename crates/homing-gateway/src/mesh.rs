@@ -8,11 +8,10 @@ use async_trait::async_trait;
 use homing_api::streams::Reads;
 use homing_api::{ApiError, Code};
 use homing_base::{InstanceId, Name, NodeId};
-use homing_mcp::observe::shared::Readings;
+use homing_mcp::observe::shared::{Readings, RequestRecord};
 use homing_retry::Call;
 use homing_system::{linger, sockets};
 use hyper::http::request::Parts;
-use hyper::{HeaderMap, StatusCode};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
 
@@ -135,27 +134,6 @@ pub trait Host: Send + Sync + 'static {
     /// Begins the record of a request.
     fn record(&self, request: &Parts, readings: Option<Readings>)
     -> Option<Arc<dyn RequestRecord>>;
-}
-
-/// A request's entry in the call log, which is written when this is dropped.
-pub trait RequestRecord: Send + Sync + 'static {
-    /// Notes a piece of the request's body.
-    fn on_sent(&self, bytes: &[u8]);
-
-    /// Notes the response's head.
-    fn on_response(&self, status: StatusCode, headers: &HeaderMap);
-
-    /// Notes a piece of the response's body.
-    fn on_received(&self, bytes: &[u8]);
-
-    /// Notes that the response is whole.
-    fn on_end(&self, trailers: Option<&HeaderMap>);
-
-    /// Notes that the response was cut short.
-    fn on_cut(&self);
-
-    /// Leaves no entry, because the host has not read the request and it is sent again.
-    fn discard(&self);
 }
 
 /// The member that serves one request to a tag. The request counts as open until this is dropped.

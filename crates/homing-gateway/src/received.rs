@@ -7,7 +7,7 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 
-use crate::mesh::RequestRecord;
+use homing_mcp::observe::shared::RequestRecord;
 
 /// A response's body.
 pub(crate) struct Received {

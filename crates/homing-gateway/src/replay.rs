@@ -13,7 +13,7 @@ use hyper::body::{Body, Frame, Incoming, SizeHint};
 use parking_lot::Mutex;
 
 use crate::expectation::Hold;
-use crate::mesh::RequestRecord;
+use homing_mcp::observe::shared::RequestRecord;
 
 /// What a kept frame counts for besides its data, which bounds the number of tiny ones.
 const FRAME_OVERHEAD_BYTES: usize = 256;

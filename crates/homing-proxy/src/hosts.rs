@@ -9,14 +9,13 @@ use std::time::Duration;
 use async_trait::async_trait;
 use homing_api::Code;
 use homing_base::{Mono, Service};
-use homing_gateway::{Holder, Host, RequestRecord};
-use homing_mcp::observe::shared::Readings;
+use homing_gateway::{Holder, Host};
+use homing_mcp::observe::shared::{Readings, RequestRecord};
 use homing_streams::call_limit::CallLimit;
 use homing_streams::dialer::Dialer;
 use homing_streams::streams::Stream;
-use homing_streams::streams::reported::{ReportedRequest, Reporter};
+use homing_streams::streams::reported::Reporter;
 use hyper::http::request::Parts;
-use hyper::{HeaderMap, StatusCode};
 use iroh::endpoint::Connection;
 use parking_lot::Mutex;
 
@@ -45,8 +44,6 @@ struct StreamHost {
     watched: Arc<WatchedHost>,
     calls: Reporter,
 }
-
-struct Record(ReportedRequest);
 
 impl Hosts {
     pub(crate) fn of(&self, dialer: &Dialer, stream: &Stream) -> Arc<dyn Host> {
@@ -168,33 +165,7 @@ impl Host for StreamHost {
         request: &Parts,
         readings: Option<Readings>,
     ) -> Option<Arc<dyn RequestRecord>> {
-        Some(Arc::new(Record(self.calls.begin(request, readings)?)))
-    }
-}
-
-impl RequestRecord for Record {
-    fn on_sent(&self, bytes: &[u8]) {
-        self.0.on_sent(bytes);
-    }
-
-    fn on_response(&self, status: StatusCode, headers: &HeaderMap) {
-        self.0.on_response(status, headers);
-    }
-
-    fn on_received(&self, bytes: &[u8]) {
-        self.0.on_received(bytes);
-    }
-
-    fn on_end(&self, trailers: Option<&HeaderMap>) {
-        self.0.on_end(trailers);
-    }
-
-    fn on_cut(&self) {
-        self.0.on_cut();
-    }
-
-    fn discard(&self) {
-        self.0.discard();
+        Some(Arc::new(self.calls.begin(request, readings)?))
     }
 }
 

@@ -6,12 +6,35 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use hyper::{HeaderMap, StatusCode};
+
 use super::{Framing, Observer, Seen};
 
 /// The messages of a request that are kept. Only the observer that is ahead gets further ones.
 const KEPT_MAX: usize = 1_024;
 /// The same for a response, where the call log is ahead by one piece of the body.
 const AHEAD_MAX: usize = 16_384;
+
+/// A request's entry in the call log, which is written when this is dropped.
+pub trait RequestRecord: Send + Sync + 'static {
+    /// Notes a piece of the request's body.
+    fn on_sent(&self, bytes: &[u8]);
+
+    /// Notes the response's head.
+    fn on_response(&self, status: StatusCode, headers: &HeaderMap);
+
+    /// Notes a piece of the response's body.
+    fn on_received(&self, bytes: &[u8]);
+
+    /// Notes that the response is whole.
+    fn on_end(&self, trailers: Option<&HeaderMap>);
+
+    /// Notes that the response was cut short.
+    fn on_cut(&self);
+
+    /// Leaves no entry, because the host has not read the request and it is sent again.
+    fn discard(&self);
+}
 
 /// The readings of one request and its response.
 #[derive(Clone, Debug)]

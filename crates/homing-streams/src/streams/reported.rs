@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed, Ordering::SeqCst};
 use std::sync::{Arc, Weak};
 
-use homing_mcp::observe::shared::Readings;
+use homing_mcp::observe::shared::{Readings, RequestRecord};
 use hyper::header::CONTENT_LENGTH;
 use hyper::http::request::Parts;
 use hyper::{HeaderMap, StatusCode, Version};
@@ -60,14 +60,12 @@ impl Reporter {
     }
 }
 
-impl ReportedRequest {
-    /// Leaves no record.
-    pub fn discard(&self) {
+impl RequestRecord for ReportedRequest {
+    fn discard(&self) {
         self.exchange.lock().discard();
     }
 
-    /// Notes a piece of the request's body.
-    pub fn on_sent(&self, bytes: &[u8]) {
+    fn on_sent(&self, bytes: &[u8]) {
         if let Tap::Reported(Some(unanswered_bytes)) = &mut *self.stream.0.tap.lock() {
             *unanswered_bytes += bytes.len() as u64;
         }
@@ -75,8 +73,7 @@ impl ReportedRequest {
         self.exchange.lock().on_sent(bytes);
     }
 
-    /// Notes the response's head.
-    pub fn on_response(&self, status: StatusCode, headers: &HeaderMap) {
+    fn on_response(&self, status: StatusCode, headers: &HeaderMap) {
         let length = || headers.get(CONTENT_LENGTH)?.to_str().ok()?.parse::<u64>().ok();
         if self.bytes.is_none() {
             let is_upgrade = status == StatusCode::SWITCHING_PROTOCOLS;
@@ -87,25 +84,24 @@ impl ReportedRequest {
         self.exchange.lock().on_response(status, headers);
     }
 
-    /// Notes a piece of the response's body.
-    pub fn on_received(&self, bytes: &[u8]) {
+    fn on_received(&self, bytes: &[u8]) {
         self.count(bytes.len() as u64);
         self.exchange.lock().on_received(bytes);
     }
 
-    /// Notes that the response is whole.
-    pub fn on_end(&self, trailers: Option<&HeaderMap>) {
+    fn on_end(&self, trailers: Option<&HeaderMap>) {
         if self.bytes.as_ref().is_some_and(|bytes| bytes.swap(0, Relaxed) >= BULK_BYTES) {
             self.stream.0.bulk_requests.fetch_sub(1, Relaxed);
         }
         self.exchange.lock().on_end(trailers);
     }
 
-    /// Notes that the response was cut short.
-    pub fn on_cut(&self) {
+    fn on_cut(&self) {
         self.exchange.lock().on_cut();
     }
+}
 
+impl ReportedRequest {
     fn count(&self, more: u64) {
         let Some(bytes) = &self.bytes else { return };
         let before = bytes.fetch_add(more, Relaxed);

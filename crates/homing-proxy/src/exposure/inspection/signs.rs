@@ -99,7 +99,11 @@ impl Signs {
     }
 
     /// Returns `None` if a request cannot name a task.
-    pub(crate) fn of_tasks<B>(&self, request: &Request<B>, caller: &CallerTasks) -> Option<TaskSign> {
+    pub(crate) fn of_tasks<B>(
+        &self,
+        request: &Request<B>,
+        caller: &CallerTasks,
+    ) -> Option<TaskSign> {
         let path = request.uri().path();
         if self.grpc.is_some() && is_grpc_path(path) {
             if is_a2a_grpc(path) {
