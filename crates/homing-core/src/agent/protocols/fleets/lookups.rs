@@ -113,8 +113,11 @@ fn is_unknown(state: &State, reference: &PeerRef) -> bool {
 
 /// Returns whether only a seed that is still connecting can say who is meant.
 fn depends_on_seed(state: &State, reference: &PeerRef) -> bool {
-    let has_other_source =
-        || state.connections.links.peers().any(|peer| !state.dialer.is_seed(peer));
+    let machine = &state.fleets.machine;
+    let has_other_source = || {
+        state.connections.links.peers().any(|peer| !state.dialer.is_seed(peer))
+            || machine.ids(None).any(|id| machine.stand_ins(state.now, id).any(|it| it != state.me))
+    };
     let is_member = fleet_of(reference).is_some();
     is_joining(state)
         && (is_member || state.has_relay())

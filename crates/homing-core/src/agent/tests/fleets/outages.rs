@@ -197,6 +197,18 @@ fn members_find_each_other_by_name_and_by_tag() {
 }
 
 #[test]
+fn a_member_that_has_just_started_asks_a_stand_in_too() {
+    let mut fleet = Fleet::unacquainted(MANY);
+    fleet.world.kill(9);
+    fleet.set_relay_connected(false);
+    fleet.world.run_for(secs(2));
+    for (from, to) in [(20, 30), (21, 31), (22, 32), (23, 33)] {
+        let ping = Command::Ping { peer: name(&format!("job-{to}")), timeout: millis(1_700) };
+        fleet.world.command(from, ping).unwrap();
+    }
+}
+
+#[test]
 fn a_call_waits_about_a_second_for_a_relay_that_has_fallen_silent() {
     let mut fleet = Fleet::unacquainted(10..22);
     fleet.world.run_for(secs(100));
