@@ -16,7 +16,7 @@ use super::{fleets, messages, references, schema, shares, witness};
 /// Rows loaded before the agent starts: the whole table of a node that is not public.
 pub const STARTUP_ROWS_MAX: usize = homing_core::gossip::limits::ENTRIES_PRIVATE_MAX;
 
-/// Loads everything except unreadable rows and peer records that are of no further use.
+/// Loads everything except unreadable rows. An expired record still names the relays of its agent.
 pub(super) fn contents(
     connection: &Connection,
     owner: NodeId,
@@ -26,10 +26,10 @@ pub(super) fn contents(
     let mut contents = Contents::default();
     let stored = &mut contents.stored;
     for record in rows(connection, "SELECT record FROM agents", &mut damaged, record_of)? {
-        match record.node_id() == owner {
-            true => stored.own_record = Some(record),
-            false if is_useful(&record, now) => stored.records.push(record),
-            false => {}
+        if record.node_id() == owner {
+            stored.own_record = Some(record);
+        } else {
+            stored.records.push(record);
         }
     }
     let sql = "SELECT statement FROM statements";
@@ -61,11 +61,6 @@ pub(super) fn contents(
     contents.last_port = schema::meta(connection, "last_port")?.and_then(|p| p.parse().ok());
     contents.damaged_rows = damaged;
     Ok(contents)
-}
-
-/// An expired record can still prove a working key, or name the pointer that finds its agent.
-fn is_useful(record: &Record, now: Now) -> bool {
-    record.expires > now.wall || record.certificate().is_some() || record.pointer_key().is_some()
 }
 
 pub(super) fn record_of(row: &Row<'_>) -> Option<Record> {
