@@ -7,7 +7,7 @@
 //!   10 card {1 url, 2 sha256}? | 11 tags [tstr] | 12 attestation bstr32? | 13 withdrawn?
 //!   14 trust floor ms? | 15 fleet memberships [bstr]? | 16 number of lasting services?
 //!   17 MCP services bits? | 18 A2A services bits? | 19 pointer key bstr32?
-//!   20 marks of restrictions bstr? }
+//!   20 marks of restrictions bstr? | 21 subjects of the trust floor bstr? }
 //! ```
 //! A signed record is at most 1,000 bytes and authorises one instance until `expires`. The highest
 //! [`Rank`] wins. Two different records with the same rank are an equivocation, and the one
@@ -183,11 +183,11 @@ impl AgentRecord {
         lasting: usize,
         protocols: &ServiceProtocols,
     ) -> Result<Record, RecordError> {
-        self.sign_with_all(key, lasting, protocols, None, &[])
+        self.sign_with_all(key, lasting, protocols, None, &[], &[])
     }
 
-    /// Works like [`AgentRecord::sign_with_protocols`], and adds the key of the agent's pointer and
-    /// the marks of its restrictions.
+    /// Works like [`AgentRecord::sign_with_protocols`], and adds the key of the agent's pointer,
+    /// the marks of its restrictions and its named floors.
     #[doc(hidden)]
     pub fn sign_with_all(
         self,
@@ -196,6 +196,7 @@ impl AgentRecord {
         protocols: &ServiceProtocols,
         pointer: Option<PointerKey>,
         marks: &[u8],
+        floors: &[u8],
     ) -> Result<Record, RecordError> {
         let speaking = |protocol| {
             let services = with_bits(&self.services);
@@ -209,6 +210,7 @@ impl AgentRecord {
             a2a: speaking(ServiceProtocol::A2a),
             pointer,
             marks: (!marks.is_empty()).then(|| marks.to_vec().into()),
+            floors: (!floors.is_empty()).then(|| floors.to_vec().into()),
         };
         let mut payload = cbor::encode(&self);
         append_fields(&mut payload, &fields);
@@ -282,6 +284,8 @@ pub(crate) struct ServiceFields {
     pointer: Option<PointerKey>,
     #[n(20)]
     marks: Option<ByteVec>,
+    #[n(21)]
+    floors: Option<ByteVec>,
 }
 
 /// Adds the entries of the map `fields`, whose keys are higher, to an encoded record.
@@ -449,6 +453,13 @@ impl Record {
     #[must_use]
     pub fn restriction_marks(&self) -> Vec<u8> {
         self.service_fields().marks.map(Vec::from).unwrap_or_default()
+    }
+
+    /// Returns the field that says whom the trust floor concerns, which only its agent reads.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn named_floors(&self) -> Vec<u8> {
+        self.service_fields().floors.map(Vec::from).unwrap_or_default()
     }
 
     pub(crate) fn service_fields(&self) -> ServiceFields {

@@ -16,6 +16,7 @@ mod deference;
 mod ends;
 mod length;
 mod limits;
+mod share;
 mod succession;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -266,6 +267,7 @@ impl Statement {
             deference,
             limits,
             ends: ends::read(payload),
+            is_share: share::read(payload),
             generation: key.generation(),
             epoch: key.epoch(),
         })
@@ -360,6 +362,7 @@ impl UnverifiedStatement {
         }
         let deference = deference::read(payload);
         let ends = ends::read(payload);
+        let is_share = share::read(payload);
         let mut content = self.content;
         let limits = limits::restore(&mut content, payload).unwrap_or_default();
         let epoch = Generation::epoch_of(certificate.as_ref());
@@ -369,6 +372,7 @@ impl UnverifiedStatement {
             deference,
             limits,
             ends,
+            is_share,
             generation,
             epoch,
         })
@@ -383,6 +387,7 @@ pub struct SignedStatement {
     deference: Option<Deference>,
     limits: GrantLimits,
     ends: BTreeMap<Service, Wall>,
+    is_share: bool,
     generation: Generation,
     epoch: Generation,
 }

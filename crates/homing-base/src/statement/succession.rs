@@ -71,7 +71,8 @@ impl SignedStatement {
         content
             .seal(key, &payload, self.limits.clone())?
             .continuing(self, key)
-            .with_ends(key, &self.ends)
+            .with_ends(key, &self.ends)?
+            .marked(key, self.is_share)
     }
 
     /// Puts an unconfirmed statement back into force, with all its terms.
@@ -90,7 +91,8 @@ impl SignedStatement {
         content
             .seal(key, &payload, self.limits.clone())?
             .continuing(self, key)
-            .with_ends(key, &self.ends)
+            .with_ends(key, &self.ends)?
+            .marked(key, self.is_share)
     }
 
     fn is_consent(&self) -> bool {

@@ -37,7 +37,8 @@ fn the_largest_pointer_fits_a_pkarr_packet() {
 #[test]
 fn a_record_names_a_pointer_key_only_if_asked_to() {
     for named in [None, Some(PointerKey::of(&key(3)))] {
-        let signed = plain(&key(3)).sign_with_all(&key(3), 0, &ServiceProtocols::new(), named, &[]);
+        let signed =
+            plain(&key(3)).sign_with_all(&key(3), 0, &ServiceProtocols::new(), named, &[], &[]);
         let read = UnverifiedRecord::parse(signed.unwrap().bytes()).unwrap();
         assert_eq!(read.verify_signature().unwrap().pointer_key(), named);
     }

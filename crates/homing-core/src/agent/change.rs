@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use homing_base::fleet::{FleetId, Membership};
-use homing_base::{Generation, InstanceId, Mono, Name, NodeId, Record, RelayRef, Service, Wall};
+use homing_base::{Generation, InstanceId, Mono, Name, NodeId, Record, RelayRef, Service};
 
 use super::authorization::Call;
 use super::context::Outcome;
@@ -15,6 +15,7 @@ use crate::links::redial::Goal;
 use crate::message::{ByeReason, Candidates, LookupKey, Message};
 use crate::records::own::PendingRecord;
 use crate::resolve::RunningLookup;
+use crate::trust::floors::Floors;
 
 /// Something that has happened (a past tense), or work for the part that owns it (an imperative).
 ///
@@ -37,7 +38,7 @@ pub(crate) enum Change {
     /// A new record of this agent was persisted.
     OwnRecordPublished,
     /// A restriction raised the trust floor. The record that states it has been persisted.
-    FloorRaised { floor: Wall, record: Option<Box<PendingRecord>> },
+    FloorRaised { floors: Floors, record: Option<Box<PendingRecord>> },
     /// The memberships for this agent's next record changed.
     OwnMembershipsChanged(Vec<Membership>),
     /// A newer instance of this identity was seen.
@@ -146,8 +147,8 @@ pub(crate) enum Change {
     EarlierRecordFound(Box<Record>),
     /// A record of this identity has arrived that was signed with another home, or a later copy.
     OtherHomeFound(Box<Record>),
-    /// Another run has raised the trust floor to this time.
-    FloorInherited(Wall),
+    /// Another run has these floors, of which some are new here.
+    FloorInherited(Floors),
     /// The next record needs these marks of restrictions.
     MarksChanged(Vec<u8>),
     /// A peer's newest record names a new instance. `RecordAccepted` follows.

@@ -197,6 +197,9 @@ impl Agent {
             Command::Share(ShareCommand::Extend(share, end)) => {
                 self.part::<Statements>().extend_share(&share, end)
             }
+            Command::Share(ShareCommand::Withdraw(service)) => {
+                self.part::<Statements>().withdraw_shares(&service)
+            }
             Command::Share(ShareCommand::End(share)) => self.part::<Statements>().end_share(&share),
             Command::Reject { peer } => self.part::<Statements>().reject(&peer),
             Command::Revoke { peer } => self.part::<Statements>().revoke(&peer),

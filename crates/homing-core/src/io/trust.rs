@@ -110,6 +110,8 @@ pub enum ShareCommand {
     Extend(ShareRef, Wall),
     /// Ends a share and its streams.
     End(ShareRef),
+    /// Ends every share and offer of a service, including those that a move has made this agent forget.
+    Withdraw(Service),
     /// Claims a peer's offer, and consents to trust without opening any service.
     Borrow {
         /// The lender.

@@ -28,6 +28,7 @@ use crate::limits::{
     ADOPT_WINDOW, ADOPTIONS_MAX, CLOCK_BACK_MAX, EPHEMERAL_RECORD_LIFETIME, PUBLISH_INTERVAL,
     SUCCESSOR_SKEW_MAX,
 };
+use crate::trust::floors::Floors;
 
 /// The state of this agent's own record.
 #[derive(Debug)]
@@ -42,8 +43,8 @@ pub(crate) struct OwnRecord {
     generation: Generation,
     /// The highest sequence ever seen, of any run with this key.
     previous: Seq,
-    /// Grants issued before this time are void unless they are still stored.
-    pub floor: Option<Wall>,
+    /// Grants issued before these are void unless they are still stored.
+    pub floors: Floors,
     /// The marks of restrictions for the next record.
     pub marks: Vec<u8>,
     /// The memberships for the next record.
@@ -114,7 +115,7 @@ impl OwnRecord {
             previous: stored
                 .filter(|r| r.generation() == generation)
                 .map_or(Seq(0), |r| r.sequence),
-            floor: stored.and_then(|r| inherited_floor(key, r)),
+            floors: stored.map(|r| inherited_floors(key, r)).unwrap_or_default(),
             services: settings.services.clone(),
             held: 0,
             published_held: 0,
@@ -176,13 +177,6 @@ impl OwnRecord {
 
     pub(crate) fn on_linked(&mut self, now: Mono) {
         self.first_linked.get_or_insert(now);
-    }
-
-    /// Raises the floor; `true` if it rose.
-    pub(crate) fn raise_floor(&mut self, to: Option<Wall>) -> bool {
-        let rises = to > self.floor;
-        self.floor = self.floor.max(to);
-        rises
     }
 
     /// Handles a record of this identity that was received from the network.
@@ -317,23 +311,23 @@ impl OwnRecord {
         content.services = self.services.iter().take(SERVICES_MAX).cloned().collect();
         content.card = self.card.clone();
         content.attestation = self.attestation;
-        content.trust_floor = self.floor;
+        content.trust_floor = self.floors.highest();
         content
     }
 
     /// Signs the next record, which takes effect after [`OwnRecord::keep`]. An oversized record
-    /// drops addresses first, then services, then all relays except the home relay. `floor` is a
-    /// trust floor that is about to be raised.
+    /// drops addresses first, then services, then all relays except the home relay. `floors` may be
+    /// higher than those that have been saved.
     pub(crate) fn sign(
         &self,
         now: Now,
         key: &IdentityKey,
         settings: &Settings,
         facts: &EndpointFacts,
-        floor: Option<Wall>,
+        floors: &Floors,
     ) -> Result<PendingRecord, RecordError> {
         let mut content = self.content(key, settings, facts);
-        content.trust_floor = content.trust_floor.max(floor);
+        content.trust_floor = floors.highest();
         let mut record = content.clone();
         record.sequence = match self.resumed_step {
             Some(step) => Seq(self.previous.0.saturating_add(step)),
@@ -346,7 +340,14 @@ impl OwnRecord {
         let lasting = self.services.len().saturating_sub(self.held);
         let pointer = self.has_pointer.then(|| PointerKey::of(key));
         let sign = |record: AgentRecord| {
-            record.sign_with_all(key, lasting, &self.protocols, pointer, &self.marks)
+            record.sign_with_all(
+                key,
+                lasting,
+                &self.protocols,
+                pointer,
+                &self.marks,
+                &floors.encode(),
+            )
         };
         loop {
             match sign(record.clone()) {
@@ -404,12 +405,16 @@ pub(crate) struct PendingRecord {
     marks: Vec<u8>,
 }
 
-/// Returns the trust floor that `key` takes over from another run's record. An earlier key must not
+/// Returns the floors that `key` takes over from another run's record. An earlier key must not
 /// be able to void what this one signs, and a stolen one voids nothing.
-pub(crate) fn inherited_floor(key: &IdentityKey, record: &Record) -> Option<Wall> {
-    let floor = record.trust_floor.filter(|_| record.generation() >= key.epoch())?;
-    let is_earlier = record.generation() < key.generation();
-    Some(if is_earlier { floor.min(Wall(key.generation().0)) } else { floor })
+pub(crate) fn inherited_floors(key: &IdentityKey, record: &Record) -> Floors {
+    if record.generation() < key.epoch() {
+        Floors::default()
+    } else if record.generation() < key.generation() {
+        Floors::of(record).capped(Wall(key.generation().0))
+    } else {
+        Floors::of(record)
+    }
 }
 
 fn shrink(record: &mut AgentRecord) -> bool {

@@ -102,7 +102,7 @@ fn a_record_is_signed_again_only_when_necessary() {
     let (settings, facts, key) = (settings(), EndpointFacts::default(), key(1));
     let mut own = OwnRecord::new(at(0), &settings, &key, None);
     assert!(own.due(at(0), &key, &settings, &facts));
-    let signed = own.sign(at(0), &key, &settings, &facts, None).unwrap();
+    let signed = own.sign(at(0), &key, &settings, &facts, &own.floors).unwrap();
     own.keep(at(0), signed);
     assert!(!own.due(at(1), &key, &settings, &facts));
     assert!(own.due(at(1_800), &key, &settings, &facts), "half its life is over");
@@ -126,7 +126,7 @@ fn oversized_content_is_omitted_and_not_retried() {
         ..EndpointFacts::default()
     };
     let mut own = OwnRecord::new(at(0), &settings, &key(1), None);
-    let signed = own.sign(at(0), &key(1), &settings, &facts, None).unwrap();
+    let signed = own.sign(at(0), &key(1), &settings, &facts, &own.floors).unwrap();
     assert!(signed.record.bytes().len() <= 1_000 && !signed.record.relays.is_empty());
     own.keep(at(0), signed);
     assert!(!own.due(at(10), &key(1), &settings, &facts));
@@ -137,7 +137,8 @@ fn the_sequence_follows_every_run_before() {
     let stored = record(1, WALL * 2, Wall(WALL), None);
     let settings = settings();
     let own = OwnRecord::new(at(0), &settings, &key(1), Some(&stored));
-    let signed = own.sign(at(0), &key(1), &settings, &EndpointFacts::default(), None).unwrap();
+    let signed =
+        own.sign(at(0), &key(1), &settings, &EndpointFacts::default(), &own.floors).unwrap();
     assert_eq!(signed.record.sequence, Seq(WALL * 2 + 1));
 }
 
@@ -146,7 +147,7 @@ fn a_higher_sequence_is_outbid_early_and_obeyed_late() {
     let (settings, facts) = (settings(), EndpointFacts::default());
     let fresh = || {
         let mut own = OwnRecord::new(at(0), &settings, &key(1), None);
-        let signed = own.sign(at(0), &key(1), &settings, &facts, None).unwrap();
+        let signed = own.sign(at(0), &key(1), &settings, &facts, &own.floors).unwrap();
         own.keep(at(0), signed);
         own
     };
@@ -156,7 +157,7 @@ fn a_higher_sequence_is_outbid_early_and_obeyed_late() {
         let above = own.record().unwrap().sequence.0.max(WALL * 2) + 10;
         let higher = record(1, above, Wall(WALL), None);
         assert_eq!(own.on_seen(at(1), &higher, &settings), OwnRecordOutcome::Outbid);
-        let signed = own.sign(at(1), &key(1), &settings, &facts, None).unwrap();
+        let signed = own.sign(at(1), &key(1), &settings, &facts, &own.floors).unwrap();
         assert!(signed.record.sequence > higher.sequence);
         own.keep(at(1), signed);
     }
@@ -181,7 +182,7 @@ fn a_takeover_outbids_a_record_that_was_renewed_before_its_first_link() {
     let (settings, facts) = (Settings { takeover: true, ..settings() }, EndpointFacts::default());
     for (issued, outcome) in [(1, OwnRecordOutcome::Outbid), (3, OwnRecordOutcome::Superseded)] {
         let mut own = OwnRecord::new(at(0), &settings, &key(1), None);
-        let signed = own.sign(at(0), &key(1), &settings, &facts, None).unwrap();
+        let signed = own.sign(at(0), &key(1), &settings, &facts, &own.floors).unwrap();
         own.keep(at(0), signed);
         own.on_linked(at(2).mono);
         own.on_linked(at(4).mono);

@@ -21,6 +21,13 @@ pub(crate) struct Loan {
     pub limits: CallLimits,
 }
 
+impl Loan {
+    /// Returns whether it allows all that `other` does, for as long.
+    pub(crate) fn includes(&self, other: &Self) -> bool {
+        self.end >= other.end && other.limits.is_within(&self.limits)
+    }
+}
+
 /// The services of a grant. A wildcard is the one service [`ALL`].
 #[derive(Clone, Debug)]
 pub(crate) struct Loans {
@@ -32,6 +39,8 @@ pub(crate) struct Loans {
     pub deference: Option<Deference>,
     /// As in [`Terms::is_upkeep`].
     pub is_upkeep: bool,
+    /// Whether no handshake has a part in the statement.
+    pub is_share: bool,
 }
 
 impl Pair {
@@ -66,6 +75,7 @@ impl Loans {
             require: None,
             deference,
             is_upkeep: false,
+            is_share: true,
         }
     }
 
@@ -85,6 +95,7 @@ impl Loans {
             require: None,
             deference: ours.deference(),
             is_upkeep: false,
+            is_share: ours.is_share(),
         }
     }
 
@@ -101,7 +112,7 @@ impl Loans {
     pub(crate) fn include(&self, service: &Service, loan: &Loan) -> bool {
         let any = self.services.get(&wildcard()).filter(|_| !service.is_console());
         let held = self.services.get(service).or(any);
-        held.is_some_and(|held| held.end >= loan.end && loan.limits.is_within(&held.limits))
+        held.is_some_and(|held| held.includes(loan))
     }
 
     /// Returns the grant of the services that have not ended, and those that end before it.
@@ -125,7 +136,7 @@ impl Loans {
     }
 }
 
-fn offers_nothing(statement: &SignedStatement) -> bool {
+pub(crate) fn offers_nothing(statement: &SignedStatement) -> bool {
     statement.services.as_ref().is_some_and(Vec::is_empty)
 }
 

@@ -3,12 +3,13 @@
 //!
 //! Both sides store both statements, and [`Trust::learn`] compares them with the peer's copies.
 //! Delivery therefore needs no acknowledgement, the next link repairs the effects of a crash, and
-//! an agent that lost its store recovers its own statements. Grants older than the *floor*, the
-//! time of the agent's last revocation, are never recovered.
+//! an agent that lost its store recovers its own statements. What it has ended since is
+//! never recovered (see [`floors`]).
 //!
 //! This module does no I/O. The caller persists each statement before adding it here.
 
 pub(crate) mod access;
+pub(crate) mod floors;
 pub(crate) mod loans;
 pub(crate) mod renewal;
 pub(crate) mod request;
@@ -30,6 +31,7 @@ use homing_base::{
 use crate::io::TrustState;
 use crate::limits::{CLOCK_BACK_MAX, DELIVERY_MAX, PENDING_MAX, SEQUENCE_MAX};
 use crate::message::TrustSync;
+use floors::Floors;
 use state::{derive_signed, is_consent, is_reset};
 
 /// The latest statement in each direction between this agent and a peer.
@@ -89,6 +91,11 @@ pub(crate) struct Terms {
 }
 
 impl Terms {
+    /// Returns the terms that cancel all earlier ones.
+    pub(crate) fn reset() -> Self {
+        Self { deference: Some(Deference::Reset), ..Self::no(StatementKind::Grant) }
+    }
+
     /// Returns the terms of a rejection or revocation.
     pub(crate) fn no(kind: StatementKind) -> Self {
         Self {
@@ -280,7 +287,7 @@ impl Trust {
         me: NodeId,
         peer: NodeId,
         sync: &TrustSync,
-        floor: Option<Wall>,
+        floors: &Floors,
     ) -> SyncOutcome {
         let mut synced = SyncOutcome::default();
         let pair = self.pairs.get(&peer).cloned().unwrap_or_default();
@@ -293,11 +300,7 @@ impl Trust {
         }
         match newer(now, (me, peer), sync.yours.as_deref(), pair.ours.as_ref()) {
             // A reset gives no more than having no statement, so the floor does not apply to it.
-            Ok(Some(s))
-                if is_consent(&s)
-                    && !is_reset(&s)
-                    && floor.is_some_and(|floor| s.issued < floor) =>
-            {
+            Ok(Some(s)) if is_consent(&s) && !is_reset(&s) && floors.above(&s).is_some() => {
                 synced.void = Some(s);
             }
             Ok(found) => synced.restored = found,

@@ -4,6 +4,7 @@ use homing_base::statement::SignedStatement;
 use homing_base::{IdentityKey, NodeId, Now, Seq, Statement, StatementKind, Wall};
 use proptest::prelude::*;
 
+use super::floors::{Floors, Subject};
 use super::state::derive;
 use super::{Terms, Trust, outranks};
 use crate::io::TrustState;
@@ -101,7 +102,7 @@ fn a_confirmed_statement_needs_no_delivery() {
     trust.keep_ours(ours.clone());
     assert!(super::is_undelivered(now(), trust.pair(id(2)).unwrap()));
     let sync = TrustSync { mine: None, yours: Some(ours.bytes().to_vec()) };
-    trust.learn(now(), id(1), id(2), &sync, None);
+    trust.learn(now(), id(1), id(2), &sync, &Floors::default());
     assert!(!super::is_undelivered(now(), trust.pair(id(2)).unwrap()));
     trust.keep_ours(statement((1, 2), Revoke, 2, None));
     assert!(super::is_undelivered(now(), trust.pair(id(2)).unwrap()));
@@ -114,12 +115,18 @@ fn a_consent_from_before_the_floor_is_void_and_a_no_is_not() {
         mine: None,
         yours: Some(statement((1, 2), kind, 1, None).bytes().to_vec()),
     };
-    let floor = Some(Wall(WALL));
-    let synced = trust.learn(now(), id(1), id(2), &shown(Grant), floor);
+    let floor = |peer, at| {
+        let mut floors = Floors::default();
+        floors.raise(id(1), &Subject::Peer(id(peer)), Wall(at));
+        floors
+    };
+    let synced = trust.learn(now(), id(1), id(2), &shown(Grant), &floor(2, WALL));
     assert!(synced.void.is_some() && synced.restored.is_none());
-    let synced = trust.learn(now(), id(1), id(2), &shown(Revoke), floor);
+    let synced = trust.learn(now(), id(1), id(2), &shown(Revoke), &floor(2, WALL));
     assert!(synced.void.is_none() && synced.restored.is_some());
-    let synced = trust.learn(now(), id(1), id(2), &shown(Grant), Some(Wall(WALL - 1_000)));
+    let synced = trust.learn(now(), id(1), id(2), &shown(Grant), &floor(2, WALL - 1_000));
+    assert!(synced.restored.is_some());
+    let synced = trust.learn(now(), id(1), id(2), &shown(Grant), &floor(3, WALL));
     assert!(synced.restored.is_some());
 }
 

@@ -6,7 +6,7 @@
 
 use homing_base::attestation::Requirement;
 use homing_base::permit::Permit;
-use homing_base::statement::Deference;
+use homing_base::statement::{Deference, SignedStatement};
 use homing_base::{NodeId, Now, Service};
 
 use super::{Access, GRANT_RULE, built_in, permits};
@@ -145,6 +145,10 @@ impl Access<'_> {
         let is_covered = self.within_grant(whole, self.ours(), &content, &[]).is_open()
             && self.deciding_scope(self.ours(), &content).is_none_or(|it| it.admits(&content));
         let right = if self.is_excluded() || !is_covered || required.is_err() {
+            // A share of something else must not bar its borrower from copies once that is a member.
+            if self.ours().is_some_and(SignedStatement::is_share) {
+                return None;
+            }
             Right::Refused
         } else if !self.is_full(self.ours()) {
             Right::WithinPolicy

@@ -88,6 +88,11 @@ impl Access<'_> {
             && self.fleets.has_shared_policy(self.now, self.peer, statement.issued)
     }
 
+    /// Returns whether a statement was signed for shares, and a policy has taken their place.
+    pub(crate) fn has_outlived(&self, statement: &SignedStatement) -> bool {
+        statement.is_share() && self.fleets.has_shared_policy(self.now, self.peer, statement.issued)
+    }
+
     /// Returns whether a new consent could only narrow a policy, and so could lend nothing.
     #[must_use]
     pub fn is_under_policy(&self) -> bool {

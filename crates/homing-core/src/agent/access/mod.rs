@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | mutual trust, the owner's grant is full | the grant decides | the grant decides |
 //! | mutual trust, the owner's grant narrows | the policy decides, within the grant's scope | no access |
-//! | none, a reset, or only the caller's request | the policy decides | no access |
+//! | none, a reset, only the caller's request, or only shares from before | the policy decides | no access |
 //! | the owner's open request | the policy decides, within the request's scope | no access |
 //! | rejected, revoked or expired | no access | no access |
 //!
@@ -181,11 +181,11 @@ impl Access<'_> {
     }
 
     fn ours(&self) -> Option<&SignedStatement> {
-        self.pair?.ours.as_ref()
+        self.pair?.ours.as_ref().filter(|it| !self.has_outlived(it))
     }
 
     fn theirs(&self) -> Option<&SignedStatement> {
-        self.pair?.theirs.as_ref()
+        self.pair?.theirs.as_ref().filter(|it| !self.has_outlived(it))
     }
 
     /// Returns whether one of the two statements is in force and replaces any policy.
@@ -214,11 +214,10 @@ impl Access<'_> {
     /// Returns whether a statement shuts the peer out, whatever a fleet says.
     pub(crate) fn is_excluded(&self) -> bool {
         // The state is not enough: a revoked peer can change it to `Pending` with a new request.
-        let excludes = |pair: &Pair| match (&pair.ours, &pair.theirs) {
-            (Some(ours), Some(theirs)) => !ours.consents(self.now) || !theirs.consents(self.now),
-            (ours, theirs) => ours.iter().chain(theirs).any(|only| !is_consent(only)),
-        };
-        self.pair.is_some_and(excludes)
+        let has_both = self.pair.is_some_and(|pair| pair.ours.is_some() && pair.theirs.is_some());
+        let excludes =
+            |it: &SignedStatement| !is_consent(it) || (has_both && !it.consents(self.now));
+        self.ours().into_iter().chain(self.theirs()).any(excludes)
     }
 
     /// Decides whether the peer may use a service of this agent.

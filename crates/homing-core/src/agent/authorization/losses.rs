@@ -98,7 +98,8 @@ impl Context<'_, Authorization> {
 /// needs no mark, because it has nothing without a statement.
 fn restricts_member(state: &State, pair: &Pair, ours: &SignedStatement) -> bool {
     let has_terms = ours.services.is_some() || ours.expires.is_some() || pair.required.is_some();
-    if !state.fleets.has_joined() || is_reset(ours) || (is_consent(ours) && !has_terms) {
+    let is_neutral = is_reset(ours) || ours.is_share() || (is_consent(ours) && !has_terms);
+    if !state.fleets.has_joined() || is_neutral {
         return false;
     }
     let narrows = |it: &SignedStatement| it.deference() == Some(Deference::Narrow);

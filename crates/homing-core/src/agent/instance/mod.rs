@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 
 use homing_base::limits::{CARD_URL_BYTES_MAX, SERVICES_MAX};
 use homing_base::record::CardRef;
-use homing_base::{Generation, Mono, Rank, Record, Service, ServiceProtocols, StatementKind, Wall};
+use homing_base::{Generation, Mono, Rank, Record, Service, ServiceProtocols, StatementKind};
 use tracing::{info, warn};
 
 use super::change::Change;
@@ -16,7 +16,8 @@ use crate::audit::Hash;
 use crate::audit::entry::{Fact, RecordChange, endpoints_digest};
 use crate::io::{Answer, EndpointFacts, Event, Failure, Write};
 use crate::links::hello;
-use crate::records::own::{OwnRecord, OwnRecordOutcome, PendingRecord, inherited_floor};
+use crate::records::own::{OwnRecord, OwnRecordOutcome, PendingRecord, inherited_floors};
+use crate::trust::floors::{Floors, Subject};
 use standby::Standby;
 
 /// This run's record and reachability.
@@ -48,7 +49,10 @@ impl Instance {
         // A revocation raises the floor even if no record was ever published with it.
         let revocations = stored.statements.iter().filter(|s| s.kind == StatementKind::Revoke);
         let revocations = revocations.filter(|s| s.unconfirmed().is_none());
-        own.raise_floor(revocations.filter(|s| s.from == key.public()).map(|s| s.issued).max());
+        let published = own.floors.highest();
+        for it in revocations.filter(|s| s.from == key.public() && Some(s.issued) > published) {
+            own.floors.raise(key.public().node_id(), &Subject::Peer(it.to), it.issued);
+        }
         let (instance, main) = (settings.instance, settings.main);
         Self {
             own,
@@ -96,8 +100,8 @@ impl Part for Context<'_, Instance> {
             Change::EarlierRecordFound(record) => self.note_predecessor(record),
             // Peers drop an earlier key's record once they see this one's, so it may never arrive.
             Change::EpochReturned(epoch) => self.note_epoch(*epoch),
-            Change::FloorRaised { floor, record } => {
-                self.own().own.raise_floor(Some(*floor));
+            Change::FloorRaised { floors, record } => {
+                self.own().own.floors.merge(floors);
                 if let Some(record) = record {
                     self.adopt(PendingRecord::clone(record));
                 }
@@ -182,7 +186,7 @@ impl Context<'_, Instance> {
         let own = &self.instance.own;
         if own.due(self.now, &self.key, &self.settings, facts)
             && own.may_publish(self.now)
-            && let Some(signed) = sign_record(self, None)
+            && let Some(signed) = sign_record(self, &self.instance.own.floors)
         {
             self.persist(vec![Write::OwnRecord(signed.record.clone())]);
             self.adopt(signed);
@@ -247,8 +251,9 @@ impl Context<'_, Instance> {
     /// Handles a record of this identity from another run.
     fn on_own_seen(&mut self, seen: &Record) {
         let (now, settings, seq) = (self.now, self.settings.clone(), seen.sequence.0);
-        let (floor, own) = (inherited_floor(&self.key, seen), &mut self.own().own);
-        let raised = floor.filter(|_| own.raise_floor(floor));
+        let floors = inherited_floors(&self.key, seen);
+        let own = &mut self.own().own;
+        let has_risen = own.floors.merge(&floors);
         let before = own.superseded().map(|newer| newer.instance);
         match own.on_seen(now, seen, &settings) {
             OwnRecordOutcome::Known | OwnRecordOutcome::Old => {}
@@ -269,16 +274,16 @@ impl Context<'_, Instance> {
                 }
             }
         }
-        if let Some(floor) = raised.filter(|_| self.is_active()) {
-            self.emit(Change::FloorInherited(floor));
+        if has_risen && self.is_active() {
+            self.emit(Change::FloorInherited(floors));
         }
     }
 }
 
-/// Signs this agent's next record, with a trust floor of at least `floor`.
-pub(super) fn sign_record(state: &State, floor: Option<Wall>) -> Option<PendingRecord> {
+/// Signs this agent's next record, with these floors.
+pub(super) fn sign_record(state: &State, floors: &Floors) -> Option<PendingRecord> {
     let State { now, key, settings, instance, .. } = state;
-    let signed = instance.own.sign(*now, key, settings, facts_to_publish(state)?, floor);
+    let signed = instance.own.sign(*now, key, settings, facts_to_publish(state)?, floors);
     signed.inspect_err(|error| warn!(%error, "cannot sign this agent's record")).ok()
 }
 

@@ -241,7 +241,8 @@ impl Context<'_, Statements> {
         };
         let ours = self.statements.trust.pair(peer).and_then(|pair| pair.ours.as_ref());
         // In a fleet, any peer may turn out to be a member, even if it is not known as one now.
-        let changed = ours.map_or(self.fleets.has_joined() || may_have_moved, |s| is_consent(s));
+        let is_open = |s: &SignedStatement| is_consent(s) || s.is_share();
+        let changed = ours.map_or(self.fleets.has_joined() || may_have_moved, is_open);
         if changed {
             self.restrict(peer, self.refusal(peer, StatementKind::Revoke)).map_err(invalid)?;
         }
@@ -256,7 +257,7 @@ impl Context<'_, Statements> {
         if ours.is_none() && !self.authorization.restrictions.has_lost_peer(peer) {
             return self.answer(peer, false);
         }
-        let terms = Terms { deference: Some(Deference::Reset), ..Terms::no(StatementKind::Grant) };
+        let terms = Terms::reset();
         if ours.is_some_and(|s| is_consent(s)) {
             self.restrict(peer, terms).map_err(invalid)?;
         } else {

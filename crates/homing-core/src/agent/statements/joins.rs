@@ -2,11 +2,12 @@
 //!
 //! A membership can end, be forgotten or be left out by its holder, and the full grant must not
 //! return then. So the agent signs the grant again as one that narrows. Both sides store that, and
-//! it survives whatever a statement survives.
+//! it survives whatever a statement survives. What was signed only for a share is reset instead.
 
 use std::collections::BTreeSet;
 
 use homing_base::NodeId;
+use homing_base::statement::SignedStatement;
 use tracing::{info, warn};
 
 use super::Statements;
@@ -15,20 +16,29 @@ use crate::agent::context::Context;
 use crate::agent::protocols::fleets::FleetState;
 use crate::fleets::limits::REPEATS_MAX;
 use crate::message::LookupKey;
+use crate::trust::Terms;
 
 impl Context<'_, Statements> {
     /// Narrows each consent whose peer has become a fellow member.
     ///
-    /// The trust floor stays. Raising it unasked would void the grants that a moved agent has yet
-    /// to recover from its other peers.
+    /// No floor is raised. A record has room for few, and those are needed for the owner's decisions.
     pub(super) fn narrow_after_joins(&mut self, peers: &BTreeSet<NodeId>) {
         if !self.fleets.has_joined() || !self.is_active() {
             return;
         }
         let now = self.now;
         let ours = peers.iter().filter_map(|peer| self.statements.trust.pair(*peer)?.ours.as_ref());
-        let due = ours.filter(|s| s.consents(now) && self.access(now, s.to).has_joined_under(s));
-        let narrowed: Vec<_> = due.filter_map(|s| s.narrowed(&self.key).ok()).collect();
+        let narrow = |old: &SignedStatement| {
+            let access = self.access(now, old.to);
+            if access.has_outlived(old) {
+                self.sign(old.to, Terms::reset()).ok()
+            } else if old.consents(now) && access.has_joined_under(old) {
+                old.narrowed(&self.key).ok()
+            } else {
+                None
+            }
+        };
+        let narrowed: Vec<_> = ours.filter_map(narrow).collect();
         let peers: Vec<_> = narrowed.iter().map(|statement| statement.to).collect();
         self.keep(narrowed, None);
         for peer in peers {

@@ -28,6 +28,7 @@ use crate::io::{Command, Event, LinkId, Output, ShareOffer, TrustState, Write};
 use crate::limits::EXPIRY_RECHECK;
 use crate::message::{LookupKey, TrustSync};
 use crate::trust::access::services_of;
+use crate::trust::floors::Subject;
 use crate::trust::{StatementRejection, SyncOutcome, Terms, Trust, is_misdated};
 pub(super) use namesakes::namesake;
 pub(super) use options::GrantOptions;
@@ -85,9 +86,9 @@ impl Part for Context<'_, Statements> {
                     recovery.has_moved = true;
                 }
             }
-            Change::FloorInherited(floor) => {
-                self.void_stored(*floor);
-                self.forget_offers(*floor);
+            Change::FloorInherited(floors) => {
+                self.void_stored(floors);
+                self.forget_offers(floors.highest().unwrap_or_default());
             }
             Change::CommandResolved { request, peer, command } => {
                 let (command, options) = GrantOptions::split(command);
@@ -149,8 +150,9 @@ impl Context<'_, Statements> {
     }
 
     fn compare(&mut self, peer: NodeId, sync: &TrustSync) -> SyncOutcome {
-        let (now, me, floor) = (self.now, self.me, self.instance.own.floor);
-        self.own().trust.learn(now, me, peer, sync, floor)
+        let (now, me) = (self.now, self.me);
+        let floors = self.instance.own.floors.clone();
+        self.own().trust.learn(now, me, peer, sync, &floors)
     }
 
     fn apply(&mut self, peer: NodeId, synced: SyncOutcome) {
@@ -165,9 +167,15 @@ impl Context<'_, Statements> {
         let revoked = void.and_then(|void| {
             self.sign(peer, Terms { above: void.sequence, ..Terms::no(StatementKind::Revoke) }).ok()
         });
-        let inherited = restored.take_if(|s| s.generation() != self.key.generation());
-        let inherited = inherited.and_then(|old| self.take_over_returned(&old));
-        let ours = revoked.or(inherited).or(restored.clone());
+        let floors = &self.instance.own.floors;
+        let reduced =
+            restored.as_ref().and_then(|old| self.without_ended(old, theirs.as_ref(), floors));
+        let ours = match restored.take_if(|s| s.generation() != self.key.generation()) {
+            // Nobody has confirmed a grant of an earlier key, so what is left of it waits too.
+            Some(old) => self.take_over_returned(&old, reduced),
+            None => reduced.inspect(|_| restored = None).or(restored.clone()),
+        };
+        let ours = revoked.or(ours);
         let mut batch: Vec<Write> =
             [&theirs, &ours].into_iter().flatten().cloned().map(Write::Statement).collect();
         let has_changed = !batch.is_empty();
@@ -230,14 +238,19 @@ impl Context<'_, Statements> {
         self.emit(Change::TrustChanged { peer, from, to });
     }
 
-    /// Signs a statement in which the lent services keep their own ends.
+    /// Signs a statement in which the lent services keep their own ends. A share that is granted
+    /// again as it was stays one.
     fn sign(&self, peer: NodeId, terms: Terms) -> Result<SignedStatement, StatementError> {
         let trust = &self.statements.trust;
-        let statement = trust.sign(self.now, &self.key, peer, terms)?;
-        match trust.pair(peer).and_then(|pair| pair.ours.as_ref()) {
-            Some(old) => statement.with_ends(&self.key, old.ends()),
-            None => Ok(statement),
-        }
+        let new = trust.sign(self.now, &self.key, peer, terms)?;
+        let Some(old) = trust.pair(peer).and_then(|pair| pair.ours.as_ref()) else {
+            return Ok(new);
+        };
+        let is_share = old.is_share()
+            && [old.kind, new.kind] == [StatementKind::Grant; 2]
+            && new.scope() == old.scope()
+            && new.deference() == old.deference();
+        new.with_ends(&self.key, old.ends())?.marked(&self.key, is_share)
     }
 
     /// Persists statements of ours in one batch with `more`, and applies them.
@@ -271,27 +284,37 @@ impl Context<'_, Statements> {
     /// Revokes or narrows a grant and raises the trust floor, so the old grant cannot be restored.
     fn restrict(&mut self, peer: NodeId, terms: Terms) -> Result<(), StatementError> {
         let statement = self.sign(peer, terms)?;
-        self.keep_restriction(statement, Vec::new());
+        self.keep_restriction(vec![statement], &[Subject::Peer(peer)], Vec::new());
         Ok(())
     }
 
     /// Persists a restriction in one batch with the reissued other grants, the new record and `more`.
-    fn keep_restriction(&mut self, statement: SignedStatement, mut more: Vec<Write>) {
-        let peer = statement.to;
+    fn keep_restriction(
+        &mut self,
+        mut statements: Vec<SignedStatement>,
+        subjects: &[Subject],
+        mut more: Vec<Write>,
+    ) {
         let (now, trust) = (self.now, &self.statements.trust);
-        let ours = trust.pair(peer).and_then(|pair| pair.ours.as_ref());
+        let peers: BTreeSet<_> = statements.iter().map(|statement| statement.to).collect();
+        let replaced = peers.iter().filter_map(|peer| trust.pair(*peer)?.ours.as_ref());
         // The floor must exceed the revoked grant's date, even if a wrong clock put it in the
         // future.
-        let floor = now.wall.max(ours.map_or(Wall(0), |s| Wall(s.issued.0.saturating_add(1))));
-        let mut statements = vec![statement];
+        let floor = replaced.map(|s| Wall(s.issued.0.saturating_add(1))).fold(now.wall, Wall::max);
+        let mut floors = self.instance.own.floors.clone();
+        for subject in subjects {
+            floors.raise(self.me, subject, floor);
+        }
+        // The other grants get a date above this floor, which may become the common one.
         let others = trust.iter().filter(|(other, pair)| {
-            *other != peer && matches!(pair.state(now), TrustState::Mutual | TrustState::Requested)
+            !peers.contains(other)
+                && matches!(pair.state(now), TrustState::Mutual | TrustState::Requested)
         });
         statements.extend(others.filter_map(|(other, _)| self.reissue(other)));
-        let record = sign_record(self, Some(floor)).map(Box::new);
+        let record = sign_record(self, &floors).map(Box::new);
         more.extend(record.as_ref().map(|r| Write::OwnRecord(r.record.clone())));
         self.keep(statements, more);
-        self.emit(Change::FloorRaised { floor, record });
+        self.emit(Change::FloorRaised { floors, record });
     }
 
     /// Signs a statement again with a new date; a request becomes a grant once trust is mutual.

@@ -8,14 +8,17 @@
 
 use std::collections::BTreeMap;
 
-use homing_base::{Mono, NodeId, Now, Statement, StatementKind, Wall};
+use homing_base::statement::SignedStatement;
+use homing_base::{Mono, NodeId, Now, Statement, StatementKind};
 
 use super::Statements;
 use crate::agent::context::Context;
 use crate::limits::{LINKS_MAX, RECOVERY_TIMEOUT, REDIAL};
 use crate::message::TrustSync;
-use crate::trust::SyncOutcome;
-use crate::trust::state::is_reset;
+use crate::trust::floors::Floors;
+use crate::trust::loans::offers_nothing;
+use crate::trust::state::{is_consent, is_reset};
+use crate::trust::{SyncOutcome, Terms};
 
 /// The state of a recovery in progress.
 #[derive(Debug)]
@@ -65,12 +68,15 @@ impl Statements {
 }
 
 impl Context<'_, Statements> {
-    /// Revokes the stored consents from before another run's revocation, which may have been of any
-    /// of them. Each keeps its sequence, so a peer whose grant was renewed then can return that.
-    pub(super) fn void_stored(&mut self, floor: Wall) {
+    /// Ends what another run has ended among the stored consents. A revocation keeps the sequence, so
+    /// a peer whose grant was renewed then can return that.
+    pub(super) fn void_stored(&mut self, floors: &Floors) {
         let ours = self.statements.trust.iter().filter_map(|(_, pair)| pair.ours.as_ref());
-        let stale = ours.filter(|it| it.consents(self.now) && !is_reset(it) && it.issued < floor);
-        let revoked = stale.filter_map(|old| {
+        let consents = ours.filter(|it| it.consents(self.now) && !is_reset(it));
+        let revoked = consents.filter_map(|old| {
+            let Some(floor) = floors.above(old) else {
+                return self.without_ended(old, None, floors);
+            };
             let (kind, content) = (StatementKind::Revoke, Statement::clone(old));
             Statement { kind, issued: floor, expires: None, reason: None, name: None, ..content }
                 .sign_limiting(
@@ -84,6 +90,27 @@ impl Context<'_, Statements> {
                 .ok()
         });
         self.keep(revoked.collect(), None);
+    }
+
+    /// Signs an earlier consent again without the services that have been ended since, if any have.
+    /// `theirs` is a statement of the peer that is about to be kept.
+    pub(super) fn without_ended(
+        &self,
+        old: &SignedStatement,
+        theirs: Option<&SignedStatement>,
+        floors: &Floors,
+    ) -> Option<SignedStatement> {
+        let listed =
+            old.services.as_ref().filter(|_| is_consent(old) && !old.is_within_policy())?;
+        let rest: Vec<_> = listed.iter().filter(|it| !floors.has_ended(old, it)).cloned().collect();
+        if rest.len() == listed.len() {
+            return None;
+        }
+        let theirs = theirs.or_else(|| self.statements.trust.pair(old.to)?.theirs.as_ref());
+        let is_needed = !rest.is_empty() || theirs.is_some_and(|it| !offers_nothing(it));
+        let revocation = Terms { above: old.sequence, ..Terms::no(StatementKind::Revoke) };
+        let reduced = old.reduced(&self.key, is_needed.then_some(rest));
+        reduced.or_else(|_| self.sign(old.to, revocation)).ok()
     }
 
     /// Applies the held statements once the lookup of our record has ended.

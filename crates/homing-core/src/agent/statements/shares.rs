@@ -8,15 +8,16 @@ use std::collections::BTreeSet;
 
 use homing_base::statement::{Deference, SignedStatement};
 use homing_base::ticket::ShareSecret;
-use homing_base::{NodeId, Scope, Service, StatementError, Wall};
+use homing_base::{NodeId, Scope, Service, StatementError, StatementKind, Wall};
 
 use super::Statements;
 use super::commands::invalid;
 use crate::agent::context::{Context, Outcome};
-use crate::io::{Answer, Failure, LinkId, Output, PeerRef, ShareOffer, ShareRef, Write};
+use crate::io::{Answer, Failure, LinkId, Output, ShareOffer, ShareRef, Write};
 use crate::limits::SHARE_OFFERS_MAX;
 use crate::message::{ClaimRefusal, Message};
 use crate::trust::access::ALL;
+use crate::trust::floors::Subject;
 use crate::trust::loans::{Loan, Loans, NEVER};
 use crate::trust::state::{is_consent, is_reset};
 use crate::trust::{Pair, Terms};
@@ -65,7 +66,8 @@ impl Context<'_, Statements> {
         let is_lent = |s: &SignedStatement| {
             s.consents(now) && !is_reset(s) && s.scope_at(now.wall).covers(&offer.service)
         };
-        let is_refused_since = ours.is_some_and(|s| !is_consent(s) && s.issued > offer.issued);
+        let is_refused_since =
+            ours.is_some_and(|s| !is_consent(s) && !s.is_share() && s.issued > offer.issued);
         match offer.borrower {
             Some(other) if other != peer => return Err(ClaimRefusal::Used),
             // The first answer may have been lost.
@@ -81,6 +83,9 @@ impl Context<'_, Statements> {
     }
 
     /// Signs a grant that adds an offer to what the peer may already use.
+    ///
+    /// A statement has one set of terms for each service, and one requirement for all. So an offer is
+    /// refused if it would take anything from an earlier share, or be given other terms than it states.
     fn grant_for(
         &self,
         peer: NodeId,
@@ -91,15 +96,27 @@ impl Context<'_, Statements> {
             return Err(ClaimRefusal::Member);
         }
         let mut loans = Loans::in_force(self.now, pair);
-        let adds_requirement =
-            offer.requirement.clone().is_some_and(|it| Some(Ok(it)) != pair.required);
-        if adds_requirement || !loans.include(&offer.service, &loan_of(offer)) {
-            // A requirement applies to a whole statement.
-            let has_others = loans.services.keys().any(|it| *it != offer.service);
-            if loans.has_wildcard() || (adds_requirement && has_others) {
-                return Err(ClaimRefusal::Conflict);
-            }
+        let loan = loan_of(offer);
+        let required = offer.requirement.clone().map(Ok);
+        // A handshake's requirement is about the peer, and holds for whatever that gets later.
+        let is_inherited =
+            required.is_none() && !pair.ours.as_ref().is_some_and(|it| it.is_share());
+        let changes_requirement = required != pair.required && !is_inherited;
+        let has_all = loans.has_wildcard() && loans.include(&offer.service, &loan);
+        let takes_away =
+            loans.services.get(&offer.service).is_some_and(|held| !loan.includes(held));
+        if takes_away
+            || (changes_requirement && !loans.services.is_empty())
+            || (loans.has_wildcard() && !has_all)
+        {
+            return Err(ClaimRefusal::Conflict);
+        }
+        if !has_all {
             loans = with_offer(loans, offer);
+            if changes_requirement {
+                // Without this, a line that requires nothing would keep what an ended one required.
+                loans.require = Some(offer.requirement.clone());
+            }
         }
         self.sign_loans(peer, loans).map_err(|_| ClaimRefusal::Conflict)
     }
@@ -139,11 +156,55 @@ impl Context<'_, Statements> {
                 let Ok((_, rest)) = self.take_loan(*peer, service) else {
                     return Ok(Answer::Done { changed: false });
                 };
-                if rest.services.is_empty() && !self.pair_with(*peer).is_borrowing(self.now) {
-                    return self.revoke(&PeerRef::NodeId(*peer));
-                }
-                self.set_loans(*peer, rest)
+                let rest = self.sign_rest(*peer, rest).map_err(invalid)?;
+                self.keep_ended(vec![rest], subject_of(*peer, service));
+                Ok(Answer::Done { changed: true })
             }
+        }
+    }
+
+    pub(crate) fn withdraw_shares(&mut self, service: &Service) -> Outcome {
+        self.check_active()?;
+        let now = self.now.wall;
+        let mut statements = Vec::new();
+        for (peer, _) in self.statements.trust.iter() {
+            if let Ok((_, rest)) = self.take_loan(peer, service) {
+                statements.push(self.sign_rest(peer, rest).map_err(invalid)?);
+            }
+        }
+        let mut changed = false;
+        for offer in self.own().offers.iter_mut().filter(|it| it.service == *service) {
+            if offer.is_open(now) {
+                offer.expires = Some(Wall(0));
+                changed = true;
+            }
+        }
+        if changed {
+            self.save_offers();
+        }
+        // After a move, a borrower that has not connected yet may hold a grant too.
+        if !statements.is_empty() || self.settings.may_have_moved {
+            self.keep_ended(statements, Subject::Service(service.clone()));
+            changed = true;
+        }
+        Ok(Answer::Done { changed })
+    }
+
+    /// Signs what is left of a grant, or a revocation if neither side needs anything any more.
+    fn sign_rest(&self, peer: NodeId, rest: Loans) -> Result<SignedStatement, StatementError> {
+        let pair = self.pair_with(peer);
+        if !rest.services.is_empty() || pair.is_borrowing(self.now) {
+            return self.sign_loans(peer, rest);
+        }
+        let revocation = self.sign(peer, pair.refusal(StatementKind::Revoke))?;
+        revocation.marked(&self.key, rest.deference == Some(Deference::OnJoin))
+    }
+
+    fn keep_ended(&mut self, rests: Vec<SignedStatement>, subject: Subject) {
+        let scopes: Vec<_> = rests.iter().map(|it| (it.to, it.scope())).collect();
+        self.keep_restriction(rests, &[subject], Vec::new());
+        for (peer, scope) in scopes {
+            self.output(Output::Confine { peer, scope });
         }
     }
 
@@ -223,10 +284,14 @@ impl Context<'_, Statements> {
 
     fn sign_loans(&self, peer: NodeId, loans: Loans) -> Result<SignedStatement, StatementError> {
         let (now, trust) = (self.now, &self.statements.trust);
+        let is_share = loans.is_share;
         let (terms, ends) = loans.into_terms(now);
         let requested = trust.pair(peer).and_then(|pair| pair.requested_by_us(now));
         let terms = Terms { name: self.settings.name.clone(), requested, ..terms };
-        trust.sign(now, &self.key, peer, terms)?.with_ends(&self.key, &ends)
+        trust
+            .sign(now, &self.key, peer, terms)?
+            .with_ends(&self.key, &ends)?
+            .marked(&self.key, is_share)
     }
 
     /// Applies a grant, as a restriction if the earlier one would still give anything more.
@@ -240,8 +305,11 @@ impl Context<'_, Statements> {
         };
         let had_consent = old.ours.as_ref().is_some_and(|s| is_consent(s) && !is_reset(s));
         more.extend(self.write_record_of(peer));
-        if had_consent && Loans::of(now, &old).services.iter().any(is_lost) {
-            self.keep_restriction(grant, more);
+        let earlier = Loans::of(now, &old).services;
+        let lost = earlier.iter().filter(|it| is_lost(*it));
+        let lost: Vec<_> = lost.map(|(service, _)| subject_of(peer, service)).collect();
+        if had_consent && !lost.is_empty() {
+            self.keep_restriction(vec![grant], &lost, more);
         } else {
             self.keep(vec![grant], more);
         }
@@ -249,11 +317,19 @@ impl Context<'_, Statements> {
     }
 }
 
+fn subject_of(peer: NodeId, service: &Service) -> Subject {
+    if service.as_str() == ALL {
+        Subject::Peer(peer)
+    } else {
+        Subject::Share(peer, service.clone())
+    }
+}
+
 fn loan_of(offer: &ShareOffer) -> Loan {
     Loan { end: offer.expires.unwrap_or(NEVER), limits: offer.limits.clone() }
 }
 
-/// Adds an offer. It never lifts an earlier requirement, and never goes beyond a later policy.
+/// Adds an offer, which never goes beyond a later policy.
 fn with_offer(mut loans: Loans, offer: &ShareOffer) -> Loans {
     loans.services.insert(offer.service.clone(), loan_of(offer));
     let require = offer.requirement.clone().map(Some);

@@ -38,10 +38,18 @@ impl Context<'_, Statements> {
     }
 
     /// Returns what to keep of a statement that a peer has returned and another key has signed.
-    pub(super) fn take_over_returned(&self, old: &SignedStatement) -> Option<SignedStatement> {
+    /// `reduced` is its copy without the services that have ended, if any have.
+    pub(super) fn take_over_returned(
+        &self,
+        old: &SignedStatement,
+        reduced: Option<SignedStatement>,
+    ) -> Option<SignedStatement> {
         // A thief can sign for any number of accomplices.
         let has_room = self.statements.unconfirmed().count() < UNCONFIRMED_MAX;
-        self.suspend(old).filter(|_| has_room && old.generation() < self.key.generation())
+        if !has_room || old.generation() >= self.key.generation() {
+            return None;
+        }
+        self.suspend(reduced.as_ref().unwrap_or(old))
     }
 
     /// A statement whose terms cannot be copied is revoked, so that it does not stay in force.

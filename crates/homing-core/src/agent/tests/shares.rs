@@ -56,8 +56,6 @@ fn a_refused_claim_leaves_nothing_behind() {
 #[test]
 fn a_borrower_that_has_moved_need_not_wait_for_its_lender_to_redial() {
     let mut world = World::new();
-    let seed = PeerHint::At { peer: Some(PeerRef::NodeId(id(3))), direct: vec![addr(3)] };
-    let seeded = |node, run| Settings { peers: vec![seed.clone()], ..settings(node, run) };
     world.start(3, Settings { public: true, ..settings(3, 1) });
     world.start(1, seeded(1, 1));
     world.start(2, seeded(2, 1));
@@ -169,4 +167,97 @@ fn a_request_for_more_outlasts_the_expiry_of_another_share() {
     world.run_for(secs(30));
     assert_eq!(open_at(&world, 2), ["docs"]);
     assert!(world.view(2, 1).unwrap().trust.request().is_some());
+}
+
+/// Starts a public node 3, and the agents 1, 2 and 4, of which 2 lends `docs` and `llm` to the others.
+fn lender_with_two_borrowers() -> World {
+    let mut world = World::new();
+    world.start(3, Settings { public: true, ..settings(3, 1) });
+    for node in [1, 2, 4] {
+        world.start(node, seeded(node, 1));
+    }
+    world.run_for(secs(2));
+    for (borrower, service) in [(1, "docs"), (1, "llm"), (4, "docs"), (4, "llm")] {
+        let secret = offer(&mut world, 2, service, 6_000);
+        let claim = ShareCommand::Borrow { peer: id(2), secret, timeout: secs(10) };
+        world.command(borrower, Command::Share(claim)).unwrap();
+        world.run_for(secs(2));
+    }
+    world
+}
+
+fn seeded(node: u8, run: u64) -> Settings {
+    let seed = PeerHint::At { peer: Some(PeerRef::NodeId(id(3))), direct: vec![addr(3)] };
+    Settings { peers: vec![seed], may_have_moved: run > 1, ..settings(node, run) }
+}
+
+fn lent_to(world: &World, borrower: u8) -> Vec<&'static str> {
+    let access = world.agent(2).access(world.clock(2), id(borrower));
+    SERVICES.into_iter().filter(|it| access.incoming(&it.parse().unwrap()).is_permitted()).collect()
+}
+
+#[test]
+fn ending_one_share_leaves_the_others_through_a_move() {
+    let end = |service: &str| ShareCommand::End(ShareRef::Loan(id(1), service.parse().unwrap()));
+    let withdraw = ShareCommand::Withdraw("docs".parse().unwrap());
+    let both = vec!["docs", "llm"];
+    for (commands, expected) in [
+        (vec![Command::Share(end("docs"))], [vec!["llm"], both.clone()]),
+        (vec![Command::Share(end("docs")), Command::Share(end("llm"))], [vec![], both.clone()]),
+        (vec![Command::Revoke { peer: PeerRef::NodeId(id(1)) }], [vec![], both.clone()]),
+        (vec![Command::Share(withdraw)], [vec!["llm"], vec!["llm"]]),
+    ] {
+        for is_restored in [false, true] {
+            let mut world = lender_with_two_borrowers();
+            let backup = world.disks[&2].clone();
+            world.kill(1);
+            world.kill(4);
+            for command in &commands {
+                world.command(2, command.clone()).unwrap();
+                world.run_for(secs(2));
+            }
+            world.kill(2);
+            world.disks.remove(&2);
+            world.disks.extend(is_restored.then_some((2, backup)));
+            for node in [2, 1, 4] {
+                world.start(node, seeded(node, 2));
+                world.run_for(secs(30));
+            }
+            assert_eq!(
+                [1, 4].map(|it| lent_to(&world, it)),
+                expected,
+                "{commands:?} {is_restored}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_service_that_is_withdrawn_after_a_move_ends_for_borrowers_that_are_away() {
+    let mut world = lender_with_two_borrowers();
+    for node in [1, 2, 4] {
+        world.kill(node);
+    }
+    world.disks.remove(&2);
+    world.start(2, seeded(2, 2));
+    world.run_for(secs(5));
+    world.command(2, Command::Share(ShareCommand::Withdraw("llm".parse().unwrap()))).unwrap();
+    world.start(1, seeded(1, 2));
+    world.run_for(secs(30));
+    assert_eq!(lent_to(&world, 1), ["docs"]);
+}
+
+#[test]
+fn a_second_line_takes_nothing_away_and_outlasts_the_end_of_the_first() {
+    let mut world = World::pair();
+    let [first, shorter, longer] = [600, 60, 900].map(|it| offer(&mut world, 2, "llm", it));
+    let other = offer(&mut world, 2, "docs", 600);
+    assert_eq!(claim(&mut world, 2, first), None);
+    assert_eq!(claim(&mut world, 2, shorter), Some(ClaimRefusal::Conflict));
+    assert_eq!(claim(&mut world, 2, longer), None);
+    let end = ShareCommand::End(ShareRef::Loan(id(1), "llm".parse().unwrap()));
+    world.command(2, Command::Share(end)).unwrap();
+    world.run_for(secs(2));
+    assert_eq!(claim(&mut world, 2, other), None);
+    assert_eq!(open_at(&world, 2), ["docs"]);
 }

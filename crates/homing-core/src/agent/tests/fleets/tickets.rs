@@ -14,7 +14,8 @@ fn a_tickets_record_has_no_membership_and_reuses_no_sequence() {
     let mut own = OwnRecord::new(now, &settings, &key(DB), None);
     own.memberships = Membership::of_record(full);
     let mut publish = || {
-        let signed = own.sign(now, &key(DB), &settings, &EndpointFacts::default(), None).unwrap();
+        let signed =
+            own.sign(now, &key(DB), &settings, &EndpointFacts::default(), &own.floors).unwrap();
         own.keep(now, signed);
         (own.for_ticket().unwrap().clone(), own.record().unwrap().clone())
     };
