@@ -6,6 +6,7 @@ use homing_base::NodeId;
 use serde::{Deserialize, Serialize};
 
 use crate::schema::{Schema, described};
+use crate::stamp::Stamp;
 
 /// The query of `GET /v1/calls/map`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -35,6 +36,9 @@ pub struct CallMap {
     /// The calls among those that named an MCP tool, by tool.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tools: Vec<ToolEdge>,
+    /// What the members lend outside the fleet.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub shares: Vec<MapShare>,
     /// The number of agents that gave a summary, including this one.
     pub answered: usize,
     /// The members that gave none.
@@ -42,6 +46,20 @@ pub struct CallMap {
     /// Whether there were too many edges, so that some are left out.
     #[serde(default)]
     pub truncated: bool,
+}
+
+/// A service that a member lends outside the fleet.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct MapShare {
+    /// The member.
+    pub lender: MapAgent,
+    /// The agent that may use the service.
+    pub borrower: MapAgent,
+    /// The service.
+    pub service: String,
+    /// When the share ends; `null` means never.
+    pub expires: Option<Stamp>,
 }
 
 /// The calls from one agent to one service of another.

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use homing_base::{Service, ServiceProtocol};
 use serde::{Deserialize, Serialize};
 
+use super::Share;
 use crate::attestation::{ServiceRequirement, parse_requirement};
 use crate::error::{ApiError, Code};
 use crate::exposures::{HeaderFileView, Mode, Spender, Target};
@@ -236,6 +237,9 @@ pub struct ServiceView {
     /// The evidence that callers must present.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub require: Option<String>,
+    /// Its shares that are in force, and its unused lines.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub shares: Vec<Share>,
 }
 
 /// The result of exposing a service.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use homing_api::call_map::{CallMap, MapAgent, MissingSummary};
+use homing_api::call_map::{CallMap, MapAgent, MapShare, MissingSummary};
 use homing_base::fleet::FleetId;
 use homing_base::{Mono, NodeId};
 use homing_streams::dialer::Dialer;
@@ -22,7 +22,7 @@ use super::limits::{
 };
 use super::merge::Edges;
 use super::summary::Row;
-use super::{OwnSummary, PATH};
+use super::{OwnSummary, PATH, shares};
 
 /// Whom a map is about.
 pub struct Plan {
@@ -92,7 +92,10 @@ impl Gatherer {
         let mut next_at = round.next_at.subscribe();
         let ended = async { next_at.wait_for(Option::is_some).await.is_ok() };
         let _ = tokio::time::timeout(if is_quick { QUICK_WAIT_MAX } else { WAIT_MAX }, ended).await;
-        Ok(self.merge(&round))
+        let handle = &self.own.dialer.agent;
+        let now = handle.now();
+        let lent = handle.query(move |agent| shares(agent, now, agent.node_id())).await;
+        Ok(self.merge(&round, lent.unwrap_or_default().into()))
     }
 
     fn begin(&self, topic: Topic, plan: Plan, last: Option<Arc<Round>>) -> Arc<Round> {
@@ -123,7 +126,7 @@ impl Gatherer {
         round
     }
 
-    fn merge(&self, round: &Round) -> CallMap {
+    fn merge(&self, round: &Round, own_shares: Arc<[Row]>) -> CallMap {
         let (me, window) = (self.own.dialer.agent.node_id, round.topic.1);
         let (mut map, mut edges) = (CallMap::default(), Edges::default());
         (map.window_s, map.answered) = (window.as_secs(), 1);
@@ -146,10 +149,22 @@ impl Gatherer {
         }
         let known = round.plan.members.iter().map(|member| (member.agent.node_id, &member.agent));
         let known: BTreeMap<_, _> = known.collect();
-        edges.finish(&mut map, |node_id| match known.get(&node_id) {
+        let describe = |node_id| match known.get(&node_id) {
             Some(agent) => MapAgent::clone(agent),
             None => MapAgent { node_id, name: None, tags: Vec::new() },
-        });
+        };
+        edges.finish(&mut map, describe);
+        let reports = answers.iter().filter_map(|(member, it)| Some((*member, it.as_ref().ok()?)));
+        for (lender, rows) in reports.chain([(me, &own_shares)]) {
+            map.shares.extend(rows.iter().filter_map(|row| {
+                Some(MapShare {
+                    expires: row.share?.expires,
+                    lender: describe(lender),
+                    borrower: describe(row.peer),
+                    service: row.service.to_string(),
+                })
+            }));
+        }
         map.truncated |= row_count(&answers) >= GATHERED_ROWS_MAX;
         map
     }

@@ -23,7 +23,7 @@ pub(super) struct Edges(BTreeMap<Key, (Counts, Option<String>)>);
 impl Edges {
     /// Adds a summary. A row names only its other end, so nobody can report on two others.
     pub(super) fn add(&mut self, reporter: NodeId, rows: &[Row]) {
-        for row in rows.iter().filter(|row| row.peer != reporter) {
+        for row in rows.iter().filter(|row| row.peer != reporter && row.share.is_none()) {
             let (from, to) = match row.direction {
                 Direction::In => (row.peer, reporter),
                 Direction::Out => (reporter, row.peer),
@@ -90,7 +90,7 @@ mod tests {
         let row = |peer, direction, counts, rule: &str| {
             let (service, rule) = ("web".parse().unwrap(), Some(rule.to_owned()));
             let tools = vec![ToolRow { name: "search".to_owned(), requests, rule: rule.clone() }];
-            [Row { peer, direction, service, counts, rule, tools }]
+            [Row { peer, direction, service, counts, rule, tools, share: None }]
         };
         let mut edges = Edges::default();
         let served = Counts { streams, requests, withheld: 0, upkeep: 3 };

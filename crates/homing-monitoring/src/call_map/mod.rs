@@ -10,7 +10,8 @@ mod summary;
 use std::sync::Arc;
 use std::time::Duration;
 
-use homing_api::calls::Call;
+use homing_api::Stamp;
+use homing_api::calls::{Call, Direction};
 use homing_base::fleet::FleetId;
 use homing_base::{NodeId, Now, Service};
 use homing_calls::Observer;
@@ -22,7 +23,7 @@ use homing_system::boxed;
 use homing_system::clock::Clock;
 use parking_lot::Mutex;
 
-use summary::{Row, Summary};
+use summary::{Counts, Row, ShareEnd, Summary};
 
 pub use gather::Gatherer;
 pub use gather::Member;
@@ -97,7 +98,7 @@ impl OwnSummary {
         let View::Fleets(fleets) = view else { return Some(rows) };
         let within = handle.query(move |agent| {
             rows.retain(|row| !is_outside(agent, now, row.peer, &fleets));
-            rows
+            [shares(agent, now, reader), rows].concat()
         });
         within.await.ok()
     }
@@ -130,6 +131,34 @@ fn view_of(agent: &Agent, now: Now, reader: NodeId, proof: &str, is_free: bool) 
         Basis::Grant(_) | Basis::NoTrust | Basis::Own => return None,
     }
     (!shared.is_empty()).then_some(View::Fleets(shared))
+}
+
+/// Lists what this agent lends. A member of several fleets names only what `reader` may use itself,
+/// because the rest may belong to another owner.
+fn shares(agent: &Agent, now: Now, reader: NodeId) -> Vec<Row> {
+    let is_shown = |service: &Service| {
+        fleets_of(agent, now, agent.node_id()).len() == 1
+            || agent.access(now, reader).incoming(service).is_permitted()
+    };
+    let mut rows = Vec::new();
+    for peer in agent.peers(now).iter().map(|it| it.node_id) {
+        let access = agent.access(now, peer);
+        let Some(grant) = access.lent() else { continue };
+        for service in grant.services.iter().flatten() {
+            if access.incoming(service).is_permitted() && is_shown(service) {
+                rows.push(Row {
+                    peer,
+                    direction: Direction::In,
+                    service: service.clone(),
+                    counts: Counts::default(),
+                    rule: None,
+                    tools: Vec::new(),
+                    share: Some(ShareEnd { expires: grant.end_of(service).map(Stamp) }),
+                });
+            }
+        }
+    }
+    rows
 }
 
 fn fleets_of(agent: &Agent, now: Now, peer: NodeId) -> Vec<FleetId> {

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use homing_api::Code;
 use homing_api::calls::{Call, CallKind, CallOutcome, Direction};
+use homing_api::{Code, Stamp};
 use homing_base::{Mono, NodeId, Service};
 use serde::{Deserialize, Serialize};
 
@@ -26,6 +26,14 @@ pub struct Row {
     pub(super) rule: Option<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) tools: Vec<ToolRow>,
+    /// Makes it a row without calls, which says that the service is lent to the peer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) share: Option<ShareEnd>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct ShareEnd {
+    pub(super) expires: Option<Stamp>,
 }
 
 /// The requests of a row that named one MCP tool.
@@ -236,7 +244,10 @@ impl Summary {
         let mut rows = BTreeMap::new();
         for (peer, (direction, service), counts, rule) in self.services.within(now, window) {
             let key = (peer, direction, service.clone());
-            rows.insert(key, Row { peer, direction, service, counts, rule, tools: Vec::new() });
+            rows.insert(
+                key,
+                Row { peer, direction, service, counts, rule, tools: Vec::new(), share: None },
+            );
         }
         for (peer, (direction, service, name), counts, rule) in self.tools.within(now, window) {
             if let Some(row) = rows.get_mut(&(peer, direction, service)) {
@@ -248,7 +259,15 @@ impl Summary {
             let direction = call.direction;
             let key = (peer, direction, service.clone());
             let counts = Counts::default();
-            let blank = Row { peer, direction, service, counts, rule: None, tools: Vec::new() };
+            let blank = Row {
+                peer,
+                direction,
+                service,
+                counts,
+                rule: None,
+                tools: Vec::new(),
+                share: None,
+            };
             rows.entry(key).or_insert(blank).counts.streams.served += 1;
         }
         rows.into_values().take(ROWS_MAX).collect()

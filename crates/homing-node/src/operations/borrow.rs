@@ -107,7 +107,13 @@ fn refused(lender: &str, me: NodeId, refusal: ClaimRefusal) -> ApiError {
             Code::AlreadyExists,
             format!("this share does not fit the grant that you have from {lender}"),
         )
-        .why("that grant is full, covers all services, or requires other evidence")
-        .hint(format!("its owner can change it: homing approve {me} --allow SERVICE")),
+        .why(
+            "you have this service for longer or with other limits, or that grant is full or \
+             requires other evidence; it goes on, and the line is still unused",
+        )
+        .hint(format!(
+            "its owner can end it first: homing share end {me} SERVICE; or expose the server under \
+             a second name, and share that"
+        )),
     }
 }

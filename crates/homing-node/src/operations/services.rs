@@ -1,9 +1,11 @@
 //! Operations on exposed services and the agent card.
 
-use homing_api::ApiError;
+use std::slice::from_mut;
+
 use homing_api::agent::Done;
 use homing_api::cards::{PublishCardRequest, PublishedCard};
 use homing_api::documents::{ExposeRequest, Exposed, ServiceView, Services};
+use homing_api::{ApiError, Code};
 use homing_base::Service;
 use homing_control::agent::uninterrupted;
 use homing_proxy::exposure::{HeldExposure, HoldOptions};
@@ -15,7 +17,7 @@ impl Node {
     pub(crate) async fn expose_service(&self, request: ExposeRequest) -> Result<Exposed, ApiError> {
         let exposures = self.shared.exposures.clone();
         let mut exposed = uninterrupted(async move { exposures.expose(request).await }).await??;
-        self.add_requirements([&mut exposed.service]);
+        self.add_access(from_mut(&mut exposed.service)).await;
         Ok(exposed)
     }
 
@@ -28,33 +30,45 @@ impl Node {
         let exposures = self.shared.exposures.clone();
         let holding = async move { exposures.expose_held(request, options).await };
         let (mut exposed, hold) = uninterrupted(holding).await??;
-        self.add_requirements([&mut exposed.service]);
+        self.add_access(from_mut(&mut exposed.service)).await;
         Ok((exposed, hold))
     }
 
-    fn add_requirements<'a>(&self, services: impl IntoIterator<Item = &'a mut ServiceView>) {
+    /// Adds what other roles know about who may call each service.
+    async fn add_access(&self, services: &mut [ServiceView]) {
+        let lent = self.list_shares().await.map(|it| it.lent).unwrap_or_default();
         // A damaged file closes every service, and is a health item.
         let required = self.shared.attester.file.requirements().unwrap_or_default();
         for service in services {
             service.require = required.get(&service.name).map(ToString::to_string);
+            let own = lent.iter().filter(|it| it.service == service.name && it.state != "expired");
+            service.shares = own.cloned().collect();
         }
     }
 
-    /// Removes a service and its attestation requirement, and resets its streams.
+    /// Removes a service with its shares and its attestation requirement, and resets its streams.
     ///
     /// # Errors
     /// `not_found`; or `disk_full` or `permission_denied`, in which case the service remains.
     pub async fn unexpose(&self, name: &Service) -> Result<Done, ApiError> {
         let exposures = self.shared.exposures.clone();
-        let service = name.clone();
-        uninterrupted(async move { exposures.unexpose(&service).await }).await?
+        let (node, service) = (self.clone(), name.clone());
+        uninterrupted(async move {
+            let done = exposures.unexpose(&service).await?;
+            match node.withdraw_shares(&service).await {
+                // The successor has the shares, and its own services.
+                Err(error) if error.code != Code::IdentityInUse => Err(error),
+                _ => Ok(done),
+            }
+        })
+        .await?
     }
 
     /// Lists the services with their requirements, and inspects their header files.
     pub(crate) async fn list_services(&self) -> Result<Services, ApiError> {
         self.shared.exposures.review().await;
         let mut services = self.shared.exposures.services()?;
-        self.add_requirements(&mut services.services);
+        self.add_access(&mut services.services).await;
         for file in services.header_files.iter_mut().flatten() {
             self.shared.exposures.inspect(file).await?;
         }

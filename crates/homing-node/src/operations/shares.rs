@@ -13,7 +13,7 @@ use homing_base::{Now, Scope, Service, Wall};
 use homing_control::events::summary_of;
 use homing_core::io::{PeerRef, ShareCommand, ShareOffer, ShareRef};
 use homing_core::view::PeerView;
-use homing_core::{Agent, Command};
+use homing_core::{Agent, Answer, Command};
 use homing_system::random::random_seed;
 use homing_system::spelling;
 
@@ -29,6 +29,7 @@ impl Node {
     pub(crate) async fn create_share(&self, request: ShareRequest) -> Result<NewShare, ApiError> {
         let ShareRequest { service, lifetime_s, limits, require } = request;
         self.check_exposed(&service)?;
+        self.check_may_offer(&service).await?;
         let mut limits = ServiceLimits::by_service(&limits.unwrap_or_default());
         if let Some(other) = limits.keys().find(|it| **it != service) {
             return Err(ApiError::new(
@@ -83,13 +84,31 @@ impl Node {
 
     pub(crate) async fn end_share(&self, request: EndShare) -> Result<Shares, ApiError> {
         let (what, service) = (&request.share, request.service.as_ref());
-        let mut found = self.select_shares(what, service).await?;
+        let found = self.select_shares(what, service).await;
+        let whole = what.parse().ok().filter(|it| service.is_none() && self.is_exposed(it));
+        let is_withdrawn = match &whole {
+            // A borrower may have the name of a service that is not lent.
+            Some(name) if found.iter().flatten().all(|(_, it)| it.service == *name) => {
+                self.withdraw_shares(name).await?
+            }
+            _ => false,
+        };
+        let mut found = if is_withdrawn { found.unwrap_or_default() } else { found? };
         for (share, shown) in &mut found {
-            self.command(what, Command::Share(ShareCommand::End(share.clone()))).await?;
+            if !is_withdrawn {
+                self.command(what, Command::Share(ShareCommand::End(share.clone()))).await?;
+            }
             shown.state = "ended".into();
             shown.expires = Some(Stamp(self.now().wall));
         }
         Ok(only_lent(found))
+    }
+
+    /// Ends all shares and lines of a service, and returns whether there may have been any.
+    pub(super) async fn withdraw_shares(&self, service: &Service) -> Result<bool, ApiError> {
+        let withdraw = Command::Share(ShareCommand::Withdraw(service.clone()));
+        let answer = self.command(service.as_str(), withdraw).await?;
+        Ok(matches!(answer, Answer::Done { changed: true }))
     }
 
     /// Finds the shares of one borrower, service or line.
@@ -120,13 +139,30 @@ impl Node {
 
     /// Keeps a mistyped name from opening whatever is exposed under it later.
     fn check_exposed(&self, service: &Service) -> Result<(), ApiError> {
-        let exposures = &self.shared.exposures;
-        let is_exposed = exposures.services()?.services.iter().any(|it| it.name == *service);
-        if is_exposed || !service.takes_limits() || exposures.advertised().contains(service) {
+        if self.is_exposed(service) || !service.takes_limits() {
             return Ok(());
         }
         Err(ApiError::new(Code::NoSuchService, format!("this agent does not expose {service}"))
             .hint(format!("see its services: {HOMING} expose list")))
+    }
+
+    fn is_exposed(&self, service: &Service) -> bool {
+        let exposures = &self.shared.exposures;
+        exposures.services().is_ok_and(|all| all.services.iter().any(|it| it.name == *service))
+            || exposures.advertised().contains(service)
+    }
+
+    /// Refuses a service that none of this agent's fleets lets it offer.
+    async fn check_may_offer(&self, service: &Service) -> Result<(), ApiError> {
+        let now = self.now();
+        let own = self.query(move |agent| agent.memberships(now, agent.node_id())).await?;
+        let mut limits = own.iter().map(|entry| &entry.membership.offers);
+        if own.is_empty() || limits.any(|it| it.as_ref().is_none_or(|it| it.contains(service))) {
+            return Ok(());
+        }
+        Err(ApiError::new(Code::PolicyDenied, format!("this member may not offer {service}"))
+            .why("its token names other services with --may-offer")
+            .hint("ask the fleet's administrator for a token that includes it"))
     }
 
     fn end_after(&self, lifetime: Duration) -> Result<Wall, ApiError> {
@@ -155,19 +191,19 @@ fn unknown_share() -> ApiError {
              one when the borrower connects",
         )
         .hint(format!(
-            "see what is lent: {HOMING} share list; to shut out a borrower that is away, and with \
-             it all others that are not listed yet: {HOMING} untrust NODE_ID"
+            "see what is lent: {HOMING} share list; to shut out a borrower that is away: \
+             {HOMING} untrust NODE_ID"
         ))
 }
 
 fn ambiguous(what: &str, found: &[Lent]) -> ApiError {
     let describe = |(_, share): &Lent| {
         let id = share.peer.as_ref().map(|peer| peer.node_id.fmt_short()).or(share.id.clone());
-        format!("{} {} ({})", id.unwrap_or_default(), share.service, share.state)
+        format!("`{} {}` ({})", id.unwrap_or_default(), share.service, share.state)
     };
     ApiError::new(Code::AmbiguousName, format!("{what} stands for several shares"))
         .why(found.iter().map(describe).collect::<Vec<_>>().join(", "))
-        .hint("name one by its ID and service, as they are listed here")
+        .hint(format!("repeat the command with one of these pairs in place of {what}"))
 }
 
 fn lent(agent: &Agent, now: Now) -> Vec<Lent> {

@@ -431,5 +431,6 @@ fn view((_, hold): &Key, exposure: &Exposure, advertised: &[Service]) -> Service
         error: exposure.fault(),
         speaks: entry.speaks,
         require: None,
+        shares: Vec::new(),
     }
 }

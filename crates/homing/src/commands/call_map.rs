@@ -51,6 +51,10 @@ fn text(map: &CallMap) -> String {
         text.push('\n');
         text.push_str(&tools(map));
     }
+    if !map.shares.is_empty() {
+        text.push('\n');
+        text.push_str(&shares(map));
+    }
     let mut reasons = BTreeMap::<&str, Vec<String>>::new();
     for missing in &map.missing {
         reasons.entry(&missing.reason).or_default().push(label(&missing.agent));
@@ -75,6 +79,15 @@ fn tools(map: &CallMap) -> String {
         .column("FAILED", |it| it.edge.failed)
         .list("LAST DENIED BY", |it| &it.edge.rule)
         .optional(&["FAILED"])
+        .render()
+}
+
+fn shares(map: &CallMap) -> String {
+    Table::of(&map.shares)
+        .column("LENDER", |it| label(&it.lender))
+        .column("SERVICE", |it| &it.service)
+        .column("LENT TO", |it| label(&it.borrower))
+        .column("EXPIRES", |it| it.expires.map_or("never".to_owned(), words::left))
         .render()
 }
 

@@ -15,7 +15,7 @@ use serde::Serialize;
 
 use super::attest::view::{self, WithAttestation};
 use super::exposing::{ExposeOutput, ExposingArgs, in_current_dir, warn_if_declared};
-use super::{OK, Outcome, card, header_file, start, trial};
+use super::{OK, Outcome, card, header_file, share, start, trial};
 use crate::output;
 use crate::pipes::address::bracketed;
 use crate::render::{Table, words, yes_no};
@@ -60,7 +60,7 @@ enum ExposeCommand {
         /// Service name, as shown by `homing expose list`
         name: Service,
     },
-    /// Remove a service and close its streams
+    /// Remove a service, end its shares and close its streams
     #[command(after_help = help_text!("expose-rm"))]
     Rm {
         /// Service name, as shown by `homing expose list`
@@ -131,9 +131,13 @@ pub(crate) async fn run(session: &Session, args: ExposeArgs) -> Outcome {
         Some(ExposeCommand::Restart { name }) => return trial::restart(session, name).await,
         Some(ExposeCommand::Rm { name }) => {
             let request = UnexposeRequest { name: name.clone() };
+            let before = session.client()?.list_services().await?;
             let done = session.client()?.unexpose(&request).await?;
-            session.out.result(&done, Vec::new, || format!("✓ {name} is no longer exposed\n"));
-            warn_if_declared(&session.client()?.list_services().await?, name);
+            let removed = before.services.iter().find(|it| it.name == *name);
+            let lent = removed.and_then(share::borrowers).map(|it| format!(", or {it}"));
+            let text = format!("✓ {name} is no longer exposed{}\n", lent.unwrap_or_default());
+            session.out.result(&done, Vec::new, || text);
+            warn_if_declared(&before, name);
             card::warn_if_advertised(session.client()?, name).await;
         }
         None => {
@@ -286,7 +290,7 @@ fn table(rows: &[Row<'_>], attestation: &AttestationStatus) -> String {
     Table::of(rows)
         .column("NAME", |s| &s.service.name)
         .column("TARGET", |s| &s.service.target)
-        .column("PROTOCOL", |s| protocol(&s.service))
+        .column("PROTOCOL", |s| s.service.speaks.map_or(protocol(&s.service), |it| it.as_str()))
         .column("SOURCE", |s| s.service.source.unwrap_or_default().as_str())
         .column("LISTED", |s| yes_no(s.service.listed))
         .column("STREAMS", |s| s.service.streams)
@@ -296,6 +300,7 @@ fn table(rows: &[Row<'_>], attestation: &AttestationStatus) -> String {
         .notes(|s| attestation.requirement_of(&s.service.name).map(|r| format!("requires {r}")))
         .notes(|s| s.header_file.map(header_file::notes).unwrap_or_default())
         .notes(|s| s.service.options.notes())
+        .notes(|s| share::borrowers(&s.service))
         .notes(|s| (!s.service.kept).then_some("temporary: exposed with --foreground"))
         .render_or("nothing is exposed\n")
 }

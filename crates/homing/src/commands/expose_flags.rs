@@ -153,6 +153,7 @@ pub(super) async fn report(session: &Session, args: &StartArgs) -> Result<(), Ap
         warn_if_declared(&all, name);
         if let Some(service) = all.services.iter().find(|it| it.name == *name) {
             exposing::warn_of_variables(session, service);
+            super::share::warn_of_borrowers(service);
         }
     }
     all.services.retain(|it| given.iter().any(|request| request.name.as_ref() == Some(&it.name)));

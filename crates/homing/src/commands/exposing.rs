@@ -121,7 +121,7 @@ pub(super) async fn expose(
     request: &ExposeRequest,
     is_held: bool,
 ) -> Result<(Exposed, Hold), ApiError> {
-    match send(client, request, is_held).await {
+    let (exposed, hold) = match send(client, request, is_held).await {
         // An older daemon refuses a field that it does not know.
         Err(error) if error.code == Code::Usage => match client.list_services().await {
             Ok(all) if !all.can_replace => {
@@ -130,7 +130,11 @@ pub(super) async fn expose(
             _ => Err(error),
         },
         outcome => outcome,
+    }?;
+    if exposed.changed {
+        super::share::warn_of_borrowers(&exposed.service);
     }
+    Ok((exposed, hold))
 }
 
 async fn send(

@@ -40,7 +40,8 @@ pub(crate) async fn run(session: &Session, args: &ServicesArgs) -> Outcome {
             FleetServices { schema: Schema::new(), services: Vec::new(), complete: true }
         }
         Err(error) if error.code == Code::NotFound && args.fleet.is_none() => {
-            return Err(error.why("it has borrowed no such service either, or the share has ended"));
+            return Err(ApiError { message: "no other agent's service is open here".into(), ..error }
+                .why("this agent is in no fleet, and has borrowed no such service, or the share has ended"));
         }
         list => list?,
     };

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use homing_api::documents::{
-    BorrowRequest, EndShare, ExtendShare, Share, ShareRequest, Shares, TrustEntry,
+    BorrowRequest, EndShare, ExtendShare, ServiceView, Share, ShareRequest, Shares, TrustEntry,
 };
 use homing_api::peers::PeerSummary;
 use homing_api::trust::ServiceLimits;
@@ -66,7 +66,7 @@ enum ShareCommand {
 
 #[derive(Debug, Args)]
 struct Selection {
-    /// A borrower, a service or an ID from `homing share list`
+    /// A borrower, a service or a line from `homing share list`
     share: String,
     /// Only this service of the borrower
     service: Option<Service>,
@@ -90,7 +90,10 @@ pub(crate) async fn run(session: &Session, mut args: ShareArgs) -> Outcome {
         }
         (Some(ShareCommand::End(Selection { share, service })), _) => {
             let ended = session.client()?.end_share(&EndShare { share, service }).await?;
-            let all = listed(ended.lent.iter().map(title));
+            let mut all = listed(ended.lent.iter().map(title));
+            if ended.lent.is_empty() {
+                all = "it for any borrower that has not connected since this agent moved".into();
+            }
             session.finish(
                 &ended,
                 || names(&ended.lent),
@@ -140,7 +143,7 @@ async fn list(session: &Session) -> Outcome {
     );
     let lent = table(&shares.lent, "LENT TO")
         .column("STATE", |it| &it.state)
-        .list("ID", |it| &it.id)
+        .list("LINE", |it| &it.id)
         .render_or(&none);
     session.finish(&shares, || names(&shares.lent), || with_borrowed(lent, &shares.borrowed))
 }
@@ -202,6 +205,22 @@ pub(super) async fn note_own_ends(session: &Session, entries: &[TrustEntry]) {
                 terms(share)
             ));
         }
+    }
+}
+
+/// Says to whom a service is lent, if it is.
+pub(super) fn borrowers(service: &ServiceView) -> Option<String> {
+    (!service.shares.is_empty())
+        .then(|| format!("lent to {}", listed(service.shares.iter().map(peer))))
+}
+
+/// Warns that a service which is new or has changed is open to those who had its name.
+pub(super) fn warn_of_borrowers(service: &ServiceView) {
+    if let Some(borrowers) = borrowers(service) {
+        let name = &service.name;
+        output::inform(&format!(
+            "note: {name} is {borrowers}; to end that: {HOMING} share end {name}"
+        ));
     }
 }
 

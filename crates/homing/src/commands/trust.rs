@@ -446,7 +446,10 @@ pub(crate) async fn revoke(session: &Session, args: &RevokeArgs) -> Outcome {
         super::prompt::confirm(&format!("revoke trust in {} and close its streams?", args.peer))?;
     }
     let change = session.client()?.revoke_trust(&args.peer).await?;
-    print_change(session, &change, |c| format!("{} is no longer trusted", c.peer.label()));
+    // The name of a peer that was given by its ID may have passed to another key.
+    let label = change.peer.label();
+    let label = if label == args.peer { label } else { fleet::with_id(&change.peer) };
+    print_change(session, &change, |_| format!("{label} is no longer trusted"));
     fleet::explain_exclusion(session, &change);
     Ok(OK)
 }

@@ -41,10 +41,15 @@ pub(super) async fn reset(session: &Session, peer: &str) -> Outcome {
 
 /// Prints the daemon's warnings about a peer.
 pub(crate) fn warn_about(session: &Session, peer: &PeerSummary, standing: &Standing) {
-    let (name, id) = (peer.label(), peer.node_id.fmt_short());
     for warning in standing.warnings() {
-        session.out.advise(&format!("warning: {name} ({id}): {warning}"));
+        session.out.advise(&format!("warning: {}: {warning}", with_id(peer)));
     }
+}
+
+/// Names a peer by its node ID too, unless it has no other name.
+pub(super) fn with_id(peer: &PeerSummary) -> String {
+    let id = peer.node_id.fmt_short();
+    peer.name.as_ref().map_or_else(|| id.clone(), |name| format!("{name} ({id})"))
 }
 
 /// Prints the warnings about a peer, and what our consent means for the fleet's policy.

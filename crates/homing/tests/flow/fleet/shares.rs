@@ -119,10 +119,55 @@ fn a_lender_that_has_moved_shuts_out_a_borrower_that_is_away() {
     let borrower = guest.host.node_id();
     guest.host.kill();
     lender.move_with_only_the_key();
-    assert!(text(&lender.host.failure(&["share", "end", "llm"])["hint"]).contains("untrust"));
+    assert!(text(&lender.host.failure(&["share", "end", &borrower])["hint"]).contains("untrust"));
     lender.host.json(&["untrust", &borrower, "--yes"]);
     guest.host.start(&LOOPBACK);
     until_refused(&guest.host, &lender.host.node_id(), "llm", "peer_not_trusted");
+}
+
+#[test]
+fn a_share_ends_with_its_service_and_is_seen_until_then() {
+    let (lender, guest) = (Owner::new("worker"), Owner::new("guest"));
+    let unused = share(&lender.host, &["llm"]);
+    for service in SERVICES {
+        guest.host.json(&["borrow", &share(&lender.host, &[service])]);
+    }
+    assert!(said(&lender.host, &["expose", "list"]).contains("lent to guest"));
+    let lent = lender.fleet.admin.json(&["calls", "map"])["shares"].take();
+    assert_eq!([&lent[0]["service"], &lent[1]["service"]], SERVICES);
+    assert_eq!(lent[0]["borrower"]["node_id"], guest.host.node_id());
+
+    let replace = ["expose", "--name", "llm", "--replace", "--", "cat", "-u"];
+    assert!(said(&lender.host, &replace).contains("guest"));
+    assert_lent(&lender, &guest, &SERVICES);
+    assert!(said(&lender.host, &["expose", "rm", "llm"]).contains("guest"));
+    expose_echo(&lender.host, &["llm"]);
+    assert_lent(&lender, &guest, &["notes"]);
+    assert_eq!(guest.host.failure(&["borrow", &unused])["code"], "invitation_invalid");
+}
+
+#[test]
+fn a_share_in_any_state_leaves_a_later_member_what_the_policy_allows() {
+    let lender = Owner::new("worker");
+    let (_relay, url) = relay();
+    for (name, upkeep) in [
+        ("ended", &["end", "ended"][..]),
+        ("expired", &["extend", "expired", "--expires", "1s"]),
+        ("active", &["list"]),
+    ] {
+        let guest = agent(name, &url);
+        expose_echo(&guest, &["notes"]);
+        guest.json(&["borrow", &share(&lender.host, &["llm"])]);
+        lender.host.json(&[&["share"], upkeep].concat());
+        if name != "active" {
+            until("the share is over", || open(&guest, &lender.host.node_id(), "llm").is_err());
+        }
+        guest.json(&["fleet", "join", &lender.token]);
+        for service in SERVICES {
+            until_open(&guest, &lender.host.node_id(), service);
+        }
+        until_open(&lender.host, &guest.node_id(), "notes");
+    }
 }
 
 #[test]
