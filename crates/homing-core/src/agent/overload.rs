@@ -149,35 +149,25 @@ pub(super) fn is_delayed(state: &State, now: Mono, link: &Link, since: Mono) -> 
         || (link.relayed && is_congested(state, now, since))
 }
 
-/// Returns whether a peer has lagged so lately that its next answer may still be on its way.
-pub(super) fn is_lagging(state: &State, now: Mono, peer: NodeId) -> bool {
-    state.connections.lags.of(now, peer).is_some_and(|lag| may_last(now, lag))
-}
-
 fn may_last(now: Mono, lag: Lag) -> bool {
     lag.took >= LAG_MIN && now.since(lag.at) < BUSY_MEMORY + lag.grace()
 }
 
 /// Returns whether a wait for a peer that began at `since` is worth continuing.
+/// Test, for a member that has restarted: `no_call_fails_while_a_relay_is_late_with_news_of_the_hub`.
 pub(super) fn is_busy(state: &State, now: Mono, peer: NodeId, since: Mono) -> bool {
-    if is_lagging(state, now, peer) || fleets::has_just_restarted(state, now, peer) {
+    if fleets::has_just_restarted(state, now, peer) {
         return true;
     }
     let links = &state.connections.links;
     if links.is_connected(peer) {
-        // The link may lead to an earlier instance, and the news of the next be stuck at the relay.
-        let may_have_moved = is_recent(now, since, state.connections.relay_lagged_at);
-        return may_have_moved
-            || links.of(peer).any(|link| {
-                is_recent(now, since, Some(link.liveness.heard))
-                    || is_delayed(state, now, link, since)
-            });
+        return links.of(peer).any(|link| {
+            is_recent(now, since, Some(link.liveness.heard)) || is_delayed(state, now, link, since)
+        });
     }
     let is_returning = |id| state.fleets.machine.is_crowd_returning(id);
     is_congested(state, now, since)
         || awaits_seed(state)
-        // A relay with a crowd is hardly probed, so a late lookup may be its only sign of overload.
-        || state.fleets.machine.is_seed_late(now, peer)
         || awaits_hub(state, now, peer)
         || fleets::awaits_stand_in(state, Some(&LookupKey::NodeId(peer)))
         || state.fleets.machine.claims_of(peer).any(|it| is_returning(it.fleet()))
@@ -186,6 +176,7 @@ pub(super) fn is_busy(state: &State, now: Mono, peer: NodeId, since: Mono) -> bo
 
 /// Returns whether a linked peer has had no probe to answer during a long wait, or still has time
 /// for it. In a crowd, a link is probed only every few seconds.
+/// Test: `a_peer_is_not_silent_before_it_has_been_asked`.
 pub(super) fn is_unasked(state: &State, now: Mono, peer: NodeId, since: Mono) -> bool {
     let Some(link) = state.connections.best_link(peer).filter(|link| !link.brief) else {
         return false;
@@ -196,12 +187,14 @@ pub(super) fn is_unasked(state: &State, now: Mono, peer: NodeId, since: Mono) ->
 
 /// Returns whether a peer has spoken during a wait, even if only to close its link. Its relay may
 /// not have said yet whether a successor follows.
+/// Test: `a_peer_that_has_closed_its_link_during_a_wait_gets_one_more_period`.
 pub(super) fn was_heard(state: &State, now: Now, peer: NodeId, since: Mono) -> bool {
     let window = now.mono.since(since.after(IN_FLIGHT_MAX)).min(BUSY_MEMORY);
     state.connections.last_seen.get(&peer).is_some_and(|at| now.wall.since(*at) < window)
 }
 
 /// Returns whether a peer's dial has not had its chance yet, or is known to lead to a running peer.
+/// Test, for the relay's word: `no_call_fails_while_a_relay_is_late_with_news_of_the_hub`.
 fn is_dialling(state: &State, now: Mono, peer: NodeId, since: Mono) -> bool {
     let Some(redial) = state.dialer.goals.get(&Goal::Peer(peer)) else { return false };
     let began_late =

@@ -231,8 +231,6 @@ struct Peer {
     availability: Availability,
     /// Whether it was in doubt, and has not answered a probe in time.
     is_silent: bool,
-    /// The number of the latest lookup sent to it, until it answers, and since when it has owed one.
-    unanswered: Option<(u64, Mono)>,
     /// Bytes of notices and memberships that it has requested in this round.
     synced_bytes: usize,
     /// The fleets for which it has left its addresses here.

@@ -21,7 +21,7 @@ use super::lookups::Lookup;
 use super::wire::{Exchange, Listing};
 use super::{Fleets, FleetsOutput, Interest, failure};
 use crate::io::{Failure, FleetCause, RequestId, Roster, RosterEntry};
-use crate::limits::{BUSY_MAX, LAG_MIN, SOFTWARE_CHARS_MAX};
+use crate::limits::SOFTWARE_CHARS_MAX;
 use crate::message::LookupKey;
 
 /// What depends on the answer to a query.
@@ -185,25 +185,7 @@ impl Fleets {
             let timeout = if query.page.is_some() { ROSTER_TIMEOUT } else { FIND_TIMEOUT };
             query.deadline = now.mono.after(timeout);
             self.send(*node, id, query.question.clone());
-            if let (Exchange::Find(number, _), Some(peer)) =
-                (&query.question, self.peers.get_mut(node))
-            {
-                // Asking again must not make a late seed look punctual.
-                let owed = peer.unanswered.filter(|(_, at)| now.mono.since(*at) < BUSY_MAX);
-                peer.unanswered = Some((*number, owed.map_or(now.mono, |(_, at)| at)));
-            }
         }
-    }
-
-    /// Returns whether a seed of one of `member`'s fleets is late with the answer to a lookup. What
-    /// this agent knows of the member may then be outdated, or only its name.
-    pub(crate) fn is_seed_late(&self, now: Mono, member: NodeId) -> bool {
-        let is_late = |seed| {
-            let asked = self.peers.get(&seed).and_then(|peer| peer.unanswered);
-            asked.is_some_and(|(_, at)| (LAG_MIN..BUSY_MAX).contains(&now.since(at)))
-        };
-        let mut fleets = self.involved().filter(|(_, it)| it.directory.member(member).is_some());
-        fleets.any(|(id, _)| self.seeds_of(id).any(is_late))
     }
 
     /// Chooses the peers to ask: seeds if any follows the fleet, otherwise members.
@@ -393,9 +375,6 @@ impl Fleets {
         request: RequestId,
         listings: Vec<Listing>,
     ) {
-        if let Some(peer) = self.peers.get_mut(&from) {
-            peer.unanswered.take_if(|(number, _)| *number == request.0);
-        }
         let Some(mut query) = self.queries.remove(&request) else {
             if let Some(listing) = listings.first() {
                 self.on_unawaited(now, from, id, request, listing);

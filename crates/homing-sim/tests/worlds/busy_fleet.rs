@@ -43,6 +43,16 @@ fn no_call_fails_between_a_hub_and_a_hundred_workers() {
     }
 }
 
+/// A call is lost at 0x25 if the caller does not believe the relay that the hub runs, at 0x49 if it
+/// believes that a hub which has just restarted is gone, and at the others if it gives up on an
+/// introduction to a hub that had stopped.
+#[test]
+fn no_call_fails_while_a_relay_is_late_with_news_of_the_hub() {
+    for seed in [0x25, 0x49, 0x67, 0xa8] {
+        holds(&Scenario::named("busy-fleet").expect("built in"), seed);
+    }
+}
+
 #[test]
 fn without_loss_access_ends_in_half_a_second_however_slow_the_disks_are() {
     let weather = Scenario::named("calm").expect("built in").weather;

@@ -7,7 +7,6 @@ use homing_base::{Mono, NodeId};
 
 use super::Connections;
 use crate::agent::context::Context;
-use crate::agent::overload;
 use crate::deadlines::Deadlines;
 use crate::io::{DialId, LinkId};
 use crate::limits::LAG_MIN;
@@ -15,10 +14,6 @@ use crate::links::liveness::Lag;
 
 /// From this many lagging peers, if they are a quarter of those in use, the queue is on this side.
 const LAGGING_MIN: usize = 8;
-/// The callers that can make a member slow just by arriving together.
-const CROWD_MIN: usize = 32;
-/// The delay that each of them is expected to cause.
-const LAG_PER_CALLER: Duration = Duration::from_millis(5);
 /// A dial and its `Hello` take two round trips, which is less than this on any usual path.
 const DIAL_SLOW: Duration = LAG_MIN.saturating_mul(3);
 
@@ -90,34 +85,6 @@ impl Context<'_, Connections> {
             if let Some(link) = self.link_mut(id) {
                 link.liveness.lagged = Some(lag).max(link.liveness.lagged);
             }
-        }
-    }
-
-    /// Takes a late `Hello` for a lag if a busy relay says that the dialled member runs. A second
-    /// handshake would wait in the same queues.
-    pub(super) fn allow_for_late_hello(&mut self, id: LinkId) {
-        let now = self.now.mono;
-        let unproven = self.connections.links.link(id).filter(|link| link.proven.is_none());
-        let peer = unproven.and_then(|link| self.dialer.peer_of(link.dial?));
-        if peer.is_some_and(|peer| overload::leaves_to_relay(self, now, peer))
-            && let Some(link) = self.link_mut(id)
-        {
-            link.liveness.lagged = Some(Lag { at: now, took: now.since(link.up_at) });
-        }
-    }
-
-    /// Expects a lag of a silent member that a crowd has begun to call. A relay that gave up on it
-    /// would fail all their calls.
-    pub(super) fn allow_for_crowd(&mut self, id: LinkId) {
-        let Some(link) = self.connections.links.link(id) else { return };
-        let Some((peer, sent)) = link.peer().zip(link.liveness.unanswered_probe()) else { return };
-        let callers = self.fleets.machine.suspecters(self.now.mono, peer).count();
-        let took = LAG_PER_CALLER * callers as u32;
-        if callers >= CROWD_MIN
-            && link.liveness.lag(sent) < took
-            && let Some(link) = self.link_mut(id)
-        {
-            link.liveness.lagged = Some(Lag { at: sent, took });
         }
     }
 }

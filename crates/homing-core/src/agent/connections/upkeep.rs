@@ -21,8 +21,6 @@ impl Context<'_, Connections> {
         self.own().probers.take_due(now);
         for id in self.own().schedule.due.take_due(now) {
             self.own().links.touched.insert(id);
-            self.allow_for_late_hello(id);
-            self.allow_for_crowd(id);
             self.tick_link(id);
             self.repeat_trust(id);
         }

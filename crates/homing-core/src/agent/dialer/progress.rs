@@ -74,7 +74,6 @@ pub(in crate::agent) fn is_unroutable(state: &State, peer: NodeId) -> bool {
         && !state.dialer.lan.searches.contains_key(&peer)
         && leads::pointer_key(state, peer).is_none()
         && !state.lookups.resolver.is_in_flight(&LookupKey::NodeId(peer))
-        && !state.fleets.machine.is_seed_late(state.now.mono, peer)
         && !fleets::awaits_stand_in(state, Some(&LookupKey::NodeId(peer)))
         && !is_joining(state)
         && state.instance.own.record().is_some()

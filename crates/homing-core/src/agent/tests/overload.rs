@@ -1,8 +1,9 @@
 //! Tests that work queues, and that a busy peer is told from a dead one.
 
-use homing_base::{AgentRecord, Seq};
+use homing_base::{AgentRecord, Mono, Seq};
 
 use super::world::*;
+use crate::agent::overload;
 use crate::io::*;
 use crate::limits::{BUSY_MAX, DIALS_BACKGROUND_MAX, DIALS_MAX};
 use crate::message::Message;
@@ -44,6 +45,41 @@ fn a_peer_whose_transport_responds_keeps_its_link_but_not_for_ever() {
     assert_eq!(world.links(1, 2), 1);
     acknowledge_for(&mut world, BUSY_MAX.as_secs());
     assert_eq!(world.links(1, 2), 0);
+}
+
+/// Returns whether node 1 waits on for node 2, although nothing is known to be overloaded.
+fn waits_without_overload(world: &World, since: Mono) -> bool {
+    let (agent, now) = (world.agent(1), world.clock(1));
+    assert!(!overload::is_busy(&agent.state, now.mono, id(2), since));
+    agent.is_busy(now, id(2), since)
+}
+
+#[test]
+fn a_peer_is_not_silent_before_it_has_been_asked() {
+    let mut world = World::friends();
+    world.run_for(secs(5));
+    let link = world.view(1, 2).unwrap().links[0].link;
+    world.inject(1, link, Message::Pace(5_000));
+    world.nodes.remove(&2);
+    let since = world.clock(1).mono;
+    world.run_for(millis(1_700));
+    assert!(waits_without_overload(&world, since));
+    world.run_for(secs(60));
+    assert!(!waits_without_overload(&world, world.clock(1).mono));
+}
+
+#[test]
+fn a_peer_that_has_closed_its_link_during_a_wait_gets_one_more_period() {
+    let mut world = World::friends();
+    world.run_for(secs(5));
+    let since = world.clock(1).mono;
+    world.run_for(secs(1));
+    world.command(1, ping(2)).unwrap();
+    world.kill(2);
+    world.run_for(millis(1_300));
+    assert!(waits_without_overload(&world, since));
+    world.run_for(secs(2));
+    assert!(!waits_without_overload(&world, since));
 }
 
 #[test]

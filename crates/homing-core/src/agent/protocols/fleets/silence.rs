@@ -119,7 +119,9 @@ impl Context<'_, FleetState> {
     pub(super) fn expect_link(&mut self, peer: NodeId) {
         let now = self.now.mono;
         if self.fleets.is_contact(peer) && !self.connections.links.is_connected(peer) {
-            // One suspicion serves a whole crowd, and all of theirs would keep the relay busy.
+            // A caller that gets no answer asks the relay to probe the member. When a popular member
+            // stops, hundreds ask at once, and one probe answers them all. So while the relay is
+            // loaded, each of them asks again only after `BUSY_MAX`.
             let is_in_crowd = overload::leaves_to_relay(self, now, peer);
             let lasts = if is_in_crowd { BUSY_MAX } else { 2 * GIVE_UP_AFTER };
             let wait = self.own().silence.waits.entry(peer).or_insert(Wait::since(now));
