@@ -8,6 +8,7 @@ pub mod agent;
 pub mod decisions;
 pub mod events;
 pub mod key_watch;
+mod meanings;
 pub mod memberships;
 pub mod network_health;
 pub mod own_record;

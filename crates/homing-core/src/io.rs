@@ -14,6 +14,7 @@ mod fleets;
 mod gossip;
 mod leads;
 mod links;
+mod meaning;
 mod messages;
 mod ports;
 mod references;
@@ -56,6 +57,7 @@ pub use fleets::{
 pub use gossip::{GossipSettings, GossipStats, GossipView};
 pub use leads::{LanRequest, LeadCommand};
 pub use links::{DialError, DialTarget, Door, EndpointFacts, LinkUp};
+pub use meaning::Meaning;
 pub use messages::{
     Addressee, Draft, Envelope, FileOffer, FileSource, InboxId, Incoming, MessageCommand,
     MessageEvent, MessageKind, MessageSummary, MessageWrite, MessagesView, Obstacle, Outgoing,

@@ -123,7 +123,7 @@ pub async fn redirect(dialer: Dialer, messages: Arc<MessageState>) {
 /// Gives each message to another member if there is one, and returns whether any has moved.
 async fn move_all(dialer: &Dialer, stranded: Vec<Stranded>) -> bool {
     let (mut has_moved, mut without_choice) = (false, BTreeSet::new());
-    for Stranded { id, to: away, tag } in stranded {
+    for Stranded { id, to: away, tag, .. } in stranded {
         if without_choice.contains(&(away, tag.clone())) {
             continue;
         }

@@ -15,7 +15,13 @@ pub(crate) fn of_failure(me: NodeId, what: &str, failure: &FleetFailure) -> ApiE
         FleetCause::Unknown => unknown(Some(fleet.as_str())),
         FleetCause::NameInUse => {
             ApiError::new(Code::NameTaken, format!("this agent is in another fleet named {fleet}"))
-                .hint(format!("leave that one first: {HOMING} fleet leave {fleet}"))
+                .why(format!("NAME.{fleet} would stand for the members of both"))
+                .hint("to be in both, join from a second agent: homing --home DIR up --join TOKEN")
+        }
+        FleetCause::AmbiguousTag { tag, other } => {
+            let message = format!("tag:{tag} is in two fleets, {fleet} and {other}");
+            ApiError::new(Code::AmbiguousName, message)
+                .hint(format!("name the fleet: tag:{tag}.{fleet} or tag:{tag}.{other}"))
         }
         FleetCause::Incomplete => incomplete(&format!("whether fleet {fleet} has {what}")),
         FleetCause::Own(error) => of_membership(me, fleet, error),

@@ -23,6 +23,7 @@ mod inputs;
 mod instance;
 mod locality;
 mod lookups;
+mod meanings;
 mod naming;
 mod overload;
 pub(crate) mod protocols;

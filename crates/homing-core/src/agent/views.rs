@@ -549,7 +549,8 @@ impl Agent {
     /// message for a tag.
     #[must_use]
     pub fn stranded_messages(&self, now: Now) -> Option<Vec<Stranded>> {
-        self.state.mail.machine.stranded(now)
+        let all = self.state.mail.machine.stranded(now)?.into_iter();
+        Some(all.filter_map(|it| super::meanings::within_fleet(&self.state, it)).collect())
     }
 
     /// Returns this agent's subscriptions.

@@ -35,6 +35,7 @@ mod directory;
 pub mod limits;
 mod listings;
 mod lookups;
+mod meanings;
 mod members;
 mod offers;
 mod own;

@@ -212,6 +212,14 @@ pub enum FleetCause {
     /// This agent is in another fleet with the same name, so member names would be ambiguous.
     #[error("this agent is already in another fleet with that name")]
     NameInUse,
+    /// A tag was given without a fleet, and stands for other members in a second one.
+    #[error("fleet {other} has tag:{tag} too")]
+    AmbiguousTag {
+        /// The tag.
+        tag: Name,
+        /// The second fleet.
+        other: Name,
+    },
     /// No such member is known, but the relays say that they may lack some.
     #[error("the relay's list of members is incomplete")]
     Incomplete,

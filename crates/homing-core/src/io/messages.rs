@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use homing_base::fleet::{MemberName, TagRef};
+use homing_base::fleet::{FleetId, MemberName, TagRef};
 use homing_base::{MessageId, NodeId, Topic, Wall, cbor};
 use minicbor::{Decode, Encode};
 
@@ -83,10 +83,10 @@ pub enum Placement {
 /// What a message was sent to, if that can mean another member later.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Addressee {
-    /// Any member with this tag.
-    Tag(TagRef),
-    /// Whichever member holds this name.
-    Name(MemberName),
+    /// Any member with this tag in this fleet, which version 0.4.0 has not saved.
+    Tag(TagRef, Option<FleetId>),
+    /// The member that had this name, or a replacement. Version 0.4.0 has saved only the name.
+    Name(MemberName, Option<super::Meaning>),
 }
 
 /// A message for a tag whose member is away or draining, and which cannot have arrived.
@@ -98,6 +98,8 @@ pub struct Stranded {
     pub to: NodeId,
     /// The tag that it was sent to.
     pub tag: TagRef,
+    /// The fleet that the tag belongs to, if that was saved.
+    pub fleet: Option<FleetId>,
 }
 
 /// A message as it is sent on the wire.

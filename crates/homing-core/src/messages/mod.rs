@@ -206,19 +206,18 @@ impl Messages {
     /// # Errors
     /// If the outbox is full, or the body is too long or malformed.
     pub fn send(&mut self, now: Now, to: NodeId, draft: Draft) -> Result<MessageId, SendError> {
-        self.send_by_name(now, to, None, draft)
+        self.send_to(now, to, draft.tag.clone().map(|tag| Addressee::Tag(tag, None)), draft)
     }
 
-    /// Works like [`Messages::send`]. The message follows `name`, which `to` holds now.
-    pub(crate) fn send_by_name(
+    /// Works like [`Messages::send`]. The message follows `addressee`, which is `to` now.
+    pub(crate) fn send_to(
         &mut self,
         now: Now,
         to: NodeId,
-        name: Option<MemberName>,
+        addressee: Option<Addressee>,
         draft: Draft,
     ) -> Result<MessageId, SendError> {
-        let Draft { kind, body, source, lifetime, tag } = draft;
-        let addressee = tag.map(Addressee::Tag).or(name.map(Addressee::Name));
+        let Draft { kind, body, source, lifetime, .. } = draft;
         let parcel = Envelope { id: self.random_id(), created: now.wall, kind, topic: None, body };
         check(&parcel)?;
         let id = parcel.id;

@@ -361,13 +361,13 @@ impl Outbox {
 
     /// Returns whether any message may still go to another member with its tag.
     pub(super) fn has_tagged(&self) -> bool {
-        self.entries().any(|entry| matches!(entry.addressee, Some(Addressee::Tag(_))))
+        self.entries().any(|entry| matches!(entry.addressee, Some(Addressee::Tag(..))))
     }
 
     /// Iterates over the movable messages that were sent to a member's name.
     pub(super) fn named(&self) -> impl Iterator<Item = (&MemberName, &Outgoing)> {
         self.iter().filter_map(|message| match &message.placement {
-            Placement::Movable(Addressee::Name(name)) => Some((name, message)),
+            Placement::Movable(Addressee::Name(name, _)) => Some((name, message)),
             _ => None,
         })
     }
@@ -382,10 +382,11 @@ impl Outbox {
         let mut stranded = Vec::new();
         for (to, pending) in self.queues() {
             for Entry { message, since, .. } in pending.queue.values() {
-                if let Placement::Movable(Addressee::Tag(tag)) = &message.placement
+                if let Placement::Movable(Addressee::Tag(tag, fleet)) = &message.placement
                     && (pending.draining || (!pending.up && now.since(*since) >= MEMBER_WAIT))
                 {
-                    stranded.push(Stranded { id: message.parcel.id, to: *to, tag: tag.clone() });
+                    let id = message.parcel.id;
+                    stranded.push(Stranded { id, to: *to, tag: tag.clone(), fleet: *fleet });
                 }
             }
         }

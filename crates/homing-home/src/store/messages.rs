@@ -12,6 +12,7 @@ use homing_core::io::{
 use homing_core::messages::limits::BATCH_BYTES_MAX;
 use homing_core::messages::wire::is_well_formed;
 use rusqlite::{Connection, Row, Transaction, params};
+use serde_json::{from_str, json};
 
 use super::schema::{meta, set_meta};
 use super::sql::{id_of, number_of, rows, run, signed};
@@ -72,11 +73,11 @@ fn put_outgoing(t: &Transaction<'_>, message: &Outgoing) -> rusqlite::Result<()>
     let (id, key) = (message.parcel.id, placement_key(message.number));
     match &message.placement {
         Placement::Fixed => forget_placement(t, message.number)?,
-        Placement::Movable(Addressee::Tag(tag)) => {
-            set_meta(t, &key, &format!("{id} movable {tag}"))?
+        Placement::Movable(Addressee::Tag(tag, fleet)) => {
+            set_meta(t, &key, &format!("{id} movable {tag} {}", json!(fleet)))?
         }
-        Placement::Movable(Addressee::Name(name)) => {
-            set_meta(t, &key, &format!("{id} named {name}"))?
+        Placement::Movable(Addressee::Name(name, meaning)) => {
+            set_meta(t, &key, &format!("{id} named {name} {}", json!(meaning)))?
         }
         Placement::Delivered(inbox) => set_meta(t, &key, &format!("{id} delivered {}", inbox.0))?,
     }
@@ -106,12 +107,14 @@ fn forget_placement(t: &Transaction<'_>, number: u64) -> rusqlite::Result<()> {
 /// Parses a placement, unless an older version has given its number to another message.
 fn placement_of(text: &str, id: MessageId) -> Option<Placement> {
     let (owner, rest) = text.split_once(' ')?;
-    match rest.split_once(' ').filter(|_| owner.parse::<MessageId>() == Ok(id))? {
-        ("movable", tag) => tag.parse().ok().map(Addressee::Tag).map(Placement::Movable),
-        ("named", name) => name.parse().ok().map(Addressee::Name).map(Placement::Movable),
-        ("delivered", inbox) => inbox.parse().ok().map(InboxId).map(Placement::Delivered),
-        _ => None,
-    }
+    let (kind, rest) = rest.split_once(' ').filter(|_| owner.parse::<MessageId>() == Ok(id))?;
+    let (to, meant) = rest.split_once(' ').unwrap_or((rest, "null"));
+    Some(match kind {
+        "movable" => Placement::Movable(Addressee::Tag(to.parse().ok()?, from_str(meant).ok()?)),
+        "named" => Placement::Movable(Addressee::Name(to.parse().ok()?, from_str(meant).ok()?)),
+        "delivered" => Placement::Delivered(InboxId(to.parse().ok()?)),
+        _ => return None,
+    })
 }
 
 pub(super) fn load(
@@ -188,9 +191,18 @@ mod tests {
         let mut connection = Connection::open_in_memory().unwrap();
         super::super::schema::prepare(&mut connection, "memory".as_ref()).unwrap();
         let t = connection.transaction().unwrap();
+        let fleet =
+            homing_base::fleet::FleetId(homing_base::IdentityKey::from_seed([1; 32]).public());
+        let meaning = homing_core::io::Meaning::of_member(fleet, NodeId([2; 32]), &[]);
+        let id = message(0, Placement::Fixed).parcel.id;
+        let earlier = Placement::Movable(Addressee::Tag("tag:db".parse().unwrap(), None));
+        assert_eq!(placement_of(&format!("{id} movable tag:db"), id), Some(earlier));
         let mut outgoing = vec![
             message(0, Placement::Fixed),
-            message(1, Placement::Movable(Addressee::Tag("tag:worker.research".parse().unwrap()))),
+            message(
+                1,
+                Placement::Movable(Addressee::Name("db.research".parse().unwrap(), Some(meaning))),
+            ),
             message(2, Placement::Delivered(InboxId(u64::MAX))),
         ];
         for number in 0..4 {

@@ -9,8 +9,8 @@ use std::time::Duration;
 use homing_api::content::{PublishContent, PublishProgress};
 use homing_api::references::{PublishReference, Reference};
 use homing_api::{ApiError, Code, HOMING};
+use homing_base::ReferenceName;
 use homing_base::reference::content_path;
-use homing_base::{NodeId, ReferenceName};
 use homing_core::dht::Mode;
 use homing_core::dht::mode::SETTING_NAME;
 use homing_core::io::ReferenceCommand;
@@ -99,7 +99,8 @@ impl Node {
         let mut agents = None;
         if let Some(keepers) = &new_keepers {
             chosen = Some(content.choose_keepers(name.as_str(), keepers).await?);
-            agents = Some(self.agents_among(keepers).await?);
+            // The core asks these for the record, as older ones expect.
+            agents = Some(content.agents_among(keepers).await?);
         }
         let (value, draft) = self.value_of(&name, &request, meters).await?;
         if let (Some(keepers), Some(cid), true) = (&keepers, content_in(&value), request.wait) {
@@ -161,7 +162,7 @@ impl Node {
         request: &PublishContent,
     ) -> Result<Option<Keepers>, ApiError> {
         let content = &self.shared.content;
-        if request.keepers.is_none() && content.keepers_of(name.as_str()).is_none() {
+        if content.keepers_of(name.as_str()).is_none() {
             // After a move with only the key, the keepers know who they are.
             content.recover(name.as_str()).await;
         }
@@ -172,20 +173,14 @@ impl Node {
         let mut keepers = Keepers {
             names: request.keepers.clone().unwrap_or_else(earlier),
             copies: request.copies,
+            meanings: None,
         };
         keepers.names.retain(|name| !name.trim().is_empty());
         keepers.names.sort();
         keepers.names.dedup();
-        keepers.check().map(|()| Some(keepers))
-    }
-
-    /// Finds the keepers that are single agents. The core asks them for the record, as older ones expect.
-    async fn agents_among(&self, keepers: &Keepers) -> Result<Vec<NodeId>, ApiError> {
-        let mut agents = Vec::new();
-        for name in keepers.agents() {
-            agents.push(self.shared.content.find_agent(name).await?);
-        }
-        Ok(agents)
+        keepers.check()?;
+        content.note_meanings(name.as_str(), &mut keepers).await?;
+        Ok(Some(keepers))
     }
 
     /// Stores the request's file or folder if it has one, and returns the value to publish.

@@ -7,18 +7,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use homing_base::Service;
 use homing_base::backoff::Backoff;
 use homing_control::agent::AgentHandle;
+use homing_core::Command;
 use homing_core::audit::{Checkpoint, SignedNote};
 use homing_core::io::PeerRef;
-use homing_core::{Answer, Command};
 use homing_home::health::Health;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::AuditLog;
+use super::appointees::Appointees;
 
 /// The pause after a round, which grows with each failure.
 const PAUSES: Backoff = Backoff::from_secs(1, 60);
@@ -32,17 +32,30 @@ struct Witness {
     slot: usize,
     name: PeerRef,
     agent: AgentHandle,
+    appointees: Arc<Appointees>,
     health: Arc<Health>,
     /// Why each witness is behind, for their common health item.
     causes: Arc<Mutex<BTreeMap<usize, String>>>,
 }
 
 /// Starts one task for each witness, so that one that is away does not delay the others.
-pub(super) fn spawn(audit: &AuditLog, agent: &AgentHandle, names: &[PeerRef]) {
+pub(super) fn spawn(
+    audit: &AuditLog,
+    agent: &AgentHandle,
+    appointees: &Arc<Appointees>,
+    names: &[PeerRef],
+) {
     let causes = Arc::new(Mutex::default());
     for (slot, name) in names.iter().cloned().enumerate() {
         let health = audit.backlog.health.clone();
-        let witness = Witness { slot, name, agent: agent.clone(), health, causes: causes.clone() };
+        let witness = Witness {
+            slot,
+            name,
+            agent: agent.clone(),
+            appointees: appointees.clone(),
+            health,
+            causes: causes.clone(),
+        };
         agent.spawn(witness.follow(audit.head()));
     }
 }
@@ -65,20 +78,11 @@ impl Witness {
         }
     }
 
-    /// Links to the name's present holder, and waits until it has cosigned `size` entries.
+    /// Links to the witness, and waits until it has cosigned `size` entries.
     async fn cosign(&self, size: u64) -> Result<(), String> {
-        // No grant or policy excludes this service, and only the link is used.
-        let service = Service::CARD.parse().expect("a service name");
-        let connect = Command::Connect { peer: self.name.clone(), service, timeout: LINK_TIMEOUT };
-        let peer = match self.agent.raw_command(connect).await.map_err(|error| error.message)? {
-            // All members may share one list, which then names the witnesses themselves too.
-            Ok(Answer::Connected { link: None, .. }) => return Ok(()),
-            Ok(Answer::Connected { peer, .. }) => peer,
-            Ok(other) => return Err(format!("unexpected answer: {other:?}")),
-            Err(failure) => {
-                return Err(self.agent.explain(&self.name.to_string(), &failure).await.message);
-            }
-        };
+        let linked = self.appointees.link(&self.name, LINK_TIMEOUT).await;
+        // All members may share one list, which then names the witnesses themselves too.
+        let Some(peer) = linked.map_err(|error| error.message)? else { return Ok(()) };
         let _ = self.agent.raw_command(Command::Witness { slot: self.slot, peer }).await;
         let cosigned = async {
             let held = || self.agent.query(move |agent| agent.cosigned_by(peer).unwrap_or(0));

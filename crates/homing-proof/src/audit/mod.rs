@@ -5,6 +5,7 @@
 //! are counted in `audit_failed`. `homing-audit` implements the log; `homing-core` decides what is
 //! logged.
 
+mod appointees;
 pub mod error;
 pub mod history;
 pub mod marks;

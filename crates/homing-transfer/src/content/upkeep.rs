@@ -14,6 +14,9 @@ impl Content {
     #[boxed]
     pub async fn upkeep(self: Arc<Self>) {
         let agent = &self.dialer.agent;
+        if let Err(error) = self.presume_meanings().await {
+            debug!(%error, "cannot save the fleets of the keepers");
+        }
         agent.spawn(self.clone().keep_recovering());
         agent.spawn(self.clone().keep_telling());
         self.presume_origins().await;

@@ -76,6 +76,13 @@ impl Node {
         service: &Service,
         request: &Request,
     ) -> Result<(Vec<End>, Denials), ApiError> {
+        let has_several_fleets = self.shared.dialer.fleet_names.read().len() > 1;
+        if has_several_fleets
+            && let Err(error) = self.tagged(&tag.to_string(), Service::CARD).await
+            && error.code == Code::AmbiguousName
+        {
+            return Err(error);
+        }
         let now = self.now();
         let own = self.own_decisions(service).await?;
         let paused = self.shared.dialer.paused_replicas();

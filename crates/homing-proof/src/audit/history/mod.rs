@@ -18,13 +18,12 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use homing_audit::{Copies, Reader};
 use homing_base::fleet::{FleetId, Ledger};
-use homing_base::{IdentityKey, NodeId, Service, Wall};
+use homing_base::{IdentityKey, NodeId, Wall};
 use homing_calls::CallLog;
 use homing_control::agent::{AgentHandle, blocking};
 use homing_core::audit::history::wire::Holdings;
 use homing_core::audit::history::{Link, Mark};
 use homing_core::audit::{Checkpoint, begun};
-use homing_core::{Answer, Command};
 use homing_home::config::{AuditSettings, Keeper, Settings};
 use homing_home::health::Health;
 use homing_home::home::Home;
@@ -33,6 +32,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::sleep;
 
 use self::exchange::Exchange;
+use super::appointees::Appointees;
 use super::{AuditLog, Recall, member_witnesses};
 
 /// How long a new log waits for an answer before it writes its first entry.
@@ -62,6 +62,7 @@ pub struct History {
     /// Carries requests and replies between agents and keepers.
     pub exchange: Arc<Exchange>,
     agent: AgentHandle,
+    appointees: Arc<Appointees>,
     health: Arc<Health>,
     config: AuditSettings,
     /// The carried fleets whose members it serves; empty for all.
@@ -97,6 +98,7 @@ impl History {
         let history = Arc::new(Self {
             exchange: Arc::new(exchange),
             agent: agent.clone(),
+            appointees: Arc::new(Appointees::load(home, &settings.audit, agent)),
             health: audit.backlog.health.clone(),
             key: audit.identity.clone(),
             home: home.clone(),
@@ -112,7 +114,7 @@ impl History {
             fleets: settings.relay.fleets.clone(),
         });
         agent.spawn(history.clone().serve(requests));
-        member_witnesses::spawn(audit, agent, &history.config.witnesses);
+        member_witnesses::spawn(audit, agent, &history.appointees, &history.config.witnesses);
         if !history.config.keepers.is_empty() || history.config.follows_fleet {
             agent.spawn(history.clone().upload(audit.head()));
             let (calls, history) = (calls.clone(), history.clone());
@@ -256,7 +258,11 @@ impl History {
 
     async fn linked_seed(&self, keeper: &Keeper) -> Option<NodeId> {
         let (now, name) = (self.agent.now(), keeper.peer.clone());
-        self.agent.query(move |agent| agent.linked_seed(now, name.as_ref())).await.ok()?
+        let seed = self.agent.query(move |it| it.linked_seed(now, name.as_ref())).await.ok()??;
+        match &keeper.peer {
+            Some(name) if self.appointees.means_another(name, seed).await => None,
+            _ => Some(seed),
+        }
     }
 
     async fn connect(&self, keeper: &Keeper) -> Result<NodeId, String> {
@@ -264,16 +270,7 @@ impl History {
             sleep(REACH_TIMEOUT).await;
             return Err("this agent is not linked to any relay".into());
         };
-        // No grant or policy excludes this service, and only the link is used.
-        let service = Service::CARD.parse().expect("a service name");
-        let command = Command::Connect { peer, service, timeout: REACH_TIMEOUT };
-        match self.agent.command(&keeper.name, command).await {
-            Ok(Answer::Connected { link: None, .. }) => {
-                Err(format!("{} is this agent itself", keeper.name))
-            }
-            Ok(Answer::Connected { peer, .. }) => Ok(peer),
-            Ok(other) => Err(format!("unexpected answer: {other:?}")),
-            Err(error) => Err(error.message.clone()),
-        }
+        let linked = self.appointees.link(&peer, REACH_TIMEOUT).await.map_err(|it| it.message)?;
+        linked.ok_or_else(|| format!("{} is this agent itself", keeper.name))
     }
 }

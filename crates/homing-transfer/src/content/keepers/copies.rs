@@ -416,7 +416,7 @@ impl Content {
         let names = || view.keepers.iter().map(|(id, _)| id.to_string()).collect();
         let keepers = self
             .keepers_of(name.as_str())
-            .unwrap_or_else(|| Keepers { names: names(), copies: None });
+            .unwrap_or_else(|| Keepers { names: names(), ..Keepers::default() });
         let is_over = (view.is_resting
             && view.is_withdrawn()
             && self.copies.forget_once_told(name.as_str(), &reference))

@@ -363,9 +363,10 @@ impl Content {
         let me = self.me;
         let own = self.dialer.agent.query(move |agent| agent.memberships(now, me)).await?;
         let mut groups = Vec::new();
-        for tag in version.keepers.tags() {
+        for (text, tag) in version.keepers.tags() {
             let is_among = own.iter().any(|entry| entry.membership.tags.contains(&tag.tag));
-            let mut group = self.group_of_tag(version, tag, &holders).await?;
+            let (members, _) = self.members_meant(&tag, version.keepers.meaning(text)).await?;
+            let mut group = self.group_of_tag(version, &tag, members, &holders)?;
             group.wanted -= usize::from(is_among);
             groups.push(Ok(group));
         }

@@ -1,9 +1,12 @@
 //! The list of a reference's keepers, as its owner gives it.
 
+use std::collections::BTreeMap;
+
 use homing_api::{ApiError, Code};
+use homing_base::Name;
 use homing_base::fleet::TagRef;
 use homing_control::agent::{peer_ref, tag_ref};
-use homing_core::io::{PeerRef, RosterEntry};
+use homing_core::io::{Meaning, PeerRef, RosterEntry};
 use homing_core::references::limits::KEEPERS_MAX;
 use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
@@ -18,6 +21,10 @@ pub struct Keepers {
     /// How many members of each tag must have a copy. Without a number, two do if they can.
     #[n(2)]
     pub copies: Option<u32>,
+    /// What each name and tag stood for. A list from version 0.4.0 does not say.
+    #[n(3)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub meanings: Option<BTreeMap<String, Meaning>>,
 }
 
 impl Keepers {
@@ -58,19 +65,29 @@ impl Keepers {
     pub(crate) fn includes(&self, entry: &RosterEntry) -> bool {
         let member = &entry.membership;
         let held = member.name.as_ref().filter(|_| entry.holds_name);
-        let has_tag = |it: TagRef| {
-            member.tags.contains(&it.tag) && it.fleet.is_none_or(|it| it == *member.fleet_name())
-        };
-        let is_meant = |text: &String| match peer_ref(text) {
-            Ok(PeerRef::NodeId(id)) => id == member.node_id(),
-            Ok(PeerRef::Name(name)) => held == Some(&name),
-            Ok(PeerRef::Member(it)) => held == Some(&it.member) && it.fleet == *member.fleet_name(),
-            _ => false,
-        };
-        self.tags().any(has_tag) || self.agents().any(is_meant)
+        let is_in = |fleet: Option<Name>| fleet.is_none_or(|it| it == *member.fleet_name());
+        let described = Meaning::of_member(member.fleet(), member.node_id(), &member.tags);
+        self.names.iter().any(|text| {
+            let is_named = match (tag_ref(text), peer_ref(text)) {
+                (Ok(Some(it)), _) => member.tags.contains(&it.tag) && is_in(it.fleet),
+                (_, Ok(PeerRef::NodeId(id))) => id == member.node_id(),
+                (_, Ok(PeerRef::Name(name))) => held == Some(&name),
+                (_, Ok(PeerRef::Member(it))) => held == Some(&it.member) && is_in(Some(it.fleet)),
+                _ => false,
+            };
+            match self.meaning(text) {
+                Some(it) => it.holder == described.holder || (is_named && it.passes_to(&described)),
+                None => is_named,
+            }
+        })
     }
 
-    pub(super) fn tags(&self) -> impl Iterator<Item = TagRef> {
-        self.names.iter().filter_map(|name| tag_ref(name).ok()?)
+    pub(super) fn meaning(&self, text: &str) -> Option<&Meaning> {
+        self.meanings.as_ref()?.get(text)
+    }
+
+    /// Lists the tags, each with its text.
+    pub(super) fn tags(&self) -> impl Iterator<Item = (&String, TagRef)> {
+        self.names.iter().filter_map(|name| Some((name, tag_ref(name).ok()??)))
     }
 }

@@ -3,6 +3,7 @@
 //! | file | job |
 //! |---|---|
 //! | `spread` | chooses keepers, and hands one version to them |
+//! | `meanings` | keeps each name and tag on a list with those whom its owner meant |
 //! | `copies` | an owner's count of real copies, and its upkeep |
 //! | `keeping` | a keeper takes versions, and replaces lost copies while the owner is away |
 //! | `full` | shows a keeper that has no room, on that host and on the administrator's |
@@ -17,6 +18,7 @@ mod copies;
 mod full;
 mod keeping;
 pub(super) mod list;
+mod meanings;
 mod recall;
 mod spread;
 pub(super) mod state;

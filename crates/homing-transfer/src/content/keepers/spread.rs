@@ -3,16 +3,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use bao_tree::blake3;
 use futures_util::future::join_all;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::fleet::TagRef;
 use homing_base::{ContentId, NodeId, Reference};
-use homing_control::agent::expect_answer;
-use homing_core::io::ReplicaHealth;
-use homing_core::{Answer, Command};
+use homing_core::io::{Replica, ReplicaHealth};
 use homing_streams::dialer::Callee;
 use homing_streams::streams::Stream;
 use tokio::time::timeout;
@@ -28,9 +25,6 @@ use crate::content::role::{Content, service};
 use crate::content::serve;
 use crate::content::store::versions::Label;
 use crate::content::wire::{Request, read_frame, write_frame};
-
-/// The time allowed for finding a tag's members.
-const TAG_LOOKUP_MAX: Duration = Duration::from_secs(5);
 
 /// One version of a reference, and who should keep it.
 #[derive(Clone, Debug)]
@@ -66,40 +60,46 @@ pub(super) struct Outcome {
 }
 
 impl Content {
-    /// Finds the present holder of each name, and the running members of each tag.
+    /// Finds the agent that each name was meant for, and the running members of each tag.
     pub(super) async fn groups(
         &self,
         version: &Version,
         preferred: &BTreeSet<NodeId>,
     ) -> Vec<Result<Group, ApiError>> {
+        let keepers = &version.keepers;
+        let mut meanings = keepers.meanings.clone().unwrap_or_default();
         let mut groups = Vec::new();
-        for name in version.keepers.agents() {
-            let holder = self.find_agent(name).await;
+        for name in keepers.agents() {
+            let found = self.agent_meant(name, keepers.meaning(name)).await;
+            let holder = found.map(|(holder, meaning)| {
+                meanings.extend(meaning.map(|it| (name.clone(), it)));
+                holder
+            });
             if holder.as_ref().ok() != Some(&version.owner) {
                 let group =
                     |it| Group { name: name.clone(), candidates: vec![it], wanted: 1, required: 1 };
                 groups.push(holder.map(group));
             }
         }
-        for tag in version.keepers.tags() {
-            groups.push(self.group_of_tag(version, tag, preferred).await);
+        for (text, tag) in keepers.tags() {
+            let found = self.members_meant(&tag, keepers.meaning(text)).await;
+            groups.push(found.and_then(|(members, meaning)| {
+                meanings.insert(text.clone(), meaning);
+                self.group_of_tag(version, &tag, members, preferred)
+            }));
         }
+        self.update_meanings(version, meanings).await;
         groups
     }
 
-    pub(super) async fn group_of_tag(
+    pub(super) fn group_of_tag(
         &self,
         version: &Version,
-        tag: TagRef,
+        tag: &TagRef,
+        members: Vec<Replica>,
         preferred: &BTreeSet<NodeId>,
     ) -> Result<Group, ApiError> {
         let name = tag.to_string();
-        let list = Command::Replicas { tag, service: Some(service()), timeout: TAG_LOOKUP_MAX };
-        expect_answer!(Answer::Replicas(members) = self.dialer.command(&name, list).await?);
-        if members.is_empty() {
-            return Err(ApiError::new(Code::NotFound, format!("no other member has {name}"))
-                .hint(format!("{HOMING} fleet members")));
-        }
         if let Some(copies) = version
             .keepers
             .copies

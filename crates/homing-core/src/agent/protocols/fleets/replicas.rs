@@ -122,6 +122,7 @@ impl Context<'_, FleetState> {
 
     /// Answers without a seed's list. While that is on its way, having no member proves nothing.
     fn list_known_replicas(&self, command: &ReplicaCommand) -> Outcome {
+        self.fleets.machine.check_tag(self.now, &command.tag)?;
         let known = self.list_replicas(command);
         let is_recent = |it: &Replica| !self.access(self.now, it.peer).is_away();
         let has_members = matches!(&known, Ok(Answer::Replicas(all)) if all.iter().any(is_recent));
@@ -154,6 +155,7 @@ impl Context<'_, FleetState> {
                 )),
             });
         }
+        machine.check_tag(now, tag)?;
         let mut replicas = BTreeMap::new();
         let mut denial = None;
         for id in machine.ids(tag.fleet.as_ref()) {
@@ -201,6 +203,8 @@ pub(crate) fn replica_changes(
         (peer, replica)
     };
     let (version, changed) = machine.changed_replicas(since);
+    // Only the command can say that the tag has become ambiguous.
+    let changed = changed.filter(|_| machine.check_tag(now, tag).is_ok());
     Changes { version, members: changed.map(|peers| peers.into_iter().map(current).collect()) }
 }
 

@@ -16,7 +16,6 @@ use crate::agent::access::built_in;
 use crate::agent::authorization::{Call, Gate};
 use crate::agent::change::Change;
 use crate::agent::context::{Context, Outcome, Part};
-use crate::agent::naming;
 use crate::agent::state::{Setup, State};
 use crate::agent::touched::{Partners, Review};
 use crate::io::{
@@ -236,8 +235,8 @@ impl Context<'_, MailState> {
         self.access(now, peer).on_return().outgoing(&built_in(Service::MESSAGE)).check()?;
         // Earlier messages to the name go first.
         self.follow_names();
-        let name = naming::member_name(self, reference, peer);
-        let sent = self.own().machine.send_by_name(now, peer, name, draft);
+        let addressee = self.addressee(reference, peer, draft.tag.as_ref());
+        let sent = self.own().machine.send_to(now, peer, addressee, draft);
         self.pump();
         Ok(Answer::Sent { peer, id: sent.map_err(failure)? })
     }

@@ -1,18 +1,18 @@
-//! Lets a message that was sent to a member's name follow that name to its next holder.
+//! Lets a message that was sent to a member's name follow that name to its replacement.
 //!
 //! A relay announces the holders of the names that this agent has asked about. A new link to it knows
 //! of no earlier question, so the fleet's part asks about [`MailState::awaited_names`] again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use homing_base::fleet::MemberName;
+use homing_base::fleet::{MemberName, TagRef};
 use homing_base::{Name, NodeId, Service};
 
 use super::MailState;
 use crate::agent::access::built_in;
 use crate::agent::context::Context;
-use crate::agent::naming;
-use crate::io::PeerRef;
+use crate::agent::{meanings, naming};
+use crate::io::{Addressee, Outgoing, PeerRef, Placement};
 
 impl MailState {
     /// Lists the names that undelivered messages would follow.
@@ -22,6 +22,21 @@ impl MailState {
 }
 
 impl Context<'_, MailState> {
+    /// Returns what a message for `peer` is sent to, if that can mean another member later.
+    pub(super) fn addressee(
+        &self,
+        reference: &PeerRef,
+        peer: NodeId,
+        tag: Option<&TagRef>,
+    ) -> Option<Addressee> {
+        if let Some(tag) = tag {
+            return Some(Addressee::Tag(tag.clone(), meanings::fleet_of_tag(self, tag, peer)));
+        }
+        let name = naming::member_name(self, reference, peer)?;
+        let meaning = self.fleets.machine.meanings_of(Some(&name.fleet), peer).pop();
+        Some(Addressee::Name(name, meaning))
+    }
+
     /// Moves the messages whose name has a new holder, if a name may have changed hands.
     pub(super) fn follow_names(&mut self) {
         if !std::mem::take(&mut self.own().are_holders_stale) {
@@ -31,7 +46,8 @@ impl Context<'_, MailState> {
         let mut moves = Vec::new();
         for (name, message) in self.mail.machine.named() {
             let holder = *holders.entry(name).or_insert_with(|| self.permitted_holder(name));
-            moves.extend(holder.filter(|it| *it != message.to).map(|it| (message.parcel.id, it)));
+            let next = holder.filter(|it| *it != message.to && self.may_inherit(message, *it));
+            moves.extend(next.map(|it| (message.parcel.id, it)));
         }
         if moves.is_empty() {
             return;
@@ -39,6 +55,17 @@ impl Context<'_, MailState> {
         let now = self.now;
         self.own().machine.redirect_all(now, moves);
         self.pump();
+    }
+
+    /// Returns whether the holder of a name has the tags that a message's recipient had, or has.
+    fn may_inherit(&self, message: &Outgoing, holder: NodeId) -> bool {
+        let Placement::Movable(Addressee::Name(name, saved)) = &message.placement else {
+            return false;
+        };
+        let describe = |peer| self.fleets.machine.meanings_of(Some(&name.fleet), peer).pop();
+        let Some(holder) = describe(holder) else { return false };
+        let meant: Vec<_> = saved.iter().cloned().chain(describe(message.to)).collect();
+        meant.is_empty() || meant.iter().any(|it| it.passes_to(&holder))
     }
 
     /// Returns whether a member has no link, and another holds its name.
