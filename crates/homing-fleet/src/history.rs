@@ -97,7 +97,7 @@ impl Admin<'_> {
 
 impl Keyring {
     /// Reads the stored policies. They are only a convenience, so a damaged file counts as empty.
-    fn policies(&self, fleet: &Name) -> Vec<Notice> {
+    pub(crate) fn policies(&self, fleet: &Name) -> Vec<Notice> {
         let text = text_file::read(&self.file(fleet, POLICIES), POLICIES_BYTES_MAX).ok();
         text.and_then(|text| update::decode(&text).ok()).unwrap_or_default()
     }

@@ -3,15 +3,16 @@
 use homing_api::documents::{FleetMember, FleetPolicy, PolicyRule, PolicyVerdict, TestPolicy};
 use homing_api::fleets::{FleetChange, SetPolicy};
 use homing_api::{ApiError, Code, HOMING, Schema};
-use homing_base::fleet::{Action, Ledger, Policy, Rule, Selector};
+use homing_base::fleet::{Action, Ledger, Notice, Policy, Rule, Selector};
 use homing_base::permit::ExampleRequest;
 use homing_base::{Name, NodeId, Service};
-use homing_home::identity_file;
 use homing_system::boxed;
 
 use crate::admin::Admin;
 use crate::invitations::tag;
 use crate::keyring::{self, POLICY};
+use crate::losses::is_dismissed;
+use crate::policy_conflict::{brings_back, ignores};
 use crate::policy_review::PolicyReview;
 use crate::policy_tests::{Known, Subject};
 use crate::{policy_conflict, policy_file};
@@ -23,7 +24,59 @@ impl Admin<'_> {
     pub async fn show_policy(&self, fleet: Option<&str>) -> Result<FleetPolicy, ApiError> {
         let ledger = self.ledger(fleet).await?;
         let (version, policy) = current(&ledger)?;
+        if self.keyring.public_key(&ledger).is_some() {
+            // A copy of this version may come back after another administrator has replaced it.
+            let _ = self.keyring.remember_policies(&ledger);
+        }
         Ok(self.document(ledger.name(), version, policy))
+    }
+
+    /// Hears from the fleet now, however recently it has answered.
+    #[boxed]
+    #[doc(hidden)]
+    pub async fn hear_again(&self, fleet: Option<&str>) -> Result<Ledger, ApiError> {
+        self.hearings.lock().clear();
+        let mut ledger = self.ledger(fleet).await?;
+        self.hear(&mut ledger).await?;
+        Ok(ledger)
+    }
+
+    /// Describes what `draft` changes, if it undoes what was signed elsewhere since the last policy
+    /// from here. It then probably comes from an outdated file.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn undone_by(&self, ledger: &Ledger, draft: &Policy) -> Option<String> {
+        let (notice, (_, current)) = ledger.policy_notice().zip(ledger.policy())?;
+        if !self.has_foreign_policy(ledger) || is_dismissed(ledger, notice.signer()) {
+            return None;
+        }
+        let own = self.written(ledger.name()).map(|(_, policy)| policy);
+        let seen = self.keyring.policies(ledger.name());
+        let seen = seen.iter().rev().filter_map(|it| Some(it.policy()?.1));
+        let mut since = seen.take_while(|it| Some(*it) != own.as_ref()).chain(&own);
+        // With the same key, it may be one administrator who has restored a backup.
+        let is_other_key = self.keyring.public_key(ledger) != Some(notice.signer());
+        let is_undone = since.any(|earlier| {
+            brings_back(draft, earlier, current)
+                || (is_other_key && ignores(draft, earlier, current))
+        });
+        policy_conflict::replacement(ledger, notice, draft).filter(|_| is_undone)
+    }
+
+    /// Returns whether the current policy was signed elsewhere, even if with the same key.
+    fn has_foreign_policy(&self, ledger: &Ledger) -> bool {
+        match self.written(ledger.name()) {
+            Some((_, own)) => ledger.policy().is_some_and(|(_, current)| *current != own),
+            None => ledger.policy_notice().map(Notice::signer) != self.keyring.public_key(ledger),
+        }
+    }
+
+    /// Returns the policy that was last set here, with its text.
+    fn written(&self, fleet: &Name) -> Option<(String, Policy)> {
+        let path = self.keyring.file(fleet, POLICY);
+        let text = homing_system::text_file::read(&path, policy_file::BYTES_MAX).ok()?;
+        let policy = policy_file::parse(&text).ok()?;
+        Some((text, policy))
     }
 
     /// Lists the policies that lost a conflict with the current one, oldest first.
@@ -36,9 +89,7 @@ impl Admin<'_> {
     }
 
     fn document(&self, fleet: &Name, version: u32, policy: &Policy) -> FleetPolicy {
-        let path = self.keyring.file(fleet, POLICY);
-        let source = homing_system::text_file::read(&path, policy_file::BYTES_MAX).ok();
-        let source = source.filter(|text| policy_file::parse(text).is_ok_and(|p| p == *policy));
+        let source = self.written(fleet).filter(|(_, own)| own == policy).map(|(text, _)| text);
         FleetPolicy {
             schema: Schema::new(),
             fleet: fleet.clone(),
@@ -68,8 +119,9 @@ impl Admin<'_> {
         }
         if let Some(ledger) = ledger.filter(|_| is_draft) {
             review.check_administrators(&policy, &members);
-            if let Ok(key) = identity_file::load(&self.keyring.key_file(ledger.name())) {
-                review.warnings.extend(policy_conflict::discarded(ledger, key.public(), &policy));
+            if self.keyring.public_key(ledger).is_some() {
+                let is_foreign = self.has_foreign_policy(ledger);
+                review.warnings.extend(policy_conflict::discarded(ledger, is_foreign, &policy));
             }
         }
         Ok((policy, review))

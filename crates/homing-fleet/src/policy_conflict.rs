@@ -1,7 +1,6 @@
 //! Describes what is lost when one policy takes the place of another.
 
 use homing_api::words;
-use homing_base::PublicKey;
 use homing_base::fleet::{Ledger, Notice, Policy, short_key};
 
 /// The most differences that one message spells out.
@@ -12,7 +11,8 @@ const SHOWN_MAX: usize = 3;
 pub fn describe_conflict(ledger: &Ledger) -> Option<String> {
     let (winner, (_, current)) = ledger.policy_notice().zip(ledger.policy())?;
     let describe = |lost: &Notice| {
-        let losses = losses(lost, current).map(|list| format!(", and drops: {list}"));
+        let losses = lost.policy().and_then(|(_, lost)| quote(&missing(lost, current)));
+        let losses = losses.map(|list| format!(", and drops: {list}"));
         format!(
             "{} overrides {} without having seen it{}",
             title(ledger, winner),
@@ -24,14 +24,33 @@ pub fn describe_conflict(ledger: &Ledger) -> Option<String> {
     (!conflicts.is_empty()).then(|| conflicts.join("; "))
 }
 
-/// Lists what `signer` would discard of other signers' policies by signing `draft`.
-pub(crate) fn discarded(ledger: &Ledger, signer: PublicKey, draft: &Policy) -> Vec<String> {
-    let current = ledger.policy_notice().filter(|notice| notice.signer() != signer);
-    let describe = |notice: &Notice| {
-        let (title, losses) = (title(ledger, notice), losses(notice, draft)?);
-        Some(format!("this policy replaces {title}, and drops: {losses}"))
-    };
-    current.into_iter().chain(ledger.overridden_policies()).filter_map(describe).collect()
+/// Lists what signing `draft` would change in other administrators' policies.
+pub(crate) fn discarded(ledger: &Ledger, is_foreign: bool, draft: &Policy) -> Vec<String> {
+    let current = ledger.policy_notice().filter(|_| is_foreign);
+    let all = current.into_iter().chain(ledger.overridden_policies());
+    all.filter_map(|notice| replacement(ledger, notice, draft)).collect()
+}
+
+/// Says what `draft` drops from a signed policy and adds to it, unless they are the same.
+pub(crate) fn replacement(ledger: &Ledger, notice: &Notice, draft: &Policy) -> Option<String> {
+    let (_, signed) = notice.policy().filter(|(_, it)| *it != draft)?;
+    let mut text = format!("this policy replaces {}", title(ledger, notice));
+    for (verb, parts) in [("drops", missing(signed, draft)), ("adds", missing(draft, signed))] {
+        text.extend(quote(&parts).map(|list| format!(", and {verb}: {list}")));
+    }
+    Some(text)
+}
+
+/// Returns whether `draft` is `earlier`, or brings back a rule that `current` has taken out of it.
+pub(crate) fn brings_back(draft: &Policy, earlier: &Policy, current: &Policy) -> bool {
+    let is_back = |rule| !current.rules.contains(rule) && draft.rules.contains(rule);
+    draft == earlier || earlier.rules.iter().any(is_back)
+}
+
+/// Returns whether `draft` lacks all that `current` has added to `earlier`, as a copy of that would.
+pub(crate) fn ignores(draft: &Policy, earlier: &Policy, current: &Policy) -> bool {
+    let (added, dropped) = (missing(current, earlier), missing(current, draft));
+    !added.is_empty() && added.iter().all(|part| dropped.contains(part))
 }
 
 fn title(ledger: &Ledger, notice: &Notice) -> String {
@@ -44,15 +63,17 @@ fn title(ledger: &Ledger, notice: &Notice) -> String {
     format!("version {version} by {signer} ({})", notice.issued())
 }
 
-/// Lists the parts of an earlier policy that `next` does not have.
-fn losses(earlier: &Notice, next: &Policy) -> Option<String> {
-    let (_, earlier) = earlier.policy()?;
-    let default = (earlier.default != next.default).then(|| format!("default {}", earlier.default));
-    let groups = earlier.groups.iter().filter(|(name, set)| next.groups.get(*name) != Some(*set));
+/// Lists the parts of `policy` that `other` does not have.
+fn missing(policy: &Policy, other: &Policy) -> Vec<String> {
+    let default = (policy.default != other.default).then(|| format!("default {}", policy.default));
+    let groups = policy.groups.iter().filter(|(name, set)| other.groups.get(*name) != Some(*set));
     let groups = groups.map(|(name, set)| format!("group {name} = {set}"));
-    let kept: Vec<_> = next.rules.iter().map(ToString::to_string).collect();
-    let rules = earlier.rules.iter().map(ToString::to_string).filter(|rule| !kept.contains(rule));
-    let all: Vec<_> = default.into_iter().chain(groups).chain(rules).collect();
-    let shown = words::abridged(all.iter().map(|s| format!("\"{s:.120}\"")), SHOWN_MAX);
+    let kept: Vec<_> = other.rules.iter().map(ToString::to_string).collect();
+    let rules = policy.rules.iter().map(ToString::to_string).filter(|rule| !kept.contains(rule));
+    default.into_iter().chain(groups).chain(rules).collect()
+}
+
+fn quote(parts: &[String]) -> Option<String> {
+    let shown = words::abridged(parts.iter().map(|s| format!("\"{s:.120}\"")), SHOWN_MAX);
     (!shown.is_empty()).then(|| shown.join(", "))
 }

@@ -213,6 +213,8 @@ pub(super) enum PolicyCommand {
         /// Its version, from `homing fleet log` [default: the one before the current]
         #[arg(value_name = "VERSION")]
         number: Option<u32>,
+        #[command(flatten)]
+        ask: YesFlag,
     },
     /// Edit the policy in $VISUAL or $EDITOR, then sign and publish it
     #[command(after_help = help_text!("fleet-policy-edit"))]
@@ -222,6 +224,8 @@ pub(super) enum PolicyCommand {
     Set {
         /// The file, or - for standard input
         file: PathBuf,
+        #[command(flatten)]
+        ask: YesFlag,
     },
     /// Check a policy for errors and likely mistakes, and run its tests
     #[command(after_help = help_text!("fleet-policy-check"))]

@@ -18,7 +18,7 @@ use serde_json::json;
 use super::args::PolicyCommand;
 use super::report::report;
 use super::{Context, history, read_input};
-use crate::commands::{OK, Outcome};
+use crate::commands::{OK, Outcome, prompt};
 use crate::render::words;
 
 pub(super) async fn run(context: &Context<'_>, command: PolicyCommand) -> Outcome {
@@ -26,11 +26,11 @@ pub(super) async fn run(context: &Context<'_>, command: PolicyCommand) -> Outcom
         PolicyCommand::Show { at: Some(version), .. } => {
             history::show_policy(context, version).await
         }
-        PolicyCommand::Revert { number } => revert(context, number).await,
+        PolicyCommand::Revert { number, ask } => revert(context, number, ask.yes).await,
         PolicyCommand::Show { overridden: false, .. } => show(context).await,
         PolicyCommand::Show { overridden: true, .. } => show_overridden(context).await,
         PolicyCommand::Edit(_) => edit(context).await,
-        PolicyCommand::Set { file } => set(context, &file).await,
+        PolicyCommand::Set { file, ask } => sign(context, read(&file)?, None, ask.yes).await,
         PolicyCommand::Check { file } => check(context, file).await,
         PolicyCommand::Test { from, to, service, policy, tool, method, path } => {
             let policy = policy.as_deref().map(read).transpose()?;
@@ -84,21 +84,38 @@ struct PolicyChange<'a> {
     review: &'a PolicyReview,
 }
 
-async fn set(context: &Context<'_>, file: &Path) -> Outcome {
-    sign(context, read(file)?, None).await
-}
-
 /// An earlier policy is reviewed like a new one, because members have changed since it was written.
-async fn revert(context: &Context<'_>, version: Option<u32>) -> Outcome {
+async fn revert(context: &Context<'_>, version: Option<u32>, yes: bool) -> Outcome {
     let (version, text) = context.admin.earlier_policy(context.fleet.as_deref(), version).await?;
-    sign(context, text, Some(version)).await
+    sign(context, text, Some(version), yes).await
 }
 
-async fn sign(context: &Context<'_>, text: String, earlier_version: Option<u32>) -> Outcome {
+/// Asks before another administrator's change is undone, or fails if nobody can be asked.
+fn confirm_undoing(fleet: &Name, undone: &str) -> Result<(), ApiError> {
+    if prompt::is_possible() {
+        return prompt::confirm(&format!("{undone}. Undo that administrator's change?"));
+    }
+    Err(ApiError::new(Code::WouldUndo, "this would undo another administrator's change")
+        .why(undone)
+        .hint(format!(
+            "start from the current policy: {HOMING} fleet policy edit {fleet}; or add --yes"
+        )))
+}
+
+async fn sign(
+    context: &Context<'_>,
+    text: String,
+    earlier_version: Option<u32>,
+    yes: bool,
+) -> Outcome {
     let request = SetPolicy { fleet: context.fleet.clone(), policy: text };
-    let ledger = context.admin.ledger(context.fleet.as_deref()).await?;
+    policy_file::parse(&request.policy)?;
+    let ledger = context.admin.hear_again(context.fleet.as_deref()).await?;
     let (policy, mut review) =
         context.admin.review_policy(Some(&ledger), &request.policy, true).await?;
+    if !yes && let Some(undone) = context.admin.undone_by(&ledger, &policy) {
+        confirm_undoing(ledger.name(), &undone)?;
+    }
     let change = context.admin.set_policy(&request).await?;
     add_exceptions(context, ledger.name(), false, &mut review).await;
     if context.session.out.format.is_json() {
@@ -142,18 +159,19 @@ fn remarks(review: &PolicyReview) -> impl Iterator<Item = String> {
 
 async fn edit(context: &Context<'_>) -> Outcome {
     let fleet = context.fleet.as_deref();
-    context.admin.require_key(fleet).await?;
+    context.admin.hear_again(fleet).await?;
     let before = context.admin.show_policy(fleet).await?;
     let draft = tempfile::Builder::new().prefix("policy-").suffix(".toml").tempfile();
     let draft = draft.and_then(|draft| std::fs::write(&draft, &before.text).map(|()| draft));
     let mut draft = draft.map_err(|error| cannot_edit(error.to_string()))?;
     run_editor(draft.path())?;
     let saved = async {
+        context.admin.hear_again(fleet).await?;
         if context.admin.show_policy(fleet).await? != before {
             let message = "the policy was changed while you were editing it";
             return Err(ApiError::new(Code::StaleSequence, message));
         }
-        set(context, draft.path()).await
+        sign(context, read(draft.path())?, None, true).await
     };
     saved.await.map_err(|error| {
         draft.disable_cleanup(true);
