@@ -13,11 +13,11 @@ use homing_core::io::RosterEntry;
 use homing_system::{boxed, spelling};
 
 use crate::admin::Admin;
-use crate::clock;
 use crate::desk::client::Silence;
 use crate::hearing::key_refused;
 use crate::invitations::tags;
 use crate::renaming::Renaming;
+use crate::{clock, free_names};
 
 /// How long a running member may take to use a confirmation.
 const ADOPTION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -103,7 +103,13 @@ impl Admin<'_> {
             signer.make_room();
             signer.ledger.insert(clock::wall(), reassignment)
         })?;
-        Ok(FleetChange { changed: true, ..self.publish(&ledger).await? })
+        let change = FleetChange { changed: true, ..self.publish(&ledger).await? };
+        if let Some(old) = member.membership.name.as_ref()
+            && name.as_ref().is_some_and(|new| new != old)
+        {
+            self.delivery.lock().notes.extend(free_names::after_rename(&ledger, old));
+        }
+        Ok(change)
     }
 
     /// Signs the confirmations with which the members of a delegate outlast its dismissal.

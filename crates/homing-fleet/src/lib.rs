@@ -27,6 +27,7 @@ mod early_notices;
 mod fast_clock;
 pub mod fleet_pass;
 mod folded;
+mod free_names;
 mod hearing;
 mod history;
 mod imports;

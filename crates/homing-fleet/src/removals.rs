@@ -19,7 +19,11 @@ use homing_system::boxed;
 use crate::admin::{Admin, is_prefix, only};
 use crate::invitations::{Named, closure, members_of};
 use crate::losses::is_dismissed;
+use crate::policy_tests::Subject;
 use crate::{clock, roster};
+
+/// The members that a warning names when their delegate is revoked.
+const KEPT_NAMED_MAX: usize = 20;
 
 /// A change that has been worked out, and that [`Admin::carry_out`] signs.
 #[derive(Debug)]
@@ -32,6 +36,9 @@ pub struct Plan {
     pub knows_members: bool,
     /// What else the change does or fails to do, one sentence each.
     pub warnings: Vec<String>,
+    /// Whether a name to which the policy gives access can pass to a member with other tags.
+    #[doc(hidden)]
+    pub frees_names: bool,
     pub(crate) ledger: Ledger,
     pub(crate) retained: Vec<NoticeId>,
     pub(crate) retires: Option<Retired>,
@@ -98,6 +105,7 @@ impl Admin<'_> {
         plan.invitation = open.map(|key| key.to_string());
         plan.end_counted_members(&roster);
         plan.end_roles(&roster, None);
+        self.warn_of_freed_names(&mut plan, &roster, None).await;
         Ok(plan)
     }
 
@@ -156,6 +164,7 @@ impl Admin<'_> {
             plan.bodies.push(Body::Revocation { invitation: key });
         }
         plan.end_roles(&roster, Some(key));
+        self.warn_of_freed_names(&mut plan, &roster, Some(key)).await;
         if !roster.complete {
             plan.warn_of_unknown_counters(key);
         }
@@ -182,6 +191,7 @@ impl Admin<'_> {
         let mut plan = Plan::new(ledger, &roster);
         plan.adoptions = self.adoptions(&plan.ledger, &entries, key)?;
         plan.dismiss(&roster, &entries, key);
+        plan.name_adopted(&roster);
         Ok(plan)
     }
 
@@ -259,6 +269,7 @@ impl Plan {
             closed: Vec::new(),
             knows_members: roster.complete,
             warnings: Vec::new(),
+            frees_names: false,
             ledger,
             retained: Vec::new(),
             retires: None,
@@ -336,6 +347,22 @@ impl Plan {
             self.warnings.push(format!(
                 "a revoked delegate signed the current policy, which stays in force; review it: \
                  {HOMING} fleet policy show {fleet}"
+            ));
+        }
+    }
+
+    /// Names the members that stay, because the delegate's own machine is usually among them.
+    fn name_adopted(&mut self, roster: &FleetMembers) {
+        let kept = self.adoptions.iter().filter_map(|it| it.invitation()?.confirmed());
+        let kept: BTreeSet<_> = kept.map(|key| key.node_id()).collect();
+        let members = roster.members.iter().filter(|it| kept.contains(&it.node_id));
+        let labels: Vec<_> = members.map(|it| Subject::of_member(it).label).collect();
+        if !labels.is_empty() {
+            self.warnings.push(format!(
+                "these members keep their access: {}; remove any that the delegate's holder runs: \
+                 {HOMING} fleet remove NAME --fleet {}",
+                words::abridged(labels.into_iter(), KEPT_NAMED_MAX).join(", "),
+                self.ledger.name()
             ));
         }
     }

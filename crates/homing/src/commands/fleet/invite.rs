@@ -53,6 +53,11 @@ pub(super) async fn run(context: &Context<'_>, args: InviteArgs) -> Outcome {
         context
             .advise(&format!("note: added relay {relay} to fleet {fleet}; all members may use it"));
     }
+    if request.name.is_none() {
+        for text in context.admin.free_names(&ledger).await {
+            context.advise(&format!("note: {text}"));
+        }
+    }
     let token = startup::parse_token(&invited.token)?;
     let is_confirming_here = context.daemon.is_some() && context.has_own_keys;
     if let Some(note) =

@@ -38,7 +38,7 @@ pub(super) async fn remove(context: &Context<'_>, agents: Vec<String>, yes: bool
         _ => format!("removed {members}"),
     };
     let question = format!("remove {members} from fleet {}?", plan.ledger().name());
-    let asks = !yes && (count > 1 || !plan.closed.is_empty());
+    let asks = !yes && (count > 1 || !plan.closed.is_empty() || plan.frees_names);
     let change = carry_out(context, &plan, asks.then_some(&question), &what).await?;
     crate::commands::trust::report_outliving(context.session, &change.removed).await;
     if let [id] = change.removed[..] {
@@ -111,7 +111,8 @@ pub(super) async fn revoke(
     let choice = if is_delegate { " (--keep-members keeps them)" } else { "" };
     let fleet = plan.ledger().name();
     let question = format!("revoke it, and remove {members} from fleet {fleet}{choice}?");
-    let asks = !yes && (plan.removed.len() > 1 || !plan.closed.is_empty() || !plan.knows_members);
+    let has_effects = plan.removed.len() > 1 || !plan.closed.is_empty() || plan.frees_names;
+    let asks = !yes && (has_effects || !plan.knows_members);
     let what = format!("revoked, which removes {members}");
     carry_out(context, &plan, asks.then_some(&question), &what).await?;
     Ok(OK)
