@@ -19,7 +19,10 @@ pub fn of_roster(
     paused: &BTreeSet<(NodeId, Service)>,
 ) -> Vec<FleetService> {
     let mut offers = BTreeMap::<_, Vec<ServiceReplica>>::new();
-    for entry in roster {
+    // A host that has stopped and lost its name has been replaced.
+    let is_replaced =
+        |it: &&RosterEntry| !it.presence.online && !it.holds_name && it.membership.name.is_some();
+    for entry in roster.iter().filter(|it| !is_replaced(it)) {
         let tags: BTreeSet<_> = entry.membership.tags.iter().collect();
         // Without a tag, no call can go to another member in its place.
         let alone = tags.is_empty().then(|| (&entry.membership.name, entry.membership.node_id()));

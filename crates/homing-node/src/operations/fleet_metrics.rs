@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use homing_api::ApiError;
+use homing_api::documents::FleetMember;
 use homing_base::fleet::limits::NEVER;
 use homing_base::fleet::short_key;
 use homing_core::io::{Ending, FleetView};
@@ -22,7 +23,10 @@ impl Node {
             let all = members.iter().map(|(member, _)| member);
             let mut all = all.filter(|member| member.membership.fleet_id == id).peekable();
             all.peek().filter(|_| fleet.administered)?;
-            Some(all.filter(|member| member.online || !only_online).count() as u64)
+            // A host that has been replaced holds no name, and is not expected back.
+            let is_expected =
+                |member: &FleetMember| !only_online && member.membership.name.is_some();
+            Some(all.filter(|member| member.online || is_expected(member)).count() as u64)
         };
         let mut gauge = |name, about, value: &dyn Fn(&FleetView) -> Option<u64>| {
             text.head(name, "gauge", about);
@@ -30,7 +34,9 @@ impl Node {
                 text.sample(name, &[("fleet", fleet.ledger.name().as_str())], value);
             }
         };
-        gauge("fleet_members", "Members of the fleet.", &|fleet| count(fleet, false));
+        gauge("fleet_members", "Members that are connected or hold a name.", &|fleet| {
+            count(fleet, false)
+        });
         gauge("fleet_members_online", "Members that are connected.", &|fleet| count(fleet, true));
         gauge("fleet_member", "1 while this agent's membership is valid.", &|fleet| {
             Some(fleet.validity.as_ref()?.is_ok().into())
