@@ -20,6 +20,7 @@ mod limits;
 mod load;
 mod losses;
 mod lost_relays;
+mod meanings;
 mod members;
 mod messages;
 mod mixed_upkeep;

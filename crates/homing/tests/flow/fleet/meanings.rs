@@ -1,0 +1,190 @@
+//! What was given to a name or a tag stays with those who were meant.
+
+use homing_testing::until;
+use serde_json::Value;
+
+use super::checkpoints::{Lab, has_whole};
+use super::{Fleet, LOOPBACK, expose_echo, invite, member, ping, said, set_policy, text, write};
+use crate::support::{Home, agent, binary};
+
+fn holders(reference: &Value) -> Vec<String> {
+    let keepers = reference["keepers"].as_array().unwrap().iter();
+    let holding = keepers.filter(|it| !it["holds_until"].is_null());
+    holding.map(|it| text(&it["peer"]["node_id"])).collect()
+}
+
+fn has_message(home: &Home) -> bool {
+    home.run(&["recv", "--peek"]).stdout.contains("private")
+}
+
+fn rules(callers: &[&str]) -> String {
+    let rule = |from| format!("[[rule]]\nfrom = '{from}'\nto = '*'\nservices = ['*']\n");
+    format!("default = 'deny'\n{}", callers.iter().map(rule).collect::<String>())
+}
+
+#[test]
+fn a_second_fleet_gets_nothing_that_was_meant_for_the_first() {
+    let mut lab = Lab::new();
+    let mut store = lab.member("store", "store");
+    let own = [store.node_id()];
+    let save = |lab: &Lab, step| {
+        let by_name =
+            ["publish", "named", "--file", &lab.save(step), "--keepers", "store", "--wait"];
+        assert_eq!(holders(&lab.trainer.json(&by_name)), own);
+        lab.publish(step, &["--keepers", "tag:store", "--wait"])
+    };
+    save(&lab, 1);
+    store.kill();
+    lab.trainer.json(&["send", "tag:store", "private"]);
+
+    let boss = agent("boss", &lab.fleet.url);
+    boss.json(&["fleet", "create", "client"]);
+    let token = |tag| text(&boss.json(&["fleet", "invite", "client", "--tag", tag])["token"]);
+    let theirs = member("store", &token("store"));
+    lab.trainer.json(&["fleet", "join", &token("visitor")]);
+    ping(&lab.trainer, "tag:store.client");
+    for command in [&["ping", "tag:store", "-c", "1"][..], &["send", "tag:store", "hello"]] {
+        let error = lab.trainer.until_error(command, "ambiguous_name");
+        assert!(text(&error["hint"]).contains("tag:store.research"), "{error}");
+    }
+
+    lab.trainer.kill();
+    lab.trainer.start(&LOOPBACK);
+    ping(&lab.trainer, "tag:store.client");
+    store.start(&LOOPBACK);
+    until("the message arrives", || has_message(&store));
+    ping(&lab.trainer, "tag:store.research");
+    let saved = save(&lab, 2);
+    assert_eq!(holders(&saved), own);
+    assert!(!has_whole(&theirs, &saved));
+    assert!(!has_message(&theirs));
+}
+
+#[test]
+fn a_keepers_name_passes_to_its_replacement_and_to_no_guest() {
+    let lab = Lab::new();
+    let admin = &lab.fleet.admin;
+    let flags = ["--keepers", "store", "--wait"];
+    let until_held_by = |home: &Home| {
+        let id = home.node_id();
+        lab.trainer.until_json(&["resolve", "store.research"], |it| it.to_string().contains(&id));
+    };
+    let mut first = lab.member("store", "store");
+    lab.publish(1, &flags);
+    first.kill();
+    admin.json(&["fleet", "remove", "store"]);
+    let mut second = lab.member("store", "store");
+    until_held_by(&second);
+    assert_eq!(holders(&lab.publish(2, &flags)), [second.node_id()]);
+
+    admin.json(&["fleet", "rename", "store", "archive"]);
+    let guest = lab.member("store", "guest");
+    until_held_by(&guest);
+    assert_eq!(holders(&lab.publish(3, &flags)), [second.node_id()]);
+
+    second.kill();
+    admin.json(&["fleet", "remove", "archive"]);
+    let save = ["publish", "model", "--file", &lab.save(4), "--keepers", "store"];
+    let error = lab.trainer.until_error(&save, "name_taken");
+    assert!(text(&error["hint"]).contains(&guest.node_id()), "{error}");
+    assert_eq!(guest.json(&["content", "list"])["items"], serde_json::json!([]));
+}
+
+#[test]
+fn a_guest_with_a_freed_name_gets_neither_messages_nor_the_audit_log() {
+    let Fleet { admin, .. } = &Fleet::new();
+    let start = |token: &str| {
+        let mut home = Home::new();
+        let flags = ["--hostname", "vault", "--join", token, "--set", "audit.keep=true"];
+        home.start(&[&flags[..], &LOOPBACK[..]].concat());
+        home
+    };
+    let token = invite(admin, &["--tag", "vault"]);
+    let mut vault = start(&token);
+    let mut worker = Home::new();
+    let join = invite(admin, &["--tag", "worker"]);
+    let flags = ["--hostname", "worker", "--join", &join, "--set", "audit.keepers=vault"];
+    let flags = [&flags[..], &LOOPBACK[..]].concat();
+    worker.start(&flags);
+    until("the log keeper is known", || worker.path("appointees.json").exists());
+    vault.kill();
+    // On the old link, the message would count as one that may have arrived.
+    worker.kill();
+    worker.start(&flags);
+    worker.json(&["send", "vault", "private"]);
+    admin.json(&["fleet", "remove", "vault"]);
+
+    let mut guest = start(&invite(admin, &["--tag", "guest"]));
+    worker.kill();
+    worker.start(&flags);
+    ping(&worker, "vault.research");
+    worker.until_json(&["status"], |it| it.to_string().contains("has passed to another agent"));
+    assert!(!has_message(&guest));
+    guest.kill();
+    admin.json(&["fleet", "remove", "vault"]);
+    let replacement = start(&token);
+    until("the message arrives", || has_message(&replacement));
+}
+
+#[test]
+fn a_replaced_host_is_neither_a_replica_nor_a_missing_member() {
+    let Fleet { admin, .. } = &Fleet::new();
+    let token = invite(admin, &[]);
+    let mut first = member("db", &token);
+    expose_echo(&first, &["sql"]);
+    admin.until_json(&["services"], |list| list.to_string().contains(&first.node_id()));
+    let id = first.node_id();
+    first.kill();
+    let second = member("db", &token);
+    expose_echo(&second, &["sql"]);
+    admin.until_json(&["services"], |list| {
+        list.to_string().contains(&second.node_id()) && !list.to_string().contains(&id)
+    });
+    let count = "homing_fleet_members{fleet=\"research\"} 2";
+    until("two members are counted", || admin.run(&["metrics"]).stdout.contains(count));
+}
+
+#[test]
+fn commands_say_which_rules_a_free_name_carries() {
+    let Fleet { admin, .. } = &Fleet::new();
+    let token = invite(admin, &["--tag", "ci"]);
+    let _builder = member("builder", &token);
+    super::until_members(admin, 2);
+    set_policy(
+        admin,
+        &rules(&["tag:admin", "builder"]).replace("'builder'", "['builder', 'mason']"),
+    );
+    let renamed = said(admin, &["fleet", "rename", "builder", "mason"]);
+    assert!(renamed.contains("names builder") && renamed.contains("gains rule 2"), "{renamed}");
+    let removed = admin.json(&["fleet", "remove", "mason"])["warnings"].to_string();
+    assert!(removed.contains("names mason") && removed.contains("gains rule 2"), "{removed}");
+    invite(admin, &["--name", "builder"]);
+    let invited = said(admin, &["fleet", "invite", "--tag", "guest"]);
+    assert!(invited.contains("names mason") && !invited.contains("names builder"), "{invited}");
+}
+
+#[test]
+fn an_administrator_does_not_undo_another_ones_policy_unasked() {
+    let Fleet { admin, .. } = &Fleet::new();
+    let (second, key) = (Home::new(), admin.path("second.key").display().to_string());
+    admin.json(&["fleet", "delegate", "second", "--to", &key]);
+    second.json(&["fleet", "import", &key]);
+    set_policy(admin, &rules(&["tag:admin", "tag:intern"]));
+
+    // The owner closes a door while the editor is open.
+    let closed = write(admin, "closed.toml", &rules(&["tag:admin"]));
+    let home = admin.path("").display().to_string();
+    let program = binary().display().to_string();
+    let editor = format!("{program} --home {home} fleet policy set {closed} && echo >>");
+    let mut edit = second.command(&["fleet", "policy", "edit"]);
+    let edited = edit.env("VISUAL", editor).env("TMPDIR", &home).output().unwrap();
+    assert!(String::from_utf8_lossy(&edited.stderr).contains("was changed while"), "{edited:?}");
+
+    let old = write(&second, "old.toml", &rules(&["tag:admin", "tag:intern", "tag:db"]));
+    let error = second.failure(&["fleet", "policy", "set", &old]);
+    assert_eq!(error["code"], "would_undo");
+    assert!(text(&error["why"]).contains("adds: \"allow all from tag:intern"), "{error}");
+    set_policy(&second, &rules(&["tag:admin", "tag:db"]));
+    assert_eq!(admin.failure(&["fleet", "policy", "set", &closed])["code"], "would_undo");
+    assert_eq!(admin.json(&["fleet", "policy", "set", &closed, "--yes"])["changed"], true);
+}
