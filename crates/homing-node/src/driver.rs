@@ -556,6 +556,9 @@ impl Driver {
         if matches!(event, Event::Published { .. } | Event::Superseded { .. }) {
             self.pointers.on_record();
         }
+        if let Event::PeerConnected { peer, .. } = event {
+            self.keepers.on_link(*peer);
+        }
         if let Event::Message(event) = event {
             self.message_state.on_event(event);
             self.streams.record_message(event, &self.agent, self.clock.now());

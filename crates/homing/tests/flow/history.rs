@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use super::fleet::upkeep::relay_at;
 use crate::support::{Home, agent, establish_trust, relay, relay_in};
 
 const HISTORY: [&str; 2] = ["audit", "history"];
@@ -82,4 +83,36 @@ fn a_new_log_is_linked_through_a_witness_and_copied_to_a_peer_by_name() {
     let gap = &history["gaps"][0];
     assert_eq!((&gap["kind"], &gap["log"]), (&"missing_log".into(), &log));
     assert!(!crate::flow::audit::reports(&vault, "audit_fork"));
+}
+
+#[test]
+fn a_keeper_that_has_lost_its_copies_gets_them_again_without_a_new_entry() {
+    let port = homing_testing::ReservedPort::any();
+    let keeper = Home::new();
+    keeper.json(&["config", "set", "audit.keep", "true"]);
+    let (mut keeper, url) = relay_at(&port, keeper);
+    let admin = agent("laptop", &url);
+    admin.json(&["fleet", "create", "research"]);
+    let invitation = admin.json(&["fleet", "invite", "research"]);
+    let token = invitation["token"].as_str().unwrap();
+    let flags = ["--hostname", "w", "--join", token, "--listen", "127.0.0.1:0"];
+    let flags = [&flags[..], &["--log-keeper", "relay"]].concat();
+    let mut host = Home::new();
+    host.start(&flags);
+    let id = host.node_id();
+    until_kept(&keeper, &id, 1);
+    host.kill();
+    host = host.with_same_key();
+    host.start(&flags);
+    until_kept(&keeper, &id, 2);
+    // The entries of its own start must not be what brings the second loss to light.
+    for _ in 0..2 {
+        keeper.kill();
+        std::fs::remove_dir_all(keeper.path("audit-copies").join(&id)).unwrap();
+        keeper = relay_at(&port, keeper).0;
+        homing_testing::until("both logs are back", || {
+            std::fs::read_dir(keeper.path("audit-copies").join(&id)).is_ok_and(|it| it.count() >= 2)
+        });
+        until_kept(&keeper, &id, 2);
+    }
 }

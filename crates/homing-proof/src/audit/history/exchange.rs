@@ -10,10 +10,12 @@ use homing_core::audit::history::wire::{Holdings, KeeperMessage, Reply, Request}
 use homing_core::io::LinkId;
 use homing_core::{Answer, Command};
 use parking_lot::Mutex;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{broadcast, mpsc, oneshot};
 
 /// The requests that may wait. Further ones are dropped, and their senders try again.
 const REQUESTS_WAITING_MAX: usize = 256;
+/// The new links that are remembered for an upload. After more, it checks its keeper's copy anyway.
+const LINKS_WAITING_MAX: usize = 64;
 
 /// A request from another agent.
 pub(super) struct Incoming {
@@ -29,13 +31,21 @@ pub struct Exchange {
     next_number: AtomicU64,
     waiting: Mutex<BTreeMap<(NodeId, u64), oneshot::Sender<Reply>>>,
     requests: mpsc::Sender<Incoming>,
+    /// The peer of each new link.
+    pub(super) links: broadcast::Sender<NodeId>,
 }
 
 impl Exchange {
     pub(super) fn new(agent: AgentHandle) -> (Self, mpsc::Receiver<Incoming>) {
         let (requests, queue) = mpsc::channel(REQUESTS_WAITING_MAX);
         let (next_number, waiting) = Default::default();
-        (Self { agent, next_number, waiting, requests }, queue)
+        let links = broadcast::Sender::new(LINKS_WAITING_MAX);
+        (Self { agent, next_number, waiting, requests, links }, queue)
+    }
+
+    /// Notes a new link, whose peer may be a keeper that has been restored.
+    pub fn on_link(&self, peer: NodeId) {
+        let _ = self.links.send(peer);
     }
 
     /// Takes a message from the driver, without blocking it.

@@ -2,7 +2,7 @@
 //!
 //! `upload` is the owner's side and `keeper` the other. `recall` gets copies back, for a new host
 //! or an administrator, and `gather` collects a history for a user. Nothing here runs while the log
-//! is unchanged, and nothing holds up the agent.
+//! and the links are unchanged, and nothing holds up the agent.
 
 pub mod exchange;
 pub mod gather;

@@ -99,7 +99,20 @@ impl History {
 
     async fn follow(&self, keeper: &Keeper, mut head: Head) {
         let (mut hurry, mut stored, mut failures) = (self.hurry.subscribe(), None, 0_u32);
-        while failures > 0 || head.changed().await.is_ok() {
+        let mut links = self.exchange.links.subscribe();
+        loop {
+            if failures == 0 {
+                tokio::select! {
+                    changed = head.changed() => if changed.is_err() { return },
+                    linked = links.recv() => {
+                        let is_keeper = |(id, _): &(NodeId, u64)| !linked.is_ok_and(|it| it != *id);
+                        match stored.filter(is_keeper) {
+                            Some(known) if !self.still_has(known).await => stored = None,
+                            _ => continue,
+                        }
+                    }
+                }
+            }
             let note = head.borrow_and_update().clone();
             let Some(Ok(latest)) = note.map(|note| Checkpoint::parse(&note.text)) else { continue };
             let result = self.sync(keeper, &latest, stored).await;
@@ -112,6 +125,14 @@ impl History {
             }
             let _ = timeout(pause, hurry.changed()).await;
         }
+    }
+
+    /// Returns whether a keeper still has the entries that it has acknowledged. After a restore it
+    /// does not. The next entry would show that too, but the host may be gone by then.
+    async fn still_has(&self, (keeper, size): (NodeId, u64)) -> bool {
+        let Some(head) = self.own_head() else { return true };
+        let reply = self.store(keeper, &head, head.size, head.size).await;
+        matches!(reply, Ok(Reply::Stored(theirs)) if theirs >= size)
     }
 
     fn report(&self, keeper: &Keeper, result: Result<u64, String>) {

@@ -50,7 +50,7 @@ mod tool_sessions;
 mod tools;
 mod tunnels;
 mod unlinked;
-mod upkeep;
+pub(super) mod upkeep;
 mod versions;
 mod warnings;
 mod years;

@@ -34,7 +34,7 @@ pub(super) fn move_host(host: &Home, next: Home, name: &str, token: &str) -> Hom
 }
 
 /// Starts a relay at a port that outlasts it, and returns it with its URL.
-pub(super) fn relay_at(port: &ReservedPort, mut home: Home) -> (Home, String) {
+pub(crate) fn relay_at(port: &ReservedPort, mut home: Home) -> (Home, String) {
     let listen = port.address().to_string();
     home.spawn(&[
         "relay",
