@@ -271,7 +271,7 @@ impl References {
         old: Option<Seq>,
         withdrawn: bool,
     ) -> SignedBinding {
-        let sequence = Seq(old.map_or(0, |old| old.0 + 1).max(now.wall.0));
+        let sequence = Seq(old.map_or(0, |old| old.0.saturating_add(1)).max(now.wall.0));
         let binding = Binding {
             owner: self.key.public(),
             name: name.clone(),

@@ -1,4 +1,4 @@
-//! Gives an agent that has moved with only its key its references back.
+//! Gives an agent that has moved with only its key, or has been restored, its references back.
 //!
 //! Relays return what members have announced when the owner connects, and the shell offers what its
 //! keepers have. The keys are derived from the identity, so the signed record is all that is needed.
@@ -9,9 +9,9 @@ use minicbor::bytes::ByteVec;
 use super::References;
 use super::kept::RemoteGroup;
 use super::limits::{GENERATIONS_SEARCHED, LIFETIME_LASTING, LIFETIME_MAX, RESOLVED_MAX};
-use super::own::stored_lifetime;
+use super::own::{PublishOptions, stored_lifetime};
 use super::wire::{Announce, ReferenceMessage};
-use crate::io::{OwnReference, ReferenceView, ReferenceWrite};
+use crate::io::{OwnReference, ReferenceView, ReferenceWrite, Version};
 
 impl References {
     /// Returns the date of this agent's latest version of a name, if an earlier host has published it.
@@ -63,14 +63,13 @@ impl References {
         let Some(binding) = reference.binding.as_ref().filter(|_| owner == self.me) else {
             return false;
         };
-        // A stored binding is never replaced from outside, because a thief could have signed that.
-        // A recovered one is only as good as its source, so a later one may follow.
+        let rank = |it: &Reference| it.binding.as_ref().map(|b| (b.generation(), b.sequence));
         let is_wanted = match self.own.get(name) {
-            Some(own) => {
-                own.is_recovered
-                    && own.stored.reference.binding != reference.binding
+            Some(own) if own.is_recovered => {
+                own.stored.reference.binding != reference.binding
                     && reference.precedence(&own.stored.reference).is_gt()
             }
+            Some(own) => rank(reference) > rank(&own.stored.reference),
             None => reference.is_withdrawn() || self.has_room_for_own(),
         };
         if !is_wanted || self.is_stolen(reference) || reference.generation() > self.key.generation()
@@ -96,6 +95,10 @@ impl References {
             reference: reference.clone(),
             history: Vec::new(),
         };
+        if let Some(own) = self.own.get(name).filter(|own| !own.is_recovered) {
+            self.catch_up(now, name, own.stored.clone(), stored);
+            return true;
+        }
         let Some(mut stored) = self.take_over(now, name, stored) else { return false };
         self.inherit_version(now, &mut stored);
         self.commit_own(now, name, stored, None);
@@ -103,6 +106,31 @@ impl References {
             own.is_recovered = true;
         }
         true
+    }
+
+    /// Follows a withdrawal or a new start that this home has missed, as after a restore.
+    ///
+    /// Keepers refuse every version under the earlier binding, so the later one has to be taken. A
+    /// thief could have signed it, so it is treated like a delegate's version: the history stays,
+    /// and so does the date of the version to which the reference returns after a theft.
+    fn catch_up(&mut self, now: Now, name: &ReferenceName, old: OwnReference, new: OwnReference) {
+        let is_later = |it: &&Version| {
+            // Only this agent's own versions are noted at the time that their sequence gives.
+            !it.withdrawn && it.at.0 == it.sequence && it.sequence > new.reference.record.sequence
+        };
+        let saved_since = old.history.last().filter(is_later).map(|it| it.value.clone());
+        let mut stored = OwnReference { keepers: old.keepers, history: old.history, ..new };
+        if let Some(binding) = old.reference.binding.filter(|_| self.key.certificate().is_some()) {
+            self.date_binding(&mut stored.reference, binding.issued);
+        }
+        let version = self.version(now, &stored, &stored.reference.record.value_text(), true);
+        self.commit_own(now, name, stored, Some(version));
+        if let Some(value) = saved_since {
+            let options = PublishOptions { lifetime: None, ttl: None, keepers: None };
+            if let Err(error) = self.publish(now, name.clone(), value, options) {
+                tracing::warn!(%name, ?error, "cannot publish the latest version again");
+            }
+        }
     }
 
     /// Handles an announcement that a fleet's member has made to this public node, and stores it.

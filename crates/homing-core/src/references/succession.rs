@@ -1,8 +1,8 @@
 //! Carries this agent's references over to a new working key, and refuses those of stolen keys.
 //!
-//! A thief has the reference keys, so the owner adopts his values like those of a delegate. It never
-//! adopts a binding. A working key therefore gives its binding the date of the version that it has
-//! published itself, and after a theft the reference returns to that version.
+//! A thief has the reference keys, so the owner adopts his values like those of a delegate. A
+//! working key therefore gives its binding the date of the version that it has published itself,
+//! and after a theft the reference returns to that version.
 
 use std::collections::BTreeSet;
 
@@ -79,7 +79,9 @@ impl References {
             return Some(own);
         }
         let version = own.history.iter().find(|version| version.at == published);
-        let version = version.filter(|v| !v.withdrawn && !own.reference.is_withdrawn());
+        // A withdrawal that this home has only heard of has a later date, and may be the thief's.
+        let has_withdrawn = own.history.iter().any(|it| it.withdrawn && it.at == published);
+        let version = version.filter(|_| !has_withdrawn);
         if version.is_none() && !own.reference.is_withdrawn() {
             return None;
         }

@@ -3,6 +3,7 @@
 mod gossip;
 mod lasting;
 mod merge;
+mod restores;
 
 use homing_base::reference::Binding;
 use homing_base::{IdentityKey, ReferenceName, Seq};

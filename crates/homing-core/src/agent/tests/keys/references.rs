@@ -69,3 +69,24 @@ fn what_a_stolen_key_has_bound_is_neither_kept_nor_reported() {
     }
     assert!(!world.events(PEER).iter().any(|event| matches!(event, Event::Reference(_))));
 }
+
+#[test]
+fn a_theft_undoes_the_thiefs_withdrawal_and_his_new_start() {
+    for starts_again in [false, true] {
+        let mut world = protected();
+        publish(&mut world, OWNER, "model", "/ipfs/own");
+        steal(&mut world);
+        run(&mut world, THIEF, ReferenceCommand::Withdraw("model".parse().unwrap()));
+        if starts_again {
+            publish(&mut world, THIEF, "model", "/ipfs/forged");
+        }
+        let forged = world.agent(THIEF).known_reference(&bound("model")).unwrap();
+        world.kill(THIEF);
+        restart(&mut world, OWNER);
+        run(&mut world, OWNER, ReferenceCommand::Offer(Box::new(forged.clone())));
+        let followed = world.agent(OWNER).known_reference(&bound("model")).unwrap();
+        assert_eq!(followed.record.value, forged.record.value);
+        rotate(&mut world, true);
+        assert_eq!(resolve(&mut world, PEER, "model").unwrap().record.value_text(), "/ipfs/own");
+    }
+}
