@@ -86,7 +86,10 @@ impl Admin<'_> {
         for agent in agents {
             let id = match peer_ref(agent)? {
                 PeerRef::NodeId(id) => id,
-                _ => self.find(plan.ledger.name(), &roster.members, agent).await?.node_id,
+                _ => match self.find(plan.ledger.name(), &roster.members, agent).await {
+                    Ok(member) => member.node_id,
+                    Err(error) => removed_with_prefix(&plan.ledger, agent).ok_or(error)?,
+                },
             };
             plan.removed.extend(seen.insert(id).then_some(id));
         }
@@ -247,9 +250,7 @@ impl Admin<'_> {
         let text = request.member.trim().to_ascii_lowercase();
         let member = match text.parse::<NodeId>() {
             Ok(id) => ledger.removal(id).map(|_| id),
-            Err(_) => only(
-                ledger.removals().map(|(id, _)| id).filter(|id| is_prefix(&text, &id.to_string())),
-            ),
+            Err(_) => removed_with_prefix(&ledger, &text),
         };
         let member = member.ok_or_else(|| {
             let fleet = ledger.name();
@@ -260,6 +261,10 @@ impl Admin<'_> {
         self.keyring.sign(&mut ledger, |_| Body::Readmission { members: vec![member] })?;
         Ok(FleetChange { changed: true, ..self.publish(&ledger).await? })
     }
+}
+
+fn removed_with_prefix(ledger: &Ledger, text: &str) -> Option<NodeId> {
+    only(ledger.removals().map(|(id, _)| id).filter(|id| is_prefix(text, &id.to_string())))
 }
 
 impl Plan {

@@ -35,7 +35,9 @@ pub(super) fn resolve(
             if let Some(found) = state.directory.names.resolve_locally(name, &claims)? {
                 return Ok(found);
             }
-            names::by_prefix(name, known_ids(state)).transpose()?
+            let mut ids = state.fleets.machine.ids_with_prefix(name);
+            ids.extend(known_ids(state));
+            names::by_prefix(name, ids.into_iter()).transpose()?
         }
     };
     found.map(settled).ok_or_else(|| Failure::NotFound { what: reference.to_string(), asked })

@@ -24,6 +24,7 @@ use super::wire::Addresses;
 use super::{Status, is_provisional};
 use crate::io::{Availability, Presence};
 use crate::message::LookupKey;
+use crate::names::is_id_prefix;
 
 /// A known member, whose membership may have become invalid.
 #[derive(Clone, Debug)]
@@ -438,6 +439,23 @@ impl Directory {
                 former.max_by_key(|member| member.membership.since)
             }),
         }
+    }
+
+    /// Lists the present and former members whose node IDs begin with `digits`.
+    pub(super) fn with_prefix(&self, digits: &Name) -> impl Iterator<Item = &Member> {
+        let digits = digits.as_str();
+        let least = is_id_prefix(digits).then(|| format!("{digits:0<64}").parse::<NodeId>().ok());
+        let later = least.flatten().into_iter().flat_map(|least| self.members.range(least..));
+        later.take_while(move |(id, _)| id.to_string().starts_with(digits)).map(|(_, it)| it)
+    }
+
+    /// Works like [`Self::find`] for another node, whose user may have given a short node ID.
+    pub(super) fn find_for_peer(&self, now: Wall, key: &LookupKey) -> Option<&Member> {
+        self.find(now, key).or_else(|| {
+            let LookupKey::Name(digits) = key else { return None };
+            let mut matching = self.with_prefix(digits);
+            matching.next().filter(|_| matching.next().is_none())
+        })
     }
 
     /// Applies the policy. A member that has lost its name stays under that name's restrictions.

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use homing_base::fleet::{FleetError, FleetId, Membership};
-use homing_base::{NodeId, Now, Record};
+use homing_base::{Name, NodeId, Now, Record};
 
 use super::directory::Member;
 use super::limits::{MEMBERS_CACHED_MAX, MEMBERS_MAX, SHARE_KEPT_MAX, TWINS_GONE_MAX};
@@ -106,6 +106,17 @@ impl Fleets {
                 self.set_reported(now, id, node, None);
             }
         }
+    }
+
+    /// Lists the members whose node IDs begin with `digits`, even if they have been removed.
+    pub(crate) fn ids_with_prefix(&self, digits: &Name) -> BTreeSet<NodeId> {
+        let mut ids = BTreeSet::new();
+        for (_, fleet) in self.involved().filter(|_| crate::names::is_id_prefix(digits.as_str())) {
+            ids.extend(fleet.directory.with_prefix(digits).map(|it| it.membership.node_id()));
+            let removed = fleet.directory.ledger.removals().map(|(id, _)| id);
+            ids.extend(removed.filter(|id| id.to_string().starts_with(digits.as_str())));
+        }
+        ids
     }
 
     /// Exempts a member from eviction, or ends the exemption.

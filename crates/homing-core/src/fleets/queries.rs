@@ -322,7 +322,7 @@ impl Fleets {
         }
         let directory = &self.fleets[&id].directory;
         let found = directory
-            .find(now.wall, &key)
+            .find_for_peer(now.wall, &key)
             .map(|member| (member, self.current_listing(now, directory, member)));
         let name = found.as_ref().and_then(|(member, _)| directory.claim_of(member).name.cloned());
         let listings = found.into_iter().map(|(_, listing)| listing).collect();

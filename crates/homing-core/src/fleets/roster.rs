@@ -146,7 +146,7 @@ impl Fleets {
     /// Answers a lookup. The standbys of a name follow its holder, in case that has died.
     pub(super) fn find_in_roster(&self, now: Now, id: FleetId, key: &LookupKey) -> Vec<Listing> {
         let directory = &self.fleets[&id].directory;
-        let Some(found) = directory.find(now.wall, key) else { return Vec::new() };
+        let Some(found) = directory.find_for_peer(now.wall, key) else { return Vec::new() };
         let standbys = directory.twins(&found.membership).filter(|twin| twin.status.running);
         let listed = [found].into_iter().chain(standbys.take(TWINS_LISTED_MAX));
         listed.map(|member| self.addressed_listing(now, id, member)).collect()

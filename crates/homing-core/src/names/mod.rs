@@ -106,14 +106,18 @@ impl Names {
     }
 }
 
+/// Returns whether `text` can be the start of a node ID, and is long enough to stand for it.
+pub(crate) fn is_id_prefix(text: &str) -> bool {
+    text.len() >= PREFIX_DIGITS_MIN && text.bytes().all(|b| b.is_ascii_hexdigit())
+}
+
 /// Finds the known node whose ID starts with the hexadecimal prefix `text`.
 pub(crate) fn by_prefix(
     text: &Name,
     known: impl Iterator<Item = NodeId>,
 ) -> Option<Result<NodeId, Failure>> {
     let digits = text.as_str();
-    let is_hex = digits.bytes().all(|b| b.is_ascii_hexdigit());
-    if digits.len() < PREFIX_DIGITS_MIN || !is_hex {
+    if !is_id_prefix(digits) {
         return None;
     }
     let matching: Vec<NodeId> = known.filter(|id| id.to_string().starts_with(digits)).collect();

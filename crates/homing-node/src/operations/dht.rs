@@ -51,7 +51,9 @@ impl Node {
     /// `dht_disabled`, `usage`, `timeout`, `limit_reached`.
     pub async fn dht_lookup(&self, request: DhtLookupRequest) -> Result<DhtLookup, ApiError> {
         let (timeout, text) = (within(request.timeout_ms)?, request.key.trim().to_owned());
-        let (kind, key) = match peer_ref(&text)? {
+        let by_prefix = self.shared.agent.holder(&text).await;
+        let by_prefix = by_prefix.filter(|id| id.fmt_short() == text).map(PeerRef::NodeId);
+        let (kind, key) = match by_prefix.unwrap_or(peer_ref(&text)?) {
             PeerRef::NodeId(id) => (DhtKeyKind::NodeId, DhtKey::NodeId(id)),
             PeerRef::Address(address) => (DhtKeyKind::Address, DhtKey::Address(address)),
             PeerRef::Name(name) => (DhtKeyKind::Name, DhtKey::Name(name)),
