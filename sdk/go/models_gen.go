@@ -51,6 +51,12 @@ type AddedContent struct {
 	Warnings []string `json:"warnings,omitzero"`
 }
 
+// AdoptReferences is the request body of POST /v1/references/adopt.
+type AdoptReferences struct {
+	// The one reference to take over; by default, all that running keepers have.
+	Name string `json:"name,omitzero"`
+}
+
 // AgentCounts is the number of agents that each filter selects.
 type AgentCounts struct {
 	// All agents.
@@ -1045,7 +1051,7 @@ type FetchRequest struct {
 	MaxSizeBytes uint64 `json:"max_size_bytes,omitzero"`
 	// The absolute path of the directory that gets the content if it is a folder.
 	FolderTo string `json:"folder_to,omitzero"`
-	// Whether the folder may replace files in that directory that no fetch has put there.
+	// Whether the folder may replace files in that directory that no fetch of it has put there.
 	Force bool `json:"force,omitzero"`
 	// Whether to leave exactly this version in that directory, and remove every other file.
 	Exact bool `json:"exact,omitzero"`
@@ -1075,6 +1081,9 @@ type Fetched struct {
 	Unconfirmed bool `json:"unconfirmed,omitzero"`
 	// Remarks for people on the files that were kept or removed in the destination.
 	Notes []string `json:"notes,omitzero"`
+	// For a folder: the names of its reference, and the CIDs of that reference's earlier versions.
+	// A directory that gets the folder loses only files that came with one of these.
+	Lineage []string `json:"lineage,omitzero"`
 }
 
 // FindRequest is the request body of POST /v1/find. All fields are optional; without a query,

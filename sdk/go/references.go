@@ -22,6 +22,13 @@ func (c *Client) ResolveReference(
 	return post[ReferenceResolution](ctx, c, "/v1/references/resolve", request)
 }
 
+// AdoptReferences takes over the references of earlier hosts with this agent's name and tags.
+func (c *Client) AdoptReferences(
+	ctx context.Context, request AdoptReferences,
+) (ReferenceList, error) {
+	return post[ReferenceList](ctx, c, "/v1/references/adopt", request)
+}
+
 // RenewReference re-signs and announces a reference.
 func (c *Client) RenewReference(ctx context.Context, name string) (Reference, error) {
 	return post[Reference](ctx, c, "/v1/references/renew", ReferenceRequest{Name: name})

@@ -45,6 +45,12 @@ export interface AddedContent {
   warnings?: Array<string>;
 }
 
+/** The request body of `POST /v1/references/adopt`. */
+export interface AdoptReferences {
+  /** The one reference to take over; by default, all that running keepers have. */
+  name?: string | null;
+}
+
 /** The number of agents that each filter selects. */
 export interface AgentCounts {
   /** All agents. */
@@ -1057,7 +1063,7 @@ export interface FetchRequest {
   max_size_bytes?: number | null;
   /** The absolute path of the directory that gets the content if it is a folder. */
   folder_to?: string | null;
-  /** Whether the folder may replace files in that directory that no fetch has put there. */
+  /** Whether the folder may replace files in that directory that no fetch of it has put there. */
   force?: boolean;
   /** Whether to leave exactly this version in that directory, and remove every other file. */
   exact?: boolean;
@@ -1088,6 +1094,9 @@ export interface Fetched {
   unconfirmed?: boolean;
   /** Remarks for people on the files that were kept or removed in the destination. */
   notes?: Array<string>;
+  /** For a folder: the names of its reference, and the CIDs of that reference's earlier versions. A
+   * directory that gets the folder loses only files that came with one of these. */
+  lineage?: Array<string>;
 }
 
 /** The request body of `POST /v1/find`. All fields are optional; without a query, only the filters

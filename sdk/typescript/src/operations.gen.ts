@@ -477,6 +477,11 @@ export interface Operations {
     input: models.TakeReference;
     result: models.Done;
   };
+  /** Take over the references of earlier hosts with this agent's name and tags */
+  adopt_references: {
+    input: models.AdoptReferences;
+    result: models.ReferenceList;
+  };
   /** List the past values of a reference */
   reference_history: {
     input: {
@@ -934,6 +939,7 @@ export const routes = {
   withdraw_reference: ["POST", "/v1/references/withdraw", []],
   keep_reference: ["POST", "/v1/references/keep", []],
   take_reference: ["POST", "/v1/references/take", []],
+  adopt_references: ["POST", "/v1/references/adopt", []],
   reference_history: ["GET", "/v1/references/history"],
   export_reference: ["GET", "/v1/references/export"],
   fleets: ["GET", "/v1/fleets"],

@@ -58,7 +58,7 @@ pub struct FetchRequest {
     /// The absolute path of the directory that gets the content if it is a folder.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub folder_to: Option<String>,
-    /// Whether the folder may replace files in that directory that no fetch has put there.
+    /// Whether the folder may replace files in that directory that no fetch of it has put there.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub force: bool,
     /// Whether to leave exactly this version in that directory, and remove every other file.
@@ -99,6 +99,20 @@ pub struct Fetched {
     /// Remarks for people on the files that were kept or removed in the destination.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
+    /// For a folder: the names of its reference, and the CIDs of that reference's earlier versions.
+    /// A directory that gets the folder loses only files that came with one of these.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lineage: Vec<String>,
+}
+
+/// The request body of `POST /v1/references/adopt`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct AdoptReferences {
+    /// The one reference to take over; by default, all that running keepers have.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
 }
 
 /// The request body of `POST /v1/paths/identify`.

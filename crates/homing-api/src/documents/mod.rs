@@ -19,7 +19,8 @@ mod streams;
 mod trust;
 
 pub use self::content::{
-    AddContentRequest, AddedContent, FetchRequest, Fetched, IdentifyPath, PathIdentity,
+    AddContentRequest, AddedContent, AdoptReferences, FetchRequest, Fetched, IdentifyPath,
+    PathIdentity,
 };
 pub use self::exposures::{
     ExposeRequest, Exposed, ServiceOptions, ServicePreview, ServiceSource, ServiceView, Services,

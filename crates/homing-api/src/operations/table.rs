@@ -342,6 +342,10 @@ operations! {
     /// `signed` is its wire format in base64.
     REFERENCE_TAKE = POST "/v1/references/take" TakeReference -> Done
         fn take_reference(signed: &str) { node.take_reference(&request).await }
+    /// Take over the references of earlier hosts with this agent's name and tags
+    /// It returns those that this agent did not have.
+    REFERENCE_ADOPT = POST "/v1/references/adopt" AdoptReferences -> ReferenceList
+        fn adopt_references as adopt(request) { node.adopt_references(request).await }
     /// List the past values of a reference
     REFERENCE_HISTORY = GET "/v1/references/history" ?name -> ReferenceHistory
         fn reference_history as list_versions(name: &str) { node.list_versions(&name).await }

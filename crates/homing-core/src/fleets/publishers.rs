@@ -3,7 +3,7 @@
 //! Its last name and tags count even after its membership has ended, or removing a finished job
 //! would lock everybody out of its model. The reader and the policy are always today's.
 
-use homing_base::fleet::{Action, Ledger, Notice, Party, Policy, Selector, Verdict};
+use homing_base::fleet::{Action, FleetId, Ledger, Notice, Party, Policy, Selector, Verdict};
 use homing_base::{Name, NodeId, Now, Service};
 
 use super::Fleets;
@@ -23,6 +23,25 @@ impl Fleets {
     /// Describes this agent in each of its fleets.
     pub(crate) fn own_places(&self, content: &Service) -> Vec<Place> {
         self.fleets.values().filter_map(|it| place_in(&it.directory, self.me, content)).collect()
+    }
+
+    /// Lists the last name and tags of a member in each fleet, even if it has been removed. Returns
+    /// `None` if no fleet knows it here.
+    #[must_use]
+    pub fn last_claims(
+        &self,
+        id: NodeId,
+        content: &Service,
+    ) -> Option<Vec<(FleetId, Name, Vec<Name>)>> {
+        let mut claims: Option<Vec<_>> = None;
+        for (_, fleet) in self.involved() {
+            let Some(place) = place_in(&fleet.directory, id, content) else { continue };
+            let is_current =
+                fleet.directory.ledger.reassigned(id).is_none_or(|at| at <= place.issued);
+            let name = place.name.filter(|_| is_current);
+            claims.get_or_insert_default().extend(name.map(|name| (place.fleet, name, place.tags)));
+        }
+        claims
     }
 
     /// Judges a valid member in the fleets that the publisher has been in. `signed` are the places

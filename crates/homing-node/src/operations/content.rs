@@ -110,6 +110,8 @@ impl Node {
                 None => plan.spec.from.push(holder),
             }
         }
+        let earlier = self.shared.content.versions_before(&plan.spec);
+        plan.spec.lineage.extend(earlier.iter().map(ContentId::to_string));
         plan.spec.size_max = request.max_size_bytes;
         plan.spec.folder_to = request.folder_to.map(|path| (path.into(), overwrite));
         Ok(plan)
@@ -121,11 +123,15 @@ impl Node {
             self.resolve_reference(ResolveReference { reference, timeout_ms: RESOLVE_MS }).await
         };
         let mut found = resolve(what.to_owned()).await?;
+        let bound = found.owner.as_ref().zip(found.name.as_ref());
+        let mut names = vec![format!("/ipns/{}", found.ipns)];
+        names.extend(bound.map(|(owner, name)| format!("{}/{name}", owner.label())));
         let (mut followed, mut is_unconfirmed) = (Vec::new(), false);
         loop {
             is_unconfirmed |= !self.is_latest(&found).await?;
             let Some(next) = ipns_name_in(&found.value) else {
-                let plan = self.plan_version(what, found, began)?;
+                let mut plan = self.plan_version(what, found, began)?;
+                plan.spec.lineage = names;
                 return Ok(PlannedFetch { is_unconfirmed, ..plan });
             };
             followed.push(found.ipns.clone());
@@ -225,6 +231,7 @@ impl Node {
             files: done.files,
             unconfirmed: plan.is_unconfirmed,
             notes: done.notes,
+            lineage: if done.files.is_some() { plan.spec.lineage } else { Vec::new() },
         })
     }
 

@@ -1,4 +1,4 @@
-//! The operation behind `publish`: store, copy to the keepers, sign.
+//! The operation behind `publish` and `ref adopt`: store, copy to the keepers, sign.
 //!
 //! A publisher that waits signs only once the copies exist. So if it dies at any point, the name
 //! leads to a version that its keepers have. Earlier versions make room only after that.
@@ -7,16 +7,17 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use homing_api::content::{PublishContent, PublishProgress};
-use homing_api::references::{PublishReference, Reference};
-use homing_api::{ApiError, Code, HOMING};
+use homing_api::documents::AdoptReferences;
+use homing_api::references::{PublishReference, Reference, ReferenceList};
+use homing_api::{ApiError, Code, HOMING, Schema};
 use homing_base::ReferenceName;
 use homing_base::reference::content_path;
 use homing_core::dht::Mode;
 use homing_core::dht::mode::SETTING_NAME;
-use homing_core::io::ReferenceCommand;
+use homing_core::io::{ReferenceCommand, ReferenceKey};
 use homing_home::outgoing::Excludes;
 use homing_transfer::content::folder::Review;
-use homing_transfer::content::keepers::{Keepers, content_in};
+use homing_transfer::content::keepers::{Keepers, Legacy, content_in};
 use homing_transfer::content::{Draft, Meter};
 
 use super::references::reference_name;
@@ -75,11 +76,21 @@ impl Node {
         self.publish_with(request, &Meters::default()).await
     }
 
-    #[homing_system::boxed]
     pub(crate) async fn publish_with(
         &self,
         request: PublishContent,
         meters: &Meters,
+    ) -> Result<Reference, ApiError> {
+        self.publish_version(request, meters, false).await
+    }
+
+    /// With `is_kept`, the keepers have the content already, under another owner's reference.
+    #[homing_system::boxed]
+    async fn publish_version(
+        &self,
+        request: PublishContent,
+        meters: &Meters,
+        is_kept: bool,
     ) -> Result<Reference, ApiError> {
         let content = &self.shared.content;
         let name = reference_name(&request.name)?;
@@ -87,7 +98,7 @@ impl Node {
         let named = self.new_keepers(&name, &request).await?;
         self.inherit_before_publishing(&name, named.as_ref()).await?;
         let inherited = self.inherited_keepers(&name, &request).await?;
-        let is_second_name = inherited.is_some();
+        let is_second_name = is_kept || inherited.is_some();
         let new_keepers = named.or(inherited);
         let keepers = new_keepers.clone().or_else(|| content.keepers_of(name.as_str()));
         let keepers = keepers.filter(|keepers| !keepers.names.is_empty());
@@ -139,6 +150,65 @@ impl Node {
                 .await;
         }
         self.reference_of(&view).await
+    }
+
+    /// Publishes what earlier holders of this agent's name have saved as its own, with their keepers.
+    ///
+    /// # Errors
+    /// `not_found` for a name that none of them has; why a version cannot be fetched.
+    #[homing_system::boxed]
+    pub(crate) async fn adopt_references(
+        &self,
+        request: AdoptReferences,
+    ) -> Result<ReferenceList, ApiError> {
+        let content = &self.shared.content;
+        let wanted = request.name.as_deref().map(reference_name).transpose()?;
+        let wanted = wanted.as_ref().map(ReferenceName::as_str);
+        let predecessors = content.predecessors(self.node_id(), wanted).await;
+        let names = match wanted {
+            Some(name) => vec![name.to_owned()],
+            None => content.legacy_names(&predecessors).await,
+        };
+        let mut references = Vec::new();
+        for name in names {
+            // An earlier host with this agent's own key may have saved a later version.
+            content.recover(&name).await;
+            let key = ReferenceKey::Bound { owner: self.node_id(), name: reference_name(&name)? };
+            if self.knows_reference(key).await? {
+                continue;
+            }
+            match content.legacy(&predecessors, &name).await {
+                Some(legacy) => references.push(self.adopt(&name, &legacy).await?),
+                None if wanted.is_some() => {
+                    let message =
+                        format!("no earlier host with this agent's name and tags has {name}");
+                    return Err(ApiError::new(Code::NotFound, message)
+                        .hint("see what its keepers have; on one of them: homing ref list"));
+                }
+                None => {}
+            }
+        }
+        Ok(ReferenceList { schema: Schema::new(), references })
+    }
+
+    async fn adopt(&self, name: &str, legacy: &Legacy) -> Result<Reference, ApiError> {
+        let content = &self.shared.content;
+        content.take_legacy(name, legacy).await.map_err(|mut error| {
+            let why = error.message_with_cause();
+            error.message = format!("{name} was not taken over, because it cannot be fetched");
+            // `not_found` would tell a job that nothing has been saved, and the predecessor's removal
+            // is no reason either.
+            if matches!(error.code, Code::NotFound | Code::NotAMember) {
+                return ApiError::new(Code::PeerOffline, error.message)
+                    .why(why)
+                    .hint(format!("start its keepers, and try again: {HOMING} fleet members"));
+            }
+            error.why(why)
+        })?;
+        let mut request = PublishContent::default();
+        request.name = name.to_owned();
+        request.value = Some(legacy.reference.record.value_text());
+        self.publish_version(request, &Meters::default(), true).await
     }
 
     /// Returns the keepers for a second name of a kept version, such as `best`.

@@ -282,11 +282,11 @@ impl Node {
             return self.look_up_reference(text, key, timeout).await;
         }
         Err(ApiError::new(Code::NotFound, format!("{text} was not found"))
-            .why("nobody who was asked has it; a host with a new key has none of its predecessor's")
-            .hint("on its owner: homing ref list; an earlier host's are under NODEID/NAME"))
+            .why("nobody who was asked has it")
+            .hint("on its owner: homing ref list; a former member's are under NODEID/NAME"))
     }
 
-    async fn knows_reference(&self, key: ReferenceKey) -> Result<bool, ApiError> {
+    pub(super) async fn knows_reference(&self, key: ReferenceKey) -> Result<bool, ApiError> {
         self.query(move |agent| agent.known_reference(&key).is_some()).await
     }
 
@@ -378,9 +378,13 @@ impl Node {
         let unknown = match text.split_once('/') {
             Some((owner, name)) => {
                 let name = reference_name(name)?;
-                match self.shared.content.find_agent(owner).await {
+                let content = &self.shared.content;
+                match content.find_agent(owner).await {
                     Ok(owner) => return Ok(ReferenceKey::Bound { owner, name }),
-                    Err(error) => error,
+                    Err(error) => match content.owner_with_short_id(owner).await {
+                        Some(owner) => return Ok(ReferenceKey::Bound { owner, name }),
+                        None => error,
+                    },
                 }
             }
             None => ApiError::new(Code::NotFound, format!("this agent has no reference {text}"))

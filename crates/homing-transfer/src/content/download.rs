@@ -24,6 +24,8 @@ pub struct FetchSpec {
     pub label: Option<Label>,
     /// Where to write it if it is a folder, and what it may replace there.
     pub folder_to: Option<(PathBuf, Overwrite)>,
+    /// The names of its reference and the CIDs of earlier versions, which it replaces there.
+    pub lineage: Vec<String>,
     /// Why it is wanted.
     pub purpose: Purpose,
 }
@@ -50,6 +52,7 @@ impl FetchSpec {
             size_max: None,
             label: None,
             folder_to: None,
+            lineage: Vec::new(),
             purpose: Purpose::Use,
         }
     }

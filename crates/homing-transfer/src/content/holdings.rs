@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use bao_tree::blake3;
 use homing_base::fleet::FleetId;
-use homing_base::{ContentId, NodeId};
+use homing_base::{ContentId, Name, NodeId};
 use homing_control::roster;
 use homing_core::io::{Holding, RosterEntry};
 use homing_core::references::limits::HOLDINGS_MAX;
 use homing_core::{Answer, Command};
 
+use super::keepers::aliases_of;
 use super::limits::{ANNOUNCED_MAX, FEW_REFERENCES};
 use super::role::Content;
 use super::store::Store;
@@ -31,11 +32,15 @@ pub(super) enum Subject<'a> {
     KeeperOf(NodeId),
     /// An owner's reference as a keeper, with the content that it names, if any.
     Copy(NodeId, &'a str, Option<ContentId>),
+    /// Any reference of an owner whose last name and tags in a fleet were these, as a keeper.
+    KeeperOfClaim(FleetId, &'a Name, &'a [Name]),
+    /// Any reference of an owner with this short node ID, as a keeper.
+    KeeperOfShortId(&'a str),
 }
 
 impl Subject<'_> {
     /// Returns a hash, so that a tracker learns neither CIDs nor names.
-    fn key(self) -> Holding {
+    pub(super) fn key(self) -> Holding {
         let mut hasher = blake3::Hasher::new_derive_key("homing holding v1");
         match self {
             Self::Content(cid) => hasher.update(&[1]).update(&cid.0),
@@ -44,6 +49,12 @@ impl Subject<'_> {
                 let cid = cid.map_or([0; 32], |cid| cid.0);
                 hasher.update(&[3]).update(&owner.0).update(&cid).update(name.as_bytes())
             }
+            Self::KeeperOfClaim(fleet, name, tags) => {
+                let tags: BTreeSet<_> = tags.iter().map(Name::as_str).collect();
+                let words: Vec<_> = [name.as_str()].into_iter().chain(tags).collect();
+                hasher.update(&[4]).update(&fleet.0.0).update(words.join(" ").as_bytes())
+            }
+            Self::KeeperOfShortId(digits) => hasher.update(&[5]).update(digits.as_bytes()),
         };
         Holding(u64::from_be_bytes(*hasher.finalize().as_bytes().first_chunk().expect("it has 32")))
     }
@@ -134,9 +145,11 @@ fn keys(store: &Store) -> BTreeSet<Holding> {
     keys.extend(complete.iter().map(|cid| Subject::Content(*cid).key()));
     // What does not fit is found through its owner's keepers.
     for entry in &entries {
-        if keys.len() + 2 >= HOLDINGS_MAX {
+        let aliases = aliases_of(entry);
+        if keys.len() + aliases.len() + 2 >= HOLDINGS_MAX {
             break;
         }
+        keys.extend(aliases);
         if entry.current.is_none_or(|cid| complete.contains(&cid) || store.has_all(cid)) {
             keys.extend(entry.current.map(|cid| Subject::Content(cid).key()));
             if let Label::Kept(Some(owner), name) = &entry.label {

@@ -141,6 +141,10 @@ pub(super) const INLINE_BYTES_MAX: u64 = 64 << 10;
 pub(super) const INLINE_FROM_FILES: u64 = 256;
 /// The destinations whose files are remembered as fetched, the latest first.
 pub(super) const DESTINATIONS_MAX: usize = 256;
+/// The references whose files are remembered for one directory. Older files count as the user's.
+pub(super) const REFERENCES_PER_DESTINATION_MAX: usize = 64;
+/// The earlier holders of a name, and the removed members, among which a reference is looked for.
+pub(super) const PREDECESSORS_MAX: usize = 16;
 
 // Versions and keepers
 

@@ -17,7 +17,7 @@ use tracing::warn;
 use super::audiences::Audiences;
 use super::counts::Counts;
 use super::crowd::Crowds;
-use super::download::Download;
+use super::download::{Download, FetchSpec};
 use super::folder::Review;
 use super::folder::manifest::Manifest;
 use super::keepers::state::{Copies, Duties, Recovery, Refusals, Versions};
@@ -25,7 +25,7 @@ use super::limits;
 use super::meter::Meter;
 use super::store::import::{Added, Draft, Selection};
 use super::store::shelves::Shelf;
-use super::store::versions::Label;
+use super::store::versions::{Group, Label};
 use super::store::{Condition, Store};
 
 /// The settings that concern content.
@@ -170,6 +170,17 @@ impl Content {
     /// Returns whether a file, or a folder with all its contents, is stored.
     pub async fn has_all(&self, cid: ContentId) -> bool {
         self.with_store(move |store| Ok(store.has_all(cid))).await.unwrap_or(false)
+    }
+
+    /// Lists the stored versions of a fetch's reference or, without one, of one that has its CID.
+    pub fn versions_before(&self, wanted: &FetchSpec) -> Vec<ContentId> {
+        self.store.read_book(|book| {
+            let entry = match &wanted.label {
+                Some(label) => book.get(label),
+                None => book.entries(Group::Needing(wanted.cid)).last(),
+            };
+            entry.map(|it| it.versions.clone()).unwrap_or_default()
+        })
     }
 
     /// Returns where the store keeps `cid`, whether or not the file exists.

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use bao_tree::io::EncodeError;
 use homing_base::{NodeId, Service};
+use homing_core::io::Holding;
 use homing_streams::streams::Stream;
 use homing_system::shares::Shares;
 use homing_system::{boxed, task};
@@ -84,6 +85,9 @@ async fn serve(
     if let Some(theirs) = &first.audience {
         drop(permit);
         return role.answer_swap(stream, theirs).await;
+    }
+    if let Some(alias) = first.alias {
+        return role.answer_alias(stream, Holding(alias), first.name.as_deref()).await;
     }
     if let Some(owner) = first.recall {
         stream.annotate(|call| call.method = Some("list".to_owned()));

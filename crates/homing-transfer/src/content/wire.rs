@@ -50,6 +50,9 @@ pub struct Request {
     /// With an owner and a name: asks for the entries that log that reference's versions instead.
     #[n(9)]
     pub(super) versions: Option<bool>,
+    /// Asks for the owners that the receiver has announced under this key instead.
+    #[n(10)]
+    pub(super) alias: Option<u64>,
 }
 
 /// The header of a holder's response.
@@ -117,6 +120,7 @@ impl Request {
             within: None,
             audience: None,
             versions: None,
+            alias: None,
         }
     }
 

@@ -33,7 +33,7 @@ pub(crate) struct FetchArgs {
     /// Write the file or folder here instead of only storing it (for JSON, use --json)
     #[arg(id = "output", long, short = 'o', visible_alias = "to", value_name = "PATH", value_parser = file())]
     output: Option<OutputTarget>,
-    /// Let a folder replace files in its destination that no fetch has put there
+    /// Let a folder replace files in its destination that no fetch of it has put there
     #[arg(long, requires = "output")]
     force: bool,
     /// Leave exactly this version of a folder, and remove every other file in its destination
@@ -233,9 +233,10 @@ impl Fetch<'_> {
         let (shelves, to) = (shelves.clone(), path.to_owned());
         let Fetched { cid, files, .. } = *fetched;
         let overwrite = Overwrite::of(&self.request);
+        let lineage = fetched.lineage.clone();
         let mut terminate = signals::terminate()?;
         let writing = blocking(move || match files {
-            Some(_) => Destination::open(&to, overwrite)?.write(&shelves, cid),
+            Some(_) => Destination::open(&to, overwrite)?.following(&lineage).write(&shelves, cid),
             None => write_file(&shelves, cid, &to, overwrite),
         });
         tokio::select! {

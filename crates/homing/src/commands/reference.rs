@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Subcommand;
+use homing_api::documents::AdoptReferences;
 use homing_api::references::{Reference, ReferenceResolution, ResolveReference};
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::{IpnsName, IpnsRecord};
@@ -25,6 +26,12 @@ pub(crate) enum RefCommand {
     History {
         /// NAME or AGENT/NAME
         name: String,
+    },
+    /// Take over the references of an earlier host that had this name and another key
+    #[command(after_help = help_text!("ref-adopt"))]
+    Adopt {
+        /// The reference name [default: all that running keepers have]
+        name: Option<String>,
     },
     /// Renew a reference now instead of waiting for the automatic renewal
     #[command(after_help = help_text!("ref-renew"))]
@@ -72,6 +79,18 @@ pub(crate) async fn run(session: &Session, command: RefCommand) -> Outcome {
     match command {
         RefCommand::List => list(session).await,
         RefCommand::History { name } => history(session, &name).await,
+        RefCommand::Adopt { name } => {
+            let list = client.adopt(&AdoptReferences { name }).await?;
+            let names = || list.references.iter().map(|it| it.reference.clone()).collect();
+            let text = || {
+                Table::of(&list.references)
+                    .column("TAKEN OVER", |it| &it.reference)
+                    .list("VALUE", |it| &it.value)
+                    .column("KEPT BY", kept_by)
+                    .render_or("nothing to take over\n")
+            };
+            session.finish(&list, names, text)
+        }
         RefCommand::Renew { name } => show(session, &client.renew_reference(&name).await?),
         RefCommand::Withdraw { name } => {
             let reference = client.withdraw_reference(&name).await?;

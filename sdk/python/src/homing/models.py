@@ -1401,6 +1401,9 @@ class Fetched(Model):
     """Whether the reference's owner has not answered, so that a later version may exist."""
     notes: list[str] = dataclasses.field(default_factory=list)
     """Remarks for people on the files that were kept or removed in the destination."""
+    lineage: list[str] = dataclasses.field(default_factory=list)
+    """For a folder: the names of its reference, and the CIDs of that reference's earlier
+    versions. A directory that gets the folder loses only files that came with one of these."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)

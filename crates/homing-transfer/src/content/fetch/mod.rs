@@ -212,7 +212,8 @@ impl<'a> Fetch<'a> {
         self.tally.lock().done.files = Some(manifest.files);
         let destination = match self.wanted.folder_to.clone() {
             Some((path, overwrite)) => {
-                Some(blocking(move || Destination::open(&path, overwrite)).await??)
+                let destination = blocking(move || Destination::open(&path, overwrite)).await??;
+                Some(destination.following(&self.wanted.lineage))
             }
             None => None,
         };

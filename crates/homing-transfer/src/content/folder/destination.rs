@@ -12,6 +12,7 @@ use homing_api::{ApiError, Code, HOMING};
 use homing_base::ContentId;
 
 use super::manifest::Manifest;
+use super::placed::Lineage;
 use super::plan::{Overwrite, Plan};
 use super::staging::Staging;
 use super::survey::Survey;
@@ -24,6 +25,7 @@ use crate::content::store::{failed, unreadable};
 pub struct Destination {
     path: PathBuf,
     overwrite: Overwrite,
+    lineage: Lineage,
     staging: Staging,
 }
 
@@ -49,7 +51,13 @@ impl Destination {
             return Err(refuse("it is a file, and the content is a folder"));
         }
         let staging = Staging::open(&real).map_err(|e| explain(path, &e))?;
-        Ok(Self { path: real, overwrite, staging })
+        Ok(Self { path: real, overwrite, lineage: Lineage::default(), staging })
+    }
+
+    /// Says which reference the version belongs to, so that the files of others stay.
+    #[must_use]
+    pub fn following(self, lineage: &[String]) -> Self {
+        Self { lineage: Lineage::of(lineage), ..self }
     }
 
     /// Returns where a download can put copies of large files, named by their CIDs.
@@ -77,13 +85,14 @@ impl Destination {
         let manifest =
             manifest.ok_or_else(|| ApiError::new(Code::Usage, format!("{cid} is not a folder")))?;
         let present = self.survey(shelves)?;
-        let Self { path, mut overwrite, staging } = self;
+        let Self { path, mut overwrite, lineage, staging } = self;
         // That fetch had the right to these paths, and its record may be lost with its host.
         if update::was_interrupted(&path, cid) {
             overwrite = overwrite.max(Overwrite::Conflicts);
         }
         let write = || -> io::Result<Vec<String>> {
-            let mut plan = Plan::new((&path, overwrite), shelves, cid, staging, present)?;
+            let mut plan =
+                Plan::new((&path, overwrite), shelves, (cid, &lineage), staging, present)?;
             manifest.walk_stored(shelves, |entry| plan.add(&entry))?;
             let (steps, notes) = plan.finish()?;
             plan.placed.save_around(shelves, &path, || apply(&path, cid, &steps))?;

@@ -1,4 +1,5 @@
-//! Remembers what a fetch has written into a destination, so that the next removes only that.
+//! Remembers what a fetch has written into a destination, so that the next fetch of the same
+//! reference removes only that.
 //!
 //! The record is in the store, because a marker would make the destination differ from its source.
 //! Without a record, everything in a destination counts as the user's.
@@ -16,7 +17,7 @@ use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 
 use super::manifest::inside;
-use crate::content::limits::DESTINATIONS_MAX;
+use crate::content::limits::{DESTINATIONS_MAX, REFERENCES_PER_DESTINATION_MAX};
 use crate::content::store::shelves::{FileStamp, Shelf, Shelves, id_of};
 
 /// One version of a folder, as it was written.
@@ -30,6 +31,44 @@ pub(super) struct Placed {
     /// Each path with its file, or with `None` for a directory.
     #[n(2)]
     pub entries: BTreeMap<ByteVec, Option<PlacedFile>>,
+    /// The names of its reference. A fetch by CID has none, and 0.4.0 has recorded none.
+    #[n(3)]
+    pub names: Option<Vec<String>>,
+    /// What other references have in the same directory, the latest first.
+    #[n(4)]
+    others: Option<Vec<Placed>>,
+}
+
+/// Which earlier fetches a version follows.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Lineage {
+    /// Its reference's IPNS name, which outlasts a rename, and `AGENT/NAME`, which outlasts a host.
+    names: Option<Vec<String>>,
+    /// The CIDs of that reference's stored versions.
+    versions: Vec<ContentId>,
+}
+
+impl Lineage {
+    /// Reads the names and CIDs that the daemon has listed for a fetch.
+    pub(super) fn of(listed: &[String]) -> Self {
+        let mut lineage = Self::default();
+        for text in listed {
+            match text.parse() {
+                Ok(cid) => lineage.versions.push(cid),
+                Err(_) => lineage.names.get_or_insert_default().push(text.clone()),
+            }
+        }
+        lineage
+    }
+
+    /// Returns whether the version `cid` takes the place of an earlier one.
+    fn follows(&self, cid: ContentId, earlier: &Placed) -> bool {
+        match (&self.names, &earlier.names) {
+            (Some(ours), Some(theirs)) => ours.iter().any(|name| theirs.contains(name)),
+            (None, None) => true,
+            _ => earlier.cid == cid || self.versions.contains(&earlier.cid),
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, Encode, Decode)]
@@ -42,7 +81,35 @@ pub(super) struct PlacedFile {
 
 impl Placed {
     pub(super) fn new(cid: ContentId, directory: &Metadata) -> Self {
-        Self { cid, directory: identity(directory), entries: BTreeMap::new() }
+        let directory = identity(directory);
+        Self { cid, directory, entries: BTreeMap::new(), names: None, others: None }
+    }
+
+    /// Names this version, and divides a destination's record into what it follows and the rest.
+    pub(super) fn succeed(&mut self, lineage: &Lineage, record: Option<Self>) -> [Vec<Self>; 2] {
+        let all = record.map(Self::into_versions).unwrap_or_default().into_iter();
+        let (previous, others): (Vec<_>, _) = all.partition(|it| lineage.follows(self.cid, it));
+        self.names =
+            lineage.names.clone().or_else(|| previous.iter().find_map(|it| it.names.clone()));
+        [previous, others]
+    }
+
+    fn into_versions(mut self) -> Vec<Self> {
+        let others = self.others.take().unwrap_or_default();
+        [self].into_iter().chain(others).collect()
+    }
+
+    /// Adds the files of other references to the record, except those that this version replaces.
+    pub(super) fn keep_beside(&mut self, mut others: Vec<Self>) {
+        let content = |file: &Option<PlacedFile>| file.map(|it| it.cid);
+        for other in &mut others {
+            other.entries.retain(|path, theirs| {
+                self.entries.get(path).is_none_or(|ours| content(ours) == content(theirs))
+            });
+        }
+        others.retain(|other| !other.entries.is_empty());
+        others.truncate(REFERENCES_PER_DESTINATION_MAX - 1);
+        self.others = Some(others);
     }
 
     /// Reads the record of the directory that is now at `destination`. What an interrupted fetch
@@ -54,12 +121,16 @@ impl Placed {
             (placed.directory == identity(&directory)).then_some(placed)
         };
         let [next, present] = paths(shelves, destination);
-        let Some(interrupted) = read(&next) else { return Ok(read(&present)) };
-        let mut placed = read(&present).unwrap_or_else(|| Self::new(interrupted.cid, &directory));
-        placed.entries.extend(interrupted.entries.into_iter().filter(|(path, file)| {
+        let Some(mut placed) = read(&next) else { return Ok(read(&present)) };
+        placed.entries.retain(|path, file| {
             let found = inside(destination, path).symlink_metadata();
             found.is_ok_and(|found| is_untouched(file.as_ref(), &found))
-        }));
+        });
+        let mut earlier = read(&present).map(Self::into_versions).unwrap_or_default();
+        for same in earlier.extract_if(.., |it| it.cid == placed.cid && it.names == placed.names) {
+            placed.entries = same.entries.into_iter().chain(placed.entries).collect();
+        }
+        placed.others = Some(earlier);
         placed.save(shelves, &present)?;
         Ok(Some(placed))
     }

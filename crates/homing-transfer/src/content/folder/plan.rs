@@ -2,7 +2,7 @@
 //!
 //! | in the destination | not in the next version | in the next version |
 //! |---|---|---|
-//! | written by a fetch | removed, unless it has been edited | replaced |
+//! | written by a fetch of this reference | removed, unless it has been edited | replaced |
 //! | anything else | kept | refused, unless it is equal |
 //!
 //! [`Overwrite`] lifts these limits. Nothing here changes the destination.
@@ -19,7 +19,7 @@ use homing_base::ContentId;
 use minicbor::bytes::ByteVec;
 
 use super::manifest::{Blob, Body, Entry, inside, masked, parent, shown};
-use super::placed::{Placed, PlacedFile, is_untouched};
+use super::placed::{Lineage, Placed, PlacedFile, is_untouched};
 use super::staging::Staging;
 use super::survey::{Survey, is_lost_and_found, is_reserved};
 use super::update::Step;
@@ -29,7 +29,7 @@ use crate::content::store::shelves::{FileStamp, Shelves, id_of};
 /// What a fetch may replace or remove in its destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Overwrite {
-    /// Only what a fetch has put there.
+    /// Only what a fetch of the same reference has put there.
     Fetched,
     /// Also what is in the way of the version's files.
     Conflicts,
@@ -56,7 +56,10 @@ pub(super) struct Plan<'a> {
     overwrite: Overwrite,
     /// What the destination contains, without what the version keeps or replaces in one step.
     present: Survey,
-    previous: Option<Placed>,
+    /// The versions that this one follows, the latest first.
+    previous: Vec<Placed>,
+    /// What has been fetched there for other references.
+    others: Vec<Placed>,
     pub placed: Placed,
     /// The staging directory of each volume, by its path. The destination's own has the empty one.
     stagings: BTreeMap<ByteVec, Staging>,
@@ -71,19 +74,22 @@ impl<'a> Plan<'a> {
     pub(super) fn new(
         (root, overwrite): (&'a Path, Overwrite),
         shelves: &'a Shelves,
-        cid: ContentId,
+        (cid, lineage): (ContentId, &Lineage),
         staging: Staging,
         present: Survey,
     ) -> io::Result<Self> {
         let next = staging.next();
         let is_new = !root.exists();
+        let mut placed = Placed::new(cid, &if is_new { next.metadata() } else { root.metadata() }?);
+        let [previous, others] = placed.succeed(lineage, Placed::load(shelves, root)?);
         Ok(Self {
             root,
             shelves,
             overwrite,
             present,
-            previous: Placed::load(shelves, root)?,
-            placed: Placed::new(cid, &if is_new { next.metadata() } else { root.metadata() }?),
+            previous,
+            others,
+            placed,
             stagings: BTreeMap::from([(key(b""), staging)]),
             fresh: is_new.then(|| key(b"")).into_iter().collect(),
             obstacles: BTreeSet::new(),
@@ -159,7 +165,7 @@ impl<'a> Plan<'a> {
             if is_equal && has_mode {
                 return Ok(FileStamp::of(found));
             }
-            if !is_equal && self.overwrite == Overwrite::Fetched && self.recorded(&path).is_none() {
+            if !is_equal && self.overwrite == Overwrite::Fetched && !self.may_replace(&path) {
                 return Err(in_the_way(&path));
             }
             self.staging_of(&path)?.hold(&local, found);
@@ -229,9 +235,16 @@ impl<'a> Plan<'a> {
         self.fresh.contains(&key(parent(path).unwrap_or_default()))
     }
 
-    /// Returns what the last fetch has put at a path: `Some(None)` is a directory.
+    /// Returns what the last fetch of this reference has put at a path: `Some(None)` is a directory.
     fn recorded(&self, path: &ByteVec) -> Option<Option<PlacedFile>> {
-        self.previous.as_ref()?.entries.get(path).copied()
+        self.previous.iter().find_map(|it| it.entries.get(path).copied())
+    }
+
+    /// Returns whether a fetch has put something at a path, and may have done so for this reference.
+    fn may_replace(&self, path: &ByteVec) -> bool {
+        let may_be_ours = |it: &&Placed| it.names.is_none() || self.placed.names.is_none();
+        let unsure = self.others.iter().filter(may_be_ours);
+        self.previous.iter().chain(unsure).any(|it| it.entries.contains_key(path))
     }
 
     /// Makes the staged files durable, and returns the steps with notes on the other files.
@@ -258,6 +271,9 @@ impl<'a> Plan<'a> {
         steps.append(&mut last);
         for staging in self.stagings.values() {
             staging.sync()?;
+        }
+        if self.overwrite != Overwrite::All {
+            self.placed.keep_beside(std::mem::take(&mut self.others));
         }
         Ok((steps, note("kept", &kept).into_iter().chain(note("removed", &removed)).collect()))
     }
@@ -286,7 +302,7 @@ impl<'a> Plan<'a> {
         }
         // What a directory contains is judged on its own.
         let is_replaced =
-            self.obstacles.contains(path) && (found.is_dir() || self.recorded(path).is_some());
+            self.obstacles.contains(path) && (found.is_dir() || self.may_replace(path));
         if is_replaced || self.overwrite > Overwrite::Fetched || self.is_obsolete(path, found) {
             return Ok(());
         }
@@ -302,7 +318,8 @@ impl<'a> Plan<'a> {
         let is_foreign = |dir: ByteVec| {
             self.present.volumes.contains(&dir) && !self.placed.entries.contains_key(&dir)
         };
-        self.recorded(path).is_some_and(|earlier| is_untouched(earlier.as_ref(), found))
+        let is_shared = self.others.iter().any(|it| it.entries.contains_key(path));
+        (!is_shared && self.recorded(path).is_some_and(|it| is_untouched(it.as_ref(), found)))
             || (self.overwrite == Overwrite::All && !ancestors(path).any(is_foreign))
     }
 }
@@ -331,6 +348,7 @@ fn ancestors(path: &[u8]) -> impl Iterator<Item = ByteVec> {
 }
 
 fn in_the_way(path: &[u8]) -> io::Error {
-    let why = format!("the folder would replace {}, which no fetch has put there", shown(path));
+    let path = shown(path);
+    let why = format!("the folder would replace {path}, which no fetch of it has put there");
     io::Error::new(ErrorKind::DirectoryNotEmpty, why)
 }

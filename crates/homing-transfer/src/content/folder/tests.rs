@@ -46,6 +46,14 @@ impl Bench {
         self.destination(overwrite).write(&self.store.shelves, cid).map(drop)
     }
 
+    /// Writes a version of the reference with this name, which has had `earlier` versions.
+    fn fetch(&self, name: &str, version: &Files, earlier: &[ContentId]) -> Result<(), ApiError> {
+        let mut lineage = vec![format!("hub/{name}")];
+        lineage.extend(earlier.iter().map(ContentId::to_string));
+        let destination = self.destination(Overwrite::Fetched).following(&lineage);
+        destination.write(&self.store.shelves, self.publish(version)).map(drop)
+    }
+
     fn destination(&self, overwrite: Overwrite) -> Destination {
         Destination::open(&self.path("out"), overwrite).unwrap()
     }
@@ -349,4 +357,38 @@ fn the_bytes_of_a_manifest_are_pinned() {
     assert_eq!(part, entries.concat());
     let top = [&b"homing folder 1\n\x84\x02\x01\x01\x81\x82"[..], &id(id_of(&part)), b"\x18\x38"];
     assert_eq!(manifest.to_bytes(), top.concat());
+}
+
+#[test]
+fn each_reference_in_a_folder_replaces_and_removes_only_its_own_files() {
+    let bench = Bench::new();
+    bench.fetch("weights", &files(&[("w/1", "w"), ("LICENSE", "same")]), &[]).unwrap();
+    bench.fetch("tokenizer", &files(&[("t/1", "t"), ("LICENSE", "same")]), &[]).unwrap();
+    bench.fetch("weights", &files(&[("w/2", "w")]), &[]).unwrap();
+    let both = files(&[("w/2", "w"), ("t/1", "t"), ("LICENSE", "same")]);
+    assert_eq!(read(&bench.path("out")), both);
+    for path in ["w/2", "w", "w/2/inner"] {
+        let refusal = bench.fetch("tokenizer", &files(&[(path, "other")]), &[]).unwrap_err();
+        assert_eq!((refusal.code, read(&bench.path("out"))), (Code::AlreadyExists, both.clone()));
+    }
+    bench.fetch("tokenizer", &files(&[("t/2", "t")]), &[]).unwrap();
+    bench.place(bench.publish(&files(&[("by-cid", "c")])), false).unwrap();
+    assert_eq!(read(&bench.path("out")), files(&[("w/2", "w"), ("t/2", "t"), ("by-cid", "c")]));
+}
+
+#[test]
+fn a_record_of_0_4_0_belongs_to_the_reference_that_has_had_its_version() {
+    let bench = Bench::new();
+    let first = bench.publish(&files(&[("w/1", "w")]));
+    bench.place(first, false).unwrap();
+    // Version 0.4.0 has written an array of the first three fields.
+    let record =
+        fs::read_dir(bench.path("agent/content/.placed")).unwrap().next().unwrap().unwrap();
+    let bytes = fs::read(record.path()).unwrap();
+    assert_eq!((bytes[0], &bytes[bytes.len() - 2..]), (0x85, &[0xf6, 0x80][..]));
+    fs::write(record.path(), [&[0x83], &bytes[1..bytes.len() - 2]].concat()).unwrap();
+    bench.fetch("tokenizer", &files(&[("t", "t")]), &[]).unwrap();
+    assert_eq!(read(&bench.path("out")), files(&[("w/1", "w"), ("t", "t")]));
+    bench.fetch("weights", &files(&[("w/2", "w")]), &[first]).unwrap();
+    assert_eq!(read(&bench.path("out")), files(&[("w/2", "w"), ("t", "t")]));
 }

@@ -22,13 +22,14 @@ use crate::content::role::{Content, service};
 use crate::content::store::versions::Label;
 
 /// The members or references that an error names.
-const NAMED_MAX: usize = 5;
+pub(super) const NAMED_MAX: usize = 5;
 
 impl Content {
     /// Asks the keepers for a reference. If the core then has none, it certainly does not exist.
     ///
     /// # Errors
-    /// `relay_unavailable` or `peer_offline` if nobody can say; `key_replaced` after a theft.
+    /// `relay_unavailable` or `peer_offline` if nobody can say, or if an earlier holder of the
+    /// owner's name has it; `key_replaced` after a theft.
     pub async fn find_for_certain(
         self: &Arc<Self>,
         owner: NodeId,
@@ -51,7 +52,10 @@ impl Content {
         } else {
             self.doubt_about(owner, recall).await
         };
-        doubt.map_or(Ok(()), |it| Err(it.into_error(&format!("whether {name} has been saved"))))
+        match doubt {
+            Some(doubt) => Err(doubt.into_error(&format!("whether {name} has been saved"))),
+            None => self.expect_no_legacy(owner, name).await,
+        }
     }
 
     /// Gets all of this agent's references back.
@@ -59,6 +63,12 @@ impl Content {
     /// # Errors
     /// As for [`Self::find_for_certain`], if some may be missing.
     pub async fn list_for_certain(self: &Arc<Self>, patience: Duration) -> Result<(), ApiError> {
+        let legacies = tokio::time::timeout(patience, self.expect_no_legacies());
+        let (own, legacies) = tokio::join!(self.list_own_for_certain(patience), legacies);
+        own.and(legacies.unwrap_or(Ok(())))
+    }
+
+    async fn list_own_for_certain(self: &Arc<Self>, patience: Duration) -> Result<(), ApiError> {
         if !self.has_fleet().await || (self.settings.is_first_home && !self.settings.had_theft) {
             return Ok(());
         }

@@ -197,6 +197,7 @@ impl Content {
         if reference.is_withdrawn() {
             return self.release(label).await;
         }
+        self.note_claims(&label).await?;
         // Only the publisher's own word lets the last version go.
         let has_end = reference.record.lasting_mark() == Some(false);
         let ends_ms = has_end.then(|| reference.record.ends().0);

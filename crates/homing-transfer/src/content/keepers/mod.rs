@@ -9,6 +9,7 @@
 //! | `full` | shows a keeper that has no room, on that host and on the administrator's |
 //! | `recall` | gets references back from their keepers |
 //! | `versions` | passes the list of a reference's versions to its keepers, readers and next host |
+//! | `predecessors` | finds what a member has saved under a name that has passed to a new key |
 //! | `certainty` | tells a reference that does not exist from one that nobody can be asked for |
 //!
 //! The signed record is the core's business; see `homing_core::references`.
@@ -19,6 +20,7 @@ mod full;
 mod keeping;
 pub(super) mod list;
 mod meanings;
+mod predecessors;
 mod recall;
 mod spread;
 pub(super) mod state;
@@ -28,6 +30,8 @@ pub mod wire;
 
 pub use self::copies::KeeperState;
 pub use self::list::Keepers;
+pub use self::predecessors::Legacy;
+pub(super) use self::predecessors::aliases_of;
 pub use self::recall::Recall;
 pub use self::value::{cid_in, content_in};
 pub use self::versions::Testimony;

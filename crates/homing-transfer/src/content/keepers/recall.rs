@@ -42,6 +42,8 @@ const RECOVERY_PAUSE: Backoff = Backoff::new(RETRY.first, Duration::from_secs(3_
 pub struct Recall {
     /// For each name, a version that one of them has whole.
     pub stored: BTreeMap<String, ContentId>,
+    /// The names that they have, each with the keepers of its latest version.
+    pub(super) lists: BTreeMap<String, Option<Keepers>>,
     pub(super) answered: Vec<NodeId>,
     pub(super) silent: Vec<NodeId>,
 }
@@ -98,6 +100,7 @@ impl Content {
             join_all(offers).await;
         }
         for line in &lines {
+            recall.lists.entry(line.name.clone()).or_insert_with(|| line.keepers.clone());
             if let Some(cid) = line.stored {
                 recall.stored.entry(line.name.clone()).or_insert(cid);
             }

@@ -12,6 +12,9 @@
 //!   request {recall: owner}         ───►
 //!                                   ◄───    one frame for each reference
 //!
+//!   request {alias}                 ───►
+//!                                   ◄───    one frame with the owners
+//!
 //!   request {recall, name, versions} ──►
 //!                                   ◄───    reply {size n}, and n entries
 //! ```

@@ -124,6 +124,9 @@ pub(crate) struct Entry {
     pub current: Option<ContentId>,
     /// Who should have copies.
     pub keepers: Option<Keepers>,
+    /// The trackers' keys for the last name and tags of its owner, which a fleet forgets in time.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub claims: Vec<u64>,
     /// When the lifetime that the publisher chose ends, in Unix milliseconds. The `expires_ms` of
     /// 0.3.0 is not read, because nobody may have chosen it.
     pub ends_ms: Option<u64>,
@@ -205,6 +208,7 @@ impl Book {
             arriving: None,
             current: None,
             keepers: None,
+            claims: Vec::new(),
             ends_ms: None,
             turn,
             is_withdrawn: false,

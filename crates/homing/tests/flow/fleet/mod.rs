@@ -34,6 +34,7 @@ mod posts;
 mod relays;
 mod removals;
 mod renaming;
+mod replacements;
 mod restores;
 mod restrictions;
 mod routes;

@@ -72,6 +72,10 @@ class ContentOperations(Operations):
         )
         return await self._call(models.ReferenceResolution, request)
 
+    async def adopt_references(self, name: str | None = None) -> models.ReferenceList:
+        """Takes over the references of earlier hosts with this agent's name and tags."""
+        return await self._call(models.ReferenceList, post("/v1/references/adopt", name=name))
+
     async def renew_reference(self, name: str) -> models.Reference:
         """Signs and announces a reference again."""
         return await self._call(models.Reference, post("/v1/references/renew", name=name))

@@ -196,6 +196,7 @@ class Client(_client.Identity):
     references = blocking(Async.references)
     publish_reference = blocking(Async.publish_reference)
     resolve_reference = blocking(Async.resolve_reference)
+    adopt_references = blocking(Async.adopt_references)
     renew_reference = blocking(Async.renew_reference)
     withdraw_reference = blocking(Async.withdraw_reference)
     keep_reference = blocking(Async.keep_reference)
