@@ -446,6 +446,8 @@ type CallMap struct {
 	Edges []CallEdge `json:"edges"`
 	// The calls among those that named an MCP tool, by tool.
 	Tools []ToolEdge `json:"tools,omitzero"`
+	// What the members lend outside the fleet.
+	Shares []MapShare `json:"shares,omitzero"`
 	// The number of agents that gave a summary, including this one.
 	Answered int `json:"answered"`
 	// The members that gave none.
@@ -1954,6 +1956,18 @@ type MapAgent struct {
 	Tags []string `json:"tags"`
 }
 
+// MapShare is a service that a member lends outside the fleet.
+type MapShare struct {
+	// The member.
+	Lender MapAgent `json:"lender"`
+	// The agent that may use the service.
+	Borrower MapAgent `json:"borrower"`
+	// The service.
+	Service string `json:"service"`
+	// When the share ends; unset means never.
+	Expires time.Time `json:"expires,omitzero"`
+}
+
 // Membership is an agent's verified membership of a fleet.
 type Membership struct {
 	// The fleet's name.
@@ -3026,6 +3040,8 @@ type ServiceView struct {
 	Speaks string `json:"speaks,omitzero"`
 	// The evidence that callers must present.
 	Require string `json:"require,omitzero"`
+	// Its shares that are in force, and its unused lines.
+	Shares []Share `json:"shares,omitzero"`
 }
 
 // Services is the response to GET /v1/services.

@@ -451,6 +451,8 @@ export interface CallMap {
   edges: Array<CallEdge>;
   /** The calls among those that named an MCP tool, by tool. */
   tools?: Array<ToolEdge>;
+  /** What the members lend outside the fleet. */
+  shares?: Array<MapShare>;
   /** The number of agents that gave a summary, including this one. */
   answered: number;
   /** The members that gave none. */
@@ -1986,6 +1988,18 @@ export interface MapAgent {
   tags: Array<string>;
 }
 
+/** A service that a member lends outside the fleet. */
+export interface MapShare {
+  /** The member. */
+  lender: MapAgent;
+  /** The agent that may use the service. */
+  borrower: MapAgent;
+  /** The service. */
+  service: string;
+  /** When the share ends; `null` means never. */
+  expires: string | null;
+}
+
 /** An agent's verified membership of a fleet. */
 export interface Membership {
   /** The fleet's name. */
@@ -3074,6 +3088,8 @@ export interface ServiceView {
   speaks?: string | null;
   /** The evidence that callers must present. */
   require?: string | null;
+  /** Its shares that are in force, and its unused lines. */
+  shares?: Array<Share>;
 }
 
 /** The response to `GET /v1/services`. */

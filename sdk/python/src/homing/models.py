@@ -120,6 +120,7 @@ __all__ = [
     "LedgerUsage",
     "ListenReady",
     "MapAgent",
+    "MapShare",
     "Membership",
     "MissingSummary",
     "Mode",
@@ -859,6 +860,8 @@ class CallMap(Model):
     """The calls, by caller, host and service."""
     tools: list[ToolEdge] = dataclasses.field(default_factory=list)
     """The calls among those that named an MCP tool, by tool."""
+    shares: list[MapShare] = dataclasses.field(default_factory=list)
+    """What the members lend outside the fleet."""
     answered: int
     """The number of agents that gave a summary, including this one."""
     missing: list[MissingSummary]
@@ -2278,6 +2281,20 @@ class MapAgent(Model):
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
+class MapShare(Model):
+    """A service that a member lends outside the fleet."""
+
+    lender: MapAgent
+    """The member."""
+    borrower: MapAgent
+    """The agent that may use the service."""
+    service: str
+    """The service."""
+    expires: datetime | None = None
+    """When the share ends; `None` means never."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
 class Membership(Model):
     """An agent's verified membership of a fleet."""
 
@@ -3276,6 +3293,8 @@ class ServiceView(Model):
     """The `protocol` that it was exposed with, `mcp` or `a2a`."""
     require: str | None = None
     """The evidence that callers must present."""
+    shares: list[Share] = dataclasses.field(default_factory=list)
+    """Its shares that are in force, and its unused lines."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
