@@ -51,6 +51,7 @@ pub struct CallMap {
 /// A service that a member lends outside the fleet.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
+#[non_exhaustive]
 pub struct MapShare {
     /// The member.
     pub lender: MapAgent,
@@ -60,6 +61,19 @@ pub struct MapShare {
     pub service: String,
     /// When the share ends; `null` means never.
     pub expires: Option<Stamp>,
+}
+
+impl MapShare {
+    /// Describes a share.
+    #[must_use]
+    pub fn new(
+        lender: MapAgent,
+        borrower: MapAgent,
+        service: String,
+        expires: Option<Stamp>,
+    ) -> Self {
+        Self { lender, borrower, service, expires }
+    }
 }
 
 /// The calls from one agent to one service of another.

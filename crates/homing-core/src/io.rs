@@ -11,6 +11,7 @@ mod commands;
 mod dht;
 mod discovery;
 mod fleets;
+pub(crate) mod floors;
 mod gossip;
 mod leads;
 mod links;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::Tree;
 
 /// The allowed changelog sections, in order.
-const CHANGELOG_PARTS: [&str; 4] = ["Added", "Changed", "Fixed", "What you have to do"];
+const CHANGELOG_PARTS: [&str; 5] = ["Security", "Added", "Changed", "Fixed", "What you have to do"];
 
 /// Checks that decision records are numbered consecutively.
 pub fn decisions(tree: &Tree) -> Vec<String> {
@@ -62,7 +62,7 @@ pub fn changelog(tree: &Tree) -> Vec<String> {
                 CHANGELOG_PARTS.join(", ")
             ));
         }
-        if parts.last() != Some(&CHANGELOG_PARTS[3]) {
+        if parts.last() != CHANGELOG_PARTS.last() {
             findings.push(format!("{version}: the upgrade steps must come last"));
         }
     }

@@ -9,13 +9,13 @@ use super::authorization::Call;
 use super::context::Outcome;
 use super::protocols::dht::Purpose;
 use crate::dht::{self, DhtCommand, Item, Reach, Report};
+use crate::io::floors::Floors;
 use crate::io::{Command, DialId, DialTarget, LinkId, PeerRef, RequestId, TrustState};
 use crate::links::PeerIdentity;
 use crate::links::redial::Goal;
 use crate::message::{ByeReason, Candidates, LookupKey, Message};
 use crate::records::own::PendingRecord;
 use crate::resolve::RunningLookup;
-use crate::trust::floors::Floors;
 
 /// Something that has happened (a past tense), or work for the part that owns it (an imperative).
 ///

@@ -22,9 +22,9 @@ use super::basis::{assigned_name, replacement};
 use super::limits::ENDED_KEPT;
 use super::wire::Addresses;
 use super::{Status, is_provisional};
+use crate::ids::is_id_prefix;
 use crate::io::{Availability, Presence};
 use crate::message::LookupKey;
-use crate::names::is_id_prefix;
 
 /// A known member, whose membership may have become invalid.
 #[derive(Clone, Debug)]

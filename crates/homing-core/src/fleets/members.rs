@@ -111,7 +111,7 @@ impl Fleets {
     /// Lists the members whose node IDs begin with `digits`, even if they have been removed.
     pub(crate) fn ids_with_prefix(&self, digits: &Name) -> BTreeSet<NodeId> {
         let mut ids = BTreeSet::new();
-        for (_, fleet) in self.involved().filter(|_| crate::names::is_id_prefix(digits.as_str())) {
+        for (_, fleet) in self.involved().filter(|_| crate::ids::is_id_prefix(digits.as_str())) {
             ids.extend(fleet.directory.with_prefix(digits).map(|it| it.membership.node_id()));
             let removed = fleet.directory.ledger.removals().map(|(id, _)| id);
             ids.extend(removed.filter(|id| id.to_string().starts_with(digits.as_str())));

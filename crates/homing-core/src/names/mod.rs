@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 
 use homing_base::{Name, NodeId};
 
+use crate::ids::is_id_prefix;
 use crate::io::Failure;
-use crate::limits::PREFIX_DIGITS_MIN;
 
 /// Aliases and pins of one user.
 #[derive(Debug, Default)]
@@ -104,11 +104,6 @@ impl Names {
             }
         }
     }
-}
-
-/// Returns whether `text` can be the start of a node ID, and is long enough to stand for it.
-pub(crate) fn is_id_prefix(text: &str) -> bool {
-    text.len() >= PREFIX_DIGITS_MIN && text.bytes().all(|b| b.is_ascii_hexdigit())
 }
 
 /// Finds the known node whose ID starts with the hexadecimal prefix `text`.

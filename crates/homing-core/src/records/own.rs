@@ -23,12 +23,12 @@ use homing_base::{
     ServiceProtocols, Wall,
 };
 
+use crate::io::floors::Floors;
 use crate::io::{EndpointFacts, Settings};
 use crate::limits::{
     ADOPT_WINDOW, ADOPTIONS_MAX, CLOCK_BACK_MAX, EPHEMERAL_RECORD_LIFETIME, PUBLISH_INTERVAL,
     SUCCESSOR_SKEW_MAX,
 };
-use crate::trust::floors::Floors;
 
 /// The state of this agent's own record.
 #[derive(Debug)]

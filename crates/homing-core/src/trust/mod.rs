@@ -4,12 +4,11 @@
 //! Both sides store both statements, and [`Trust::learn`] compares them with the peer's copies.
 //! Delivery therefore needs no acknowledgement, the next link repairs the effects of a crash, and
 //! an agent that lost its store recovers its own statements. What it has ended since is
-//! never recovered (see [`floors`]).
+//! never recovered (see [`Floors`]).
 //!
 //! This module does no I/O. The caller persists each statement before adding it here.
 
 pub(crate) mod access;
-pub(crate) mod floors;
 pub(crate) mod loans;
 pub(crate) mod renewal;
 pub(crate) mod request;
@@ -29,9 +28,9 @@ use homing_base::{
 };
 
 use crate::io::TrustState;
+use crate::io::floors::Floors;
 use crate::limits::{CLOCK_BACK_MAX, DELIVERY_MAX, PENDING_MAX, SEQUENCE_MAX};
 use crate::message::TrustSync;
-use floors::Floors;
 use state::{derive_signed, is_consent, is_reset};
 
 /// The latest statement in each direction between this agent and a peer.

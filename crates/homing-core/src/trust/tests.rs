@@ -4,10 +4,10 @@ use homing_base::statement::SignedStatement;
 use homing_base::{IdentityKey, NodeId, Now, Seq, Statement, StatementKind, Wall};
 use proptest::prelude::*;
 
-use super::floors::{Floors, Subject};
 use super::state::derive;
 use super::{Terms, Trust, outranks};
 use crate::io::TrustState;
+use crate::io::floors::{Floors, Subject};
 use crate::message::TrustSync;
 
 use StatementKind::{Grant, Reject, Request, Revoke};

@@ -157,12 +157,9 @@ impl Gatherer {
         let reports = answers.iter().filter_map(|(member, it)| Some((*member, it.as_ref().ok()?)));
         for (lender, rows) in reports.chain([(me, &own_shares)]) {
             map.shares.extend(rows.iter().filter_map(|row| {
-                Some(MapShare {
-                    expires: row.share?.expires,
-                    lender: describe(lender),
-                    borrower: describe(row.peer),
-                    service: row.service.to_string(),
-                })
+                let expires = row.share?.expires;
+                let service = row.service.to_string();
+                Some(MapShare::new(describe(lender), describe(row.peer), service, expires))
             }));
         }
         map.truncated |= row_count(&answers) >= GATHERED_ROWS_MAX;

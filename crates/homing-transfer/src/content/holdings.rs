@@ -12,12 +12,11 @@ use homing_core::io::{Holding, RosterEntry};
 use homing_core::references::limits::HOLDINGS_MAX;
 use homing_core::{Answer, Command};
 
-use super::keepers::aliases_of;
 use super::limits::{ANNOUNCED_MAX, FEW_REFERENCES};
 use super::role::Content;
 use super::store::Store;
 use super::store::shelves::{Shelf, listing};
-use super::store::versions::{Group, Label};
+use super::store::versions::{Entry, Group, Label};
 
 /// How long after a start the first word from the fleet is waited for.
 const SETTLING_MAX: Duration = Duration::from_secs(10);
@@ -158,4 +157,10 @@ fn keys(store: &Store) -> BTreeSet<Holding> {
         }
     }
     keys
+}
+
+/// Lists the keys under which the owner of a kept reference is found without its node ID.
+pub(super) fn aliases_of(entry: &Entry) -> Vec<Holding> {
+    let short_id = entry.label.owner().map(|it| Subject::KeeperOfShortId(&it.fmt_short()).key());
+    entry.claims.iter().copied().map(Holding).chain(short_id).collect()
 }

@@ -14,10 +14,10 @@ use super::context::{Context, Outcome, Part};
 use super::state::{Setup, State};
 use crate::audit::Hash;
 use crate::audit::entry::{Fact, RecordChange, endpoints_digest};
+use crate::io::floors::{Floors, Subject};
 use crate::io::{Answer, EndpointFacts, Event, Failure, Write};
 use crate::links::hello;
 use crate::records::own::{OwnRecord, OwnRecordOutcome, PendingRecord, inherited_floors};
-use crate::trust::floors::{Floors, Subject};
 use standby::Standby;
 
 /// This run's record and reachability.

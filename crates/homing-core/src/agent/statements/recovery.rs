@@ -13,9 +13,9 @@ use homing_base::{Mono, NodeId, Now, Statement, StatementKind};
 
 use super::Statements;
 use crate::agent::context::Context;
+use crate::io::floors::Floors;
 use crate::limits::{LINKS_MAX, RECOVERY_TIMEOUT, REDIAL};
 use crate::message::TrustSync;
-use crate::trust::floors::Floors;
 use crate::trust::loans::offers_nothing;
 use crate::trust::state::{is_consent, is_reset};
 use crate::trust::{SyncOutcome, Terms};

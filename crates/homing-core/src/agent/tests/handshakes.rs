@@ -314,7 +314,7 @@ fn requests_beyond_the_bound_are_refused_and_the_old_ones_stay() {
         let statement = Statement { from: key.public(), ..sample(1) }.sign(key).unwrap();
         let sync = TrustSync { mine: Some(statement.bytes().to_vec()), yours: None };
         let synced =
-            trust.learn(now, id(1), key.node_id(), &sync, &crate::trust::floors::Floors::default());
+            trust.learn(now, id(1), key.node_id(), &sync, &crate::io::floors::Floors::default());
         refused += synced.refused.len();
         if let Some(theirs) = synced.theirs {
             trust.keep_theirs(key.node_id(), theirs);

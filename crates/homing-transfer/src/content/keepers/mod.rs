@@ -31,7 +31,6 @@ pub mod wire;
 pub use self::copies::KeeperState;
 pub use self::list::Keepers;
 pub use self::predecessors::Legacy;
-pub(super) use self::predecessors::aliases_of;
 pub use self::recall::Recall;
 pub use self::value::{cid_in, content_in};
 pub use self::versions::Testimony;

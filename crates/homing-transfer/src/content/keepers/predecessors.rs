@@ -26,10 +26,10 @@ use super::list::Keepers;
 use super::value::content_of;
 use super::wire::NO_CONTENT;
 use crate::content::download::FetchSpec;
-use crate::content::holdings::Subject;
+use crate::content::holdings::{Subject, aliases_of};
 use crate::content::limits::{FRAME_BYTES_MAX, IDLE_TIMEOUT, PREDECESSORS_MAX, RECALL_TIMEOUT};
 use crate::content::role::{Content, service};
-use crate::content::store::versions::{Book, Entry, Group, Label};
+use crate::content::store::versions::{Book, Group, Label};
 use crate::content::wire::{Request, read_frame, write_frame};
 
 /// The latest version of a name among a member's predecessors.
@@ -278,10 +278,4 @@ impl Content {
             .why("an earlier host with its name had another key")
             .hint(format!("take them over: {HOMING} ref adopt")))
     }
-}
-
-/// Lists the keys under which the owner of a kept reference is found without its node ID.
-pub(crate) fn aliases_of(entry: &Entry) -> Vec<Holding> {
-    let short_id = entry.label.owner().map(|it| Subject::KeeperOfShortId(&it.fmt_short()).key());
-    entry.claims.iter().copied().map(Holding).chain(short_id).collect()
 }

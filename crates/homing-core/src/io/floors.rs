@@ -10,8 +10,7 @@
 use std::collections::BTreeMap;
 
 use homing_base::{NodeId, Record, Service, Statement, Wall};
-
-use crate::audit::Hash;
+use sha2::{Digest, Sha256};
 
 /// The floors with a subject. Memberships and marks must still fit into the record.
 const NAMED_MAX: usize = 12;
@@ -38,8 +37,8 @@ impl Subject {
             Self::Share(peer, service) => (peer.0, service.as_str()),
             Self::Service(service) => ([0; 32], service.as_str()),
         };
-        let digest = Hash::digest(&[&issuer.0, &peer, service.as_bytes()].concat());
-        *digest.0.first_chunk().expect("a part of the hash")
+        let digest = Sha256::digest([&issuer.0, &peer, service.as_bytes()].concat());
+        *digest[..].first_chunk().expect("a part of the hash")
     }
 }
 
