@@ -134,7 +134,7 @@ impl History {
                 Role::Server | Role::Stranger => {}
             }
         }
-        for name in &self.model.used_names {
+        for name in self.model.used_names.iter().filter(|it| !self.open_names.contains(**it)) {
             calls.push(who(format!("{name}.research"), Vec::from_iter(self.model.holder(name))));
         }
         let keepers = self.model.all(Role::Keeper);

@@ -9,7 +9,7 @@ mod compare;
 mod draw;
 mod model;
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::process::Command;
 
 use homing_testing::ReservedPort;
@@ -19,7 +19,7 @@ use self::draw::{Mix, draw, traps};
 use self::model::{Act, Id, KEEPER_NAMES, Model, PATHS, Role, SERVER, SERVICES};
 use super::clock::{Clock, wake};
 use super::upkeep::{boot, create, relay_at};
-use super::{LOOPBACK, invite, set_policy, text, until_confirmed};
+use super::{LOOPBACK, invite, said, set_policy, text, until_confirmed};
 use crate::support::{Home, relay_in};
 
 /// Seeds with their numbers of steps. The last test says what they were chosen for.
@@ -52,6 +52,10 @@ struct History {
     token: String,
     /// The port that the policy denies, which tells its versions apart.
     port: usize,
+    /// The names that the administrator has taken out of the policy, when told who would gain.
+    open_names: BTreeSet<String>,
+    /// The node IDs of the strangers that have not been removed.
+    strangers: Vec<String>,
     laptop_backups: usize,
     server_backup: Option<Home>,
     second_fleet: Option<SecondFleet>,
@@ -88,6 +92,8 @@ impl History {
             versions: Vec::new(),
             token: token_for(&laptop, "worker"),
             port: 1_000,
+            open_names: BTreeSet::new(),
+            strangers: Vec::new(),
             laptop_backups: 0,
             server_backup: None,
             second_fleet: None,
@@ -117,12 +123,15 @@ impl History {
 
     fn set_policy(&mut self) {
         self.port += 1;
+        // The tag keeps the list from becoming empty.
+        let mut names = [&KEEPER_NAMES[..], &["tag:nobody"]].concat();
+        names.retain(|name| !self.open_names.contains(*name));
         let policy = format!(
             "default = 'deny'\n\
              [[rule]]\naction = 'deny'\nfrom = '*'\nto = '*'\nservices = [{}]\n\
              [[rule]]\nfrom = '*'\nto = '*'\nservices = ['ping', 'content', 'who']\n\
              [[rule]]\nfrom = 'tag:worker'\nto = 'tag:trainer'\nservices = ['{}']\n\
-             [[rule]]\nfrom = {KEEPER_NAMES:?}\nto = 'tag:trainer'\nservices = ['{}']",
+             [[rule]]\nfrom = {names:?}\nto = 'tag:trainer'\nservices = ['{}']",
             self.port, SERVICES[0], SERVICES[1]
         );
         set_policy(&self.laptop, &policy);
@@ -231,6 +240,10 @@ impl History {
         let is_second_line = matches!(act, Act::Lend { to, service, .. }
             if self.model.shares.contains_key(&(to, service)));
         let new = self.model.agents.len();
+        let names: Vec<_> = self.model.agents.iter().map(|agent| agent.name.clone()).collect();
+        if act == Act::SuccessorTakesName {
+            self.take_name_back(KEEPER_NAMES[0]);
+        }
         self.model.apply(act);
         // Dropping a host stops it, and only an outsider ever returns.
         let agents = &self.model.agents;
@@ -284,13 +297,20 @@ impl History {
                 self.hosts.get_mut(&id).unwrap().token = Some(self.token.clone());
             }
             Act::Rename(id, name) => {
-                self.laptop.json(&["fleet", "rename", &self.hosts[&id].node_id, name]);
+                self.free_name(
+                    &names[id],
+                    &["fleet", "rename", &self.hosts[&id].node_id.clone(), name],
+                );
             }
             Act::Remove(id) => {
-                self.laptop.json(&["fleet", "remove", &self.hosts[&id].node_id, "--yes"]);
+                self.free_name(
+                    &names[id],
+                    &["fleet", "remove", &self.hosts[&id].node_id.clone(), "--yes"],
+                );
             }
             Act::StrangerTakesName(_) => {
                 self.home(new).run(&["fleet", "join", &token_for(&self.laptop, "guest")]);
+                self.strangers.push(self.hosts[&new].node_id.clone());
             }
             Act::JoinSecondFleet => {
                 self.create_second_fleet(new);
@@ -321,6 +341,25 @@ impl History {
         }
         if matches!(act, Act::Move(SERVER) | Act::RestoreServer) {
             self.resume();
+        }
+    }
+
+    /// Runs a command that frees a name. Either the name's rule never reaches a stranger, or the
+    /// command says that it would, and the administrator follows its advice.
+    fn free_name(&mut self, name: &str, command: &[&str]) {
+        if said(&self.laptop, command).contains(&format!("names {name}, which is free")) {
+            self.open_names.insert(name.to_owned());
+            self.set_policy();
+        }
+    }
+
+    /// Removes the strangers, of which one may hold an open name, and gives the name its rule again.
+    fn take_name_back(&mut self, name: &str) {
+        if self.open_names.remove(name) {
+            for stranger in std::mem::take(&mut self.strangers) {
+                self.laptop.json(&["fleet", "remove", &stranger, "--yes"]);
+            }
+            self.set_policy();
         }
     }
 

@@ -63,7 +63,7 @@ pub(super) enum Role {
     Outsider {
         has_relay: bool,
     },
-    /// It may be refused or get another name. Either way it gets nothing of the name's.
+    /// Whether or not it gets the name, it gets nothing that was meant for the name's holder.
     Stranger,
     /// The member of the second fleet.
     Partner,
