@@ -103,7 +103,10 @@ impl Fleets {
                 continue;
             }
             let known = self.fleets[&id].directory.member(node);
+            // The roster has no rank for this agent itself, so a rival's could not be compared with it.
+            let own = self.fleets[&id].directory.member(me).map(|it| &it.membership.name);
             if let Some(seniority) = listing.seniority
+                && own != Some(&membership.name)
                 && known.is_some_and(|known| known.membership == membership)
             {
                 self.accept_seniority(now, id, node, seniority);
