@@ -125,7 +125,9 @@ impl Node {
         let mut found = resolve(what.to_owned()).await?;
         let bound = found.owner.as_ref().zip(found.name.as_ref());
         let mut names = vec![format!("/ipns/{}", found.ipns)];
-        names.extend(bound.map(|(owner, name)| format!("{}/{name}", owner.label())));
+        if let Some((owner, name)) = bound {
+            names.extend(self.shared.content.lasting_names(owner.node_id, name.as_str()).await);
+        }
         let (mut followed, mut is_unconfirmed) = (Vec::new(), false);
         loop {
             is_unconfirmed |= !self.is_latest(&found).await?;

@@ -42,7 +42,7 @@ pub(super) struct Placed {
 /// Which earlier fetches a version follows.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Lineage {
-    /// Its reference's IPNS name, which outlasts a rename, and `AGENT/NAME`, which outlasts a host.
+    /// Its reference's IPNS name, which outlasts a rename, and names that outlast a member's key.
     names: Option<Vec<String>>,
     /// The CIDs of that reference's stored versions.
     versions: Vec<ContentId>,

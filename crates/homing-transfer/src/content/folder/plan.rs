@@ -3,6 +3,7 @@
 //! | in the destination | not in the next version | in the next version |
 //! |---|---|---|
 //! | written by a fetch of this reference | removed, unless it has been edited | replaced |
+//! | written for another reference | kept | refused, unless it is equal or all of its files are there |
 //! | anything else | kept | refused, unless it is equal |
 //!
 //! [`Overwrite`] lifts these limits. Nothing here changes the destination.
@@ -60,6 +61,8 @@ pub(super) struct Plan<'a> {
     previous: Vec<Placed>,
     /// What has been fetched there for other references.
     others: Vec<Placed>,
+    /// Their files that this version would replace.
+    contested: Vec<ByteVec>,
     pub placed: Placed,
     /// The staging directory of each volume, by its path. The destination's own has the empty one.
     stagings: BTreeMap<ByteVec, Staging>,
@@ -89,6 +92,7 @@ impl<'a> Plan<'a> {
             present,
             previous,
             others,
+            contested: Vec::new(),
             placed,
             stagings: BTreeMap::from([(key(b""), staging)]),
             fresh: is_new.then(|| key(b"")).into_iter().collect(),
@@ -166,7 +170,10 @@ impl<'a> Plan<'a> {
                 return Ok(FileStamp::of(found));
             }
             if !is_equal && self.overwrite == Overwrite::Fetched && !self.may_replace(&path) {
-                return Err(in_the_way(&path));
+                if !self.others.iter().any(|it| it.entries.contains_key(&path)) {
+                    return Err(in_the_way(&path));
+                }
+                self.contested.push(path.clone());
             }
             self.staging_of(&path)?.hold(&local, found);
         }
@@ -250,6 +257,7 @@ impl<'a> Plan<'a> {
     /// Makes the staged files durable, and returns the steps with notes on the other files.
     pub(super) fn finish(&mut self) -> io::Result<(Vec<Step>, Vec<String>)> {
         self.check_exact()?;
+        self.check_contested()?;
         let (mut steps, mut last) = (Vec::new(), Vec::new());
         let (mut kept, mut removed) = (Vec::new(), Vec::new());
         // In this order, a directory follows its contents.
@@ -276,6 +284,18 @@ impl<'a> Plan<'a> {
             self.placed.keep_beside(std::mem::take(&mut self.others));
         }
         Ok((steps, note("kept", &kept).into_iter().chain(note("removed", &removed)).collect()))
+    }
+
+    /// Lets a version replace another reference's files only if it has all of them, as the next run's
+    /// checkpoint does. Otherwise the folder would be left with a part of that reference.
+    fn check_contested(&self) -> io::Result<()> {
+        let is_left_in_part = |other: &&Placed| {
+            let mut files = other.entries.iter().filter(|(_, file)| file.is_some());
+            files.any(|(path, _)| !self.placed.entries.contains_key(path))
+        };
+        let partial: Vec<_> = self.others.iter().filter(is_left_in_part).collect();
+        let is_theirs = |path: &&ByteVec| partial.iter().any(|it| it.entries.contains_key(*path));
+        self.contested.iter().find(is_theirs).map_or(Ok(()), |path| Err(in_the_way(path)))
     }
 
     /// Stops a slip such as `-o . --exact` from removing what no job has written.

@@ -364,8 +364,8 @@ fn each_reference_in_a_folder_replaces_and_removes_only_its_own_files() {
     let bench = Bench::new();
     bench.fetch("weights", &files(&[("w/1", "w"), ("LICENSE", "same")]), &[]).unwrap();
     bench.fetch("tokenizer", &files(&[("t/1", "t"), ("LICENSE", "same")]), &[]).unwrap();
-    bench.fetch("weights", &files(&[("w/2", "w")]), &[]).unwrap();
-    let both = files(&[("w/2", "w"), ("t/1", "t"), ("LICENSE", "same")]);
+    bench.fetch("weights", &files(&[("w/2", "w"), ("w/3", "w")]), &[]).unwrap();
+    let both = files(&[("w/2", "w"), ("w/3", "w"), ("t/1", "t"), ("LICENSE", "same")]);
     assert_eq!(read(&bench.path("out")), both);
     for path in ["w/2", "w", "w/2/inner"] {
         let refusal = bench.fetch("tokenizer", &files(&[(path, "other")]), &[]).unwrap_err();
@@ -373,7 +373,9 @@ fn each_reference_in_a_folder_replaces_and_removes_only_its_own_files() {
     }
     bench.fetch("tokenizer", &files(&[("t/2", "t")]), &[]).unwrap();
     bench.place(bench.publish(&files(&[("by-cid", "c")])), false).unwrap();
-    assert_eq!(read(&bench.path("out")), files(&[("w/2", "w"), ("t/2", "t"), ("by-cid", "c")]));
+    bench.fetch("next-run", &files(&[("w/2", "n"), ("w/3", "n")]), &[]).unwrap();
+    let all = files(&[("w/2", "n"), ("w/3", "n"), ("t/2", "t"), ("by-cid", "c")]);
+    assert_eq!(read(&bench.path("out")), all);
 }
 
 #[test]

@@ -2,7 +2,8 @@
 //!
 //! A reference belongs to a key, so a replacement has none. It must not be told that nothing has
 //! been saved, or its job starts from nothing. A *predecessor* is another member whose last name
-//! and tags in a fleet are the same. Relays forget members in time, so keepers remember both too.
+//! in a fleet is the same, and which had one of the same tags. Relays forget members in time, so
+//! keepers remember names and tags too.
 //!
 //! Nothing here gives access. A reference is taken over by fetching it, like any other reader.
 
@@ -13,7 +14,8 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use homing_api::{ApiError, Code, HOMING, words};
-use homing_base::{NodeId, Reference, cbor};
+use homing_base::fleet::FleetId;
+use homing_base::{Name, NodeId, Reference, cbor};
 use homing_core::io::{Holding, PeerRef, ReferenceKey, RosterEntry};
 use homing_core::{Agent, Command};
 use homing_retry::CallLimit;
@@ -31,6 +33,9 @@ use crate::content::limits::{FRAME_BYTES_MAX, IDLE_TIMEOUT, PREDECESSORS_MAX, RE
 use crate::content::role::{Content, service};
 use crate::content::store::versions::{Book, Group, Label};
 use crate::content::wire::{Request, read_frame, write_frame};
+
+/// A member's fleet, with its name and tags there.
+type Claim = (FleetId, Name, Vec<Name>);
 
 /// The latest version of a name among a member's predecessors.
 #[derive(Debug)]
@@ -74,11 +79,16 @@ impl Content {
             candidates.extend(self.namesakes_and_removed(place).await);
         }
         candidates.remove(&own.node_id());
-        // One that has been renamed or retagged keeps its references for itself.
+        // One that has been renamed keeps its references for itself. One that has only gained a tag
+        // is still replaced with its first token.
+        let is_same = |(fleet, name, tags): &Claim| {
+            let shares_tag = tags.iter().any(|tag| own.tags.contains(tag));
+            *fleet == own.fleet() && name == held && (shares_tag || own.has_tags(tags))
+        };
         let check = async |id: NodeId| {
             self.dialer.agent.ask_fleets(&PeerRef::NodeId(id)).await.ok()?;
             let claims = self.last_claims(id).await;
-            claims.map_or(kept.contains(&id), |it| it.contains(&claim.key().0)).then_some(id)
+            claims.map_or(kept.contains(&id), |it| it.iter().any(is_same)).then_some(id)
         };
         join_all(candidates.into_iter().map(check)).await.into_iter().flatten().collect()
     }
@@ -98,21 +108,28 @@ impl Content {
         latest(namesakes.collect()).chain(latest(removed)).collect()
     }
 
-    /// Returns the keys for a member's last name and tags, or `None` if it is unknown here.
-    async fn last_claims(&self, id: NodeId) -> Option<Vec<u64>> {
+    /// Returns a member's last name and tags in each fleet, or `None` if it is unknown here.
+    async fn last_claims(&self, id: NodeId) -> Option<Vec<Claim>> {
         let look = move |agent: &Agent| agent.fleet_state().last_claims(id, &service());
-        let claims = self.dialer.agent.query(look).await.ok()??.into_iter();
-        Some(
-            claims
-                .map(|(id, name, tags)| Subject::KeeperOfClaim(id, &name, &tags).key().0)
-                .collect(),
-        )
+        self.dialer.agent.query(look).await.ok()?
+    }
+
+    /// Lists names for a member's reference, of which it shares one with those of its predecessors.
+    pub async fn lasting_names(&self, owner: NodeId, reference: &str) -> Vec<String> {
+        let mut names = Vec::new();
+        for (fleet, name, tags) in self.last_claims(owner).await.unwrap_or_default() {
+            let tags = tags.iter().map(Name::as_str).chain(tags.is_empty().then_some(""));
+            names.extend(tags.map(|tag| format!("{}/{tag}/{name}/{reference}", fleet.fmt_short())));
+        }
+        names
     }
 
     /// Stores the name and tags of a kept reference's owner, for as long as they are known.
     pub(super) async fn note_claims(&self, label: &Label) -> Result<(), ApiError> {
         let Some(owner) = label.owner() else { return Ok(()) };
         let Some(claims) = self.last_claims(owner).await else { return Ok(()) };
+        let key = |(fleet, name, tags): &Claim| Subject::KeeperOfClaim(*fleet, name, tags).key().0;
+        let claims: Vec<_> = claims.iter().map(key).collect();
         if self.store.read_book(|book| book.get(label).is_some_and(|it| it.claims != claims)) {
             let label = label.clone();
             let note = move |book: &mut Book| book.entry(&label).claims = claims;

@@ -68,6 +68,18 @@ fn a_keeper_that_is_off_does_not_make_a_removed_hosts_successor_start_again() {
 }
 
 #[test]
+fn a_host_that_has_gained_a_tag_is_still_a_predecessor() {
+    let mut lab = Lab::new();
+    let _store = lab.member("store", "store");
+    lab.publish(1, &["--keepers", "store", "--wait"]);
+    lab.fleet.admin.json(&["fleet", "retag", "trainer", "gpu,large"]);
+    lab.fleet.admin.json(&["fleet", "remove", "trainer"]);
+    let old = replace(&mut lab);
+    lab.trainer.follow_hint(&until_told(&lab.trainer, "model", &old));
+    lab.fetch(&lab.trainer, "model", 1);
+}
+
+#[test]
 fn a_keeper_remembers_a_host_that_has_left_its_fleet() {
     let mut lab = Lab::new();
     let _store = lab.member("store", "store");
