@@ -167,9 +167,15 @@ impl Context<'_, Statements> {
         self.check_active()?;
         let now = self.now.wall;
         let mut statements = Vec::new();
-        for (peer, _) in self.statements.trust.iter() {
+        for (peer, pair) in self.statements.trust.iter() {
             if let Ok((_, rest)) = self.take_loan(peer, service) {
                 statements.push(self.sign_rest(peer, rest).map_err(invalid)?);
+            } else if let Some(grant) = pair.lent(self.now)
+                && let Some(listed) = grant.services.as_ref().filter(|it| it.contains(service))
+            {
+                // A member's grant beyond the policy is not a share, and keeps its other terms.
+                let rest = listed.iter().filter(|it| *it != service).cloned().collect();
+                statements.push(grant.reduced(&self.key, Some(rest)).map_err(invalid)?);
             }
         }
         let mut changed = false;
