@@ -47,11 +47,11 @@ impl Admin<'_> {
     #[must_use]
     pub fn undone_by(&self, ledger: &Ledger, draft: &Policy) -> Option<String> {
         let (notice, (_, current)) = ledger.policy_notice().zip(ledger.policy())?;
+        let seen = self.keyring.policies(ledger.name());
         if !self.has_foreign_policy(ledger) || is_dismissed(ledger, notice.signer()) {
-            return None;
+            return policy_conflict::revival(ledger, &seen, self.keyring.public_key(ledger), draft);
         }
         let own = self.written(ledger.name()).map(|(_, policy)| policy);
-        let seen = self.keyring.policies(ledger.name());
         let seen = seen.iter().rev().filter_map(|it| Some(it.policy()?.1));
         let mut since = seen.take_while(|it| Some(*it) != own.as_ref()).chain(&own);
         // With the same key, it may be one administrator who has restored a backup.

@@ -1,7 +1,10 @@
 //! Describes what is lost when one policy takes the place of another.
 
 use homing_api::words;
+use homing_base::PublicKey;
 use homing_base::fleet::{Ledger, Notice, Policy, short_key};
+
+use crate::losses::is_dismissed;
 
 /// The most differences that one message spells out.
 const SHOWN_MAX: usize = 3;
@@ -41,10 +44,36 @@ pub(crate) fn replacement(ledger: &Ledger, notice: &Notice, draft: &Policy) -> O
     Some(text)
 }
 
-/// Returns whether `draft` is `earlier`, or brings back a rule that `current` has taken out of it.
+/// Returns whether `draft` is `earlier`, or brings back a part that `current` has taken out of it.
 pub(crate) fn brings_back(draft: &Policy, earlier: &Policy, current: &Policy) -> bool {
-    let is_back = |rule| !current.rules.contains(rule) && draft.rules.contains(rule);
-    draft == earlier || earlier.rules.iter().any(is_back)
+    draft == earlier || !revived(draft, earlier, current).is_empty()
+}
+
+/// Lists the rules, groups and default of `earlier` that `later` lacks and `draft` has.
+fn revived(draft: &Policy, earlier: &Policy, later: &Policy) -> Vec<String> {
+    let still_gone = missing(earlier, draft);
+    let mut parts = missing(earlier, later);
+    parts.retain(|part| !still_gone.contains(part));
+    parts
+}
+
+/// Says what `draft` brings back that another key than `own` has taken out, however long ago.
+pub(crate) fn revival(
+    ledger: &Ledger,
+    history: &[Notice],
+    own: Option<PublicKey>,
+    draft: &Policy,
+) -> Option<String> {
+    let new = missing(draft, ledger.policy()?.1);
+    let pairs = history.iter().zip(history.iter().skip(1));
+    let foreign =
+        pairs.filter(|(_, it)| Some(it.signer()) != own && !is_dismissed(ledger, it.signer()));
+    foreign.rev().find_map(|(earlier, later)| {
+        let mut parts = revived(draft, earlier.policy()?.1, later.policy()?.1);
+        parts.retain(|part| new.contains(part));
+        let list = quote(&parts)?;
+        Some(format!("this policy brings back what {} has dropped: {list}", title(ledger, later)))
+    })
 }
 
 /// Returns whether `draft` lacks all that `current` has added to `earlier`, as a copy of that would.
