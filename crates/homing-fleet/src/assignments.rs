@@ -68,6 +68,23 @@ impl Admin<'_> {
             return Ok(FleetChange { changed: false, ..self.publish(&ledger).await? });
         }
         let claimed = name_of(&ledger, entry);
+        // A name belongs to the tags of its first claimant, which may be a host that was replaced.
+        let would_take_name = |other: &&RosterEntry| {
+            !other.presence.online
+                && other.membership.since < entry.membership.since
+                && name_of(&ledger, other) == claimed
+                && tags.as_ref().is_some_and(|tags| !other.membership.has_tags(tags))
+        };
+        if name.is_none()
+            && entry.holds_name
+            && let Some(other) = entries.iter().find(would_take_name)
+        {
+            let other = other.membership.node_id().fmt_short();
+            let message = format!("with other tags, {} would lose its name", request.member);
+            return Err(ApiError::new(Code::NameTaken, message)
+                .why(format!("it would return to {other}, which had it before and is offline"))
+                .hint(format!("remove that member first: {HOMING} fleet remove {other}")));
+        }
         if let Some(new_name) = name.as_ref().filter(|_| name != claimed)
             && let Some((_, policy)) = ledger.policy()
         {

@@ -1,4 +1,4 @@
-//! Says which rules would give access to whoever takes a name that nobody holds.
+//! Says which rules would give access to any member that takes a name that nobody holds.
 //!
 //! A host checks a caller against the policy and the name's holder, and cannot know who had the name
 //! before. So the administrator is told when such a name becomes free, and when a token can take it.
@@ -66,7 +66,7 @@ impl Admin<'_> {
             names.remove(name);
         }
         names.retain(|_| roster.complete);
-        let heir = "whoever joins under it with this token";
+        let heir = "any agent that joins under it with this token";
         names.iter().map(|name| describe(ledger, name, heir)).collect()
     }
 }

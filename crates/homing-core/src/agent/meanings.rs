@@ -29,6 +29,14 @@ impl Meaning {
         if !was_member && (holders.is_empty() || naming::is_personal(state, now, reference)) {
             return Ok(None);
         }
+        // A member that has only been renamed has not been replaced.
+        let is_renamed = |peer| {
+            let own = fleets.place_of(now, peer).and_then(|it| it.name.as_ref());
+            own.is_some_and(|own| *own != name)
+        };
+        if was_member && saved.and_then(|it| it.holder).is_some_and(is_renamed) {
+            return Ok(saved.cloned());
+        }
         let stranger = holders.first().and_then(|it| it.holder);
         holders.retain(|holder| saved.is_none_or(|it| it.passes_to(holder)));
         if let Some(first) = holders.first() {

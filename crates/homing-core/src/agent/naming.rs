@@ -33,7 +33,15 @@ pub(super) fn resolve(
         PeerRef::Name(name) => {
             let claims = claims(state, now, name);
             if let Some(found) = state.directory.names.resolve_locally(name, &claims)? {
-                return Ok(found);
+                // Anyone can claim a name, so a former member's does not pass to an outsider unasked.
+                let mut former = state.fleets.machine.former_holders(now, name);
+                return match former.find(|it| found.pin && ![*it, state.me].contains(&found.peer)) {
+                    Some(member) => {
+                        let claimants = vec![member, found.peer];
+                        Err(Failure::Ambiguous { name: name.clone(), claimants })
+                    }
+                    None => Ok(found),
+                };
             }
             let mut ids = state.fleets.machine.ids_with_prefix(name);
             ids.extend(known_ids(state));

@@ -304,11 +304,27 @@ impl Fleets {
             }
         }
         match key {
-            LookupKey::Name(name) if claimants.len() > 1 => {
-                Err(Failure::Ambiguous { name: name.clone(), claimants })
+            LookupKey::Name(name) if fleet.is_none() && !claimants.is_empty() => {
+                // A removal in one fleet must not send the name's callers to another.
+                let former = self.former_holders(now, name).filter(|it| *it != claimants[0]);
+                let former: Vec<_> = former.collect();
+                claimants.extend(former);
+                if claimants.len() > 1 {
+                    return Err(Failure::Ambiguous { name: name.clone(), claimants });
+                }
+                Ok(claimants.pop())
             }
             _ => Ok(claimants.pop()),
         }
+    }
+
+    /// Lists the last known holder of a name in each fleet in which nobody holds it now.
+    pub(crate) fn former_holders(&self, now: Now, name: &Name) -> impl Iterator<Item = NodeId> {
+        let key = LookupKey::Name(name.clone());
+        self.named(None).filter_map(move |(_, Fleet { directory, .. })| {
+            let member = directory.find(now.wall, &key)?;
+            (!directory.has_place(now.wall, member)).then(|| member.membership.node_id())
+        })
     }
 
     /// Lists the other members that stay. After a weekend, all of them are away.

@@ -23,14 +23,24 @@ const TAG_LOOKUP_MAX: Duration = Duration::from_secs(5);
 
 impl Content {
     /// Notes what a new list of a reference's keepers means. A job names its keepers at each save,
-    /// so what was on the list before keeps its meaning, unless this agent has left that fleet.
+    /// and each run may have a reference of its own. So what has been on any of this agent's lists keeps
+    /// its meaning, unless this agent has left that fleet.
     ///
     /// # Errors
     /// `not_found`, `ambiguous_name`, `name_taken`; the denial of a tag.
     pub async fn note_meanings(&self, name: &str, keepers: &mut Keepers) -> Result<(), ApiError> {
         let joined = |agent: &Agent| agent.fleet_state().ids(None).collect::<Vec<_>>();
         let joined = self.dialer.agent.query(joined).await?;
-        let mut earlier = self.keepers_of(name).and_then(|it| it.meanings).unwrap_or_default();
+        let mut earlier = BTreeMap::new();
+        self.store.read_book(|book| {
+            let own = book.entries(Group::All).filter(|it| matches!(it.label, Label::Own(_)));
+            for (text, meaning) in
+                own.filter_map(|it| it.keepers.as_ref()?.meanings.as_ref()).flatten()
+            {
+                earlier.entry(text.clone()).or_insert_with(|| meaning.clone());
+            }
+        });
+        earlier.extend(self.keepers_of(name).and_then(|it| it.meanings).unwrap_or_default());
         earlier
             .retain(|_, it| it.fleets.is_empty() || it.fleets.iter().any(|f| joined.contains(f)));
         let mut meanings = BTreeMap::new();

@@ -4,7 +4,10 @@ use homing_testing::until;
 use serde_json::Value;
 
 use super::checkpoints::{Lab, has_whole};
-use super::{Fleet, LOOPBACK, expose_echo, invite, member, ping, said, set_policy, text, write};
+use super::{
+    Fleet, LOOPBACK, expose_echo, invite, member, open, ping, said, set_policy, text, until_open,
+    write,
+};
 use crate::support::{Home, agent, binary};
 
 fn holders(reference: &Value) -> Vec<String> {
@@ -91,6 +94,60 @@ fn a_keepers_name_passes_to_its_replacement_and_to_no_guest() {
 }
 
 #[test]
+fn a_renamed_keeper_keeps_every_run_although_a_newcomer_has_its_name_and_tags() {
+    let lab = Lab::new();
+    let store = lab.member("store", "store");
+    lab.publish(1, &["--keepers", "store", "--wait"]);
+    lab.fleet.admin.json(&["fleet", "rename", "store", "archive"]);
+    let newcomer = lab.member("store", "store").node_id();
+    lab.trainer.until_json(&["resolve", "store.research"], |it| it.to_string().contains(&newcomer));
+    let save = ["publish", "next-run", "--file", &lab.save(2), "--keepers", "store", "--wait"];
+    assert_eq!(holders(&lab.trainer.json(&save)), [store.node_id()]);
+}
+
+#[test]
+fn the_name_of_a_removed_member_leads_neither_to_another_fleet_nor_to_a_lender() {
+    let Fleet { admin, url, .. } = &Fleet::new();
+    let token = invite(admin, &[]);
+    let [app, _db, _llm] = ["app", "db", "llm"].map(|name| member(name, &token));
+    for name in ["db", "llm"] {
+        ping(&app, name);
+    }
+    let boss = agent("boss", url);
+    boss.json(&["fleet", "create", "client"]);
+    let token = text(&boss.json(&["fleet", "invite", "client"])["token"]);
+    let _theirs = member("db", &token);
+    app.json(&["fleet", "join", &token]);
+    ping(&app, "db.client");
+    let lender = agent("llm", url);
+    expose_echo(&lender, &["echo"]);
+    app.json(&["borrow", &text(&lender.json(&["share", "echo"])["line"])]);
+
+    admin.json(&["fleet", "remove", "db", "llm"]);
+    for name in ["db", "llm"] {
+        app.until_error(&["ping", &format!("{name}.research"), "-c", "1"], "not_a_member");
+        assert_eq!(app.failure(&["ping", name, "-c", "1"])["code"], "ambiguous_name");
+    }
+}
+
+#[test]
+fn a_grant_beyond_the_policy_ends_with_its_service() {
+    let Fleet { admin, .. } = &Fleet::new();
+    set_policy(admin, &rules(&["tag:admin"]));
+    let token = invite(admin, &[]);
+    let [host, caller] = ["host", "caller"].map(|name| member(name, &token));
+    expose_echo(&host, &["docs", "notes"]);
+    caller.json(&["handshake", "host", "--allow", "docs,notes", "--beyond-policy"]);
+    host.until_json(&["pending"], |all| all["requests"] != serde_json::json!([]));
+    host.json(&["approve", "caller", "--allow", "docs,notes", "--beyond-policy"]);
+    until_open(&caller, "host", "docs");
+    host.json(&["expose", "rm", "docs"]);
+    expose_echo(&host, &["docs"]);
+    until_open(&caller, "host", "notes");
+    assert!(open(&caller, "host", "docs").is_err());
+}
+
+#[test]
 fn a_guest_with_a_freed_name_gets_neither_messages_nor_the_audit_log() {
     let Fleet { admin, .. } = &Fleet::new();
     let start = |token: &str| {
@@ -140,6 +197,8 @@ fn a_replaced_host_is_neither_a_replica_nor_a_missing_member() {
     admin.until_json(&["services"], |list| {
         list.to_string().contains(&second.node_id()) && !list.to_string().contains(&id)
     });
+    let refusal = admin.failure(&["fleet", "retag", "db", "gpu"]);
+    assert!(text(&refusal["hint"]).contains(&id[..10]), "{refusal}");
     let count = "homing_fleet_members{fleet=\"research\"} 2";
     until("two members are counted", || admin.run(&["metrics"]).stdout.contains(count));
 }
@@ -187,4 +246,11 @@ fn an_administrator_does_not_undo_another_ones_policy_unasked() {
     set_policy(&second, &rules(&["tag:admin", "tag:db"]));
     assert_eq!(admin.failure(&["fleet", "policy", "set", &closed])["code"], "would_undo");
     assert_eq!(admin.json(&["fleet", "policy", "set", &closed, "--yes"])["changed"], true);
+
+    // The other's change still counts after one's own next version.
+    second.json(&["fleet", "policy", "show"]);
+    let latest = write(&second, "latest.toml", &rules(&["tag:admin", "tag:ci"]));
+    second.json(&["fleet", "policy", "set", &latest, "--yes"]);
+    let stale = write(&second, "stale.toml", &rules(&["tag:admin", "tag:ci", "tag:db"]));
+    assert_eq!(second.failure(&["fleet", "policy", "set", &stale])["code"], "would_undo");
 }
