@@ -81,6 +81,9 @@ impl Context<'_, Statements> {
                 && s.length() == lifetime
         });
         if state == TrustState::Requested && is_repeated {
+            // The peer may have moved with only its key since it confirmed, and we may not know.
+            self.unconfirm(peer);
+            self.on_statements(peer);
             return self.answer(peer, false);
         }
         let terms = Terms {

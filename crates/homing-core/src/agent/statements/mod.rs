@@ -107,12 +107,8 @@ impl Part for Context<'_, Statements> {
                 let outcome = self.borrow_service(*peer, service, *starts_over);
                 self.finish(*request, outcome);
             }
-            Change::PeerMoved(record) => {
-                // The new run may have lost its store, so our statement is sent again.
-                if let Some(pair) = self.own().trust.pair_mut(record.node_id()) {
-                    pair.confirmed = false;
-                }
-            }
+            // The new run may have lost its store.
+            Change::PeerMoved(record) => self.unconfirm(record.node_id()),
             Change::LookupEnded { key, lookup: Some(_) } if *key == LookupKey::NodeId(self.me) => {
                 self.finish_recovery();
             }
@@ -210,6 +206,13 @@ impl Context<'_, Statements> {
                 self.emit(Change::ClockSkewed { peer, offset_ms })
             }
             StatementRejection::Full => {}
+        }
+    }
+
+    /// Has our statement sent again, until the peer confirms it anew.
+    fn unconfirm(&mut self, peer: NodeId) {
+        if let Some(pair) = self.own().trust.pair_mut(peer) {
+            pair.confirmed = false;
         }
     }
 

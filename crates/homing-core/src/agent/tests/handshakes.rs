@@ -68,6 +68,21 @@ fn commands_may_be_repeated() {
 }
 
 #[test]
+fn a_request_that_is_repeated_is_sent_again() {
+    let mut world = World::pair();
+    world.command(1, handshake(2)).unwrap();
+    world.run_for(millis(100));
+    assert!(!world.view(1, 2).unwrap().undelivered);
+    world.log.clear();
+    let again = world.command(1, handshake(2)).unwrap();
+    assert!(matches!(again, Answer::Trust { state: Requested, changed: false, .. }));
+    world.run_for(millis(100));
+    let is_statement = |o: &Output| matches!(o, Output::Send { message: Message::Trust(_), .. });
+    assert!(world.log.iter().any(|(n, output)| *n == 1 && is_statement(output)));
+    assert!(!world.view(1, 2).unwrap().undelivered);
+}
+
+#[test]
 fn crossing_requests_become_mutual_by_themselves() {
     let mut world = World::pair();
     world.begin(1, handshake(2));
