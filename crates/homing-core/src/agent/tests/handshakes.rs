@@ -68,18 +68,21 @@ fn commands_may_be_repeated() {
 }
 
 #[test]
-fn a_request_that_is_repeated_is_sent_again() {
+fn a_request_that_is_repeated_reaches_a_peer_that_has_lost_it() {
     let mut world = World::pair();
     world.command(1, handshake(2)).unwrap();
     world.run_for(millis(100));
+    world.command(1, handshake(2)).unwrap();
     assert!(!world.view(1, 2).unwrap().undelivered);
-    world.log.clear();
+    world.kill(2);
+    world.run_for(secs(60));
+    world.disks.remove(&2);
     let again = world.command(1, handshake(2)).unwrap();
     assert!(matches!(again, Answer::Trust { state: Requested, changed: false, .. }));
-    world.run_for(millis(100));
-    let is_statement = |o: &Output| matches!(o, Output::Send { message: Message::Trust(_), .. });
-    assert!(world.log.iter().any(|(n, output)| *n == 1 && is_statement(output)));
-    assert!(!world.view(1, 2).unwrap().undelivered);
+    assert!(world.view(1, 2).unwrap().undelivered);
+    world.start(2, settings(2, 2));
+    world.run_for(secs(60));
+    assert_eq!(world.states(1, 2), (Requested, Pending));
 }
 
 #[test]
