@@ -96,6 +96,7 @@ pub enum MessagesInput {
 
 /// An action for the caller to perform, in order.
 #[derive(Clone, Debug, PartialEq)]
+#[expect(clippy::large_enum_variant, reason = "the queue is emptied after every input")]
 pub enum MessagesOutput {
     /// Saves a change before any later output is performed.
     Persist(MessageWrite),
