@@ -128,6 +128,7 @@ struct Request<C> {
     /// Whether a task in its response is a new one, and so its caller's.
     creates: bool,
     has_answers: bool,
+    asks_for_push: bool,
     /// Whether nobody waits for its end: it is a subscription, or was cancelled.
     is_idle: bool,
 }
@@ -243,6 +244,7 @@ impl<C: Copy + Ord> Ledger<C> {
             task: seen.task.clone(),
             creates: starts && seen.task.is_none(),
             has_answers: seen.has_answers,
+            asks_for_push: seen.asks_for_push(),
             is_idle: method.is_some_and(|method| method.effect == Effect::Listens),
         });
     }
@@ -250,7 +252,9 @@ impl<C: Copy + Ord> Ledger<C> {
     /// Notes the body of a REST request, which may name the task that it adds to.
     pub fn on_rest_body(&mut self, now: Duration, id: ChannelId, seen: &Seen) {
         let request = self.channels.get_mut(&id).and_then(|open| open.requests.front_mut());
-        if let Some((request, task)) = request.filter(|it| it.creates).zip(seen.task.as_ref()) {
+        let Some(request) = request else { return };
+        request.asks_for_push |= seen.asks_for_push();
+        if let Some(task) = seen.task.as_ref().filter(|_| request.creates) {
             request.creates = false;
             request.task = Some(task.clone());
             self.held.on_interest(now, request.channel.caller, task, true);
@@ -286,6 +290,13 @@ impl<C: Copy + Ord> Ledger<C> {
         if request.is_a2a() {
             request.task = request.task.or_else(|| seen.task.clone());
             open.requests.push_back(request);
+        }
+    }
+
+    /// Notes the body of a request that this host sends, which may be a push notification.
+    pub fn on_push(&mut self, now: Duration, seen: &Seen) {
+        if let Some((task, state)) = seen.task.as_deref().zip(seen.state) {
+            self.held.on_push(now, task, state);
         }
     }
 

@@ -28,4 +28,4 @@ pub use call::{Call, Fate, Loss, Recipient, Verdict};
 pub use call_limit::CallLimit;
 pub use first_bytes::FirstBytes;
 pub use judge::{Cause, Evidence, Judgement, judge};
-pub use limits::{FIRST_BYTES_MAX, SILENCE_MIN, TAG_WAIT_MAX};
+pub use limits::{FIRST_BYTES_MAX, SILENCE_MIN, SUCCESSOR_WAIT_MAX, TAG_WAIT_MAX};

@@ -15,7 +15,7 @@ pub(crate) const PERIOD_MAX: Duration = Duration::from_secs(5);
 /// How long a call may be held up although its peer is alive.
 pub(crate) const BUSY_MAX: Duration = Duration::from_secs(120);
 /// The longest that a call waits for a successor, unless the user chose a timeout.
-pub(crate) const SUCCESSOR_WAIT_MAX: Duration = Duration::from_secs(30);
+pub const SUCCESSOR_WAIT_MAX: Duration = Duration::from_secs(30);
 /// How long a call waits for a tag's members while no relay is reachable. Only a relay can say that
 /// a tag is unknown.
 pub const TAG_WAIT_MAX: Duration = Duration::from_secs(15);

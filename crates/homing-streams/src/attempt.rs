@@ -325,7 +325,7 @@ impl Dialer {
     ) -> Failed {
         let error = problem::of_stream(callee.label, service, &cause);
         let setback = match cause {
-            StreamError::Draining => Setback::Draining,
+            StreamError::Draining | StreamError::Restarting => Setback::Draining,
             StreamError::Refused(Refusal::RateLimited) => Setback::Full,
             StreamError::Refused(_) => {
                 let view = self.agent.view(callee.peer).await;

@@ -297,7 +297,7 @@ impl Drop for EarlySender<'_> {
 fn is_refusal(error: &StreamError, connection: &Connection) -> bool {
     use ResetCause::{Busy, StartFailed, TargetDown};
     match error {
-        StreamError::Refused(_) | StreamError::Draining => true,
+        StreamError::Refused(_) | StreamError::Draining | StreamError::Restarting => true,
         StreamError::Reset(cause) => matches!(cause, Busy | StartFailed | TargetDown),
         _ => matches!(
             connection.close_reason(),

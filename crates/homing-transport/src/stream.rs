@@ -74,11 +74,15 @@ struct Reply {
     sticky: Option<bool>,
     #[n(8)]
     reads: Option<u32>,
+    #[n(9)]
+    restarting: Option<bool>,
 }
 
 impl Reply {
     /// Older callers read this as a reason to try again shortly.
     const DRAINING: Self = Self { draining: Some(true), ..Self::refusal(Refusal::RateLimited) };
+    /// Older callers read this as a drain, and wait too.
+    const RESTARTING: Self = Self { restarting: Some(true), ..Self::DRAINING };
 
     const fn refusal(why: Refusal) -> Self {
         Self {
@@ -89,6 +93,7 @@ impl Reply {
             shareable: None,
             sticky: None,
             reads: None,
+            restarting: None,
         }
     }
 
@@ -128,6 +133,7 @@ pub struct Acceptance {
 pub(crate) fn read_reply(bytes: &[u8]) -> Result<Acceptance, StreamError> {
     let reply = cbor::decode(bytes, HEADER_BYTES_MAX);
     match reply.map_err(|e| StreamError::Broken(e.to_string()))? {
+        Reply { refused: Some(_), restarting: Some(true), .. } => Err(StreamError::Restarting),
         Reply { refused: Some(_), draining: Some(true), .. } => Err(StreamError::Draining),
         Reply { refused: Some(why), .. } => Err(StreamError::Refused(why)),
         reply @ Reply { promise_ms, .. } => {
@@ -176,6 +182,9 @@ pub enum StreamError {
     /// The peer is about to stop, and takes no new streams.
     #[error("the peer is draining")]
     Draining,
+    /// The program that served the service has just ended, and may come back.
+    #[error("the peer's program is restarting")]
+    Restarting,
     /// The connection or the stream broke before the answer.
     #[error("the stream broke: {0}")]
     Broken(String),
@@ -291,6 +300,12 @@ impl IncomingStream {
         self.send_refusal(Reply::DRAINING);
     }
 
+    /// Refuses the stream because the service's program may be restarting, so that the caller waits.
+    #[doc(hidden)]
+    pub fn refuse_restarting(mut self) {
+        self.send_refusal(Reply::RESTARTING);
+    }
+
     fn send_refusal(&mut self, reply: Reply) {
         let Some((mut send, mut recv)) = self.halves.take() else { return };
         recv.stop(RESET_REFUSED).ok();
@@ -379,6 +394,7 @@ mod tests {
         let draining = cbor::encode(&Reply::DRAINING);
         assert_eq!(draining, [0xa2, 0x01, 0x04, 0x03, 0xf5]);
         assert_eq!(read_reply(&draining), Err(StreamError::Draining));
+        assert_eq!(read_reply(&cbor::encode(&Reply::RESTARTING)), Err(StreamError::Restarting));
         assert_eq!(StreamReply::decode(&draining).unwrap().refused, Some(Refusal::RateLimited));
     }
 

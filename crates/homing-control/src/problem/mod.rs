@@ -345,6 +345,11 @@ pub fn of_stream(what: &str, service: &Service, error: &StreamError) -> ApiError
         StreamError::Refused(refusal) => of_refusal(what, *refusal),
         StreamError::Reset(cause) => cause.error(),
         StreamError::Draining => draining(what),
+        StreamError::Restarting => {
+            ApiError::new(Code::TargetDown, format!("service {service} on {what} is restarting"))
+                .why("the program that served it has just ended, and has not come back")
+                .hint("try again, or start that program")
+        }
         StreamError::NoAddress | StreamError::Unreachable(_) => {
             ApiError::not_answering(what, error.to_string())
         }

@@ -5,6 +5,7 @@ use serde_json::Value;
 use super::parts::Part;
 use super::seen::{Seen, TaskState};
 use crate::methods::{Effect, Method, Protocol, Subject, Tie};
+use crate::tasks::folded;
 
 /// An object whose members are read. All others are skipped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,6 +23,10 @@ pub(super) enum Place {
     Update,
     /// An object in A2A, and only a string in MCP.
     Status,
+    /// How the answer to an A2A message is wanted.
+    Configuration,
+    /// Where in that the task's updates are to be sent.
+    Push,
     Error,
     ErrorData,
     Refusal,
@@ -43,6 +48,7 @@ pub(super) enum Member {
     Context,
     State,
     PollInterval,
+    PushUrl,
     RequestState,
     ResultType,
     Answers,
@@ -103,6 +109,12 @@ impl Place {
             (Self::Result, "isError") => Member::IsError,
             (Self::TaskResult, "isError") => Member::IsTaskError,
             (Self::Status, "state") => Member::State,
+            (Self::Message | Self::Params, "configuration") => Member::Object(Self::Configuration),
+            // Each version and binding has its own name for it.
+            (Self::Configuration, _) if folded(key).contains("pushnotification") => {
+                Member::Object(Self::Push)
+            }
+            (Self::Push, "url") => Member::PushUrl,
             (Self::Error, "code") => Member::ErrorCode,
             (Self::Error, "data") => Member::Object(Self::ErrorData),
             (Self::ErrorData, "homing") => Member::Object(Self::Refusal),
@@ -177,6 +189,7 @@ impl Draft {
                 self.has_a2a_state = member == Member::State;
             }
             Member::PollInterval => seen.poll_interval_ms = value.as_f64().map(|ms| ms as u64),
+            Member::PushUrl => seen.has_push_url = text(value).is_some(),
             Member::ResultType => seen.needs_input = value == "input_required",
             Member::FollowsTools => seen.follows_tools = value == true,
             Member::Subscription => seen.subscription = id(&value),

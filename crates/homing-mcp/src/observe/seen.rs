@@ -27,6 +27,8 @@ pub struct Seen {
     pub has_result: bool,
     /// How often the server wants that task to be polled.
     pub poll_interval_ms: Option<u64>,
+    /// Whether an A2A message gives a URL to which its task's updates are to be pushed.
+    pub has_push_url: bool,
     /// The A2A context that a request or response names.
     pub context: Option<String>,
     /// Whether a result asks for input, with which the client then repeats its request.
@@ -138,6 +140,12 @@ impl Seen {
     /// Returns whether the message says that it continues or ends work. Only a host knows if it does.
     pub fn continues(&self) -> bool {
         matches!(self.effect(), Effect::Continues | Effect::Ends)
+    }
+
+    /// Returns whether a request asks for push notifications about its task.
+    pub fn asks_for_push(&self) -> bool {
+        let setters = ["CreateTaskPushNotificationConfig", "tasks/pushNotificationConfig/set"];
+        self.has_push_url || self.method.as_deref().is_some_and(|name| setters.contains(&name))
     }
 
     /// Lists the work that a request names or a response announces, the most specific first.

@@ -1,7 +1,9 @@
 //! The work that outlasts a request: tasks, questions and A2A contexts.
 //!
 //! The host only overhears what the server tells its clients. If nobody polls a task, its end is
-//! never seen, so a drain waits only while the caller shows interest.
+//! never seen, so a drain waits only while the caller shows interest. A caller that has asked for
+//! push notifications has no reason to poll, so its task is awaited until the host has seen its last
+//! notification leave, or else for the whole grace period.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -44,6 +46,8 @@ pub(super) struct Entry<C> {
     longest_pause: Duration,
     /// The open questions with this handle. A server may give several the same state.
     questions: u32,
+    /// Whether the server has agreed to push its updates.
+    is_pushed: bool,
 }
 
 /// The entries of each caller. Two processes of one command may use the same ID.
@@ -141,6 +145,27 @@ impl<C: Copy + Ord> Held<C> {
             let stage = if seen.request_state.is_some() { Stage::Waiting } else { Stage::Done };
             self.insert(now, handle, request, stage).questions = questions;
         }
+        if request.asks_for_push
+            && seen.error_code.is_none()
+            && let Some(task) = request.task.as_ref().or(seen.task.as_ref())
+            && let Some(entry) = self.task_mut(caller, task)
+        {
+            entry.is_pushed = true;
+        }
+    }
+
+    /// Notes a push notification. The last one is still on its way, so its task is only ending.
+    pub(super) fn on_push(&mut self, now: Duration, task: &str, state: TaskState) {
+        let handle = Handle::Task(task.to_owned());
+        let entries = self.callers.values_mut().filter_map(|own| own.get_mut(&handle));
+        for entry in entries.filter(|entry| entry.is_pushed && entry.stage != Stage::Done) {
+            let stage = match state {
+                TaskState::Working => Stage::Working,
+                TaskState::Waiting => Stage::Waiting,
+                _ => Stage::Ending,
+            };
+            entry.advance(now, stage);
+        }
     }
 
     pub(super) fn end_session(&mut self, caller: C, session: u64) {
@@ -180,6 +205,7 @@ impl<C: Copy + Ord> Held<C> {
             touched: now,
             longest_pause: Duration::ZERO,
             questions: 0,
+            is_pushed: false,
         })
     }
 
@@ -226,6 +252,7 @@ impl<C> Entry<C> {
     /// Returns `None` if a stop would cut nothing.
     fn weight(&self, now: Duration) -> Option<Weight> {
         let awaited_until = match self.stage {
+            Stage::Working if self.is_pushed => self.touched + UNATTENDED_MAX,
             Stage::Working => {
                 self.touched + (2 * self.longest_pause).clamp(POLL_PATIENCE_MIN, POLL_PATIENCE_MAX)
             }

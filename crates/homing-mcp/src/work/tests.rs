@@ -173,3 +173,29 @@ fn a_caller_can_neither_take_nor_push_out_the_task_of_another() {
     assert!(host.after(0).len() <= HELD_MAX);
     assert_eq!(host.ledger.task_owner(0, "a"), TaskOwner::Caller { tool: Some("report".into()) });
 }
+
+#[test]
+fn a_task_that_will_be_pushed_is_awaited_until_its_last_notification() {
+    let task = |state: &str| json!({"id": "t", "contextId": "c", "status": {"state": state}});
+    let hook = json!({"url": "http://hooks.planner.agent.internal/"});
+    let update = json!({"taskId": "t", "status": {"state": "TASK_STATE_COMPLETED"}});
+    for (method, key, last) in [
+        ("SendMessage", "taskPushNotificationConfig", json!({"statusUpdate": update})),
+        ("message/send", "pushNotificationConfig", task("completed")),
+        ("tasks/pushNotificationConfig/set", "", json!({"task": task("failed")})),
+    ] {
+        let mut host = Host::default();
+        if key.is_empty() {
+            host.call("message/send", &json!({"configuration": {}}), &task("working"));
+            assert_eq!(host.after(30), [Unattended]);
+            host.call(method, &json!({"taskId": "t", "pushNotificationConfig": hook}), &hook);
+        } else {
+            host.call(method, &json!({"configuration": {key: hook}}), &task("working"));
+        }
+        host.ledger.on_push(host.now, &seen(&task("working")));
+        assert_eq!(host.after(3_600), [Awaited], "{method}");
+        host.ledger.on_push(host.now, &seen(&last));
+        assert_eq!(host.after(1), [Awaited], "the notification is on its way");
+        assert_eq!(host.after(2), []);
+    }
+}

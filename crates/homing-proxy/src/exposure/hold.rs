@@ -16,7 +16,7 @@ use super::checks::taken;
 use super::file::Entry;
 use super::limits::DRAIN_MAX;
 use super::serve::RunningService;
-use super::{Exposures, Key, RequirementChange};
+use super::{Exposures, Key, RequirementChange, named};
 
 /// The terms of a hold, as the local API's query states them.
 #[derive(Debug, Default, Deserialize)]
@@ -43,6 +43,10 @@ impl Drop for HeldExposure {
         let (exposures, key, drain) = (self.exposures.clone(), self.key.clone(), self.drain);
         self.runtime.spawn(async move {
             let _changing = exposures.changing.lock().await;
+            let is_last = named(&exposures.table.lock(), &key.0).map(|(key, _)| key).eq([&key]);
+            if is_last {
+                exposures.streams.expect_restart(&key.0);
+            }
             exposures.withdraw(&key, drain).await;
         });
     }

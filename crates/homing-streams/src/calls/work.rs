@@ -1,6 +1,6 @@
 //! Feeds the messages of a stream to its service's ledger, and answers from that ledger.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use homing_api::calls::Direction;
@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use super::running::{Key, RunningCall};
 use super::source::CallSource;
 use crate::activity::Activity;
+use crate::streams::Streams;
 
 /// The ledger of one service, in one direction.
 pub(crate) type SharedLedger = Arc<Mutex<Ledger<NodeId>>>;
@@ -23,6 +24,7 @@ pub(crate) struct StreamWork {
     pub(crate) id: u64,
     pub(crate) ledger: SharedLedger,
     pub(crate) activity: Arc<Activity>,
+    pub(crate) streams: Weak<Streams>,
 }
 
 /// Follows one HTTP request, event stream or stdio session, from its first message of MCP or A2A.
@@ -48,6 +50,12 @@ impl Tracker {
     }
 
     pub(super) fn on_request(&self, source: &CallSource, session: Option<Key>, seen: &Seen) {
+        // A push notification has a task's state, but no method (A2A 1.0 §4.3.3).
+        let is_push =
+            source.direction == Direction::Out && seen.method.is_none() && seen.state.is_some();
+        if is_push && let Some(streams) = source.work.get().and_then(|it| it.streams.upgrade()) {
+            streams.on_push(seen);
+        }
         // Other protocols look like JSON-RPC too, and their answers may not.
         if self.0.get().is_none() && seen.entry().is_some() {
             self.open(source, session, false);

@@ -80,6 +80,10 @@ impl Streams {
         }
         match reserved {
             Ok((place, _turn)) => self.accept(incoming, peer, place, is_late).await,
+            Err(Refusal::NoSuchService) if self.is_restarting(&service) => {
+                debug!(%service, "stream refused while its program restarts");
+                incoming.refuse_restarting();
+            }
             Err(refusal) => {
                 drop(admitting);
                 let code = problem::of_refusal("", refusal).code;

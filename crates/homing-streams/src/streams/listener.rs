@@ -9,6 +9,7 @@ use homing_api::streams::{Handling, Protocol};
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::Service;
 use homing_core::message::Refusal;
+use homing_retry::SUCCESSOR_WAIT_MAX;
 use homing_system::shares::Shares;
 use homing_system::task;
 use homing_transport::reset::ResetCause;
@@ -221,6 +222,7 @@ impl Streams {
         if let Some(queues) = tables.listeners.get(&service) {
             queues.admit(&service, protocol, group.as_ref())?;
         }
+        tables.restarting.remove(&service);
         let (sender, incoming) = mpsc::channel(BACKLOG_MAX);
         let first = Queues {
             protocol,
@@ -232,6 +234,22 @@ impl Streams {
         tables.listeners.entry(service.clone()).or_insert(first).senders.push_back(sender);
         drop(tables);
         Ok(Listener { service, incoming, streams: self.clone() })
+    }
+
+    /// Has callers wait for a service whose program is ending, as they do for a host's successor.
+    ///
+    /// The daemon cannot tell a redeployment from an end. "No such service" is final, so a restart
+    /// of 3 s would cost its callers their tasks and sessions. Test:
+    /// `a_program_that_restarts_is_waited_for`.
+    pub fn expect_restart(&self, service: &Service) {
+        let now = self.agent.clock.mono();
+        let restarting = &mut self.tables().restarting;
+        restarting.retain(|_, until| now < *until);
+        restarting.insert(service.clone(), now.after(SUCCESSOR_WAIT_MAX));
+    }
+
+    pub(super) fn is_restarting(&self, service: &Service) -> bool {
+        self.tables().restarting.get(service).is_some_and(|until| self.agent.clock.mono() < *until)
     }
 
     /// Reserves a place with one of a service's listeners, and waits for it if all queues are full.

@@ -224,6 +224,8 @@ pub struct StreamCounts {
 #[derive(Debug, Default)]
 struct Tables {
     listeners: BTreeMap<Service, listener::Queues>,
+    /// The services whose program has ended, and until when it is expected back.
+    restarting: BTreeMap<Service, Mono>,
     turns: Turns,
     console: Option<mpsc::Sender<Stream>>,
     open: BTreeMap<u64, Arc<Entry>>,
@@ -331,6 +333,7 @@ impl Streams {
             id,
             ledger,
             activity: entry.activity.clone(),
+            streams: self.me.clone(),
         });
         tables.open.insert(entry.id, entry.clone());
         if tables.peers.insert(entry.clone()) {

@@ -8,6 +8,7 @@ use homing_api::calls::Direction;
 use homing_api::drain::Work;
 use homing_api::streams::Protocol;
 use homing_base::{NodeId, Service};
+use homing_mcp::observe::Seen;
 use homing_mcp::work::{Item, Weight};
 use homing_system::clock;
 
@@ -107,6 +108,17 @@ fn work(kind: &str, incoming: bool) -> Work {
 }
 
 impl Streams {
+    /// Tells the services' ledgers of a push notification that a local program is sending.
+    pub(crate) fn on_push(&self, seen: &Seen) {
+        let tables = self.tables();
+        let hosted = tables.ledgers.iter().filter(|((_, incoming), _)| *incoming);
+        let hosted: Vec<_> = hosted.map(|(_, ledger)| ledger.clone()).collect();
+        drop(tables);
+        for ledger in hosted {
+            ledger.lock().on_push(ledger_time(), seen);
+        }
+    }
+
     /// Surveys the work that has come in, and what has gone out with an ID below `outgoing_end`.
     pub(crate) fn survey(&self, outgoing_end: u64, names_max: usize) -> Survey {
         // This comes first, because a stream is listed before its admission ends.
