@@ -64,16 +64,24 @@ pub(crate) fn well_formed(headers: &HeaderMap) -> Result<(), ApiError> {
     }
 }
 
+/// Returns the host to which a request is addressed. That of an `absolute` URL takes precedence.
+pub(crate) fn host<'a>(
+    absolute: Option<&'a Authority>,
+    headers: &'a HeaderMap,
+) -> Result<&'a str, ApiError> {
+    match absolute {
+        Some(authority) => Ok(authority.as_str()),
+        None => text(headers, HOST)?.ok_or_else(|| malformed("it has no Host header")),
+    }
+}
+
 /// Checks a request to the path router.
 pub(crate) fn own(
     names: &OwnNames,
     absolute: Option<&Authority>,
     headers: &HeaderMap,
 ) -> Result<(), ApiError> {
-    let host = match absolute {
-        Some(authority) => authority.as_str(),
-        None => text(headers, HOST)?.ok_or_else(|| malformed("it has no Host header"))?,
-    };
+    let host = host(absolute, headers)?;
     if !names.contain(host) {
         return Err(refused(format!("it is addressed to {host}, which is not this gateway"))
             .hint("use the gateway as a proxy (curl -x), or request /@PEER/SERVICE/…"));

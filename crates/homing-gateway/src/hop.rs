@@ -31,6 +31,9 @@ pub(crate) const RULE: HeaderName = HeaderName::from_static("homing-rule");
 /// Asks a host to turn a request away unless it holds the session, task or question in it.
 pub const IF_HELD: HeaderName = HeaderName::from_static("homing-if-held");
 
+/// Gives the URL by which the caller knows a service, unless that is `http://` and its `Host`.
+pub const BASE: HeaderName = HeaderName::from_static("homing-base");
+
 /// Names the run of an MCP server, so that a lost session can be told from one that was ended.
 pub const RUN: HeaderName = HeaderName::from_static("homing-run");
 

@@ -156,7 +156,7 @@ async fn proxy(
 /// Handles a `/@PEER/SERVICE/…` path.
 async fn route(
     gateway: &Gateway,
-    request: Box<Request<Incoming>>,
+    mut request: Box<Request<Incoming>>,
     authority: Option<&Authority>,
 ) -> Result<Response<Body>, ApiError> {
     guard::own(&gateway.names, authority, request.headers())?;
@@ -168,6 +168,12 @@ async fn route(
     let asked = request.uri().path_and_query().map_or("", PathAndQuery::as_str).to_owned();
     let (route, rest) = Route::with_path(&asked)?;
     let path = rest.parse().map_err(|_| ApiError::new(Code::Usage, "the path is malformed"))?;
+    // Any GET may be for an A2A card, whose URLs the host then moves below this prefix.
+    if request.method() == Method::GET && !request.headers().contains_key(hop::BASE) {
+        let host = guard::host(authority, request.headers())?;
+        let base = header(&format!("http://{host}{}", route.prefix))?;
+        request.headers_mut().insert(hop::BASE, base);
+    }
     let mut response = forward(gateway, request, &route.target, Some(path), None).await?;
     headers::localise(response.headers_mut(), route.prefix, &route.target);
     if endpoint::may_be_announced(response.headers())

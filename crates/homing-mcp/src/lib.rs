@@ -2,6 +2,7 @@
 //!
 //! This crate is internal: its public items may change in any release.
 
+pub mod card;
 pub mod endpoint;
 pub mod event;
 pub mod handshake;

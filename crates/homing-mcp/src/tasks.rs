@@ -10,7 +10,7 @@
 
 mod abridge;
 mod grpc;
-mod json;
+pub(crate) mod json;
 mod lists;
 mod output;
 mod protobuf;

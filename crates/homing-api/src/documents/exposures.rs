@@ -12,7 +12,7 @@ use crate::attestation::{ServiceRequirement, parse_requirement};
 use crate::error::{ApiError, Code};
 use crate::exposures::{HeaderFileView, Mode, Spender, Target};
 use crate::schema::{Schema, described};
-use crate::shown::HIDDEN;
+use crate::shown::{self, HIDDEN, Reader};
 use crate::stamp::Stamp;
 use crate::streams::Protocol;
 
@@ -43,6 +43,13 @@ pub struct ServiceOptions {
     /// Whether callers can list and use each other's MCP and A2A tasks and contexts.
     #[serde(skip_serializing_if = "Not::not")]
     pub shared_tasks: bool,
+    /// Whether the server lists only the asking caller's tasks, so that a list may also show tasks
+    /// from before a move.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub scoped_task_lists: bool,
+    /// The path and query of the server's A2A card, with which the well-known path is answered.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub card_path: Option<String>,
     /// The absolute path of a file with `Name: value` lines, which are added to each request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub header_file: Option<PathBuf>,
@@ -69,11 +76,14 @@ impl ServiceOptions {
         !self.env.is_empty() || !self.env_files.is_empty() || self.search_path.is_some()
     }
 
-    /// Returns the options without the values of the variables.
+    /// Returns the options without the values of the variables, or a key in the card's path.
     #[must_use]
     pub fn shown(&self) -> Self {
         let env = self.env.keys().map(|name| (name.clone(), HIDDEN.to_owned())).collect();
-        Self { env, ..self.clone() }
+        let card_path = self.card_path.as_ref().map(|path| {
+            shown::url(&format!("http://host{path}"), Reader::Owner).replacen("http://host", "", 1)
+        });
+        Self { env, card_path, ..self.clone() }
     }
 
     /// Describes the options that a list of services has no column for.
@@ -83,6 +93,7 @@ impl ServiceOptions {
             self.sticky.then_some("sticky: each caller stays with one replica"),
             self.interchangeable.then_some("interchangeable with its replicas"),
             self.shared_tasks.then_some("callers see each other's tasks"),
+            self.scoped_task_lists.then_some("trusted to list only each caller's tasks"),
         ];
         let variables = self.variable_sources().map(|sources| format!("variables: {sources}"));
         let hidden =

@@ -51,6 +51,12 @@ pub struct ServiceArgs {
     /// Let callers list and use each other's A2A and MCP tasks
     #[arg(long)]
     shared_tasks: bool,
+    /// Trust the server to list only each caller's own tasks, so that lists outlast a move
+    #[arg(long, conflicts_with = "shared_tasks")]
+    scoped_task_lists: bool,
+    /// Answer /.well-known/agent-card.json with the A2A card at this path of the server
+    #[arg(long, value_name = "PATH")]
+    card_path: Option<String>,
     /// Let `homing find --protocol` find the service: mcp or a2a
     #[arg(long, value_name = "PROTOCOL")]
     protocol: Option<ServiceProtocol>,
@@ -82,6 +88,8 @@ impl ServiceArgs {
             sticky: self.sticky,
             interchangeable: self.interchangeable,
             shared_tasks: self.shared_tasks,
+            scoped_task_lists: self.scoped_task_lists,
+            card_path: self.card_path.clone(),
             header_file: self.header_file.as_deref().map(|file| absolute(base, file)),
             env: self.env.iter().map(|it| variable(it)).collect::<Result<_, _>>()?,
             env_files: self

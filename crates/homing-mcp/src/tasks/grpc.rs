@@ -1,7 +1,7 @@
 //! Knows where A2A's gRPC binding has its IDs, after `a2a.proto` of versions 0.3 and 1.0.
 
 use super::protobuf::{fields, first, put_bytes, put_number, text};
-use super::screen::{CONTEXT, Caller, Kind, Owner, Role, Screen, TASK, Unreadable};
+use super::screen::{CONTEXT, Caller, Role, Screen, TASK, Unreadable};
 
 /// A byte of flags and the length, which precede each message.
 pub(super) const PREFIX_BYTES: usize = 5;
@@ -91,12 +91,11 @@ pub(super) fn narrowed(message: &[u8], caller: &dyn Caller) -> Result<Vec<u8>, U
     const TASKS: u64 = 1;
     const NEXT_PAGE_TOKEN: u64 = 2;
     const TOTAL_SIZE: u64 = 4;
-    let is_own = |id: &str| caller.owner(Kind::Task, id) == Owner::Caller;
     let mut page = Vec::new();
     let mut count = 0;
     for field in fields(message)? {
         match field.number {
-            TASKS if text(field.content, 1).is_some_and(is_own) => {
+            TASKS if text(field.content, 1).is_some_and(|id| caller.is_listed(id)) => {
                 count += 1;
                 page.extend_from_slice(field.bytes);
             }

@@ -122,7 +122,7 @@ fn is_misspelled(method: &str) -> bool {
 }
 
 /// Returns a string or number as text, and nothing for any other value.
-pub(super) fn scalar(json: &str) -> Result<String, Unreadable> {
+pub(crate) fn scalar(json: &str) -> Result<String, Unreadable> {
     if json.starts_with('"') {
         return parse(json);
     }
@@ -130,7 +130,7 @@ pub(super) fn scalar(json: &str) -> Result<String, Unreadable> {
 }
 
 /// Returns the members of an object in their order, with [`folded`] keys.
-pub(super) fn members(json: &str) -> Result<Vec<(String, &str)>, Unreadable> {
+pub(crate) fn members(json: &str) -> Result<Vec<(String, &str)>, Unreadable> {
     let all = parse::<Members<'_>>(json)?.all;
     if all.len() > VALUES_MAX {
         return Err(Unreadable);
@@ -144,12 +144,12 @@ pub(super) fn members(json: &str) -> Result<Vec<(String, &str)>, Unreadable> {
     all.into_iter().map(|(raw, value)| Ok((key(raw)?, value.get()))).collect()
 }
 
-pub(super) fn items(json: &str) -> Result<Vec<&str>, Unreadable> {
+pub(crate) fn items(json: &str) -> Result<Vec<&str>, Unreadable> {
     Ok(parse::<Vec<&RawValue>>(json)?.into_iter().map(RawValue::get).collect())
 }
 
 /// Replaces slices of `text`, which are given in their order.
-pub(super) fn edited(text: &str, edits: &[(&str, String)]) -> String {
+pub(crate) fn edited(text: &str, edits: &[(&str, String)]) -> String {
     let mut result = String::new();
     let mut done = 0;
     for (old, new) in edits {

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::json::{edited, items, members, scalar};
-use super::screen::{Caller, Kind, Owner, Unreadable};
+use super::screen::{Caller, Unreadable};
 use crate::rules::joined;
 
 /// A batch, a response, its result, and a task in that.
@@ -45,7 +45,7 @@ pub(super) fn narrowed(
 fn shown<'a>(array: &'a str, caller: &dyn Caller) -> Result<Vec<&'a str>, Unreadable> {
     let mut shown = Vec::new();
     for item in items(array)? {
-        if task_of(item)?.is_none_or(|id| caller.owner(Kind::Task, &id) == Owner::Caller) {
+        if task_of(item)?.is_none_or(|id| caller.is_listed(&id)) {
             shown.push(item);
         }
     }

@@ -27,6 +27,10 @@ pub enum Owner {
 pub trait Caller {
     /// Returns whose an ID is.
     fn owner(&self, kind: Kind, id: &str) -> Owner;
+    /// Returns whether a task stays in a list that the server has made for the caller.
+    fn is_listed(&self, task: &str) -> bool {
+        self.owner(Kind::Task, task) == Owner::Caller
+    }
     /// Returns the ID that the server gets in place of another caller's. It is the same each time.
     fn substitute(&self, kind: Kind, id: &str) -> String;
     /// Notes that an ID is the caller's. `creation` is the request, if that has created the ID.

@@ -134,7 +134,7 @@ impl RootRequest {
     }
 }
 
-fn set_path<B>(request: &mut Request<B>, path_and_query: &str) {
+pub(super) fn set_path<B>(request: &mut Request<B>, path_and_query: &str) {
     let mut parts = request.uri().clone().into_parts();
     parts.path_and_query = path_and_query.parse().ok();
     if let Ok(uri) = Uri::from_parts(parts) {

@@ -46,7 +46,7 @@ impl Exposures {
             return self.restate(&old, &entry, wanted).await;
         }
         let replaced = entry.differences(&old);
-        if !may_replace && !entry.only_gives_variables_to(&old) {
+        if !may_replace && !entry.only_completes(&old) {
             return Err(taken(&entry.name)
                 .why(format!("it differs in {}", replaced.join(", ")))
                 .hint("add --replace to change it, or choose another --name"));

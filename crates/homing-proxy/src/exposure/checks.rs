@@ -6,6 +6,7 @@ use homing_api::shown::{self, HIDDEN};
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::Service;
 use homing_home::config::declaration::reason;
+use hyper::http::uri::PathAndQuery;
 
 use super::environment::Environment;
 use super::limits::SERVICES_MAX;
@@ -33,6 +34,9 @@ pub(super) fn check_options(request: &ExposeRequest) -> Result<(), ApiError> {
     check_mcp_option(request, "--interchangeable", request.options.interchangeable)?;
     check_interchangeable(request)?;
     check_shared_tasks(request)?;
+    check_web_option(request, "--scoped-task-lists", request.options.scoped_task_lists)?;
+    check_web_option(request, "--card-path", request.options.card_path.is_some())?;
+    request.options.card_path.as_deref().map_or(Ok(()), check_card_path)?;
     check_protocol(request)?;
     check_keep_host(request)?;
     Environment::new(&request.target, &request.options).check()?;
@@ -117,6 +121,28 @@ fn check_shared_tasks(request: &ExposeRequest) -> Result<(), ApiError> {
     Err(ApiError::new(Code::Usage, format!("--shared-tasks cannot be used with {other}"))
         .why(why)
         .hint("omit --shared-tasks"))
+}
+
+/// Refuses an option for a service that is not behind the HTTP proxy.
+fn check_web_option(request: &ExposeRequest, flag: &str, is_set: bool) -> Result<(), ApiError> {
+    let other = match (&request.target, request.options.mode) {
+        _ if !is_set => return Ok(()),
+        (Target::Command { .. }, _) => "a command",
+        (Target::Directory { .. }, _) => "a directory",
+        (_, Mode::Tcp) => "--tcp",
+        _ => return Ok(()),
+    };
+    Err(ApiError::new(Code::Usage, format!("{flag} cannot be used with {other}"))
+        .why("it only applies to a web server")
+        .hint(format!("omit {flag}")))
+}
+
+fn check_card_path(path: &str) -> Result<(), ApiError> {
+    if path.starts_with('/') && path.parse::<PathAndQuery>().is_ok_and(|parsed| parsed == path) {
+        return Ok(());
+    }
+    Err(ApiError::new(Code::Usage, "--card-path needs a path, which may have a query")
+        .hint("for example: --card-path /agents/billing/card.json"))
 }
 
 /// Refuses an option for a service whose MCP messages are never read.

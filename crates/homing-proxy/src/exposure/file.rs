@@ -100,10 +100,14 @@ impl Entry {
         target.map(str::to_owned).into_iter().chain(flags).collect()
     }
 
-    /// Returns whether this is `old`, at most with a new key. That cannot be a second service.
-    pub(super) fn only_gives_variables_to(&self, old: &Self) -> bool {
-        let is_variable = |it: &String| ["--env", "--env-file", "PATH"].contains(&it.as_str());
-        self.differences(old).iter().all(|it| is_variable(it) && self.options.has_variables())
+    /// Returns whether this is `old`, at most with a new key, or with the path of its card, which
+    /// 0.4.0 did not save. That cannot be a second service.
+    pub(super) fn only_completes(&self, old: &Self) -> bool {
+        self.differences(old).iter().all(|flag| match flag.as_str() {
+            "--env" | "--env-file" | "PATH" => self.options.has_variables(),
+            "--card-path" => old.options.card_path.is_none(),
+            _ => false,
+        })
     }
 
     /// Returns the options that are set, by their flags.

@@ -180,7 +180,7 @@ pub(super) fn relocate(headers: &mut HeaderMap, origins: &[String], base: &str) 
     }
 }
 
-fn ends_segment(rest: &str) -> bool {
+pub(super) fn ends_segment(rest: &str) -> bool {
     rest.is_empty() || rest.starts_with(['/', '?', '#'])
 }
 

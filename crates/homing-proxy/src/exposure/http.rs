@@ -28,6 +28,7 @@ use super::inspection::{RequestBody, Signs};
 use super::limits::{HEADER_TIMEOUT, HTTP2_PING};
 use super::problem::problem;
 use super::process::Caller;
+use super::proxy::CardRequest;
 use super::record::{Record, RecordedBody};
 use super::replay::ReplayStream;
 use super::tasks::{self, ContentBody, ScreenedBody};
@@ -296,7 +297,7 @@ async fn forward(
     context: &Arc<StreamContext>,
     form: Option<Box<FormCheck>>,
 ) -> Response<ContentBody> {
-    let request = match roots::of_request(request, signs, &context.host.entry) {
+    let mut request = match roots::of_request(request, signs, &context.host.entry) {
         Ok(request) => request,
         Err(why) => return as_content(problem(StatusCode::UNSUPPORTED_MEDIA_TYPE, "usage", why)),
     };
@@ -307,7 +308,11 @@ async fn forward(
                 let why = "the session is unknown or has ended; send initialize";
                 return as_content(problem(StatusCode::NOT_FOUND, Code::NotFound.as_str(), why));
             }
-            let answer = proxy.answer(request, context, form).await;
+            let card = CardRequest::prepare(&mut request, &context.host.entry);
+            let mut answer = proxy.answer(request, context, form).await;
+            if let Some(card) = card {
+                answer = Box::pin(card.relocate(answer, proxy)).await;
+            }
             sessions::note(context.peer, server, answer.headers());
             answer.map(|body| match body {
                 Either::Left(theirs) => Either::Left(theirs),

@@ -4,6 +4,7 @@
 //! share one connection if the target supports it, and fall back to HTTP/1.1 otherwise. Each gRPC
 //! channel has a connection of its own.
 
+mod card;
 mod rewrite;
 
 use std::path::Path;
@@ -31,6 +32,7 @@ use tokio::sync::Mutex;
 use tracing::debug;
 use url::Url;
 
+pub(super) use self::card::CardRequest;
 use self::rewrite::Rewritten;
 use super::address::TargetAddress;
 use super::admission::{Admission, connections_max};

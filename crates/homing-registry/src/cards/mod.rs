@@ -10,6 +10,7 @@
 //! Cards of A2A 1.0 (§4.4, §8) and 0.3 (§5.5) are supported. They are stored and served byte for
 //! byte, including unknown fields, because the record contains their SHA-256.
 
+pub mod agents;
 pub mod canonical;
 pub mod did_key;
 pub mod fetch;
@@ -190,15 +191,18 @@ impl Card {
     /// Returns the `params` of its first [`LISTING_URI`] extension (1.0 §4.4.4).
     #[must_use]
     pub fn listing_params(&self) -> Option<&Map<String, Value>> {
-        let list = self.fields.get("capabilities")?.get("extensions")?.as_array()?;
-        let ours = |e: &&Value| e.get("uri").and_then(Value::as_str) == Some(LISTING_URI);
-        list.iter().find(ours)?.get("params")?.as_object()
+        self.extension_params(LISTING_URI)
     }
 
     /// Returns the unverified owner proof in base64url.
     #[must_use]
     pub fn owner_proof(&self) -> Option<&str> {
         self.listing_params()?.get("owner_proof")?.as_str()
+    }
+
+    fn extension_params(&self, uri: &str) -> Option<&Map<String, Value>> {
+        let list = self.fields.get("capabilities")?.get("extensions")?.as_array()?;
+        list.iter().find(|extension| extension["uri"] == uri)?.get("params")?.as_object()
     }
 
     fn text(&self, key: &str) -> &str {

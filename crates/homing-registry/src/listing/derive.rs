@@ -46,6 +46,7 @@ impl Listing {
             for skill in card.skills() {
                 add_words(&mut listing.tags, texts(skill, "tags"), TAGS_MAX);
             }
+            listing.add_agents(card, record);
         }
         listing
     }
@@ -65,6 +66,27 @@ impl Listing {
         }
         self.summary = clean(card.description(), SUMMARY_CHARS_MAX);
         self.skills = card.skills().map(skill).filter(|s| !s.id.is_empty()).collect();
+        self.skills.truncate(SKILLS_MAX);
+    }
+
+    /// Lists each further agent of the host as a skill that names its service, before its own skills.
+    /// The card can outlast a service, so the record decides which agents there are.
+    fn add_agents(&mut self, card: &Card, record: &Record) {
+        for agent in card.agents() {
+            let service = text_of(agent, "service");
+            if !record.services.iter().any(|offered| offered.as_str() == service) {
+                continue;
+            }
+            let own = skill(agent);
+            let name = clean(&format!("{} (service {service})", own.name), TITLE_CHARS_MAX);
+            self.skills.push(Skill { id: service.to_owned(), name, ..own });
+            let skills = agent.get("skills").and_then(Value::as_array).into_iter().flatten();
+            for fields in skills.filter_map(Value::as_object) {
+                add_words(&mut self.tags, texts(fields, "tags"), TAGS_MAX);
+                self.skills.push(skill(fields));
+            }
+        }
+        self.skills.retain(|skill| !skill.id.is_empty());
         self.skills.truncate(SKILLS_MAX);
     }
 

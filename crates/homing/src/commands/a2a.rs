@@ -1,7 +1,7 @@
 //! `homing a2a`: exposes and calls A2A agents through the mesh.
 //!
 //! ```text
-//! a2a expose URL   card of URL ──byte for byte──► this agent's record    its origin ──► service "a2a"
+//! a2a expose URL   card of URL ──► this agent's published card    its origin ──► service "a2a"
 //! ```
 //! The client is [`homing_tools::a2a`]. Cards are created and signed in [`super::card`].
 

@@ -25,12 +25,18 @@ pub(crate) struct ServiceTasks {
     owners: Arc<TaskOwners>,
     name: Service,
     is_declared: bool,
+    has_scoped_lists: bool,
 }
 
 impl ServiceTasks {
     pub(crate) fn new(owners: &Arc<TaskOwners>, entry: &Entry) -> Arc<Self> {
         let is_declared = entry.speaks.is_some() || matches!(entry.name.as_str(), "a2a" | "mcp");
-        Arc::new(Self { owners: owners.clone(), name: entry.name.clone(), is_declared })
+        Arc::new(Self {
+            owners: owners.clone(),
+            name: entry.name.clone(),
+            is_declared,
+            has_scoped_lists: entry.options.scoped_task_lists,
+        })
     }
 }
 
@@ -76,6 +82,15 @@ impl Caller for CallerTasks {
     fn owner(&self, kind: Kind, id: &str) -> Owner {
         let id = digest_of(kind, id);
         self.service.owners.ask(|table| table.owner(id, &self.service.name, self.peer))
+    }
+
+    /// After a move, the new host knows no owners, and only the server can say whose a task is.
+    fn is_listed(&self, task: &str) -> bool {
+        match self.owner(Kind::Task, task) {
+            Owner::Caller => true,
+            Owner::Another => false,
+            Owner::Unknown => self.service.has_scoped_lists,
+        }
     }
 
     /// It is a UUID, as some servers require. Others can work it out, and so may have taken it.

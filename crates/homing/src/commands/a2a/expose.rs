@@ -1,20 +1,21 @@
 //! `a2a expose`: exposes a local A2A agent and publishes its card.
 //!
-//! The card is fetched from its well-known URL (A2A 1.0 §8.2) and published unchanged, so its
-//! signatures stay valid.
+//! The whole origin is exposed, because the card's interfaces may be anywhere on it. The service keeps
+//! the card's path, and so stands for one agent even if the server has several.
 
 use clap::Args;
 use homing_api::cards::{CARD_BYTES_MAX, PublishCardRequest};
 use homing_api::documents::{ExposeRequest, Exposed, ServiceView};
 use homing_api::exposures::{HeaderFileView, Target};
 use homing_api::shown::{self, Reader};
-use homing_api::{ApiError, Code, HOMING};
+use homing_api::{ApiError, Client, Code, HOMING};
 use homing_base::{Service, ServiceProtocol};
 use homing_proxy::exposure::secret::KeyedClient;
+use homing_registry::cards::agents::{self, Publication};
 use homing_registry::cards::lint::lint;
 use homing_registry::cards::{Card, WELL_KNOWN_PATH, WELL_KNOWN_PATH_OLD};
 use serde::Serialize;
-use url::Url;
+use url::{Position, Url};
 
 use crate::commands::Outcome;
 use crate::commands::card::{
@@ -28,7 +29,7 @@ use crate::session::Session;
 
 #[derive(Debug, Args)]
 pub(crate) struct ExposeArgs {
-    /// The agent's origin, or the well-known URL of its card
+    /// The agent's URL, or that of its card
     #[arg(value_name = "URL")]
     url: Url,
     /// The service name that peers use
@@ -57,13 +58,34 @@ pub(super) async fn run(session: &Session, args: &ExposeArgs) -> Outcome {
     let origin = origin(&args.url)?;
     let target = Target::Url { url: origin.to_string() };
     target.check()?;
-    let request = args.options.request(&target, Some(&args.name))?;
+    let mut request = args.options.request(&target, Some(&args.name))?;
+    if request.options.card_path.is_some() {
+        return Err(ApiError::new(Code::Usage, "--card-path cannot be used with `a2a expose`")
+            .hint("give the whole URL of the card instead"));
+    }
+    let paths = card_paths(&args.url);
     // A published card would tell everyone of an unlisted service.
     let is_unlisted = request.options.unlisted;
-    let has_card = !args.no_card && !is_unlisted;
-    let card = if has_card { Some(fetch(&args.url, &request).await?) } else { None };
-    let (exposed, hold) =
-        args.options.expose_speaking(session, request, ServiceProtocol::A2a).await?;
+    let (path, card) = if args.no_card || is_unlisted {
+        (&paths[0], None)
+    } else {
+        fetch(&origin, &paths, &request).await.map(|(path, card)| (path, Some(card)))?
+    };
+    let is_usual = [WELL_KNOWN_PATH, WELL_KNOWN_PATH_OLD].contains(&path.as_str());
+    request.options.card_path = (!is_usual).then(|| path.clone());
+    let expose = |request| args.options.expose_speaking(session, request, ServiceProtocol::A2a);
+    let (exposed, hold) = match expose(request.clone()).await {
+        // A daemon of 0.4.0 refuses a field that it does not know. Any other cause fails again.
+        Err(error) if error.code == Code::Usage && request.options.card_path.take().is_some() => {
+            let exposed = expose(request).await?;
+            let remedy = format!("run {HOMING} restart, and repeat this command");
+            output::inform(&format!(
+                "warning: the daemon is too old to keep the card's path; {remedy}"
+            ));
+            exposed
+        }
+        outcome => outcome?,
+    };
     let outcome =
         hold.during(publish(session, &origin, &exposed, card.as_ref(), is_unlisted)).await?;
     if args.options.foreground {
@@ -80,20 +102,50 @@ async fn publish(
     is_unlisted: bool,
 ) -> Result<(), ApiError> {
     let client = session.client()?;
-    let name = exposed.service.name.as_str();
+    let name = &exposed.service.name;
+    let before = client.card().await.ok();
+    let old = before.as_ref().and_then(|it| Card::parse(it.text.as_bytes()).ok());
+    let publication = match (card, &old) {
+        (Some(card), old) => {
+            let others = other_agents(client, name).await?;
+            Some(agents::with(old.as_ref().unwrap_or(card), name, card, &others))
+        }
+        (None, Some(old)) if is_unlisted => agents::without(old, name),
+        (None, _) => None,
+    };
     let mut published = None;
-    if let Some(card) = card {
-        let text = String::from_utf8(card.bytes().to_vec()).expect("JSON is UTF-8");
-        let request = PublishCardRequest { text: Some(text), url: None };
+    if let Some(Publication { text, left_out }) = publication {
+        // Another agent's card may be on the web, where it stays.
+        let url = before.filter(|it| it.text == text).map(|it| it.url);
+        let request = PublishCardRequest { text: Some(text), url };
         published = Some(client.publish_card(&request).await?.changed);
-        warn_about_local_urls(session, card, name).await;
-        warn_about_unserved(client, card, name).await;
-        warn_about_other_ports(card, origin);
+        for service in left_out {
+            output::inform(&format!(
+                "warning: `find` cannot search the card of {service}: this host's published card is signed"
+            ));
+        }
     } else if is_unlisted {
-        published = withdraw_if_advertised(client, &exposed.service.name, origin).await;
+        published = withdraw_if_advertised(client, name, origin).await;
+    }
+    if let Some(card) = card {
+        if !card.signatures().is_empty() {
+            warn_about_local_urls(session, card, name.as_str()).await;
+        }
+        warn_about_unserved(client, card, name.as_str()).await;
+        warn_about_other_ports(card, origin);
     }
     report(session, &own_name(session).await?, exposed, published, card).await;
     Ok(())
+}
+
+/// Lists this host's other A2A services that peers are told of.
+async fn other_agents(client: &Client, name: &Service) -> Result<Vec<Service>, ApiError> {
+    let is_agent = |it: &ServiceView| {
+        it.speaks == Some(ServiceProtocol::A2a) || it.name.as_str() == super::SERVICE
+    };
+    let all = client.list_services().await?.services.into_iter();
+    let others = all.filter(|it| is_agent(it) && it.name != *name && !it.options.unlisted);
+    Ok(others.map(|it| it.name).collect())
 }
 
 /// Warns about interfaces on another local port, such as gRPC, which the service does not reach.
@@ -144,28 +196,42 @@ async fn report(
     headers.warn(session);
 }
 
-/// Returns the origin to expose; exposing only a path would hide the interfaces in the card.
 fn origin(url: &Url) -> Result<Url, ApiError> {
-    let web = ["http", "https"].contains(&url.scheme()) && url.host().is_some();
-    let bare = (url.path() == "/" || is_card_url(url))
-        && url.query().is_none()
-        && url.fragment().is_none();
-    if !web || !bare {
+    let is_web = ["http", "https"].contains(&url.scheme()) && url.host().is_some();
+    if !is_web || url.fragment().is_some() {
         let url = shown::url(url.as_str(), Reader::Owner);
-        return Err(ApiError::new(Code::Usage, format!("{url} is neither an origin nor a card URL"))
-            .why("paths come from the card; pass the origin, or a URL ending in /.well-known/agent-card.json")
-            .hint(format!("{HOMING} a2a expose http://127.0.0.1:9999")));
+        return Err(ApiError::new(
+            Code::Usage,
+            format!("{url} is not the URL of an agent or its card"),
+        )
+        .hint(format!("{HOMING} a2a expose http://127.0.0.1:9999")));
     }
     let mut origin = url.clone();
     origin.set_path("/");
+    origin.set_query(None);
     Ok(origin)
 }
 
-fn is_card_url(url: &Url) -> bool {
-    [WELL_KNOWN_PATH, WELL_KNOWN_PATH_OLD].iter().any(|path| url.path().ends_with(path))
+/// Lists where the card may be, the likeliest first (A2A 1.0 §8.2).
+fn card_paths(url: &Url) -> Vec<String> {
+    let given = url[Position::BeforePath..].to_owned();
+    if url.query().is_some() || url.path().ends_with(".json") {
+        return vec![given];
+    }
+    let base = given.trim_end_matches('/');
+    let mut paths = [WELL_KNOWN_PATH, WELL_KNOWN_PATH_OLD].map(|it| format!("{base}{it}")).to_vec();
+    if !base.is_empty() {
+        paths.push(given);
+    }
+    paths
 }
 
-async fn fetch(url: &Url, service: &ExposeRequest) -> Result<Card, ApiError> {
+/// Returns the first of `paths` that has a card, and that card.
+async fn fetch<'p>(
+    origin: &Url,
+    paths: &'p [String],
+    service: &ExposeRequest,
+) -> Result<(&'p String, Card), ApiError> {
     let keyed = KeyedClient::of(service)?;
     let get = async |url: &str| match &keyed {
         Some(client) => client.get(url, CARD_BYTES_MAX).await,
@@ -173,23 +239,24 @@ async fn fetch(url: &Url, service: &ExposeRequest) -> Result<Card, ApiError> {
             local_fetcher().get(url).await.map(|got| got.bytes.to_vec()).map_err(|e| e.to_string())
         }
     };
-    let at = |path| url.join(path).expect("a valid path").to_string();
-    let card_url = if is_card_url(url) { url.to_string() } else { at(WELL_KNOWN_PATH) };
-    let missing = |why: String| {
-        ApiError::new(Code::NotFound, format!("no valid agent card at {card_url}"))
-            .why(why)
-            .hint("start the agent first, give its key with --header-file, or pass --no-card")
-    };
-    let mut got = get(&card_url).await;
-    if got.is_err() && !is_card_url(url) {
-        got = get(&at(WELL_KNOWN_PATH_OLD)).await.or(got);
+    let at = |path: &str| format!("{}{path}", &origin[..Position::BeforePath]);
+    let mut first_fault = None;
+    for path in paths {
+        match get(&at(path)).await.and_then(|got| Card::parse(&got).map_err(|e| e.to_string())) {
+            Ok(card) => {
+                if let Some(problem) = lint(card.bytes()).errors.first() {
+                    output::inform(&format!(
+                        "note: strict clients may reject the card: {}: {}",
+                        problem.pointer, problem.message
+                    ));
+                }
+                return Ok((path, card));
+            }
+            Err(why) => first_fault = first_fault.or(Some(why)),
+        }
     }
-    let got = got.map_err(missing)?;
-    if let Some(problem) = lint(&got).errors.first() {
-        output::inform(&format!(
-            "note: strict clients may reject the card: {}: {}",
-            problem.pointer, problem.message
-        ));
-    }
-    Card::parse(&got).map_err(|e| missing(e.to_string()))
+    let url = shown::url(&at(&paths[0]), Reader::Owner);
+    Err(ApiError::new(Code::NotFound, format!("no valid agent card at {url}"))
+        .why(first_fault.unwrap_or_default())
+        .hint("start the agent first, give the URL of its card, give its key with --header-file, or pass --no-card"))
 }

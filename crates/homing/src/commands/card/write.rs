@@ -91,7 +91,7 @@ pub(crate) async fn warn_about_local_urls(session: &Session, card: &Card, servic
             continue;
         };
         inform(&format!("warning: A2A clients on other machines cannot reach {url}"));
-        inform("  `homing a2a call` works; for other clients, put this URL in the card instead:");
+        inform("  `homing a2a call` works; for other clients, sign a card with this URL instead:");
         inform(&format!("  http://{service}.{}{}", own.host, &url[url::Position::BeforePath..]));
     }
 }
