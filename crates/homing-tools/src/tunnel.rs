@@ -10,7 +10,7 @@ use homing_api::streams::{Protocol, StreamState};
 use homing_api::{ApiError, Client, Code, HOMING};
 use homing_base::Service;
 use homing_gateway::hop::UNPROCESSED;
-use http_body_util::{BodyExt, Full, Limited};
+use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{HOST, HeaderValue};
 use hyper::{HeaderMap, Request, Response, StatusCode};
@@ -130,7 +130,21 @@ impl Tunnel {
     /// Reads a body of at most [`BODY_BYTES_MAX`].
     pub async fn whole(&self, response: Response<Incoming>) -> Result<Bytes, ApiError> {
         let body = Limited::new(response.into_body(), BODY_BYTES_MAX).collect().await;
-        body.map(http_body_util::Collected::to_bytes).map_err(|e| self.broken(&e))
+        body.map(http_body_util::Collected::to_bytes).map_err(|error| {
+            if error.is::<LengthLimitError>() { self.too_large() } else { self.broken(&error) }
+        })
+    }
+
+    /// Builds the error for an answer over [`BODY_BYTES_MAX`].
+    pub fn too_large(&self) -> ApiError {
+        let message =
+            format!("the answer of service {} on {} is too large", self.service, self.peer);
+        ApiError::new(Code::LimitReached, message)
+            .why(format!("this client holds at most {} MiB of one answer", BODY_BYTES_MAX >> 20))
+            .hint(format!(
+                "use another client, with the URL from: {HOMING} url {} {}",
+                self.peer, self.service
+            ))
     }
 }
 

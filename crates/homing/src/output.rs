@@ -174,6 +174,11 @@ pub(crate) fn inform(text: &str) {
     let _ = writeln!(io::stderr().lock(), "{}", wrap(&escape(text), width_of(io::stderr())));
 }
 
+/// Writes text to stderr, and leaves its line open.
+pub(crate) fn inform_in_line(text: &str) {
+    let _ = write!(io::stderr().lock(), "{}", escape(text));
+}
+
 /// Prints a progress line to stderr, overwriting the previous one.
 pub(crate) fn show_progress(text: &str) {
     // Truncate the text, because only the last row of a wrapped line can be overwritten.

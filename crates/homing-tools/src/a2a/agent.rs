@@ -9,7 +9,7 @@ use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
 use hyper::{Request, Response};
 
-use super::{Observer, SERVICE, card};
+use super::{Observer, card};
 use crate::tunnel::{Holder, Tunnel, is_gone, is_unread};
 
 pub(super) struct Agent {
@@ -49,22 +49,19 @@ impl Agent {
         Ok(stream)
     }
 
-    /// Returns the card in the peer's record or, failing that, the one that the service itself serves.
-    ///
-    /// A record holds only one card, so the order is reversed for a non-default service.
+    /// Returns the card that the service serves or, failing that, the one in the peer's record.
     pub(super) async fn card(&self) -> Result<Card, ApiError> {
-        let tunnel = &self.tunnel;
-        if tunnel.service != SERVICE
-            && let Some(Ok(card)) = self.served_card().await?.as_deref().map(Card::parse)
-        {
+        let served = self.served_card().await?;
+        if let Some(Ok(card)) = served.as_deref().map(Card::parse) {
             return Ok(card);
         }
+        let tunnel = &self.tunnel;
         let fetcher = Fetcher::new(FetcherConfig::default());
         let bytes =
             match card::of_peer(&tunnel.client, &tunnel.peer, tunnel.timeout, &fetcher).await {
                 Err(error) if error.code == Code::NotFound => {
                     let hint = format!("on {}: homing a2a expose URL", tunnel.peer);
-                    self.served_card().await?.ok_or(error.hint(hint))?
+                    served.ok_or(error.hint(hint))?
                 }
                 found => found?.bytes,
             };

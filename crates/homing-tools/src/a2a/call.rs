@@ -1,5 +1,7 @@
 //! Sends one message to an agent, and follows its task until it settles.
 
+use std::time::Duration;
+
 use homing_api::peers::PeerSummary;
 use homing_api::sse::SseDecoder;
 use homing_api::{ApiError, Code, HOMING};
@@ -15,7 +17,7 @@ use tokio::time::sleep;
 
 use super::agent::Agent;
 use super::dialect::{Interface, Question};
-use super::limits::{OUTAGE_MAX, TASK_POLL_INTERVAL};
+use super::limits::{OUTAGE_MAX, TASK_POLL_PAUSE};
 use super::reply::{Reply, is_failure, is_settled};
 use crate::client::reply::media_type;
 use crate::tunnel::{BODY_BYTES_MAX, Tunnel};
@@ -34,7 +36,7 @@ impl Observer for () {}
 
 /// How a call has ended.
 pub struct Ending {
-    /// The answer, or the last event that had a state.
+    /// The answer. If it was streamed, this may be only the last event that had a state.
     pub reply: Reply,
     /// Whether the observer has received the answer as events.
     pub is_streamed: bool,
@@ -102,7 +104,12 @@ impl Call {
         }
     }
 
-    /// Sends the text, unless it has been sent, and follows the task for as long as it runs.
+    /// Sends the text, unless it has been sent, and follows the task for as long as it runs. With
+    /// `stream`, the observer gets each event.
+    ///
+    /// A blocking request names its task only at the end, so a timeout or a break would lose the
+    /// work. A new task is therefore streamed if the agent can do that, and otherwise polled. Streams
+    /// come first because they also report an agent's exceptions, and need no task store.
     ///
     /// # Errors
     /// If the agent rejects the request or stays unreachable. A failed task is not an error.
@@ -113,7 +120,10 @@ impl Call {
     ) -> Result<Ending, ApiError> {
         let request = match &self.question {
             Question { text: None, task: Some(task), .. } => self.interface.task_request(task),
-            question => self.interface.message_request(question, stream),
+            question => {
+                let is_new = question.task.is_none();
+                self.interface.message_request(question, stream || (is_new && self.has_streaming))
+            }
         };
         let has_message = self.question.text.take().is_some();
         let response = match self.question.task {
@@ -121,7 +131,12 @@ impl Call {
             None => self.agent.begin(request, observer).await?,
         };
         if media_type(&response) == "text/event-stream" {
-            return Ok(Ending { reply: self.follow(response, observer).await?, is_streamed: true });
+            let reply = if stream {
+                self.follow(response, None, observer).await?
+            } else {
+                self.follow(response, Some(BODY_BYTES_MAX), &mut ()).await?
+            };
+            return Ok(Ending { reply, is_streamed: stream });
         }
         let mut reply = self.read(response).await?;
         self.question.task = reply.task_id().map(str::to_owned);
@@ -146,8 +161,10 @@ impl Call {
     /// Polls a task until it settles, tolerating brief outages.
     async fn poll(&self, task: &str, mut on_update: impl FnMut(&Reply)) -> Result<Reply, ApiError> {
         let mut last_reply = awake_since_boot();
+        let mut pause = Duration::ZERO;
         loop {
-            sleep(TASK_POLL_INTERVAL).await;
+            pause = TASK_POLL_PAUSE.after(pause);
+            sleep(pause).await;
             let response = self.agent.send(self.interface.task_request(task)).await;
             let unavailable =
                 response.as_ref().is_ok_and(|r| matches!(r.status().as_u16(), 429 | 502..=504));
@@ -176,14 +193,16 @@ impl Call {
         })
     }
 
-    /// Follows a stream, and then its task, which outlives it (A2A 1.0 §3.5).
+    /// Follows a stream, and then its task, which outlives it (A2A 1.0 §3.5). With `room` for that
+    /// many bytes of artifacts, it returns the whole answer.
     async fn follow(
         &mut self,
         response: Response<Incoming>,
+        room: Option<usize>,
         observer: &mut impl Observer,
     ) -> Result<Reply, ApiError> {
         let mut last = None;
-        let error = match self.read_events(response, observer, &mut last).await {
+        let error = match self.read_events(response, room, observer, &mut last).await {
             Ok(()) => match last.take_if(|reply| !is_running(reply)) {
                 Some(reply) => return Ok(reply),
                 None => self.agent.tunnel.broken(&"the stream ended before the reply was complete"),
@@ -201,10 +220,12 @@ impl Call {
         }
     }
 
-    /// Reports events until the stream or the task ends, and keeps the `last` that had a state.
+    /// Reports events until the stream or the task ends. With `room`, `last` is the sum of all events,
+    /// and otherwise the last that had a state.
     async fn read_events(
         &mut self,
         response: Response<Incoming>,
+        mut room: Option<usize>,
         observer: &mut impl Observer,
         last: &mut Option<Reply>,
     ) -> Result<(), ApiError> {
@@ -212,17 +233,24 @@ impl Call {
         while let Some(frame) = body.frame().await {
             let frame = frame.map_err(|e| self.agent.tunnel.broken(&e))?;
             let Some(bytes) = frame.data_ref() else { continue };
-            events.push(bytes).map_err(|e| self.agent.tunnel.broken(&e))?;
+            events.push(bytes).map_err(|_| self.agent.tunnel.too_large())?;
             while let Some(event) = events.poll_event() {
                 let reply = Reply::read(self.interface.binding, event.data.as_bytes())?;
                 self.question.task =
                     reply.task_id().map(str::to_owned).or(self.question.task.take());
                 observer.on_event(self, &reply);
                 let state = reply.state();
-                if state.is_some() || last.is_none() {
+                if let Some(room) = &mut room {
+                    let added = reply.body.get("artifact").map_or(0, |it| it.to_string().len());
+                    *room = room.checked_sub(added).ok_or_else(|| self.agent.tunnel.too_large())?;
+                    last.get_or_insert_default().apply(reply);
+                } else if state.is_some() || last.is_none() {
                     *last = Some(reply);
                 }
-                if state.as_deref().and_then(TaskState::named).is_some_and(TaskState::is_final) {
+                // A stream may stay open while its task waits for a sign-in.
+                let state = state.as_deref().and_then(TaskState::named);
+                let is_waiting = room.is_some() && state == Some(TaskState::Waiting);
+                if is_waiting || state.is_some_and(TaskState::is_final) {
                     return Ok(());
                 }
             }
@@ -236,9 +264,7 @@ impl Call {
             if error.code != Code::StreamBroken {
                 return error;
             }
-            return error.hint(
-                "the task may have begun; with --stream, a call learns its ID and outlasts a break",
-            );
+            return error.hint("the task may have begun, but the agent had not named it yet");
         };
         error.message += &format!(" (task {})", task.escape_debug());
         if error.retryable || error.code == Code::Interrupted {

@@ -96,13 +96,20 @@ impl Interface {
         target.path().starts_with('/').then_some(Self { binding, dialect, target, tenant })
     }
 
-    /// Builds the request that sends a message.
+    /// Builds the request that sends a message. Its answer names the task as soon as that exists.
     pub(super) fn message_request(
         &self,
         question: &Question,
         stream: bool,
     ) -> Request<Full<Bytes>> {
-        let params = self.params(question);
+        let mut params = self.params(question);
+        // The answer to a follow-up could still show the state that the message is meant to end.
+        if !stream && question.task.is_none() {
+            params["configuration"] = match self.dialect {
+                Dialect::V1 => json!({ "returnImmediately": true }),
+                Dialect::V03 => json!({ "blocking": false }),
+            };
+        }
         let (old, new, route) = if stream {
             ("message/stream", "SendStreamingMessage", "/message:stream")
         } else {

@@ -2,14 +2,16 @@
 
 use std::time::Duration;
 
+use homing_base::backoff::Backoff;
+
 /// How long a call waits for its answer by default; long, because models can take minutes.
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long a question of an assistant waits for a stream to its agent.
 pub(crate) const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long it waits for the agent's card.
 pub(crate) const CARD_TIMEOUT: Duration = Duration::from_secs(60);
-/// The interval at which a running task is polled.
-pub(super) const TASK_POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The pauses before the polls of a running task.
+pub(super) const TASK_POLL_PAUSE: Backoff = Backoff::from_millis(50, 500);
 /// How long polling continues while the agent is unreachable.
 pub(super) const OUTAGE_MAX: Duration = Duration::from_secs(15);
 /// How long to wait for a newer record when the served card does not match the known one.

@@ -1,7 +1,7 @@
 //! The A2A client of `homing a2a call` and of the entry's `ask_agent`. It uses the local API.
 //!
 //! ```text
-//! card ◄── tunnel, checked against the record        SendMessage, GetTask ──► tunnel ──► agent
+//! card ◄── the service, or else the record        SendMessage, GetTask ──► tunnel ──► agent
 //! ```
 //! It supports A2A 1.0 (§9 JSON-RPC, §11 HTTP+JSON) and JSON-RPC of 0.3, but not gRPC or push
 //! notifications.

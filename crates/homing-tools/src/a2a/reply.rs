@@ -7,7 +7,7 @@ use homing_api::{ApiError, Code};
 use homing_mcp::observe::TaskState;
 use homing_mcp::scan::replace_lone_surrogates;
 use serde::Serialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::dialect::Binding;
 
@@ -15,12 +15,13 @@ use super::dialect::Binding;
 const ID_BYTES_MAX: usize = 4_096;
 
 /// The type of a reply.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Kind {
     /// A whole task.
     Task,
     /// An answer without a task.
+    #[default]
     Message,
     /// A new state of a task.
     StatusUpdate,
@@ -29,7 +30,7 @@ pub enum Kind {
 }
 
 /// A response or stream event from an agent.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Reply {
     /// What the body is.
     pub kind: Kind,
@@ -74,6 +75,51 @@ impl Reply {
         // `GetTask` answers with the task itself.
         let is_task = value["id"].is_string() && value["status"].is_object();
         is_task.then_some(Self { kind: Kind::Task, body: value })
+    }
+
+    /// Applies the next event of a stream, so that this is what a call without streaming would have
+    /// returned (A2A 1.0 §4.2).
+    pub(super) fn apply(&mut self, mut event: Self) {
+        let is_update = matches!(event.kind, Kind::StatusUpdate | Kind::ArtifactUpdate);
+        if event.kind == Kind::Message && self.kind == Kind::Task {
+            return;
+        }
+        if !is_update {
+            // A task is often repeated at the end, and not always with its artifacts.
+            if event.kind == Kind::Task && event.body["artifacts"].is_null() {
+                event.set("artifacts", self.body["artifacts"].take());
+            }
+            *self = event;
+            return;
+        }
+        if self.kind != Kind::Task {
+            let body = json!({ "id": event.task_id(), "contextId": event.context_id() });
+            *self = Self { kind: Kind::Task, body };
+        }
+        if event.kind == Kind::StatusUpdate {
+            return self.set("status", event.body["status"].take());
+        }
+        let mut new = event.body["artifact"].take();
+        let Some(all) = self.body["artifacts"].as_array_mut() else {
+            return self.set("artifacts", json!([new]));
+        };
+        match all.iter_mut().rfind(|old| old["artifactId"] == new["artifactId"]) {
+            Some(old) if event.body["append"] == true => {
+                if let (Some(Value::Array(parts)), Some(Value::Array(more))) =
+                    (old.get_mut("parts"), new.get_mut("parts"))
+                {
+                    parts.append(more);
+                }
+            }
+            Some(old) => *old = new,
+            None => all.push(new),
+        }
+    }
+
+    fn set(&mut self, key: &str, value: Value) {
+        if !value.is_null() {
+            self.body[key] = value;
+        }
     }
 
     /// Returns the task state, such as `input_required`; messages and artifacts have none.
@@ -124,8 +170,21 @@ pub(super) fn is_failure(state: &str) -> bool {
     matches!(TaskState::named(state), Some(TaskState::Failed | TaskState::Cancelled))
 }
 
-fn parts(list: &Value) -> String {
-    part_texts(list).join("\n")
+/// Returns the text to display for a list of parts. An agent may append its answer token by token,
+/// so adjacent texts are joined as they are. Any other part has a line of its own.
+pub fn parts(list: &Value) -> String {
+    let mut text = String::new();
+    let mut was_text = true;
+    for item in list.as_array().into_iter().flatten() {
+        let Some(shown) = part(item) else { continue };
+        let is_text = item["text"].is_string();
+        if !(text.is_empty() || (was_text && is_text)) {
+            text.push('\n');
+        }
+        text += &shown;
+        was_text = is_text;
+    }
+    text
 }
 
 /// Returns the text to display for each part in a list.
@@ -163,7 +222,6 @@ fn invalid(why: &str) -> ApiError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
     fn read(binding: Binding, value: &Value) -> Result<Reply, ApiError> {
         Reply::read(binding, value.to_string().as_bytes())
@@ -200,6 +258,30 @@ mod tests {
         let update = json!({ "artifactUpdate": { "taskId": "t", "artifact": { "parts": [{ "text": "x" }] } } });
         let update = read(Binding::HttpJson, &update).unwrap();
         assert_eq!((update.kind, update.task_id()), (Kind::ArtifactUpdate, Some("t")));
+    }
+
+    #[test]
+    fn a_stream_adds_up_to_the_task_with_its_text_as_it_was_written() {
+        let chunk = |id: &str, part: Value, append: bool| {
+            json!({ "artifactUpdate": { "taskId": "t", "contextId": "c", "append": append,
+                "artifact": { "artifactId": id, "parts": [part] } } })
+        };
+        let events = [
+            chunk("a", json!({ "text": "draft" }), false),
+            chunk("a", json!({ "text": "Pay 1" }), false),
+            chunk("b", json!({ "text": "receipt" }), true),
+            chunk("a", json!({ "text": "250" }), true),
+            chunk("a", json!({ "data": 7 }), true),
+            json!({ "statusUpdate": { "taskId": "t", "status": { "state": "TASK_STATE_WORKING" } } }),
+            json!({ "task": { "id": "t", "contextId": "c", "status": { "state": "completed" } } }),
+        ];
+        let mut whole = Reply::default();
+        for event in &events {
+            whole.apply(read(Binding::HttpJson, event).unwrap());
+            assert_eq!((whole.task_id(), whole.context_id()), (Some("t"), Some("c")));
+        }
+        assert_eq!((whole.kind, whole.state().unwrap().as_str()), (Kind::Task, "completed"));
+        assert_eq!(whole.text(), "Pay 1250\n7\nreceipt");
     }
 
     #[test]

@@ -49,18 +49,9 @@ async fn answer(tunnel: Tunnel, question: Question) -> Result<(Call, Ending), Ap
         return Err(late);
     };
     let mut call = prepared?;
-    let ending = timeout(ANSWER_TIMEOUT, whole_answer(&mut call)).await.unwrap_or(Err(late));
+    let ending = timeout(ANSWER_TIMEOUT, call.run(false, &mut ())).await.unwrap_or(Err(late));
     let ending = ending.map_err(|error| call.with_task(error))?;
     Ok((call, ending))
-}
-
-/// Fetches the finished task if the agent has streamed it unasked.
-async fn whole_answer(call: &mut Call) -> Result<Ending, ApiError> {
-    let ending = call.run(false, &mut ()).await?;
-    if ending.is_streamed && ending.reply.task_id().is_some() {
-        return call.run(false, &mut ()).await;
-    }
-    Ok(ending)
 }
 
 /// Says what a missing service means, since an assistant has named none and runs no commands.

@@ -1,5 +1,7 @@
 //! A2A through the mesh, with the official Python SDK as agent and as client.
 
+mod desk;
+
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::process::{Command, Stdio};
@@ -54,7 +56,7 @@ fn an_agent_is_asked_in_the_dialect_of_its_card() {
     }
     let error = a.failure(&["a2a", "call", "agent-b", "hello"]);
     assert_eq!(error["code"], "agent_failed", "the agent has stopped: {error}");
-    let error = b.failure(&["a2a", "expose", "http://127.0.0.1:1/some/path"]);
+    let error = b.failure(&["a2a", "expose", "ftp://127.0.0.1:1/"]);
     assert_eq!(error["code"], "usage");
     let error = b.failure(&["a2a", "expose", "http://127.0.0.1:1"]);
     assert_eq!(error["code"], "not_found");
@@ -113,7 +115,7 @@ fn a_client_of_the_sdk_reaches_the_agent_by_the_name_in_its_card() {
 }
 
 #[test]
-fn exposing_a_card_with_a_local_url_proposes_one_that_peers_can_reach() {
+fn a_card_with_a_local_url_needs_no_change_but_another_port_is_pointed_out() {
     if python().is_none() {
         return skip("A2A cards with local URLs");
     }
@@ -122,7 +124,7 @@ fn exposing_a_card_with_a_local_url_proposes_one_that_peers_can_reach() {
     let server = Program::with_port("a2a_agent.py", &b.path("port"), &[], arguments);
     let done =
         b.run(&["a2a", "expose", &format!("http://127.0.0.1:{}", server.port), "--name", "echo"]);
-    assert!(done.stderr.contains("http://echo.agent-b.agent.internal/agent/"), "{done:?}");
+    assert!(!done.stderr.contains("cannot reach"), "{done:?}");
     assert_eq!(a.json(&["a2a", "call", "agent-b", "--service", "echo", "now"])["text"], "at once");
     assert!(done.stderr.contains("homing expose 9999"), "another port is not exposed: {done:?}");
 }

@@ -5,7 +5,7 @@
 
 use clap::Args;
 use homing_api::peers::PeerSummary;
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 use homing_base::Service;
 use homing_tools::a2a::limits::ANSWER_TIMEOUT;
 use homing_tools::a2a::reply::{Kind, Reply, is_settled};
@@ -83,7 +83,12 @@ pub(super) async fn run(session: &Session, args: &CallArgs) -> Outcome {
         task: args.task.clone(),
     };
     let mut printer = Printer { session, transcript: Transcript::default() };
-    let mut call = Call::prepare(tunnel, question, &mut printer).await?;
+    let mut call = Call::prepare(tunnel, question, &mut printer).await.map_err(|error| {
+        if error.code != Code::NoSuchService {
+            return error;
+        }
+        error.hint(format!("choose an agent with --service, or there: {HOMING} a2a expose URL"))
+    })?;
     let stream = args.stream && call.can_stream();
     if args.stream && !stream {
         output::inform("note: the agent does not support streaming; waiting for the full reply");
@@ -146,7 +151,9 @@ fn print(session: &Session, peer: &str, call: &Call, reply: &Reply) {
         result: &reply.body,
     };
     let names = || reply.task_id().map(str::to_owned).into_iter().collect();
-    session.out.result(&answer, names, || format!("{}\n", answer.text));
+    session.out.result(&answer, names, || {
+        format!("{}\n", answer.text.strip_suffix('\n').unwrap_or(&answer.text))
+    });
     if !session.out.format.is_json() {
         explain_state(call, reply);
     }

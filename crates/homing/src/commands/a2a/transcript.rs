@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use homing_tools::a2a::reply::{Kind, Reply, is_settled, part_texts};
+use homing_tools::a2a::reply::{Kind, Reply, is_settled, part_texts, parts};
 use serde_json::Value;
 
 use crate::output;
@@ -16,6 +16,11 @@ pub(super) struct Transcript {
     printed: BTreeMap<String, usize>,
     has_text: bool,
     line_open: bool,
+    /// Whether the last status message still lacks its line break.
+    status_open: bool,
+    /// Whether the status messages are pieces of one text. Strands sends one for each token, and only
+    /// a piece that begins with a space shows that.
+    has_tokens: bool,
 }
 
 impl Transcript {
@@ -40,11 +45,26 @@ impl Transcript {
         if settled && !self.has_text {
             self.write(&status, false);
         } else if !status.is_empty() && (settled || reply.kind == Kind::StatusUpdate) {
-            output::inform(&status);
+            self.has_tokens |= status.starts_with(char::is_whitespace);
+            if settled || !self.has_tokens {
+                self.end_status();
+            }
+            output::inform_in_line(&status);
+            self.status_open = !status.ends_with('\n');
+        }
+        if settled {
+            self.end_status();
         }
     }
 
-    pub(super) fn finish(self) {
+    fn end_status(&mut self) {
+        if std::mem::take(&mut self.status_open) {
+            output::inform("");
+        }
+    }
+
+    pub(super) fn finish(mut self) {
+        self.end_status();
         if self.line_open {
             output::print("\n");
         }
@@ -52,12 +72,11 @@ impl Transcript {
 
     /// Prints the part of a complete artifact that the stream did not deliver.
     fn print_rest(&mut self, artifact: &Value) {
-        let parts = part_texts(&artifact["parts"]);
-        match (self.printed_of(artifact), parts.concat()) {
+        match (self.printed_of(artifact), part_texts(&artifact["parts"]).concat()) {
             (printed @ 1.., text) if text.is_char_boundary(printed) => {
                 self.write(&text[printed..], true)
             }
-            _ => self.write(&parts.join("\n"), false),
+            _ => self.write(&parts(&artifact["parts"]), false),
         }
         self.record(artifact, 0);
     }
@@ -78,6 +97,7 @@ impl Transcript {
     /// Writes text on a new line, unless it continues the previous text.
     fn write(&mut self, text: &str, append: bool) {
         if !text.is_empty() {
+            self.end_status();
             let separator = if self.line_open && !append { "\n" } else { "" };
             output::print(&format!("{separator}{text}"));
             (self.has_text, self.line_open) = (true, !text.ends_with('\n'));
