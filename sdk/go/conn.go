@@ -72,9 +72,16 @@ func Resumable() StreamOption { return func(p *Protocol) { *p = ProtocolSessions
 
 // AsHTTP makes a listener announce that it speaks HTTP, which "homing mcp connect" relies on.
 //
-// It also lets the daemon apply limits on tools, methods, paths and rates to each request. Without
-// it, a caller whose rules name tools, methods or paths is refused.
+// It also lets the daemon apply limits on tools, methods, paths and rates to each request, and keep
+// callers' A2A and MCP tasks apart. Without it, a caller whose rules name tools, methods or paths is
+// refused.
 func AsHTTP() StreamOption { return func(p *Protocol) { *p = ProtocolHTTP } }
+
+// AsHTTPWithSharedTasks is like [AsHTTP], but callers can list and use each other's tasks.
+func AsHTTPWithSharedTasks() StreamOption { return func(p *Protocol) { *p = httpWithSharedTasks } }
+
+// httpWithSharedTasks is never sent. It exists because an option can only set a Protocol.
+const httpWithSharedTasks Protocol = "http with shared tasks"
 
 func protocolOf(opts []StreamOption) (protocol Protocol, err error) {
 	for _, apply := range opts {
@@ -95,7 +102,7 @@ func (c *Client) Dial(
 	protocol, err := protocolOf(opts)
 	if err != nil {
 		return nil, err
-	} else if protocol == ProtocolHTTP {
+	} else if protocol == ProtocolHTTP || protocol == httpWithSharedTasks {
 		return nil, newError(ErrUsage, "AsHTTP applies only to listeners", "",
 			"omit it, or send requests with Client.Transport")
 	}

@@ -58,8 +58,11 @@ func (c *Client) listen(
 		return nil, newError(ErrUsage, "a shared listener cannot be resumable",
 			"a connection could resume at a listener that does not know it", "use Listen")
 	}
+	path := query{"group": group, "shared_tasks": protocol == httpWithSharedTasks}.on("/v1/listen")
+	if protocol == httpWithSharedTasks {
+		protocol = ProtocolHTTP
+	}
 	request := ListenRequest{Service: service, Protocol: protocol}
-	path := query{"group": group}.on("/v1/listen")
 	arrivals, err := subscribe(ctx, c, feed[IncomingStream]{
 		method: http.MethodPost, path: path, body: request, event: "stream",
 	})

@@ -58,6 +58,7 @@ fn meaning(path: &str, name: &str) -> (Value, &'static str) {
         "old" => (number, "The earlier number of entries."),
         "peer" => (text, "The name, address or node ID of the peer."),
         "q" => (text, "Part of a name, service, tag or fleet, or a prefix of an address or ID."),
+        "shared_tasks" => (json!({"type": "boolean"}), "Lets callers use each other's tasks."),
         "reference" => (text, "The reference, as `NAME`, `AGENT/NAME` or an IPNS name."),
         "reverse" => (json!({"type": "boolean"}), "Lists the newest entries first."),
         "after_line" => (json!({"type": "integer"}), "Omits the lines up to this number."),

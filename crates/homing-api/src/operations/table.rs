@@ -158,7 +158,7 @@ operations! {
     CONNECT = POST "/v1/connect" ?peer ?service ?[timeout_ms] -> RawStream
         fn connect(..);
     /// Expose a service; streams arrive as events
-    LISTEN = POST "/v1/listen" ?[group] ListenRequest -> EventStream<IncomingStream>
+    LISTEN = POST "/v1/listen" ?[group] ?[shared_tasks] ListenRequest -> EventStream<IncomingStream>
         { "ready": ListenReady, "stream": IncomingStream }
         fn listen(request);
     /// Accept an incoming stream

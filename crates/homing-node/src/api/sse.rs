@@ -70,6 +70,8 @@ async fn next_event(feed: &mut Receiver<events::Event>) -> Option<events::Event>
 #[serde(deny_unknown_fields)]
 pub(super) struct ListenQuery {
     group: Option<Group>,
+    #[serde(default)]
+    shared_tasks: bool,
 }
 
 /// Exposes a service until the caller disconnects or the node stops.
@@ -79,9 +81,9 @@ pub(super) async fn listen(
     bytes: Body,
 ) -> Result<Response, ErrorResponse> {
     let request: ListenRequest = body(bytes)?;
-    let (agent, streams) = (&state.node.shared.agent, &state.node.shared.streams);
-    let (service, group) = (request.service.clone(), parameters(query)?.group);
-    let listener = ProgramListener::new(agent, streams, service, request.protocol, group)?;
+    let ListenQuery { group, shared_tasks } = parameters(query)?;
+    let (exposures, service) = (&state.node.shared.exposures, request.service.clone());
+    let listener = ProgramListener::new(exposures, service, request.protocol, group, shared_tasks)?;
     let ready = ListenReady { schema: Schema::new(), service: request.service };
     let arrivals = stream::unfold((listener, state), |(mut listener, state)| async move {
         Some((arrival(&mut listener, &state).await.ok()?, (listener, state)))

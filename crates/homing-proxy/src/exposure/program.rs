@@ -1,9 +1,9 @@
 //! Puts the HTTP proxy in front of a program that accepts its streams itself.
 //!
 //! ```text
-//!             ┌ HTTP, and the caller has limits ─► guard ─► proxy ─► Arrival::Connection …
+//!             ┌ HTTP ─► guard ─► proxy ─► Arrival::Connection …
 //! Listener ───┤
-//!             └ anything else ─────────────────────────────────────► Arrival::Stream
+//!             └ anything else ──────────► Arrival::Stream
 //! ```
 //! Each stream has its own proxy, whose connections the program accepts under the stream's ID. All
 //! requests on a connection therefore come from the caller that the program was told about.
@@ -14,12 +14,11 @@ use std::sync::Arc;
 use homing_api::documents::{ServiceOptions, ServiceSource};
 use homing_api::exposures::{Mode, Target};
 use homing_api::streams::Protocol;
-use homing_api::{ApiError, Code, Stamp};
+use homing_api::{ApiError, Stamp};
 use homing_base::Service;
 use homing_control::agent::AgentHandle;
 use homing_streams::streams::{BACKLOG_MAX, Group, Listener, Stream, Streams};
 use homing_system::task;
-use homing_transport::reset::ResetCause;
 use tokio::sync::{mpsc, watch};
 
 use super::address::{ProgramAddress, ProxyConnection, TargetAddress};
@@ -28,8 +27,9 @@ use super::file::Entry;
 use super::limits::STREAMS_MAX;
 use super::places::Places;
 use super::proxy::{Capacity, Proxy};
-use super::serve;
+use super::task_owners::ServiceTasks;
 use super::tools::ServiceState;
+use super::{Exposures, serve};
 
 /// What a program is asked to accept.
 #[derive(Debug)]
@@ -43,6 +43,8 @@ pub enum Arrival {
 /// The listener of a program. Once it is dropped, proxied streams end after their running requests.
 pub struct ProgramListener {
     listener: Listener,
+    entry: Entry,
+    protocol: Protocol,
     agent: AgentHandle,
     streams: Arc<Streams>,
     connections: (mpsc::Sender<ProxyConnection>, mpsc::Receiver<ProxyConnection>),
@@ -58,23 +60,44 @@ impl ProgramListener {
     /// # Errors
     /// Those of [`Streams::listen`].
     pub fn new(
-        agent: &AgentHandle,
-        streams: &Arc<Streams>,
+        exposures: &Exposures,
         service: Service,
         protocol: Protocol,
         group: Option<Group>,
+        shared_tasks: bool,
     ) -> Result<Self, ApiError> {
-        let listener = streams.listen(service, protocol, group)?;
+        let Exposures { agent, streams, task_owners, .. } = exposures;
+        let listener = streams.listen(service.clone(), protocol, group)?;
         if protocol == Protocol::Http {
             listener.admit_late_streams();
         }
+        // The service is served like a socket that has no path.
+        let entry = Entry {
+            name: service,
+            target: Target::Unix { path: PathBuf::new() },
+            options: ServiceOptions {
+                mode: Mode::Http,
+                keep_host: true,
+                // The program was written for peers.
+                allow_roots: true,
+                unlisted: true,
+                ..ServiceOptions::default()
+            },
+            since: Stamp(agent.now().wall),
+            speaks: None,
+            source: ServiceSource::Held,
+            is_declared: false,
+        };
+        let tasks = (!shared_tasks).then(|| ServiceTasks::new(task_owners, &entry));
         Ok(Self {
             listener,
+            entry,
+            protocol,
             agent: agent.clone(),
             streams: streams.clone(),
             connections: mpsc::channel(BACKLOG_MAX),
             phase: watch::Sender::new(Phase::Serving),
-            tools: Arc::default(),
+            tools: Arc::new(ServiceState::new(tasks)),
             capacity: Capacity::default(),
             places: Places::new(STREAMS_MAX),
         })
@@ -92,13 +115,9 @@ impl ProgramListener {
                 stream = self.listener.accept_unjudged() => stream?,
                 connection = self.connections.1.recv() => return connection.map(Arrival::Connection),
             };
-            let is_http = stream.protocol() == Protocol::Http;
-            if is_http && (stream.activity().is_late() || !stream.calls().permit().is_unlimited()) {
+            if self.protocol == Protocol::Http {
                 self.serve_through_proxy(stream);
             } else if let Some(stream) = stream.admit_bytes() {
-                if is_http {
-                    self.reset_once_rated(&stream);
-                }
                 return Some(Arrival::Stream(stream));
             }
         }
@@ -107,27 +126,10 @@ impl ProgramListener {
     fn serve_through_proxy(&self, stream: Stream) {
         let program = ProgramAddress::new(stream.id(), stream.peer(), self.connections.0.clone());
         let address = TargetAddress::Program(Arc::new(program));
-        // The service is served like a socket that has no path.
-        let entry = Entry {
-            name: self.service().clone(),
-            target: Target::Unix { path: PathBuf::new() },
-            options: ServiceOptions {
-                mode: Mode::Http,
-                keep_host: true,
-                // The program was written for peers, and its other callers pass unread.
-                allow_roots: true,
-                unlisted: true,
-                ..ServiceOptions::default()
-            },
-            since: Stamp(self.agent.now().wall),
-            speaks: None,
-            source: ServiceSource::Held,
-            is_declared: false,
-        };
         let host = Host {
             agent: self.agent.clone(),
             streams: self.streams.clone(),
-            entry,
+            entry: self.entry.clone(),
             content: Content::Proxy(Box::new(Proxy::of_program(address, self.capacity.clone()))),
             tools: self.tools.clone(),
             open: Arc::default(),
@@ -135,25 +137,14 @@ impl ProgramListener {
         };
         task::spawn_in(stream.span(), serve::serve(Arc::new(host), stream, self.places.clone()));
     }
-
-    /// Makes a caller that is given a rate connect again, so that its requests are counted.
-    fn reset_once_rated(&self, stream: &Stream) {
-        let (rated, dropped) = (stream.calls().rated(), stream.dropped());
-        let (id, streams) = (stream.id(), self.streams.clone());
-        task::spawn(async move {
-            tokio::select! {
-                () = rated => {
-                    let error = ApiError::new(Code::RateLimited, "the caller has been given a rate");
-                    streams.cut(id, ResetCause::RateLimited, error);
-                }
-                () = dropped => {}
-            }
-        });
-    }
 }
 
 impl Drop for ProgramListener {
     fn drop(&mut self) {
         self.phase.send_replace(Phase::Draining);
+        // Other listeners may be meant for one connection, like that of `homing listen`.
+        if self.protocol == Protocol::Http {
+            self.streams.expect_restart(self.service());
+        }
     }
 }

@@ -226,17 +226,6 @@ impl CallSource {
         }
     }
 
-    /// Resolves once the caller's permit has a rate and no filter.
-    pub fn rated(&self) -> impl Future<Output = ()> + Send + use<> {
-        let mut party = self.party.subscribe();
-        let is_rated = |party: &Party| party.permit.is_open() && !party.permit.is_unlimited();
-        async move {
-            if party.wait_for(is_rated).await.is_err() {
-                std::future::pending().await
-            }
-        }
-    }
-
     /// Starts the record of a call.
     pub fn begin(&self, kind: CallKind) -> RunningCall {
         let mut call = RunningCall::new(&self.log, self.clock, self.direction, kind, &self.service);
