@@ -79,10 +79,10 @@ def check(app: App) -> None:
 
 
 @contextlib.asynccontextmanager
-async def running(app: App, directory: Path, shutdown_timeout: float) -> AsyncIterator[str]:
+async def running(app: App, directory: Path, time_left: Callable[[], float]) -> AsyncIterator[str]:
     """Runs the application, including its lifespan, and yields the path of its socket.
 
-    Running requests get `shutdown_timeout` to finish, unless the task is cancelled.
+    Running requests get `time_left()` to finish, unless the task is cancelled.
     """
     closing = asyncio.get_running_loop().create_future()
     config = uvicorn.Config(
@@ -103,11 +103,10 @@ async def running(app: App, directory: Path, shutdown_timeout: float) -> AsyncIt
                     )
                 await asyncio.wait([task], timeout=0.01)
             yield str(path)
-            deadline = time.monotonic() + shutdown_timeout
             closing.set_result(None)
-            await server.settle(shutdown_timeout)
+            await server.settle(time_left())
             server.should_exit = True
-            await asyncio.wait([task], timeout=deadline - time.monotonic())
+            await asyncio.wait([task], timeout=time_left())
         finally:
             server.should_exit = True
             server.cut_requests()

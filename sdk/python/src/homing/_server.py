@@ -77,7 +77,7 @@ class Server:
         return self._pid == os.getpid() and not self._closing.done() and not self._task.done()
 
     def close(self) -> None:
-        """Withdraws the service. Running requests and stream handlers continue."""
+        """Withdraws the service. Running requests, stream handlers and A2A tasks continue."""
         if self.is_serving():
             self._closing.set_result(None)
 

@@ -1,6 +1,8 @@
 """Building blocks for asynchronous resources."""
 
 import asyncio
+import functools
+import time
 from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterable, Iterator
 from typing import Any, Generic, TypeVar
 
@@ -73,6 +75,12 @@ async def within(seconds: float | None, work: Coroutine[Any, Any, T], what: str)
     if task.cancelled():
         raise Timeout(f"timed out after {seconds:g} s waiting for {what}")
     return task.result()
+
+
+def countdown(seconds: float) -> Callable[[], float]:
+    """Returns a function that says how many of the seconds are left since its first call."""
+    start = functools.cache(time.monotonic)
+    return lambda: max(0, start() + seconds - time.monotonic())
 
 
 def backoff() -> Iterator[float]:

@@ -2,22 +2,23 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import dataclasses
 import re
 from collections.abc import AsyncIterator
-from typing import Any
+from typing import Any, cast
 
 import httpx
 
 from . import _http, errors
 from ._client import Client, expect_async
 from ._extras import requiring
-from ._operations.services import serving
-from ._server import SHUTDOWN_SECONDS, Server
-from ._tasks import Opening
+from ._operations.services import _options, serving
+from ._server import SHUTDOWN_SECONDS, Offer, Server
+from ._tasks import Opening, countdown
 from ._urls import Route, route
-from .models import PeerSummary
+from .models import PeerSummary, Target
 
 with requiring("homing.a2a", "'a2a-sdk[http-server]' uvicorn"):
     from a2a.auth.user import User
@@ -38,6 +39,9 @@ with requiring("homing.a2a", "'a2a-sdk[http-server]' uvicorn"):
     from starlette.applications import Starlette
     from starlette.requests import Request
     from starlette.routing import BaseRoute, Mount
+
+    from . import _asgi
+    from ._a2a_tasks import WatchedHandler
 
 __all__ = ["caller", "connect", "serve"]
 
@@ -101,7 +105,11 @@ def serve(
     The card may list JSON-RPC and HTTP+JSON interfaces of versions 1.0 and 0.3. If it has none, it
     gets one at this agent's permanent address. With `publish`, it also becomes the card that `find`
     searches. An executor's tasks are kept in memory, and each caller sees only its own unless
-    `shared_tasks` is set. See `Client.serve` for `shared` and `shutdown_timeout`.
+    `shared_tasks` is set. See `Client.serve` for `shared`.
+
+    Closing waits up to `shutdown_timeout` until running tasks have been collected or pushed. It
+    answers everything but new tasks meanwhile. With `shared` and a store that is not in memory, it
+    leaves all requests to the other programs instead.
     """
     card = _completed(card, route(f"agent://[{expect_async(me).address}]/{service}"))
     _check(card, agent)
@@ -116,19 +124,25 @@ def serve(
         if own_handler:
             await own_handler.aclose()
 
-    app = Starlette(routes=_routes(card, agent), lifespan=lifespan)
+    handler = WatchedHandler(agent)
+    app = Starlette(routes=_routes(card, cast(RequestHandler, handler)), lifespan=lifespan)
+    offer = Offer(service, Starlette.__qualname__, shared, shutdown_timeout)
+    options = _options("http", keep_host=False, unlisted=False, shared_tasks=shared_tasks)
+    is_in_memory = isinstance(getattr(agent, "task_store", None), InMemoryTaskStore)
+
+    @contextlib.asynccontextmanager
+    async def running() -> AsyncIterator[asyncio.Task[None]]:
+        time_left = countdown(shutdown_timeout)
+        async with _asgi.running(app, me._api.path.parent, time_left) as path:
+            async with me._exposing(offer, Target(kind="unix", path=path), options) as holder:
+                yield holder
+                if is_in_memory or not shared:
+                    await handler.wait_collected(time_left())
+            await handler.wait_executed(time_left())
 
     async def start() -> Server:
         async with contextlib.AsyncExitStack() as on_error:
-            server = await on_error.enter_async_context(
-                me.serve_asgi(
-                    service,
-                    app,
-                    shared=shared,
-                    shutdown_timeout=shutdown_timeout,
-                    shared_tasks=shared_tasks,
-                )
-            )
+            server = await on_error.enter_async_context(await me._servers.start(offer, running()))
             if publish:
                 await me.publish_card(MessageToJson(card))
             on_error.pop_all()

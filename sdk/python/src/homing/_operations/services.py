@@ -17,7 +17,7 @@ from .._feed import follow
 from .._resume import Opener
 from .._server import SHUTDOWN_SECONDS, Offer, Running, Server
 from .._streams import LIMIT_BYTES, Stream, StreamWriter, abort_on_cancel
-from .._tasks import Opening, cancel
+from .._tasks import Opening, cancel, countdown
 from .base import Operations, Peer, excluding, identify, milliseconds
 
 if TYPE_CHECKING:
@@ -132,7 +132,7 @@ class ServiceOperations(Operations):
         @contextlib.asynccontextmanager
         async def running() -> AsyncIterator[asyncio.Task[None]]:
             async with (
-                _asgi.running(app, self._api.path.parent, shutdown_timeout) as path,
+                _asgi.running(app, self._api.path.parent, countdown(shutdown_timeout)) as path,
                 self._exposing(offer, models.Target(kind="unix", path=path), options) as holder,
             ):
                 yield holder
