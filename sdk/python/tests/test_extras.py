@@ -2,7 +2,9 @@
 
 import asyncio
 import itertools
+import re
 import sys
+from pathlib import Path
 from types import ModuleType
 
 import httpx
@@ -17,7 +19,7 @@ from a2a.server.events import EventQueue
 from a2a.types import AgentCard, Role, SendMessageRequest
 from mcp.client.streamable_http import streamable_http_client
 from mcp.server.mcpserver import Context, MCPServer
-from support import ROOT, Gate, eventually
+from support import PACKAGE, ROOT, Gate, eventually, python_output
 from warehouse import CARD, Warehouse
 
 import homing.a2a
@@ -132,6 +134,23 @@ async def test_the_transport_reaches_a_stdio_server(mesh: Mesh, me: Client, serv
     transport = homing.mcp.transport(me, f"agent://worker/{service}")
     async with mcp.Client(transport, mode="legacy") as client:
         assert (await client.call_tool("add", {"a": 1, "b": 2})).content[0].text == "3"
+
+
+@pytest.mark.parametrize(("module", "package"), [("a2a", "a2a-sdk"), ("mcp", "mcp")])
+async def test_an_older_library_is_named_when_the_import_fails(
+    tmp_path: Path, module: str, package: str
+) -> None:
+    (tmp_path / f"{module}.py").touch()
+    (metadata := tmp_path / f"{package.replace('-', '_')}-0.3.26.dist-info").mkdir()
+    (metadata / "METADATA").write_text(f"Name: {package}\nVersion: 0.3.26\n")
+    program = f"""
+import sys; sys.path.insert(0, sys.argv[1])
+try: import homing.{module}
+except ImportError as error: print(error)
+"""
+    output = await python_output(None, "-c", program, tmp_path)
+    oldest = re.search(rf'"{package}\S*>=([\d.]+)', (PACKAGE / "pyproject.toml").read_text())[1]
+    assert f"needs {package} {oldest} or newer, but 0.3.26 is installed" in output
 
 
 async def test_connection_errors_keep_their_type(me: Client) -> None:

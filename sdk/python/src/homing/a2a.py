@@ -13,14 +13,17 @@ import httpx
 
 from . import _http, errors
 from ._client import Client, expect_async
-from ._extras import requiring
+from ._extras import requiring, requiring_version
 from ._operations.services import _options, serving
 from ._server import SHUTDOWN_SECONDS, Offer, Server
 from ._tasks import Opening, countdown
 from ._urls import Route, route
 from .models import PeerSummary, Target
 
-with requiring("homing.a2a", "'a2a-sdk[http-server]' uvicorn"):
+with (
+    requiring_version("homing.a2a", "a2a-sdk", "1.3"),
+    requiring("homing.a2a", "'a2a-sdk[http-server]' uvicorn"),
+):
     from a2a.auth.user import User
     from a2a.client import Client as A2AClient
     from a2a.client import ClientConfig, create_client

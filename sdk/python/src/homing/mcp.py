@@ -8,7 +8,7 @@ from typing import Any, Literal
 
 from . import _http, errors
 from ._client import Client, expect_async
-from ._extras import requiring
+from ._extras import requiring, requiring_version
 from ._feed import logger
 from ._server import SHUTDOWN_SECONDS, Server
 from ._streams import Stream
@@ -16,7 +16,7 @@ from ._tasks import Opening
 from ._urls import route
 from .models import PeerSummary
 
-with requiring("homing.mcp", "mcp uvicorn"):
+with requiring_version("homing.mcp", "mcp", "2.3"), requiring("homing.mcp", "mcp uvicorn"):
     import anyio
     import httpx2
     from mcp.client.streamable_http import streamable_http_client
