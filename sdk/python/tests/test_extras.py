@@ -5,7 +5,7 @@ import itertools
 import re
 import sys
 from pathlib import Path
-from types import ModuleType
+from types import ModuleType, SimpleNamespace
 
 import httpx
 import httpx2
@@ -54,6 +54,31 @@ async def test_an_unchanged_mcp_application_knows_its_caller(
         mcp.Client(streamable_http_client(url, http_client=http), mode=mode) as client,
     ):
         assert (await client.call_tool("caller")).content[0].text == me.node_id
+
+
+async def test_a_server_with_the_interface_of_fastmcp_is_served(
+    me: Client, worker: Client, service: str
+) -> None:
+    server = MCPServer("test", log_level="WARNING")
+
+    @server.tool()
+    def caller(context: Context) -> str:
+        return homing.mcp.caller(SimpleNamespace(request_context=context.request_context)).node_id
+
+    def http_app(path: str) -> object:
+        app = server.streamable_http_app(streamable_http_path=path)
+        app.state.path = path
+        return app
+
+    async with (
+        homing.mcp.serve(worker, SimpleNamespace(http_app=http_app), service=service, path="/own"),
+        mcp.Client(homing.mcp.transport(me, f"agent://worker/{service}")) as client,
+    ):
+        assert (await client.call_tool("caller")).content[0].text == me.node_id
+    with pytest.raises(homing.PermissionDenied):
+        homing.mcp.caller(SimpleNamespace(request_context=None))
+    with pytest.raises(homing.Usage, match="serve_asgi"):
+        homing.mcp.serve(worker, http_app("/"))
 
 
 async def test_a_session_that_ends_well_is_not_logged_as_failed(

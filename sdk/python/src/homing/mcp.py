@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import AsyncIterator
-from typing import Any, Literal
+from typing import Any, Literal, Protocol
 
 from . import _http, errors
 from ._client import Client, expect_async
@@ -22,7 +22,7 @@ with requiring_version("homing.mcp", "mcp", "2.3"), requiring("homing.mcp", "mcp
     from mcp.client.streamable_http import streamable_http_client
     from mcp.server.context import ServerRequestContext
     from mcp.server.lowlevel import Server as LowLevelServer
-    from mcp.server.mcpserver import Context, MCPServer
+    from mcp.server.mcpserver import MCPServer
     from mcp.shared.message import SessionMessage
     from mcp_types import jsonrpc_message_adapter
 
@@ -31,9 +31,20 @@ __all__ = ["caller", "http_client", "serve", "transport"]
 MESSAGE_BYTES_MAX = 16 * 1024 * 1024
 
 
-def caller(context: Context[Any, Any] | ServerRequestContext[Any, Any]) -> PeerSummary:
+class _ToolContext(Protocol):
+    """The `Context` of the official SDK, or that of FastMCP."""
+
+    @property
+    def request_context(self) -> Any: ...
+
+
+class _FastMCP(Protocol):
+    def http_app(self) -> Any: ...
+
+
+def caller(context: _ToolContext | ServerRequestContext[Any, Any]) -> PeerSummary:
     """Returns the authenticated agent whose request a tool or handler is answering."""
-    request = (context.request_context if isinstance(context, Context) else context).request
+    request = getattr(getattr(context, "request_context", context), "request", None)
     if not isinstance(peer := getattr(request, "scope", {}).get("peer"), PeerSummary):
         raise errors.PermissionDenied(
             "the caller is not an authenticated agent",
@@ -71,7 +82,7 @@ async def transport(me: Client, url: str) -> AsyncIterator[Any]:
 
 def serve(
     me: Client,
-    server: MCPServer[Any] | LowLevelServer[Any],
+    server: MCPServer[Any] | LowLevelServer[Any] | _FastMCP,
     *,
     service: str = "mcp",
     shared: bool = False,
@@ -79,6 +90,8 @@ def serve(
     **options: Any,
 ) -> Opening[Server]:
     """Serves `server.streamable_http_app(**options)` at `agent://NAME/SERVICE`.
+
+    For a FastMCP server, that is `server.http_app(**options)`.
 
     See `Client.serve` for `shared` and `shutdown_timeout`. Sessions are kept in memory, so several
     processes need `stateless_http=True`.
@@ -88,10 +101,17 @@ def serve(
             "shared needs stateless_http=True",
             why="a session's requests would reach processes that do not know it",
         )
-    path = options.get("streamable_http_path", "/mcp")
+    create_app = getattr(server, "http_app", None) or getattr(server, "streamable_http_app", None)
+    if not create_app:
+        raise errors.Usage(
+            f"{server!r} is not a server of the MCP SDK or of FastMCP",
+            hint="pass its ASGI application to serve_asgi() instead",
+        )
 
     def serve_as(protocol: Literal["mcp"] | None) -> Opening[Server]:
-        app = server.streamable_http_app(**options)
+        app = create_app(**options)
+        # FastMCP may take the path from its settings.
+        path = getattr(app.state, "path", options.get("streamable_http_path", "/mcp"))
 
         async def also_at_root(scope: Any, receive: Any, send: Any) -> None:
             if scope.get("path") == "/":
