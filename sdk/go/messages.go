@@ -7,11 +7,14 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 )
 
 const (
 	acksPerRequestMax = 1024
 	inboxMessagesMax  = 8192
+	// jsonMark ends the text of an event that is a JSON value (sdk/README.md).
+	jsonMark = " \t"
 )
 
 // Send sends a string as text, and any other value as JSON. Strings must be valid UTF-8.
@@ -22,6 +25,11 @@ func (c *Client) Send(ctx context.Context, peer string, body any) (Sent, error) 
 		kind = "text"
 	}
 	return post[Sent](ctx, c, "/v1/messages", map[string]any{"peer": peer, kind: body})
+}
+
+// SendFile sends a file, which must stay unchanged until it is delivered. See [Client.SendMessage].
+func (c *Client) SendFile(ctx context.Context, peer, path string) (Sent, error) {
+	return c.SendMessage(ctx, SendRequest{Peer: peer, File: path})
 }
 
 // SendMessage sends text, JSON or a file, whose path may be relative. It returns once the message
@@ -86,9 +94,32 @@ func (c *Client) Acknowledge(ctx context.Context, messages ...MessageRef) (all D
 	return all, nil
 }
 
-// Publish sends an event to the topic's subscribers.
+// Publish sends an event's text unchanged. See [Client.PublishValue].
 func (c *Client) Publish(ctx context.Context, topic, text string) (Published, error) {
 	return post[Published](ctx, c, "/v1/topics/publish", PublishRequest{Topic: topic, Text: text})
+}
+
+// PublishValue sends an event to the topic's subscribers. Like [Client.Send], it sends a string as
+// text, and any other value as JSON.
+func (c *Client) PublishValue(ctx context.Context, topic string, body any) (Published, error) {
+	text, isText := body.(string)
+	if !isText || strings.HasSuffix(text, jsonMark) {
+		var encoded bytes.Buffer
+		if err := encode(&encoded, body); err != nil {
+			return Published{}, newError(ErrUsage, "cannot encode the event", err.Error(), "")
+		}
+		text = strings.TrimSpace(encoded.String()) + jsonMark
+	}
+	return c.Publish(ctx, topic, text)
+}
+
+// withValue gives an event that carries a value the fields of a JSON message.
+func withValue(m InboxMessage) InboxMessage {
+	text, isMarked := strings.CutSuffix(m.Text, jsonMark)
+	if m.Topic != "" && isMarked && json.Valid([]byte(text)) {
+		m.Text, m.JSON = "", json.RawMessage(text)
+	}
+	return m
 }
 
 // FollowTopic subscribes to a topic of one trusted peer, or of all if from is empty. Events that are
@@ -124,6 +155,6 @@ func (c *Client) followMessages(
 		return !seen
 	}
 	return subscribe(ctx, c, feed[InboxMessage]{
-		method: http.MethodGet, path: path, event: "message", accept: isNew,
+		method: http.MethodGet, path: path, event: "message", accept: isNew, convert: withValue,
 	})
 }

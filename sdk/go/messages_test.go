@@ -1,11 +1,16 @@
 package homing_test
 
 import (
+	"context"
 	"encoding/json"
+	"errors"
 	"math/big"
+	"os"
+	"path/filepath"
 	"testing"
 
 	"agent.internal/homing"
+	"agent.internal/homing/homingtest"
 )
 
 func TestValuesInMessagesArriveExactly(t *testing.T) {
@@ -37,4 +42,43 @@ func TestValuesInMessagesArriveExactly(t *testing.T) {
 	wantError(t, errorOf(me.Publish(ctx, "jobs", "\xff")), homing.ErrUsage)
 	must(me.Send(ctx, "worker", ""))(t)
 	wantError(t, must(inbox.Next(ctx))(t).Decode(new(any)), homing.ErrUsage)
+}
+
+func TestValuesArriveAsTheyWerePublished(t *testing.T) {
+	planner, worker := pair(t)
+	ctx, me := within(t), planner.Client
+	events := must(worker.Client.FollowTopic(ctx, "values", ""))(t)
+	homingtest.Eventually(t, func(ctx context.Context) error {
+		if len(must(me.Topics(ctx))(t).Subscribers) == 0 {
+			return errors.New("nobody has subscribed")
+		}
+		return nil
+	})
+	for _, each := range []struct {
+		body       any
+		text, json string
+	}{
+		{map[string]int64{"n": -9007199254740993}, "", `{"n":-9007199254740993}`},
+		{nil, "", "null"},
+		{"[7]", "[7]", ""},
+		{"7 \t", "", `"7 \t"`},
+	} {
+		must(me.PublishValue(ctx, "values", each.body))(t)
+		event := must(events.Next(ctx))(t)
+		equal(t, []string{event.Text, string(event.JSON)}, []string{each.text, each.json})
+	}
+	wantError(t, errorOf(me.PublishValue(ctx, "values", []string{"\xff"})), homing.ErrUsage)
+
+	// The other SDKs write the same.
+	must(me.Publish(ctx, "values", "[7] \t"))(t)
+	equal(t, string(must(events.Next(ctx))(t).JSON), "[7]")
+}
+
+func TestAFileIsSent(t *testing.T) {
+	planner, worker := pair(t)
+	ctx, path := within(t), filepath.Join(t.TempDir(), "report.txt")
+	check(t, os.WriteFile(path, []byte("figures"), 0o600))
+	must(planner.Client.SendFile(ctx, "worker", path))(t)
+	message := must(must(worker.Client.FollowInbox(ctx, ""))(t).Next(ctx))(t)
+	equal(t, string(must(os.ReadFile(message.File.Path))(t)), "figures")
 }

@@ -67,6 +67,8 @@ type feed[T any] struct {
 	event string
 	// accept, if set, filters the items.
 	accept func(T) bool
+	// convert, if set, changes the accepted items.
+	convert func(T) T
 	// gap, if set, creates an item that announces a reconnection.
 	gap func() T
 	// missed, if set, is called for events with other names, and returns items to deliver.
@@ -133,9 +135,13 @@ func (s *Subscription[T]) drain(f feed[T], body io.ReadCloser) error {
 		if err := decode(event.Data, &item); err != nil {
 			return err
 		}
-		if f.accept == nil || f.accept(item) {
-			s.deliver(item)
+		if f.accept != nil && !f.accept(item) {
+			continue
 		}
+		if f.convert != nil {
+			item = f.convert(item)
+		}
+		s.deliver(item)
 	}
 	return nil
 }

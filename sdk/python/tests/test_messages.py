@@ -6,7 +6,7 @@ from datetime import datetime
 
 import pydantic
 import pytest
-from support import WAIT
+from support import WAIT, eventually
 
 import homing
 from homing import Client
@@ -50,6 +50,21 @@ def test_values_arrive_exactly_as_sent(mesh: Mesh) -> None:
         assert list(worker.inbox()) == []
 
 
+async def test_values_arrive_exactly_as_published(me: Client, worker: Client, service: str) -> None:
+    async def is_subscribed() -> None:
+        assert service in [each.topic for each in (await me.topics()).subscribers]
+
+    async with worker.subscribe(service) as events:
+        await eventually(is_subscribed)
+        for body in [*VALUES, "7 \t"]:
+            await me.publish(service, body)
+            assert repr((await events.receive(WAIT)).body) == repr(body)
+        # The other SDKs write the same.
+        for text, body in ("[7] \t", [7]), ("[7]", "[7]"), ("[7 \t", "[7 \t"):
+            await me.request("POST", "/v1/topics/publish", {"topic": service, "text": text})
+            assert (await events.receive(WAIT)).body == body
+
+
 @pytest.mark.parametrize(
     ("body", "explanation"),
     [
@@ -69,3 +84,5 @@ def test_values_arrive_exactly_as_sent(mesh: Mesh) -> None:
 async def test_other_values_are_refused(me: Client, body: object, explanation: str) -> None:
     with pytest.raises(homing.Usage, match=explanation):
         await me.send("worker", body)
+    with pytest.raises(homing.Usage, match=explanation):
+        await me.publish("values", body)

@@ -2,14 +2,15 @@
 
 import { setMaxListeners } from "node:events";
 import type { Server } from "node:http";
+import { resolve } from "node:path";
 import type { Daemon } from "./daemon.js";
 import { refuseOptions } from "./error.js";
 import { createFetch, type Fetch } from "./fetch.js";
 import { Gateway } from "./gateway.js";
 import { checkLimits } from "./grants.js";
 import type { Handler } from "./handler.js";
-import { type Message, newMessages } from "./messages.js";
-import type { ApproveRequest, Event, Info, PeerSummary, Sent } from "./models.gen.js";
+import { eventText, type Message, newMessages } from "./messages.js";
+import type { ApproveRequest, Event, Info, PeerSummary, Published, Sent } from "./models.gen.js";
 import type { Feeds, Operations } from "./operations.gen.js";
 import { type ServeOptions, type Service, serve } from "./serve.js";
 import { callWithPath } from "./sidecar.js";
@@ -32,6 +33,15 @@ export interface FollowOptions {
   /** Ends the subscription. */
   signal?: AbortSignal;
 }
+
+export interface SendOptions {
+  signal?: AbortSignal;
+  /** How long the daemon tries to deliver the message; by default 7 days. */
+  lifetime_ms?: number;
+}
+
+/** A name, an address, a node ID or `tag:TAG`, or an object such as `message.from`. */
+export type Recipient = string | { node_id: string };
 
 /** An input may be left out if all of its properties may. */
 type Arguments<Input, Options> =
@@ -99,16 +109,21 @@ export class Client {
   }
 
   /** Sends a string as text, and any other value as JSON. It resolves once the message is on the local disk. */
-  send(
-    peer: string,
-    body: unknown,
-    { signal, ...options }: { signal?: AbortSignal; lifetime_ms?: number } = {},
-  ): Promise<Sent> {
-    return this.api(
-      "send_message",
-      { ...options, peer, [typeof body === "string" ? "text" : "json"]: body },
-      { signal },
-    );
+  send(peer: string, body: unknown, options?: { signal?: AbortSignal; lifetime_ms?: number }): Promise<Sent>;
+  /** Also takes an object as the peer, such as `message.from`. */
+  send(peer: Recipient, body: unknown, options?: SendOptions): Promise<Sent>;
+  send(peer: Recipient, body: unknown, options: SendOptions = {}): Promise<Sent> {
+    return this.#send(peer, typeof body === "string" ? { text: body } : { json: body }, options);
+  }
+
+  /** Sends a file, which must stay unchanged until it is delivered. The path may be relative. */
+  async sendFile(peer: Recipient, path: string, options: SendOptions = {}): Promise<Sent> {
+    return this.#send(peer, { file: resolve(path) }, options);
+  }
+
+  /** Sends an event to the topic's subscribers. Like `send`, it takes a string or any other value. */
+  async publish(topic: string, body: unknown, options: { signal?: AbortSignal } = {}): Promise<Published> {
+    return this.api("publish", { topic, text: eventText(body) }, options);
   }
 
   /** Yields the unacknowledged messages and then new ones, or else the events of a `topic`. */
@@ -134,6 +149,11 @@ export class Client {
   async close(): Promise<void> {
     this.#lifetime.abort();
     await Promise.allSettled(this.#services);
+  }
+
+  #send(to: Recipient, body: object, { signal, ...options }: SendOptions): Promise<Sent> {
+    const peer = typeof to === "string" ? to : to?.node_id;
+    return this.api("send_message", { ...options, ...body, peer }, { signal });
   }
 
   #subscribe<T, Input extends FollowOptions>(

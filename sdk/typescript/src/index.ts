@@ -1,6 +1,6 @@
 // The SDK's public names.
 
-export type { CallOptions, Client, DialOptions, FollowOptions } from "./client.js";
+export type { CallOptions, Client, DialOptions, FollowOptions, Recipient, SendOptions } from "./client.js";
 export { HomingError } from "./error.js";
 export { type Caller, callerOf, type Handler } from "./handler.js";
 export { type ConnectOptions, connect, type StartOptions, start } from "./launch.js";

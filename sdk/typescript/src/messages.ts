@@ -1,8 +1,8 @@
 // Received messages.
 
 import type { Daemon } from "./daemon.js";
-import { hasCode, retry } from "./error.js";
-import { propertyText } from "./json.js";
+import { failure, hasCode, retry } from "./error.js";
+import { propertyText, stringify } from "./json.js";
 import { INBOX_MESSAGES_MAX, RESTART_MS_MAX } from "./limits.js";
 import type { InboxMessage } from "./models.gen.js";
 import type { Select } from "./subscription.js";
@@ -13,6 +13,28 @@ export interface Message extends InboxMessage {
   jsonText: string | undefined;
   /** Removes the message from the inbox. It waits a minute for a daemon that is down. */
   ack(): Promise<void>;
+}
+
+/** Ends the text of an event that is a JSON value (sdk/README.md). */
+const JSON_MARK = " \t";
+
+/** Returns the text of the event that carries a value. */
+export function eventText(body: unknown): string {
+  if (typeof body === "string" && !body.endsWith(JSON_MARK)) return body;
+  const json = propertyText(stringify({ body }), "body");
+  if (json === undefined) throw failure("usage", `JSON cannot hold a value of type ${typeof body}`);
+  return json + JSON_MARK;
+}
+
+/** Gives an event that carries a value the properties of a JSON message. */
+function withValue(message: Message): Message {
+  const { text, ...rest } = message;
+  if (message.kind !== "event" || !text?.endsWith(JSON_MARK)) return message;
+  try {
+    return { ...rest, json: JSON.parse(text), jsonText: text.trim() };
+  } catch {
+    return message;
+  }
 }
 
 /** Selects each message once, although the daemon repeats them after a restart. */
@@ -33,6 +55,6 @@ export function newMessages(daemon: Daemon): Select<Message> {
         (error, ms) => hasCode(error, "daemon_not_running") && ms < RESTART_MS_MAX,
       );
     };
-    return { ...message, jsonText: propertyText(text, "json"), ack };
+    return withValue({ ...message, jsonText: propertyText(text, "json"), ack });
   };
 }

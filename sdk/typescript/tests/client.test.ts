@@ -2,8 +2,8 @@
 
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { existsSync, renameSync, symlinkSync } from "node:fs";
-import { join } from "node:path";
+import { existsSync, readFileSync, renameSync, symlinkSync, writeFileSync } from "node:fs";
+import { join, relative } from "node:path";
 import { text } from "node:stream/consumers";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
@@ -40,7 +40,40 @@ test("the text of any JSON message is what was sent", async () => {
 test("a message that JSON would garble is refused", async () => {
   for (const body of [new Uint8Array(2), Buffer.from("a"), { deep: [new Map()] }, new ArrayBuffer(1)]) {
     await assert.rejects(me.send("one", body), { code: "usage" });
+    await assert.rejects(me.publish("values", body), { code: "usage" });
   }
+  await assert.rejects(me.publish("values", undefined), { code: "usage" });
+});
+
+test("a file is sent by a relative path, and its sender gets an answer", async () => {
+  const path = join(mesh.folder, "report.txt");
+  writeFileSync(path, "figures");
+  const [inbox, answers] = [one.me.inbox(), me.inbox()];
+  await me.sendFile(one.me.self, relative(".", path));
+  const message = await next(inbox);
+  assert.equal(readFileSync(String(message.file?.path), "utf8"), "figures");
+  await one.me.send(message.from, "thanks");
+  const answer = await next(answers);
+  assert.equal(answer.text, "thanks");
+  for (const each of [message, answer]) await each.ack();
+  for (const each of [inbox, answers]) each.close();
+});
+
+test("values arrive as they were published", async () => {
+  const events = one.me.inbox({ topic: "values" });
+  await events.ready;
+  await eventually(async () => assert((await me.api("topics")).subscribers.length > 0));
+  for (const body of ["", "[7]", "7 \t", null, false, 0, { body: ["é", {}] }]) {
+    await me.publish("values", body);
+    const event = await next(events);
+    assert.deepEqual(event.text ?? event.json, body);
+  }
+  await me.publish("values", 2n ** 64n);
+  assert.equal((await next(events)).jsonText, "18446744073709551616");
+  // The other SDKs write the same.
+  for (const text of ["[7] \t", "[7 \t"]) await me.api("publish", { topic: "values", text });
+  assert.deepEqual([(await next(events)).json, (await next(events)).text], [[7], "[7 \t"]);
+  events.close();
 });
 
 test("a subscription ends with its signal or its client, and reports a refusal", async () => {

@@ -1,12 +1,17 @@
 """Decides which values can be the body of a message: those that JSON carries unchanged."""
 
+import contextlib
 import dataclasses
+import json
 import math
+from typing import Any
 
 from .errors import Usage
 
 DEPTH_MAX = 128
 """The limit of the daemon's JSON parser. It also catches a value that contains itself."""
+JSON_MARK = " \t"
+"""Ends the text of an event that is a JSON value (sdk/README.md)."""
 
 
 def check_body(value: object, path: str = "body", depth: int = 0) -> None:
@@ -32,6 +37,25 @@ def check_body(value: object, path: str = "body", depth: int = 0) -> None:
             raise _refusal(path, f"is {value}", "send None or a string instead")
     elif value is not None and not isinstance(value, str | int):
         raise _refusal(path, f"is of type {type(value).__name__}", _conversion(value))
+
+
+def event_text(value: object) -> str:
+    """Returns the text of the event that carries a value."""
+    check_body(value)
+    if isinstance(value, str) and not value.endswith(JSON_MARK):
+        return value
+    try:
+        return json.dumps(value, ensure_ascii=False, separators=(",", ":")) + JSON_MARK
+    except ValueError as error:
+        raise Usage("cannot send this value", why=str(error)) from None
+
+
+def event_fields(text: str) -> dict[str, Any]:
+    """Returns the `text` and `json` of the event with this text."""
+    if text.endswith(JSON_MARK):
+        with contextlib.suppress(ValueError, RecursionError):
+            return {"text": None, "json": json.loads(text)}
+    return {"text": text, "json": None}
 
 
 def _refusal(path: str, problem: str, hint: str) -> Usage:

@@ -11,7 +11,7 @@ from typing import Any
 from .. import errors, models
 from .._api import Request, get, post
 from .._feed import Sink, Subscription, follow
-from .._values import check_body
+from .._values import check_body, event_fields, event_text
 from .base import (
     FilePath,
     Operations,
@@ -38,7 +38,7 @@ class BaseMessage(models.InboxMessage):
 
     @property
     def body(self) -> Any:
-        """The text, the JSON value or the `ReceivedFile`, depending on `kind`."""
+        """The text, the JSON value or the `ReceivedFile` that was sent."""
         return self.file or (self.json if self.text is None else self.text)
 
 
@@ -79,9 +79,9 @@ class MessageOperations(Operations):
         """Lists this agent's subscriptions and subscribers."""
         return await self._call(models.TopicList, get("/v1/topics"))
 
-    async def publish(self, topic: str, text: str) -> models.Published:
-        """Sends an event to the topic's subscribers."""
-        request = post("/v1/topics/publish", topic=topic, text=text)
+    async def publish(self, topic: str, text: Any) -> models.Published:
+        """Sends an event to the topic's subscribers. Like `send`, it takes text or a JSON value."""
+        request = post("/v1/topics/publish", topic=topic, text=event_text(text))
         return await self._call(models.Published, request)
 
     async def keep_topic(self, topic: str, keep: bool = True) -> models.Done:
@@ -170,4 +170,6 @@ class MessageOperations(Operations):
         return await follow(self._api, self._tasks, request, on_event)
 
     def _bind(self, message: models.InboxMessage) -> Message:
+        if message.kind == "event":
+            message = dataclasses.replace(message, **event_fields(message.text or ""))
         return Message(**vars(message), _acknowledge=lambda: self.acknowledge([message]))
