@@ -11,7 +11,12 @@ import (
 	"strings"
 )
 
-const zone = ".agent.internal"
+const (
+	zone = ".agent.internal"
+	// baseHeader tells the serving daemon how a URL was written, so that an A2A card leads back to
+	// the agent. Without it, the daemon takes http:// and the host.
+	baseHeader = "Homing-Base"
+)
 
 var streamNetworks = []string{"tcp", "tcp4", "tcp6", "homing", ""}
 
@@ -50,6 +55,11 @@ func (c *Client) Transport() *http.Transport {
 	transport.Proxy = func(request *http.Request) (*url.URL, error) {
 		if known.hasStale(request.Context(), request.URL.Hostname()) {
 			transport.CloseIdleConnections()
+		}
+		// Registering https like agent would disable HTTP/2, so this has to change the caller's own
+		// request. It does so only for a card, since other requests may be shared by goroutines.
+		if request.URL.Scheme == "https" && strings.Contains(request.URL.Path, "/.well-known/") {
+			setBase(request, "https://"+request.URL.Host)
 		}
 		return nil, nil
 	}
@@ -115,8 +125,10 @@ func (a agentScheme) RoundTrip(request *http.Request) (*http.Response, error) {
 	rewritten := request.Clone(request.Context())
 	target := rewritten.URL
 	peer, service := strings.TrimSuffix(target.Hostname(), zone), target.Port()
+	base := "agent://" + target.Host
 	if service == "" {
 		service, _, _ = strings.Cut(strings.TrimPrefix(target.Path, "/"), "/")
+		base += "/" + cmp.Or(service, "http")
 		target.Path = strings.TrimPrefix(target.Path, "/"+service)
 		target.RawPath = strings.TrimPrefix(target.RawPath, "/"+service)
 	}
@@ -132,6 +144,7 @@ func (a agentScheme) RoundTrip(request *http.Request) (*http.Response, error) {
 	}
 	target.Scheme, target.Host = "http", cmp.Or(service, "http")+"."+peer+zone
 	rewritten.Host = ""
+	setBase(rewritten, base)
 	response, err := a.next.RoundTrip(rewritten)
 	if err != nil {
 		return nil, err
@@ -141,6 +154,13 @@ func (a agentScheme) RoundTrip(request *http.Request) (*http.Response, error) {
 		response.Header.Set("Location", location.String())
 	}
 	return response, nil
+}
+
+func setBase(request *http.Request, base string) {
+	if request.Header != nil && cmp.Or(request.Method, http.MethodGet) == http.MethodGet {
+		request.Header = request.Header.Clone()
+		request.Header.Set(baseHeader, base)
+	}
 }
 
 type callerKey struct{}

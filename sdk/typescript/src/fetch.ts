@@ -25,7 +25,8 @@ export function createFetch(gateway: Gateway): Fetch {
   const outside = globalThis.fetch;
   return async (input, init) => {
     const given = input instanceof Request ? input : undefined;
-    let url = agentUrl(given?.url ?? String(input));
+    let written = given?.url ?? String(input);
+    let url = agentUrl(written);
     if (!url) return outside(input, init);
     const request = new Request(given ?? url.href, { duplex: "half", ...init, signal: null });
     const isStreamed = Symbol.asyncIterator in Object(init?.body);
@@ -36,7 +37,7 @@ export function createFetch(gateway: Gateway): Fetch {
       signal: init?.signal ?? given?.signal,
     };
     for (let redirects = 0; redirects <= REDIRECTS_MAX; redirects++) {
-      const incoming = await gateway.send(url, outgoing);
+      const incoming = await gateway.send(url, withBase(outgoing, new URL(written)));
       // A request's signal follows its source only while the request is referenced.
       incoming.once("close", () => given);
       const status = Number(incoming.statusCode);
@@ -51,7 +52,8 @@ export function createFetch(gateway: Gateway): Fetch {
         throw new TypeError(`${url.host} answered with a redirect that is not allowed`);
       }
       redirect(outgoing, status, next.origin === url.origin);
-      url = agentUrl(next.href);
+      written = next.href;
+      url = agentUrl(written);
       if (!url) return Object.defineProperty(await outside(next, outgoing), "redirected", { value: true });
     }
     throw new TypeError(`${url.host} redirected more than ${REDIRECTS_MAX} times`);
@@ -81,6 +83,15 @@ function agentUrl(text: string): URL | undefined {
   url.protocol = "http:";
   url.hash = "";
   return url;
+}
+
+/** Tells the serving daemon how the URL was written, so that an A2A card leads back to the agent. */
+function withBase(outgoing: Outgoing, { protocol, host, port, pathname }: URL): Outgoing {
+  if (outgoing.method !== "GET" || protocol === "http:") return outgoing;
+  const service = protocol === "agent:" && !port ? `/${pathname.split("/")[1] || "http"}` : "";
+  const headers = new Headers(outgoing.headers);
+  headers.set("homing-base", `${protocol}//${host}${service}`);
+  return { ...outgoing, headers };
 }
 
 /** Changes a request as the Fetch standard demands after a redirect. */

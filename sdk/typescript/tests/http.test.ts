@@ -85,6 +85,20 @@ test("every form of URL reaches the service", async () => {
   assert.match(await read("http://absent.one.agent.internal"), /no_such_service/);
 });
 
+test("a local A2A card leads back to its agent by any URL", async () => {
+  const card = (url: string) => ({
+    name: "Warehouse",
+    supportedInterfaces: [{ url, protocolBinding: "JSONRPC", protocolVersion: "1.0" }],
+  });
+  const handler: Handler = ({ url }) =>
+    url.endsWith("/card.json") ? Response.json(card("http://127.0.0.1:9000/rpc")) : new Response();
+  const service = await one.me.serve("a2a", handler, { card_path: "/card.json" });
+  for (const base of ["http://a2a.one.agent.internal", "https://a2a.one.agent.internal", "agent://one/a2a"]) {
+    assert.deepEqual(JSON.parse(await read(`${base}/.well-known/agent-card.json`)), card(`${base}/rpc`));
+  }
+  await service.close();
+});
+
 test("other URLs go to the runtime's fetch", async () => {
   const local = createServer((_, response) => response.setHeader("connection", "close").end("local"));
   await once(local.listen(0, "127.0.0.1").unref(), "listening");

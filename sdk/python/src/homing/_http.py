@@ -254,6 +254,9 @@ class Transport:
         headers = request.headers.copy()
         if request.url.scheme == "agent":
             headers["host"] = where.host
+        if request.method == "GET" and request.url.scheme != "http":
+            # The serving daemon writes this into an A2A card, so that it leads back to the agent.
+            headers["homing-base"] = where.base
         # The pool keeps connections by host, so a name's new holder gets new ones.
         host = f"{where.service}/{where.peer}/{generation}"
         url = httpcore.URL(scheme="http", host=host, target=where.target)

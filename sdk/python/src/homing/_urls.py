@@ -71,7 +71,7 @@ def route(url: str, default_service: str = "http") -> Route:
         host, port = (parts.hostname or "").removesuffix("."), parts.port
     except ValueError:
         raise _invalid(url) from None
-    path, base = parts.path, f"{parts.scheme}://{parts.netloc}"
+    path, base = parts.path, f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}"
     peer, service = host, default_service if port in (None, 80, 443) else str(port)
     query, as_member = parts.query and f"?{parts.query}", None
     if parts.scheme == "agent":
