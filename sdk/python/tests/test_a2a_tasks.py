@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import time
 from collections.abc import AsyncIterator
+from functools import partial
 from types import SimpleNamespace
 from typing import Any
 
@@ -25,16 +26,18 @@ from a2a.types import (
     AgentCard,
     CancelTaskRequest,
     GetTaskRequest,
+    ListTasksRequest,
     Role,
     SendMessageRequest,
     Task,
     TaskState,
 )
 from a2a.utils.errors import InternalError
-from support import Gate, withdrawn
+from support import Gate, eventually, withdrawn
 
 import homing.a2a
 from homing import Client, _a2a_tasks
+from homing.testing import Mesh
 
 CARD = AgentCard(name="Work", capabilities={"streaming": True})
 FOREVER = 600
@@ -222,3 +225,52 @@ async def test_a_program_with_a_common_store_finishes_its_tasks_but_leaves_reque
         await work.gate.open_once_withdrawn(me, service)
     async with serve(), connect(me, service) as client:
         await collect(client, task)
+
+
+@pytest.mark.own_mesh
+async def test_after_a_move_only_a_store_that_knows_its_callers_lists_their_tasks(
+    mesh: Mesh, me: Client
+) -> None:
+    class Subclass(InMemoryTaskStore):
+        pass
+
+    stores = {
+        "official": InMemoryTaskStore(),
+        "resolver": InMemoryTaskStore(lambda _: ""),
+        "subclass": Subclass(),
+        "custom": CommonStore(),
+    }
+
+    async def count_tasks(*texts: str) -> list[int]:
+        counts = []
+        async with mesh["worker"].connect() as worker:
+            for service, store in stores.items():
+                handler = DefaultRequestHandler(Work(), store, CARD)
+                await homing.a2a.serve(worker, handler, CARD, service=service)
+                async with await eventually(partial(connect, me, service)) as client:
+                    for text in texts:
+                        await send(client, text)
+                    counts.append(len((await client.list_tasks(ListTasksRequest())).tasks))
+        return counts
+
+    assert await count_tasks("quick") == [1, 1, 1, 1]
+    mesh["worker"].stop()
+    (mesh["worker"].home / "tasks.jsonl").unlink()
+    mesh["worker"].move()
+    assert await count_tasks() == [1, 0, 0, 0]
+
+
+async def test_an_older_daemon_serves_an_agent_without_the_option_for_lists(
+    me: Client, worker: Client, service: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def with_unknown_field(offer: Any, target: Any, options: dict[str, Any]) -> Any:
+        renamed = {name.replace("scoped", "unknown"): value for name, value in options.items()}
+        return exposing(offer, target, renamed)
+
+    exposing = worker._exposing
+    monkeypatch.setattr(worker, "_exposing", with_unknown_field)
+    async with (
+        homing.a2a.serve(worker, Work(), CARD, service=service),
+        connect(me, service) as client,
+    ):
+        await collect(client, await send(client, "quick"))

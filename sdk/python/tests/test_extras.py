@@ -16,9 +16,11 @@ from a2a.client import ClientConfig, create_client
 from a2a.helpers import get_stream_response_text, new_text_message
 from a2a.server.agent_execution import RequestContext
 from a2a.server.events import EventQueue
+from a2a.server.routes import create_agent_card_routes
 from a2a.types import AgentCard, Role, SendMessageRequest
 from mcp.client.streamable_http import streamable_http_client
 from mcp.server.mcpserver import Context, MCPServer
+from starlette.applications import Starlette
 from support import PACKAGE, ROOT, Gate, eventually, python_output
 from warehouse import CARD, Warehouse
 
@@ -196,6 +198,31 @@ async def test_unchanged_clients_reach_an_a2a_agent(
         assert await ask(client) == ["420 bolts"]
         command = "a2a", "call", "worker", "nuts?", "--service", service
         assert (await asyncio.to_thread(mesh["planner"].run, *command))["text"] == "75 nuts"
+
+
+async def test_a_local_card_leads_back_to_its_agent_by_any_url(
+    me: Client, worker: Client, service: str
+) -> None:
+    card = AgentCard(name="Warehouse")
+    local = "http://127.0.0.1:9000/rpc"
+    card.supported_interfaces.add(url=local, protocol_binding="JSONRPC", protocol_version="1.0")
+    host = f"{service}.worker.agent.internal"
+    bases = f"http://{host}", f"https://{host}", f"agent://worker/{service}"
+    async with homing.a2a.serve(worker, Warehouse(), card, service=service):
+        for base in bases:
+            # Unlike me.httpx(), this reaches no other host.
+            async with httpx.AsyncClient(transport=me.transport(), timeout=60) as http:
+                found = (await http.get(f"{base}/.well-known/agent-card.json")).json()
+                assert found["supportedInterfaces"][0]["url"] == f"{base}/rpc"
+                client = await create_client(base, ClientConfig(httpx_client=http))
+                assert await ask(client) == ["420 bolts"]
+
+
+async def test_a_card_at_another_path_is_found(me: Client, worker: Client, service: str) -> None:
+    app = Starlette(routes=create_agent_card_routes(CARD, card_url="/api/card.json"))
+    async with worker.serve_asgi(service, app, card_path="/api/card.json"), me.httpx() as http:
+        response = await http.get(f"agent://worker/{service}/.well-known/agent-card.json")
+        assert response.json()["name"] == CARD.name
 
 
 @pytest.mark.parametrize("url", ["http://other.invalid/rpc", "agent://other/a2a/rpc"])

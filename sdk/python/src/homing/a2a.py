@@ -29,14 +29,19 @@ with (
     from a2a.client import ClientConfig, create_client
     from a2a.server.agent_execution import AgentExecutor, RequestContext
     from a2a.server.context import ServerCallContext
-    from a2a.server.request_handlers import DefaultRequestHandler, RequestHandler
+    from a2a.server.owner_resolver import resolve_user_scope
+    from a2a.server.request_handlers import (
+        DefaultRequestHandler,
+        LegacyRequestHandler,
+        RequestHandler,
+    )
     from a2a.server.routes import (
         DefaultServerCallContextBuilder,
         create_agent_card_routes,
         create_jsonrpc_routes,
         create_rest_routes,
     )
-    from a2a.server.tasks import InMemoryTaskStore
+    from a2a.server.tasks import DatabaseTaskStore, InMemoryTaskStore
     from a2a.types import AgentCard
     from google.protobuf.json_format import MessageToJson
     from starlette.applications import Starlette
@@ -133,12 +138,20 @@ def serve(
     options = _options("http", keep_host=False, unlisted=False, shared_tasks=shared_tasks)
     is_in_memory = isinstance(getattr(agent, "task_store", None), InMemoryTaskStore)
 
+    async def hold(stack: contextlib.AsyncExitStack, target: Target) -> asyncio.Task[None]:
+        if not shared_tasks and _lists_by_caller(agent):
+            # An older daemon refuses the option, and filters the lists itself.
+            with contextlib.suppress(errors.Usage):
+                scoped = {**options, "scoped_task_lists": True}
+                return await stack.enter_async_context(me._exposing(offer, target, scoped))
+        return await stack.enter_async_context(me._exposing(offer, target, options))
+
     @contextlib.asynccontextmanager
     async def running() -> AsyncIterator[asyncio.Task[None]]:
         time_left = countdown(shutdown_timeout)
         async with _asgi.running(app, me._api.path.parent, time_left) as path:
-            async with me._exposing(offer, Target(kind="unix", path=path), options) as holder:
-                yield holder
+            async with contextlib.AsyncExitStack() as held:
+                yield await hold(held, Target(kind="unix", path=path))
                 if is_in_memory or not shared:
                     await handler.wait_collected(time_left())
             await handler.wait_executed(time_left())
@@ -182,6 +195,18 @@ class _PeerUser(User):
 class _ContextBuilder(DefaultServerCallContextBuilder):
     def build_user(self, request: Request) -> User:
         return _PeerUser(request.scope["peer"])
+
+
+def _lists_by_caller(handler: Any) -> bool:
+    """Returns whether a handler is known to list only the caller's tasks. A subclass may not."""
+    if type(handler) not in (DefaultRequestHandler, LegacyRequestHandler):
+        return False
+    store = handler.task_store
+    if type(store) is InMemoryTaskStore:
+        store = getattr(store, "_impl", None)
+    elif type(store) is not DatabaseTaskStore:
+        return False
+    return getattr(store, "owner_resolver", None) is resolve_user_scope
 
 
 def _http_client(transport: _http.Transport, template: Any) -> Any:

@@ -111,6 +111,8 @@ class ServiceOperations(Operations):
         protocol: Literal["mcp", "a2a"] | None = None,
         interchangeable: bool = False,
         shared_tasks: bool = False,
+        scoped_task_lists: bool = False,
+        card_path: str | None = None,
     ) -> Opening[Server]:
         """Serves an ASGI application, with the authenticated caller in `scope["peer"]`.
 
@@ -126,8 +128,8 @@ class ServiceOperations(Operations):
         options = _options(
             "http", keep_host, unlisted, allow_roots=allow_roots, sticky=sticky, protocol=protocol
         )
-        options |= {"interchangeable": True} if interchangeable else {}
-        options |= {"shared_tasks": True} if shared_tasks else {}
+        options |= _if_set(interchangeable=interchangeable, shared_tasks=shared_tasks)
+        options |= _if_set(scoped_task_lists=scoped_task_lists, card_path=card_path)
 
         @contextlib.asynccontextmanager
         async def running() -> AsyncIterator[asyncio.Task[None]]:
@@ -184,6 +186,8 @@ class ServiceOperations(Operations):
         replace: bool = False,
         interchangeable: bool = False,
         shared_tasks: bool = False,
+        scoped_task_lists: bool = False,
+        card_path: str | None = None,
         exclude: Sequence[str] = (),
     ) -> models.Exposed:
         """Exposes a local port, URL or `models.Target` until `unexpose`, like `homing expose`.
@@ -197,13 +201,15 @@ class ServiceOperations(Operations):
         With `replace`, it takes the place of a different service of that name.
         With `interchangeable`, callers list an MCP server and its replicas as one.
         With `shared_tasks`, they can list and use each other's A2A and MCP tasks.
+        With `scoped_task_lists`, lists pass unfiltered: the server lists only the caller's tasks.
+        `card_path` is the path and query of the server's A2A card, if that is not the usual one.
         A directory hides the names, paths or patterns in `exclude`.
         """
         options = _options(
             mode, keep_host, unlisted, allow_roots=allow_roots, sticky=sticky, protocol=protocol
         )
-        options |= {"interchangeable": True} if interchangeable else {}
-        options |= {"shared_tasks": True} if shared_tasks else {}
+        options |= _if_set(interchangeable=interchangeable, shared_tasks=shared_tasks)
+        options |= _if_set(scoped_task_lists=scoped_task_lists, card_path=card_path)
         options |= _header_file(header_file) | _requirement(require) | _variables(env, env_files)
         options |= excluding(exclude)
         options |= {"replace": True} if replace else {}
@@ -229,6 +235,8 @@ class ServiceOperations(Operations):
         env_files: Sequence[str | os.PathLike[str]] = (),
         interchangeable: bool = False,
         shared_tasks: bool = False,
+        scoped_task_lists: bool = False,
+        card_path: str | None = None,
         exclude: Sequence[str] = (),
     ) -> Opening[Server]:
         """Works like `expose`, but only until the server is closed or this program exits.
@@ -239,8 +247,8 @@ class ServiceOperations(Operations):
         options = _options(
             mode, keep_host, unlisted, allow_roots=allow_roots, sticky=sticky, protocol=protocol
         )
-        options |= {"interchangeable": True} if interchangeable else {}
-        options |= {"shared_tasks": True} if shared_tasks else {}
+        options |= _if_set(interchangeable=interchangeable, shared_tasks=shared_tasks)
+        options |= _if_set(scoped_task_lists=scoped_task_lists, card_path=card_path)
         options |= _header_file(header_file) | _requirement(require) | _variables(env, env_files)
         options |= excluding(exclude)
         return serving(self._servers.start(offer, self._exposing(offer, target, options)))
@@ -326,9 +334,12 @@ def _name_of(handler: object, default: object) -> object:
 
 
 def _options(mode: str, keep_host: bool, unlisted: bool, **later: object) -> dict[str, Any]:
+    return {"mode": mode, "keep_host": keep_host, "unlisted": unlisted, **_if_set(**later)}
+
+
+def _if_set(**options: object) -> dict[str, Any]:
     # An older daemon refuses a field that it does not know.
-    chosen = {name: value for name, value in later.items() if value}
-    return {"mode": mode, "keep_host": keep_host, "unlisted": unlisted, **chosen}
+    return {name: value for name, value in options.items() if value}
 
 
 def _header_file(path: str | os.PathLike[str] | None) -> dict[str, str]:
