@@ -243,6 +243,38 @@ pub fn install_assistants(root: &Path) -> Tools {
     vec![(ASSISTANTS.variable, install_packages(root, &ASSISTANTS).into())]
 }
 
+/// Google's Agent Development Kit. It needs a newer A2A SDK than Strands allows.
+const ADK: Environment = Environment {
+    name: "framework-tools/adk",
+    variable: "HOMING_FRAMEWORK_TOOLS",
+    packages: &["a2a-sdk==1.4.1", "google-adk[a2a]==2.17.1", "google-genai==3.12.0"],
+    marks: &["bin/adk", "bin/uvicorn"],
+};
+
+/// Strands Agents, with the client for its scripted model.
+const STRANDS: Environment = Environment {
+    name: "framework-tools/strands",
+    variable: ADK.variable,
+    packages: &["a2a-sdk==0.3.26", "openai==3.77.0", "strands-agents[a2a,openai]==1.72.0"],
+    marks: &["bin/uvicorn"],
+};
+
+/// Mastra and its development server.
+const MASTRA: NodePackages = NodePackages {
+    name: "framework-tools/mastra",
+    variable: ADK.variable,
+    packages: &["@mastra/core@1.85.0", "@mastra/deployer@1.82.0", "mastra@1.31.0", "zod@4.7.2"],
+    mark: "node_modules/.bin/mastra",
+};
+
+/// Installs the agent frameworks side by side. Mastra needs the Node of [`install_clients`].
+pub fn install_frameworks(root: &Path) -> Tools {
+    install_python(root, &ADK);
+    install_python(root, &STRANDS);
+    install_packages(root, &MASTRA);
+    vec![(ADK.variable, run::target_dir(root).join("framework-tools").into())]
+}
+
 /// The OpenAI client, and what [`MODEL_SCRIPT`] needs.
 const MODEL: Environment = Environment {
     name: "model-tools",

@@ -130,6 +130,7 @@ pub fn check_formatting(root: &Path, report: &mut Report) {
         "../../bench/burst",
         "../../bench/fleet",
         "../../bench/tunnels",
+        "../../crates/homing/tests/frameworks",
         "../../crates/homing/tests/matrix",
         "../../crates/homing/tests/sandbox",
     ];

@@ -23,6 +23,7 @@ pub enum Need {
     Sandbox,
     Servers,
     Assistants,
+    Frameworks,
     Model,
     Chain,
     Kubo,
@@ -45,6 +46,7 @@ impl Need {
             "+sandbox" => Self::Sandbox,
             "+servers" => Self::Servers,
             "+assistants" => Self::Assistants,
+            "+frameworks" => Self::Frameworks,
             "+model" => Self::Model,
             "+chain" => Self::Chain,
             "+kubo" => Self::Kubo,
@@ -64,6 +66,7 @@ impl Need {
                 | Self::Sandbox
                 | Self::Servers
                 | Self::Assistants
+                | Self::Frameworks
                 | Self::Model
                 | Self::Kubo
                 | Self::Pkarr
@@ -99,6 +102,7 @@ impl Need {
             }
             Self::Servers => tools = foreign::install_servers(root),
             Self::Assistants => tools = foreign::install_assistants(root),
+            Self::Frameworks => tools = foreign::install_frameworks(root),
             Self::Model => tools = foreign::install_model(root),
             Self::Chain => {
                 tools.push((foreign::CHAIN_VARIABLE, foreign::install_chain(root).into()));

@@ -23,6 +23,7 @@ mod first_bytes;
 mod fleet;
 mod folders;
 mod forward;
+mod frameworks;
 mod framing;
 mod gateway;
 mod gossip;

@@ -1,0 +1,1 @@
+../../../../sdk/python/src/homing/_harness.py
