@@ -136,10 +136,11 @@ func TestAnHTTPListenerGetsOnlyTheRequestsThatItsRulesAllow(t *testing.T) {
 
 	first.Close()
 	homingtest.Eventually(t, func(ctx context.Context) error {
-		if _, err := planner.Client.Dial(ctx, "worker", "api"); !errors.Is(err, homing.ErrNoSuchService) {
-			return fmt.Errorf("the service is still there: %v", err)
+		listener, err := me.Listen(ctx, "api")
+		if err == nil {
+			listener.Close()
 		}
-		return nil
+		return err
 	})
 	serve("second")
 	await("/v1/a", "200 OK second")

@@ -947,6 +947,11 @@ type ExposeRequest struct {
 	Interchangeable bool `json:"interchangeable,omitzero"`
 	// Whether callers can list and use each other's MCP and A2A tasks and contexts.
 	SharedTasks bool `json:"shared_tasks,omitzero"`
+	// Whether the server lists only the asking caller's tasks, so that a list may also show tasks
+	// from before a move.
+	ScopedTaskLists bool `json:"scoped_task_lists,omitzero"`
+	// The path and query of the server's A2A card, with which the well-known path is answered.
+	CardPath string `json:"card_path,omitzero"`
 	// The absolute path of a file with Name: value lines, which are added to each request.
 	HeaderFile string `json:"header_file,omitzero"`
 	// A command's variables. With any, it gets only a few of the daemon's. A row hides the values.
@@ -3010,6 +3015,11 @@ type ServiceView struct {
 	Interchangeable bool `json:"interchangeable,omitzero"`
 	// Whether callers can list and use each other's MCP and A2A tasks and contexts.
 	SharedTasks bool `json:"shared_tasks,omitzero"`
+	// Whether the server lists only the asking caller's tasks, so that a list may also show tasks
+	// from before a move.
+	ScopedTaskLists bool `json:"scoped_task_lists,omitzero"`
+	// The path and query of the server's A2A card, with which the well-known path is answered.
+	CardPath string `json:"card_path,omitzero"`
 	// The absolute path of a file with Name: value lines, which are added to each request.
 	HeaderFile string `json:"header_file,omitzero"`
 	// A command's variables. With any, it gets only a few of the daemon's. A row hides the values.

@@ -957,6 +957,11 @@ export interface ExposeRequest {
   interchangeable?: boolean;
   /** Whether callers can list and use each other's MCP and A2A tasks and contexts. */
   shared_tasks?: boolean;
+  /** Whether the server lists only the asking caller's tasks, so that a list may also show tasks from
+   * before a move. */
+  scoped_task_lists?: boolean;
+  /** The path and query of the server's A2A card, with which the well-known path is answered. */
+  card_path?: string | null;
   /** The absolute path of a file with `Name: value` lines, which are added to each request. */
   header_file?: string | null;
   /** A command's variables. With any, it gets only a few of the daemon's. A row hides the values. */
@@ -3058,6 +3063,11 @@ export interface ServiceView {
   interchangeable?: boolean;
   /** Whether callers can list and use each other's MCP and A2A tasks and contexts. */
   shared_tasks?: boolean;
+  /** Whether the server lists only the asking caller's tasks, so that a list may also show tasks from
+   * before a move. */
+  scoped_task_lists?: boolean;
+  /** The path and query of the server's A2A card, with which the well-known path is answered. */
+  card_path?: string | null;
   /** The absolute path of a file with `Name: value` lines, which are added to each request. */
   header_file?: string | null;
   /** A command's variables. With any, it gets only a few of the daemon's. A row hides the values. */

@@ -785,6 +785,8 @@ export interface Feeds {
     input: models.ListenRequest & {
       /** Shares the service with other callers that name the same group. */
       group?: string;
+      /** Lets callers use each other's tasks. */
+      shared_tasks?: boolean;
     };
     event:
       | { name: "ready"; data: models.ListenReady }
@@ -888,7 +890,7 @@ export const routes = {
   send_tool_request: ["POST", "/v1/tools/request", []],
   answer_tool_question: ["POST", "/v1/tools/answer", []],
   connect: ["POST", "/v1/connect"],
-  listen: ["POST", "/v1/listen", ["group"]],
+  listen: ["POST", "/v1/listen", ["group", "shared_tasks"]],
   accept_stream: ["POST", "/v1/streams/{id}"],
   stream_outcome: ["GET", "/v1/streams/{id}"],
   abort_stream: ["POST", "/v1/streams/{id}/abort"],

@@ -3261,6 +3261,11 @@ class ServiceView(Model):
     one."""
     shared_tasks: bool = False
     """Whether callers can list and use each other's MCP and A2A tasks and contexts."""
+    scoped_task_lists: bool = False
+    """Whether the server lists only the asking caller's tasks, so that a list may also show
+    tasks from before a move."""
+    card_path: str | None = None
+    """The path and query of the server's A2A card, with which the well-known path is answered."""
     header_file: str | None = None
     """The absolute path of a file with `Name: value` lines, which are added to each request."""
     env: dict[str, str] = dataclasses.field(default_factory=dict)
