@@ -219,10 +219,15 @@ impl RelayBook {
         ips.into_iter().map(|ip| SocketAddr::new(ip, port)).collect()
     }
 
-    /// Builds a client configuration that trusts exactly what this book trusts.
+    /// Builds a configuration for QUIC clients that trusts exactly what this book trusts.
     #[must_use]
     pub fn client_config(self: &Arc<Self>) -> rustls::ClientConfig {
-        homing_http::tls::client_config(self.verifier(), &[])
+        rustls::ClientConfig::builder_with_provider(crate::long_tokens::provider())
+            .with_safe_default_protocol_versions()
+            .expect("ring supports the default protocol versions")
+            .dangerous()
+            .with_custom_certificate_verifier(self.verifier())
+            .with_no_client_auth()
     }
 
     /// Returns the certificate verifier.

@@ -24,6 +24,7 @@ use rustls::sign::CertifiedKey;
 use rustls::{DigitallySignedStruct, SignatureScheme};
 
 use crate::limits;
+use crate::long_tokens::provider;
 use crate::types::ALPN_MESH;
 
 /// DER of a SubjectPublicKeyInfo for Ed25519 up to the key itself (RFC 8410 §4).
@@ -75,10 +76,6 @@ async fn ask_one(addr: SocketAddr) -> Result<(InstanceId, SocketAddr), String> {
         tokio::time::timeout(limits::CLOSE_TIMEOUT, socket.wait_idle()).await.ok();
     });
     seen.seen.get().map(|key| (InstanceId(*key), addr)).ok_or_else(|| "no key".to_owned())
-}
-
-fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
 }
 
 fn client_config(verifier: &Arc<AnyRawKey>) -> Result<noq::ClientConfig, String> {

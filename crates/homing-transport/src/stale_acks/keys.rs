@@ -4,37 +4,28 @@ use std::sync::{Arc, LazyLock};
 
 use homing_congestion::last_packets;
 use homing_system::clock;
+use rustls::Error;
+use rustls::crypto::CryptoProvider;
 use rustls::crypto::cipher::{AeadKey, Iv};
-use rustls::crypto::{CipherSuiteCommon, CryptoProvider, ring};
 use rustls::quic::{Algorithm, HeaderProtectionKey, PacketKey, Tag};
-use rustls::{Error, SupportedCipherSuite, Tls13CipherSuite};
 
 use super::Rule;
 use super::backlog::Backlog;
 use super::exemptions::EXEMPTIONS;
+use crate::long_tokens;
 use crate::pauses::{PAUSES, Pauses};
 
 /// Returns the provider for the main door.
 pub(crate) fn provider() -> Arc<CryptoProvider> {
     // rustls wants suites that live for ever, so they are made once.
     static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
-        let mut provider = ring::default_provider();
+        let mut provider = CryptoProvider::clone(&long_tokens::provider());
         for suite in &mut provider.cipher_suites {
-            *suite = wrap(*suite).unwrap_or(*suite);
+            *suite = long_tokens::wrap(*suite, WrappedAlgorithm).unwrap_or(*suite);
         }
         Arc::new(provider)
     });
     PROVIDER.clone()
-}
-
-/// Returns `None` for a suite that QUIC cannot use.
-fn wrap(suite: SupportedCipherSuite) -> Option<SupportedCipherSuite> {
-    let suite = suite.tls13()?;
-    let quic: &'static dyn Algorithm = Box::leak(Box::new(WrappedAlgorithm(suite.quic?)));
-    let CipherSuiteCommon { suite: id, hash_provider, confidentiality_limit } = suite.common;
-    let common = CipherSuiteCommon { suite: id, hash_provider, confidentiality_limit };
-    let wrapped = Tls13CipherSuite { common, quic: Some(quic), ..*suite };
-    Some(SupportedCipherSuite::Tls13(Box::leak(Box::new(wrapped))))
 }
 
 struct WrappedAlgorithm(&'static dyn Algorithm);
@@ -152,6 +143,7 @@ impl PacketKey for WrappedKey {
 #[cfg(test)]
 mod tests {
     use homing_base::Mono;
+    use rustls::crypto::ring;
 
     use super::*;
     use crate::stale_acks::PADDING;

@@ -37,6 +37,7 @@ mod last_bytes;
 mod launchd;
 mod layers;
 mod local_servers;
+mod long_tokens;
 mod matrix;
 mod mcp;
 mod mcp_bridge;
