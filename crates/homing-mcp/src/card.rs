@@ -12,7 +12,7 @@ use crate::tasks::json::{edited, items, members, scalar};
 pub fn with_urls(text: &str, replace: impl Fn(&str) -> Option<String>) -> Option<String> {
     let fields = members(text.trim()).ok()?;
     let has = |wanted: &str| fields.iter().any(|(key, _)| key == wanted);
-    if !has("name") || !(has("skills") || has("capabilities")) {
+    if !has("name") || !["skills", "capabilities", "supportedinterfaces"].into_iter().any(has) {
         return None;
     }
     let mut urls = Vec::new();

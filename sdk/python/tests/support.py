@@ -53,10 +53,10 @@ async def withdrawn(caller: homing.Client, service: str) -> None:
     """Waits until `worker` refuses new callers of a service."""
     while True:
         try:
-            (await caller.open("worker", service))[1].abort()
-        except homing.NoSuchService:
+            (await caller.open("worker", service, timeout=0.3))[1].abort()
+        except (homing.NoSuchService, homing.TargetDown):
             return
-        except homing.StreamBroken:
+        except (homing.StreamBroken, homing.PeerOffline, homing.Timeout):
             pass
         await asyncio.sleep(0.05)
 
