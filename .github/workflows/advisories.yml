@@ -29,3 +29,12 @@ jobs:
           fallback: none
       - name: Check
         run: cargo deny --locked check advisories
+      - name: Look for new advisories of quinn, which may apply to its fork noq
+        if: ${{ !cancelled() }}
+        env:
+          # Raise this once noq has been checked for each advisory that the step prints.
+          REVIEWED: RUSTSEC-2026-0538
+        run: |
+          git clone --quiet --depth 1 https://github.com/rustsec/advisory-db "$RUNNER_TEMP/db"
+          basename --suffix .md "$RUNNER_TEMP"/db/crates/quinn*/RUSTSEC-*.md |
+            awk -v reviewed="$REVIEWED" '$0 > reviewed { print; is_new = 1 } END { exit is_new }'

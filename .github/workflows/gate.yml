@@ -1,7 +1,9 @@
-# Runs the gate on Linux and on a Mac, for each pull request and as part of a release.
+# Runs the gate on Linux and on a Mac, for each pull request, each push to main and as part of a release.
 name: gate
 
 on:
+  push:
+    branches: [main]
   pull_request:
   workflow_call:
   workflow_dispatch:

@@ -52,6 +52,11 @@ jobs:
           fallback: none
       - name: Make room for three builds and the tools
         run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
+      - name: Install micromamba, which installs kubo and llama.cpp
+        run: |
+          "$CONDA/bin/conda" create --yes --override-channels --channel conda-forge \
+            --prefix "$RUNNER_TEMP/micromamba" micromamba
+          sudo ln --symbolic "$RUNNER_TEMP/micromamba/bin/micromamba" /usr/local/bin/
       - name: Test as root, which the NAT lab needs
         run: sudo --preserve-env env "PATH=$PATH" .ci/run --all
 
