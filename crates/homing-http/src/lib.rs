@@ -17,6 +17,7 @@ pub mod address_range;
 mod authorities;
 pub mod client;
 pub mod dial;
+pub mod long_tokens;
 pub mod metrics;
 mod no_proxy;
 mod proxies;

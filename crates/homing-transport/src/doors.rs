@@ -221,7 +221,7 @@ fn base(
     // Unlike `Disabled`, an empty map still allows dialling through the local relay.
     let mode = RelayMode::Custom(relays);
     Endpoint::builder(presets::Minimal)
-        .crypto_provider(crate::long_tokens::provider())
+        .crypto_provider(homing_http::long_tokens::provider())
         .proxy_url(loopback.proxy(key.door))
         .secret_key(key.secret.clone())
         .relay_mode(mode)

@@ -41,7 +41,6 @@ mod lifetime;
 pub mod limits;
 mod link_handle;
 mod links;
-mod long_tokens;
 mod mapping;
 mod network_watch;
 mod opening;

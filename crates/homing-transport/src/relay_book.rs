@@ -222,7 +222,7 @@ impl RelayBook {
     /// Builds a configuration for QUIC clients that trusts exactly what this book trusts.
     #[must_use]
     pub fn client_config(self: &Arc<Self>) -> rustls::ClientConfig {
-        rustls::ClientConfig::builder_with_provider(crate::long_tokens::provider())
+        rustls::ClientConfig::builder_with_provider(homing_http::long_tokens::provider())
             .with_safe_default_protocol_versions()
             .expect("ring supports the default protocol versions")
             .dangerous()

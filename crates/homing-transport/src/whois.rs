@@ -11,6 +11,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use homing_base::InstanceId;
 use homing_core::io::DialError;
+use homing_http::long_tokens::provider;
 use homing_system::task;
 use iroh::SecretKey;
 use noq::crypto::rustls::QuicClientConfig;
@@ -24,7 +25,6 @@ use rustls::sign::CertifiedKey;
 use rustls::{DigitallySignedStruct, SignatureScheme};
 
 use crate::limits;
-use crate::long_tokens::provider;
 use crate::types::ALPN_MESH;
 
 /// DER of a SubjectPublicKeyInfo for Ed25519 up to the key itself (RFC 8410 §4).

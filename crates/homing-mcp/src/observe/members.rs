@@ -5,7 +5,16 @@ use serde_json::Value;
 use super::parts::Part;
 use super::seen::{Seen, TaskState};
 use crate::methods::{Effect, Method, Protocol, Subject, Tie};
-use crate::tasks::folded;
+
+/// What the versions and bindings of A2A call a message's configuration for push notifications.
+const PUSH_KEYS: [&str; 6] = [
+    "taskPushNotificationConfig",
+    "task_push_notification_config",
+    "pushNotificationConfig",
+    "push_notification_config",
+    "pushNotification",
+    "push_notification",
+];
 
 /// An object whose members are read. All others are skipped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,10 +119,7 @@ impl Place {
             (Self::TaskResult, "isError") => Member::IsTaskError,
             (Self::Status, "state") => Member::State,
             (Self::Message | Self::Params, "configuration") => Member::Object(Self::Configuration),
-            // Each version and binding has its own name for it.
-            (Self::Configuration, _) if folded(key).contains("pushnotification") => {
-                Member::Object(Self::Push)
-            }
+            (Self::Configuration, _) if PUSH_KEYS.contains(&key) => Member::Object(Self::Push),
             (Self::Push, "url") => Member::PushUrl,
             (Self::Error, "code") => Member::ErrorCode,
             (Self::Error, "data") => Member::Object(Self::ErrorData),

@@ -83,7 +83,7 @@ pub(super) async fn listen(
     let request: ListenRequest = body(bytes)?;
     let ListenQuery { group, shared_tasks } = parameters(query)?;
     let (exposures, service) = (&state.node.shared.exposures, request.service.clone());
-    let listener = ProgramListener::new(exposures, service, request.protocol, group, shared_tasks)?;
+    let listener = exposures.listen(service, request.protocol, group, shared_tasks)?;
     let ready = ListenReady { schema: Schema::new(), service: request.service };
     let arrivals = stream::unfold((listener, state), |(mut listener, state)| async move {
         Some((arrival(&mut listener, &state).await.ok()?, (listener, state)))

@@ -19,6 +19,7 @@ use hyper::{Method, Request, Response, StatusCode, Version};
 use hyper_util::rt::TokioIo;
 use tracing::{Instrument, Span, debug};
 
+use super::card::CardRequest;
 use super::context::{Content, StreamContext};
 use super::detect::DetectedProtocol;
 use super::directory;
@@ -28,7 +29,6 @@ use super::inspection::{RequestBody, Signs};
 use super::limits::{HEADER_TIMEOUT, HTTP2_PING};
 use super::problem::problem;
 use super::process::Caller;
-use super::proxy::CardRequest;
 use super::record::{Record, RecordedBody};
 use super::replay::ReplayStream;
 use super::tasks::{self, ContentBody, ScreenedBody};

@@ -14,6 +14,7 @@ mod address;
 mod admission;
 mod announced;
 mod bridge;
+mod card;
 mod changes;
 mod checks;
 mod command;
@@ -90,7 +91,7 @@ use homing_core::io::ExposedPorts;
 use homing_home::health::Health;
 use homing_home::home::Home;
 use homing_home::outgoing::SecretFiles;
-use homing_streams::streams::Streams;
+use homing_streams::streams::{Group, Streams};
 use homing_system::boxed;
 use parking_lot::Mutex;
 use tracing::{info, warn};
@@ -210,6 +211,20 @@ impl Exposures {
             next_hold,
             changing,
         }
+    }
+
+    /// Registers a service whose program accepts its streams itself.
+    ///
+    /// # Errors
+    /// Those of [`Streams::listen`].
+    pub fn listen(
+        &self,
+        service: Service,
+        protocol: Protocol,
+        group: Option<Group>,
+        shared_tasks: bool,
+    ) -> Result<ProgramListener, ApiError> {
+        ProgramListener::new(&self.resources(), service, protocol, group, shared_tasks)
     }
 
     /// Returns the listed services, oldest first.

@@ -27,9 +27,9 @@ use super::file::Entry;
 use super::limits::STREAMS_MAX;
 use super::places::Places;
 use super::proxy::{Capacity, Proxy};
+use super::serve::{self, Resources};
 use super::task_owners::ServiceTasks;
 use super::tools::ServiceState;
-use super::{Exposures, serve};
 
 /// What a program is asked to accept.
 #[derive(Debug)]
@@ -55,18 +55,14 @@ pub struct ProgramListener {
 }
 
 impl ProgramListener {
-    /// Registers a service.
-    ///
-    /// # Errors
-    /// Those of [`Streams::listen`].
-    pub fn new(
-        exposures: &Exposures,
+    pub(super) fn new(
+        resources: &Resources<'_>,
         service: Service,
         protocol: Protocol,
         group: Option<Group>,
         shared_tasks: bool,
     ) -> Result<Self, ApiError> {
-        let Exposures { agent, streams, task_owners, .. } = exposures;
+        let &Resources { agent, streams, task_owners, .. } = resources;
         let listener = streams.listen(service.clone(), protocol, group)?;
         if protocol == Protocol::Http {
             listener.admit_late_streams();

@@ -4,7 +4,6 @@
 //! share one connection if the target supports it, and fall back to HTTP/1.1 otherwise. Each gRPC
 //! channel has a connection of its own.
 
-mod card;
 mod rewrite;
 
 use std::path::Path;
@@ -32,7 +31,6 @@ use tokio::sync::Mutex;
 use tracing::debug;
 use url::Url;
 
-pub(super) use self::card::CardRequest;
 use self::rewrite::Rewritten;
 use super::address::TargetAddress;
 use super::admission::{Admission, connections_max};
@@ -91,11 +89,11 @@ pub(super) struct Proxy {
     scheme: Scheme,
     announced: AnnouncedPaths,
     /// The path of the exposed URL, to which `/` maps. Empty for ports and sockets.
-    base: String,
+    pub(super) base: String,
     /// The replacement `Host` and `Origin`, unless they are kept.
     local: Option<OwnName>,
     /// The origins that the target may use for itself in redirects.
-    origins: Vec<String>,
+    pub(super) origins: Vec<String>,
     header_file: Option<HeaderFile>,
     query: Option<FixedQuery>,
     /// The credentials in the URL, which are masked in responses.
@@ -424,7 +422,7 @@ fn compressed() -> Answer {
     error_response(StatusCode::BAD_GATEWAY, "target_broken", why)
 }
 
-fn broken(error: &hyper::Error) -> Answer {
+pub(super) fn broken(error: &hyper::Error) -> Answer {
     debug!(error = homing_base::with_causes(error), "the target closed the connection");
     let text = if error.is_parse_too_large() {
         "the exposed program's response has too many or too large headers"

@@ -36,7 +36,7 @@ pub(crate) use source::Party;
 pub(crate) use tap::Tap;
 pub use trace::continue_trace;
 pub(crate) use unfinished::Unfinished;
-pub(crate) use work::{SharedLedger, StreamWork, ledger_time};
+pub(crate) use work::{PushObserver, SharedLedger, StreamWork, ledger_time};
 
 /// The response header in which a serving agent names the rule that refused a request.
 pub const RULE_HEADER: &str = "homing-rule";

@@ -13,7 +13,6 @@ use parking_lot::Mutex;
 use super::running::{Key, RunningCall};
 use super::source::CallSource;
 use crate::activity::Activity;
-use crate::streams::Streams;
 
 /// The ledger of one service, in one direction.
 pub(crate) type SharedLedger = Arc<Mutex<Ledger<NodeId>>>;
@@ -24,7 +23,12 @@ pub(crate) struct StreamWork {
     pub(crate) id: u64,
     pub(crate) ledger: SharedLedger,
     pub(crate) activity: Arc<Activity>,
-    pub(crate) streams: Weak<Streams>,
+    pub(crate) pushes: Weak<dyn PushObserver>,
+}
+
+/// Is told of each push notification that a local program sends.
+pub(crate) trait PushObserver: Send + Sync {
+    fn on_push(&self, seen: &Seen);
 }
 
 /// Follows one HTTP request, event stream or stdio session, from its first message of MCP or A2A.
@@ -53,8 +57,8 @@ impl Tracker {
         // A push notification has a task's state, but no method (A2A 1.0 §4.3.3).
         let is_push =
             source.direction == Direction::Out && seen.method.is_none() && seen.state.is_some();
-        if is_push && let Some(streams) = source.work.get().and_then(|it| it.streams.upgrade()) {
-            streams.on_push(seen);
+        if is_push && let Some(observer) = source.work.get().and_then(|it| it.pushes.upgrade()) {
+            observer.on_push(seen);
         }
         // Other protocols look like JSON-RPC too, and their answers may not.
         if self.0.get().is_none() && seen.entry().is_some() {

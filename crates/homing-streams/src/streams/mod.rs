@@ -333,7 +333,7 @@ impl Streams {
             id,
             ledger,
             activity: entry.activity.clone(),
-            streams: self.me.clone(),
+            pushes: self.me.clone(),
         });
         tables.open.insert(entry.id, entry.clone());
         if tables.peers.insert(entry.clone()) {

@@ -15,7 +15,7 @@ use homing_system::clock;
 use super::entry::{Entry, StreamLoad};
 use super::{Streams, Tables};
 use crate::activity::{Explained, Load};
-use crate::calls::{SharedLedger, ledger_time};
+use crate::calls::{PushObserver, SharedLedger, ledger_time};
 
 /// How long idle sessions hold up a drain, since a call may have crossed the notice.
 const CROSSING_TIME: Duration = Duration::from_secs(1);
@@ -107,9 +107,9 @@ fn work(kind: &str, incoming: bool) -> Work {
     work
 }
 
-impl Streams {
-    /// Tells the services' ledgers of a push notification that a local program is sending.
-    pub(crate) fn on_push(&self, seen: &Seen) {
+impl PushObserver for Streams {
+    /// The notification does not say which service has its task, so all are told.
+    fn on_push(&self, seen: &Seen) {
         let tables = self.tables();
         let hosted = tables.ledgers.iter().filter(|((_, incoming), _)| *incoming);
         let hosted: Vec<_> = hosted.map(|(_, ledger)| ledger.clone()).collect();
@@ -118,7 +118,9 @@ impl Streams {
             ledger.lock().on_push(ledger_time(), seen);
         }
     }
+}
 
+impl Streams {
     /// Surveys the work that has come in, and what has gone out with an ID below `outgoing_end`.
     pub(crate) fn survey(&self, outgoing_end: u64, names_max: usize) -> Survey {
         // This comes first, because a stream is listed before its admission ends.

@@ -3,6 +3,7 @@
 use std::sync::{Arc, LazyLock};
 
 use homing_congestion::last_packets;
+use homing_http::long_tokens;
 use homing_system::clock;
 use rustls::Error;
 use rustls::crypto::CryptoProvider;
@@ -12,7 +13,6 @@ use rustls::quic::{Algorithm, HeaderProtectionKey, PacketKey, Tag};
 use super::Rule;
 use super::backlog::Backlog;
 use super::exemptions::EXEMPTIONS;
-use crate::long_tokens;
 use crate::pauses::{PAUSES, Pauses};
 
 /// Returns the provider for the main door.

@@ -19,11 +19,11 @@ use hyper::header::{ACCEPT_ENCODING, CONTENT_LENGTH, ETAG, HeaderValue, RANGE};
 use hyper::http::uri::Authority;
 use hyper::{Method, Request, Response, StatusCode};
 
-use super::{Answer, Proxy, broken};
-use crate::exposure::announced::set_path;
-use crate::exposure::file::Entry;
-use crate::exposure::headers::ends_segment;
-use crate::exposure::origin;
+use super::announced::set_path;
+use super::file::Entry;
+use super::headers::ends_segment;
+use super::origin;
+use super::proxy::{Answer, Proxy, broken};
 
 /// Where clients look for a card (A2A 1.0 §8.2), and where they did before 0.3.
 const WELL_KNOWN: [&str; 2] = ["/.well-known/agent-card.json", "/.well-known/agent.json"];
@@ -31,7 +31,7 @@ const WELL_KNOWN: [&str; 2] = ["/.well-known/agent-card.json", "/.well-known/age
 const ENDINGS: [&str; 4] = ["/agent-card.json", "/agent.json", "/extendedAgentCard", "/v1/card"];
 
 /// A request that may be answered with a card.
-pub(crate) struct CardRequest {
+pub(super) struct CardRequest {
     /// The URL by which the caller knows the service, without a trailing slash.
     base: String,
     service: Service,
@@ -39,7 +39,7 @@ pub(crate) struct CardRequest {
 
 impl CardRequest {
     /// Recognises such a request, and directs it to where the server has its card.
-    pub(crate) fn prepare<B>(request: &mut Request<B>, entry: &Entry) -> Option<Box<Self>> {
+    pub(super) fn prepare<B>(request: &mut Request<B>, entry: &Entry) -> Option<Box<Self>> {
         if request.method() != Method::GET {
             return None;
         }
@@ -64,7 +64,7 @@ impl CardRequest {
     }
 
     /// Replaces the URLs in the server's answer, if that is an unsigned card.
-    pub(crate) async fn relocate(self: Box<Self>, answer: Answer, proxy: &Proxy) -> Answer {
+    pub(super) async fn relocate(self: Box<Self>, answer: Answer, proxy: &Proxy) -> Answer {
         let (mut head, body) = answer.into_parts();
         let mut body = BodyStream::new(match (head.status, body) {
             (StatusCode::OK, Either::Left(Either::Left(plain))) => plain.boxed(),

@@ -1,4 +1,4 @@
-//! Ends a connection whose peer has sent a token that fills an Initial packet.
+//! Ends a QUIC connection whose peer has sent a token that fills an Initial packet.
 //!
 //! A client repeats the server's token in each Initial packet (RFC 9000 §8.1). noq 1.6 does not check
 //! that anything else fits, and panics when it adds an acknowledgement (RUSTSEC-2026-0524 for quinn).
@@ -33,7 +33,7 @@ thread_local! {
 }
 
 /// Returns ring's provider, with a guard on the suite of Initial packets (RFC 9001 §5.2).
-pub(crate) fn provider() -> Arc<CryptoProvider> {
+pub fn provider() -> Arc<CryptoProvider> {
     // rustls wants suites that live for ever, so they are made once.
     static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
         let mut provider = ring::default_provider();
@@ -48,7 +48,7 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
 }
 
 /// Puts a wrapper around a suite's algorithm. Returns `None` for a suite that QUIC cannot use.
-pub(crate) fn wrap<A: Algorithm + 'static>(
+pub fn wrap<A: Algorithm + 'static>(
     suite: SupportedCipherSuite,
     wrapper: fn(&'static dyn Algorithm) -> A,
 ) -> Option<SupportedCipherSuite> {
