@@ -56,11 +56,11 @@ fn a_token_that_fills_a_packet_ends_only_its_connection() {
     let ticket = gone.run(&["info", "--ticket"]).stdout.trim().to_owned();
     let address = gone.json(&["info"])["direct"][0].as_str().unwrap().to_owned();
     gone.kill();
+    let socket = UdpSocket::bind(&address).unwrap();
+    socket.set_read_timeout(Some(WAIT_LIMIT)).unwrap();
     // A ticket is dialled by the main door, and a bare address by a socket that asks for its key.
     for peer in [&ticket, &address] {
         for token_bytes in [1_150, 1_170, 5_000] {
-            let socket = UdpSocket::bind(&address).unwrap();
-            socket.set_read_timeout(Some(WAIT_LIMIT)).unwrap();
             let mut home = Home::new();
             home.start(&["--listen", "127.0.0.1:0", "--peer", peer]);
             let mut packet = [0; 65_536];
@@ -78,6 +78,10 @@ fn a_token_that_fills_a_packet_ends_only_its_connection() {
                 }
             }
             home.json(&["status"]);
+            home.kill();
+            socket.set_nonblocking(true).unwrap();
+            while socket.recv(&mut packet).is_ok() {}
+            socket.set_nonblocking(false).unwrap();
         }
     }
 }
