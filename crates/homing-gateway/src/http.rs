@@ -168,8 +168,8 @@ async fn route(
     let asked = request.uri().path_and_query().map_or("", PathAndQuery::as_str).to_owned();
     let (route, rest) = Route::with_path(&asked)?;
     let path = rest.parse().map_err(|_| ApiError::new(Code::Usage, "the path is malformed"))?;
-    // Any GET may be for an A2A card, whose URLs the host then moves below this prefix.
-    if request.method() == Method::GET && !request.headers().contains_key(hop::BASE) {
+    // Any request may be for an A2A card, whose URLs the host then moves below this prefix.
+    if !request.headers().contains_key(hop::BASE) {
         let host = guard::host(authority, request.headers())?;
         let base = header(&format!("http://{host}{}", route.prefix))?;
         request.headers_mut().insert(hop::BASE, base);

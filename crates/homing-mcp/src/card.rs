@@ -7,10 +7,24 @@ use serde_json::Value;
 
 use crate::tasks::json::{edited, items, members, scalar};
 
+/// Returns whether a message of JSON-RPC asks for the extended card (1.0 §3.1.11, 0.3 §7.10).
+pub fn is_asked_for(message: &[u8]) -> bool {
+    let methods = ["GetExtendedAgentCard", "agent/getAuthenticatedExtendedCard"];
+    let text = str::from_utf8(message).unwrap_or_default();
+    // Nearly every message is spared the parser.
+    text.contains("Extended")
+        && serde_json::from_str::<Value>(text)
+            .is_ok_and(|message| methods.iter().any(|method| message["method"] == *method))
+}
+
 /// Returns the card with each URL that `replace` has another for. Returns `None` if nothing changes,
 /// or if the text is not an unsigned card.
 pub fn with_urls(text: &str, replace: impl Fn(&str) -> Option<String>) -> Option<String> {
-    let fields = members(text.trim()).ok()?;
+    let mut fields = members(text.trim()).ok()?;
+    // In JSON-RPC, an extended card is the result of a method.
+    if let Some(&(_, card)) = fields.iter().find(|(key, _)| key == "result") {
+        fields = members(card).ok()?;
+    }
     let has = |wanted: &str| fields.iter().any(|(key, _)| key == wanted);
     if !has("name") || !["skills", "capabilities", "supportedinterfaces"].into_iter().any(has) {
         return None;
@@ -54,6 +68,8 @@ mod tests {
         };
         assert_eq!(moved(&card("old")), Some(card("new")));
         assert_eq!(moved(&card("new")), None);
+        let result = |url| format!(r#"{{"jsonrpc":"2.0","id":1,"result":{}}}"#, card(url));
+        assert_eq!(moved(&result("old")), Some(result("new")));
     }
 
     #[test]

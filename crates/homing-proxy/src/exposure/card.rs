@@ -14,7 +14,7 @@ use homing_api::cards::CARD_BYTES_MAX;
 use homing_base::Service;
 use homing_gateway::{Target, hop};
 use http_body_util::{BodyExt, BodyStream, Either, Full, StreamBody};
-use hyper::body::Frame;
+use hyper::body::{Body, Frame};
 use hyper::header::{ACCEPT_ENCODING, CONTENT_LENGTH, ETAG, HeaderValue, RANGE};
 use hyper::http::uri::Authority;
 use hyper::{Method, Request, Response, StatusCode};
@@ -22,6 +22,7 @@ use hyper::{Method, Request, Response, StatusCode};
 use super::announced::set_path;
 use super::file::Entry;
 use super::headers::ends_segment;
+use super::inspection::{RequestBody, Signs};
 use super::origin;
 use super::proxy::{Answer, Proxy, broken};
 
@@ -29,6 +30,8 @@ use super::proxy::{Answer, Proxy, broken};
 const WELL_KNOWN: [&str; 2] = ["/.well-known/agent-card.json", "/.well-known/agent.json"];
 /// How the paths of cards end. The last two are extended cards in the REST binding.
 const ENDINGS: [&str; 4] = ["/agent-card.json", "/agent.json", "/extendedAgentCard", "/v1/card"];
+/// A longer message is not read to see whether it asks for the extended card.
+const REQUEST_BYTES_MAX: u64 = 512;
 
 /// A request that may be answered with a card.
 pub(super) struct CardRequest {
@@ -39,14 +42,23 @@ pub(super) struct CardRequest {
 
 impl CardRequest {
     /// Recognises such a request, and directs it to where the server has its card.
-    pub(super) fn prepare<B>(request: &mut Request<B>, entry: &Entry) -> Option<Box<Self>> {
-        if request.method() != Method::GET {
-            return None;
-        }
-        let path = request.uri().path();
+    pub(super) async fn prepare(
+        request: &mut Request<RequestBody>,
+        signs: &Signs,
+        entry: &Entry,
+    ) -> Option<Box<Self>> {
         let own = entry.options.card_path.as_deref();
-        let is_own = own.is_some_and(|own| own.split('?').next() == Some(path));
-        if !is_own && !ENDINGS.iter().any(|ending| path.ends_with(ending)) {
+        let is_for_card = if request.method() == Method::GET {
+            let path = request.uri().path();
+            own.is_some_and(|own| own.split('?').next() == Some(path))
+                || ENDINGS.iter().any(|ending| path.ends_with(ending))
+        } else {
+            let body = &mut request.body_mut().held;
+            signs.is_json
+                && body.size_hint().upper().is_some_and(|bytes| bytes <= REQUEST_BYTES_MAX)
+                && body.whole().await.is_ok_and(|text| homing_mcp::card::is_asked_for(&text))
+        };
+        if !is_for_card {
             return None;
         }
         let base = match request.headers().get(hop::BASE) {
@@ -54,7 +66,7 @@ impl CardRequest {
             None => format!("http://{}", str::from_utf8(origin::host_of(request)?).ok()?),
         };
         if let Some(own) = own
-            && WELL_KNOWN.contains(&path)
+            && WELL_KNOWN.contains(&request.uri().path())
         {
             set_path(request, own);
         }

@@ -292,12 +292,16 @@ async fn forward_screened(
 /// Passes a request to what is behind the service. `form` checks a form that may override
 /// the request's method.
 async fn forward(
-    request: Request<RequestBody>,
+    mut request: Request<RequestBody>,
     signs: &Signs,
     context: &Arc<StreamContext>,
     form: Option<Box<FormCheck>>,
 ) -> Response<ContentBody> {
-    let mut request = match roots::of_request(request, signs, &context.host.entry) {
+    let card = match context.host.content {
+        Content::Proxy(_) => CardRequest::prepare(&mut request, signs, &context.host.entry).await,
+        _ => None,
+    };
+    let request = match roots::of_request(request, signs, &context.host.entry) {
         Ok(request) => request,
         Err(why) => return as_content(problem(StatusCode::UNSUPPORTED_MEDIA_TYPE, "usage", why)),
     };
@@ -308,7 +312,6 @@ async fn forward(
                 let why = "the session is unknown or has ended; send initialize";
                 return as_content(problem(StatusCode::NOT_FOUND, Code::NotFound.as_str(), why));
             }
-            let card = CardRequest::prepare(&mut request, &context.host.entry);
             let mut answer = proxy.answer(request, context, form).await;
             if let Some(card) = card {
                 answer = Box::pin(card.relocate(answer, proxy)).await;

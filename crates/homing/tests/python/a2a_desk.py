@@ -65,14 +65,16 @@ def routes(name: str, port: int, proxy: str | None) -> list[BaseRoute]:
         supported_interfaces=[
             AgentInterface(url=f"http://localhost:{port}{path}", protocol_binding="JSONRPC", protocol_version="1.0")
         ],
-        capabilities=AgentCapabilities(streaming=name == "billing", push_notifications=True),
+        capabilities=AgentCapabilities(streaming=name == "billing", push_notifications=True, extended_agent_card=True),
         default_input_modes=["text/plain"],
         default_output_modes=["text/plain"],
         skills=[AgentSkill(id=skill, name=skill, description=skill, tags=[skill])],
     )
     hooks = InMemoryPushNotificationConfigStore()
     sender = BasePushNotificationSender(httpx.AsyncClient(proxy=proxy), hooks)
-    handler = DefaultRequestHandler(Clerk(name), InMemoryTaskStore(), card, push_config_store=hooks, push_sender=sender)
+    handler = DefaultRequestHandler(
+        Clerk(name), InMemoryTaskStore(), card, push_config_store=hooks, push_sender=sender, extended_agent_card=card
+    )
     return [*create_agent_card_routes(card, card_url=card_path), *create_jsonrpc_routes(handler, path)]
 
 

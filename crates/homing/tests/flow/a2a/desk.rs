@@ -95,6 +95,11 @@ fn each_agent_answers_as_itself_on_every_route_and_is_found() {
         let base = url_of(caller, service);
         let card = curl(&[&format!("{base}/.well-known/agent-card.json")]);
         assert_eq!(card["supportedInterfaces"][0]["url"], format!("{base}{path}"));
+        let ask =
+            json!({ "jsonrpc": "2.0", "id": 1, "method": "GetExtendedAgentCard", "params": {} });
+        let url = format!("{base}{path}");
+        let extended = curl(&["-H", "A2A-Version: 1.0", "--json", &ask.to_string(), &url]);
+        assert_eq!(extended["result"]["supportedInterfaces"][0]["url"], url, "{extended}");
         // The sandbox refuses the card's own `localhost`, where this test's server would answer too.
         let mut client = caller.command(&[
             "run",
@@ -213,7 +218,7 @@ fn a_stop_waits_until_a_task_has_been_pushed() {
     let url = url_of(caller, "a2a") + "/a2a/billing";
     let answer = curl(&["-H", "A2A-Version: 1.0", "--json", &body.to_string(), &url]);
     assert!(answer["result"]["task"].is_object(), "{answer}");
-    let stop = in_background(host, &["down", "--grace", "50m"]);
+    let stop = in_background(host, &["down", "--grace", "10m"]);
     caller.until_error(&["a2a", "call", "agent-b", "new", "--timeout", "1s"], "peer_offline");
     std::fs::write(gate, "").unwrap();
     let done = finished(stop.wait_with_output().unwrap());
