@@ -194,7 +194,7 @@ impl Call {
     }
 
     /// Follows a stream, and then its task, which outlives it (A2A 1.0 §3.5). With `room` for that
-    /// many bytes of artifacts, it returns the whole answer.
+    /// many bytes of artifacts and messages, it returns the whole answer.
     async fn follow(
         &mut self,
         response: Response<Incoming>,
@@ -241,7 +241,8 @@ impl Call {
                 observer.on_event(self, &reply);
                 let state = reply.state();
                 if let Some(room) = &mut room {
-                    let added = reply.body.get("artifact").map_or(0, |it| it.to_string().len());
+                    let kept = ["artifact", "status", "parts"].map(|key| reply.body.get(key));
+                    let added = kept.iter().flatten().map(|it| it.to_string().len()).sum();
                     *room = room.checked_sub(added).ok_or_else(|| self.agent.tunnel.too_large())?;
                     last.get_or_insert_default().apply(reply);
                 } else if state.is_some() || last.is_none() {

@@ -14,6 +14,9 @@ use super::dialect::Binding;
 /// Longer task IDs are ignored, because they have to fit in a URL.
 const ID_BYTES_MAX: usize = 4_096;
 
+/// LangGraph gives every stored task this status, and keeps its answer only in the history.
+const STOCK_STATUS: &str = "Task completed successfully";
+
 /// The type of a reply.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -82,12 +85,14 @@ impl Reply {
     pub(super) fn apply(&mut self, mut event: Self) {
         let is_update = matches!(event.kind, Kind::StatusUpdate | Kind::ArtifactUpdate);
         if event.kind == Kind::Message && self.kind == Kind::Task {
-            return;
+            return self.remember(event.body);
         }
         if !is_update {
             // A task is often repeated at the end, and not always with its artifacts.
-            if event.kind == Kind::Task && event.body["artifacts"].is_null() {
-                event.set("artifacts", self.body["artifacts"].take());
+            for key in ["artifacts", "history"] {
+                if event.kind == Kind::Task && event.body[key].is_null() {
+                    event.set(key, self.body[key].take());
+                }
             }
             *self = event;
             return;
@@ -97,22 +102,30 @@ impl Reply {
             *self = Self { kind: Kind::Task, body };
         }
         if event.kind == Kind::StatusUpdate {
+            if let Some(earlier) = self.body.pointer_mut("/status/message").map(Value::take) {
+                self.remember(earlier);
+            }
             return self.set("status", event.body["status"].take());
         }
-        let mut new = event.body["artifact"].take();
+        let new = event.body["artifact"].take();
         let Some(all) = self.body["artifacts"].as_array_mut() else {
             return self.set("artifacts", json!([new]));
         };
         match all.iter_mut().rfind(|old| old["artifactId"] == new["artifactId"]) {
-            Some(old) if event.body["append"] == true => {
-                if let (Some(Value::Array(parts)), Some(Value::Array(more))) =
-                    (old.get_mut("parts"), new.get_mut("parts"))
-                {
-                    parts.append(more);
-                }
-            }
+            Some(old) if event.body["append"] == true => append_parts(old, new),
             Some(old) => *old = new,
             None => all.push(new),
+        }
+    }
+
+    /// Adds a message to the task's history. Pieces with one ID are one message.
+    fn remember(&mut self, message: Value) {
+        let Some(history) = self.body["history"].as_array_mut() else {
+            return self.set("history", json!([message]));
+        };
+        match history.last_mut() {
+            Some(last) if last["messageId"] == message["messageId"] => append_parts(last, message),
+            _ => history.push(message),
         }
     }
 
@@ -145,7 +158,14 @@ impl Reply {
         parts(&self.body["status"]["message"]["parts"])
     }
 
-    /// Returns the text to display; for a task, its artifacts or else its status message.
+    /// Returns what the task's status says besides its [text](Self::text), such as a question.
+    pub fn remark(&self) -> Option<String> {
+        let is_new = |status: &String| ![STOCK_STATUS, "", &self.text()].contains(&status.as_str());
+        Some(self.status_text()).filter(is_new)
+    }
+
+    /// Returns the text to display. That of a task is in its artifacts, or else in its status message,
+    /// or else in what the agent has said since the user's last message.
     pub fn text(&self) -> String {
         match self.kind {
             Kind::Message => parts(&self.body["parts"]),
@@ -154,9 +174,32 @@ impl Reply {
             Kind::Task => {
                 let artifacts = self.body["artifacts"].as_array().into_iter().flatten();
                 let texts: Vec<_> = artifacts.map(|a| parts(&a["parts"])).collect();
-                if texts.is_empty() { self.status_text() } else { texts.join("\n") }
+                let status = self.status_text();
+                match texts.is_empty() {
+                    false => texts.join("\n"),
+                    true if status.is_empty() || status == STOCK_STATUS => {
+                        Some(self.last_turn()).filter(|turn| !turn.is_empty()).unwrap_or(status)
+                    }
+                    true => status,
+                }
             }
         }
+    }
+
+    fn last_turn(&self) -> String {
+        let history = self.body["history"].as_array().map_or(&[][..], Vec::as_slice);
+        let is_question = |it: &Value| matches!(it["role"].as_str(), Some("user" | "ROLE_USER"));
+        let turn = history.rsplit(is_question).next().unwrap_or_default();
+        let texts = turn.iter().map(|message| parts(&message["parts"]));
+        texts.filter(|text| !text.is_empty()).collect::<Vec<_>>().join("\n")
+    }
+}
+
+fn append_parts(to: &mut Value, mut from: Value) {
+    if let (Some(Value::Array(parts)), Some(Value::Array(more))) =
+        (to.get_mut("parts"), from.get_mut("parts"))
+    {
+        parts.append(more);
     }
 }
 
@@ -282,6 +325,41 @@ mod tests {
         }
         assert_eq!((whole.kind, whole.state().unwrap().as_str()), (Kind::Task, "completed"));
         assert_eq!(whole.text(), "Pay 1250\n7\nreceipt");
+    }
+
+    #[test]
+    fn an_answer_without_artifacts_is_found_where_frameworks_put_it() {
+        let message = |role: &str, id: &str, text: &str| json!({ "role": role, "messageId": id, "parts": [{ "text": text }] });
+        let update = |state: &str, message: Value| json!({ "statusUpdate": { "taskId": "t", "status": { "state": state, "message": message } } });
+        let piece = |text: &str| json!({ "message": message("agent", "m", text) });
+        let (working, done) = (update("working", Value::Null), update("completed", Value::Null));
+        let answer = message("ROLE_AGENT", "m", "Pay 1250");
+        let history =
+            [message("agent", "a", "old"), message("ROLE_USER", "q", "?"), answer.clone()];
+        let status =
+            json!({ "state": "completed", "message": message("agent", "s", STOCK_STATUS) });
+        for events in [
+            // Microsoft Agent Framework, Agno 2 and LangGraph.
+            vec![update("working", answer.clone()), done.clone()],
+            vec![working, piece("Pay 1"), piece("250"), done],
+            vec![json!({ "id": "t", "status": status, "history": history })],
+            vec![update("working", message("agent", "p", "Wait")), update("completed", answer)],
+        ] {
+            let mut whole = Reply::default();
+            for event in &events {
+                whole.apply(read(Binding::HttpJson, event).unwrap());
+            }
+            assert_eq!((whole.text().as_str(), whole.remark()), ("Pay 1250", None), "{events:?}");
+        }
+    }
+
+    #[test]
+    fn a_question_beside_an_artifact_is_a_remark() {
+        let status =
+            json!({ "state": "input-required", "message": { "parts": [{ "text": "Where?" }] } });
+        let task = json!({ "id": "t", "status": status, "artifacts": [{ "parts": [{ "text": "draft" }] }] });
+        let reply = read(Binding::HttpJson, &task).unwrap();
+        assert_eq!((reply.text().as_str(), reply.remark().as_deref()), ("draft", Some("Where?")));
     }
 
     #[test]

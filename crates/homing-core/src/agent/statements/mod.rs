@@ -209,7 +209,7 @@ impl Context<'_, Statements> {
         }
     }
 
-    /// Has our statement sent again, until the peer confirms it anew.
+    /// Marks our statement as unconfirmed, so that it is sent again.
     fn unconfirm(&mut self, peer: NodeId) {
         if let Some(pair) = self.own().trust.pair_mut(peer) {
             pair.confirmed = false;

@@ -82,7 +82,8 @@ pub(super) async fn run(session: &Session, args: &CallArgs) -> Outcome {
         context: args.context.clone(),
         task: args.task.clone(),
     };
-    let mut printer = Printer { session, transcript: Transcript::default() };
+    let is_follow_up = question.text.is_some() && question.task.is_some();
+    let mut printer = Printer { session, transcript: Transcript::new(is_follow_up) };
     let mut call = Call::prepare(tunnel, question, &mut printer).await.map_err(|error| {
         if error.code != Code::NoSuchService {
             return error;
@@ -106,6 +107,9 @@ pub(super) async fn run(session: &Session, args: &CallArgs) -> Outcome {
     if !ending.is_streamed {
         print(session, &args.peer, &call, &ending.reply);
     }
+    if !session.out.format.is_json() {
+        explain_state(&call, &ending.reply);
+    }
     Ok(if ending.has_failed() { Code::AgentFailed.exit() } else { OK })
 }
 
@@ -127,7 +131,6 @@ impl Observer for Printer<'_> {
             return self.session.out.line(&Event { schema, kind, state, text, event, member });
         }
         self.transcript.print(reply);
-        explain_state(call, reply);
     }
 
     fn on_lost_stream(&mut self, task: &str) {
@@ -154,8 +157,8 @@ fn print(session: &Session, peer: &str, call: &Call, reply: &Reply) {
     session.out.result(&answer, names, || {
         format!("{}\n", answer.text.strip_suffix('\n').unwrap_or(&answer.text))
     });
-    if !session.out.format.is_json() {
-        explain_state(call, reply);
+    if let Some(remark) = reply.remark().filter(|_| !session.out.format.is_json()) {
+        output::inform(&remark);
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use homing_tools::a2a::reply::{Kind, Reply, is_settled, part_texts, parts};
 use serde_json::Value;
+use sha2::{Digest, Sha256};
 
 use crate::output;
 
@@ -12,49 +13,92 @@ const ARTIFACTS_MAX: usize = 4_096;
 
 #[derive(Debug, Default)]
 pub(super) struct Transcript {
-    /// The bytes of text printed so far, by artifact ID.
-    printed: BTreeMap<String, usize>,
-    has_text: bool,
+    /// The length and the hash of the text printed so far, by artifact ID.
+    printed: BTreeMap<String, (usize, Sha256)>,
+    /// The ID of the artifact or message that was printed last.
+    last_id: Option<Value>,
     line_open: bool,
-    /// Whether the last status message still lacks its line break.
+    /// The latest status message, which is the answer if there is no other.
+    status: String,
+    /// Whether that message still lacks its line break.
     status_open: bool,
     /// Whether the status messages are pieces of one text. Strands sends one for each token, and only
     /// a piece that begins with a space shows that.
     has_tokens: bool,
+    /// Whether the first event may be the task as it was before our message.
+    may_be_stale: bool,
+    /// That event, until another replaces it.
+    stale: Option<Reply>,
 }
 
 impl Transcript {
+    pub(super) fn new(is_follow_up: bool) -> Self {
+        Self { may_be_stale: is_follow_up, ..Self::default() }
+    }
+
     pub(super) fn print(&mut self, reply: &Reply) {
         let settled = reply.state().is_some_and(|state| is_settled(&state));
+        let is_stale = std::mem::take(&mut self.may_be_stale) && reply.kind == Kind::Task;
+        self.stale = is_stale.then(|| reply.clone());
         match reply.kind {
-            Kind::Message => self.write(&reply.text(), false),
+            _ if is_stale => return,
+            Kind::Message => self.write(&reply.text(), &reply.body["messageId"], true),
             Kind::ArtifactUpdate => {
-                let (artifact, append) = (&reply.body["artifact"], reply.body["append"] == true);
-                self.record(artifact, if append { self.printed_of(artifact) } else { 0 });
-                self.write(&reply.text(), append);
+                self.print_artifact(&reply.body["artifact"], reply.body["append"] == true);
             }
             Kind::Task if settled => {
                 for artifact in reply.body["artifacts"].as_array().into_iter().flatten() {
-                    self.print_rest(artifact);
+                    self.print_artifact(artifact, false);
                 }
             }
             Kind::Task | Kind::StatusUpdate => {}
         }
-        // Use the final status as the answer if no text has been printed.
         let status = reply.status_text();
-        if settled && !self.has_text {
-            self.write(&status, false);
+        if settled && self.last_id.is_none() {
+            let answer = Some(reply.text()).filter(|text| !text.is_empty());
+            let answer = answer.unwrap_or_else(|| self.status.clone());
+            self.write(&answer, &Value::Null, false);
         } else if !status.is_empty() && (settled || reply.kind == Kind::StatusUpdate) {
-            self.has_tokens |= status.starts_with(char::is_whitespace);
-            if settled || !self.has_tokens {
-                self.end_status();
-            }
-            output::inform_in_line(&status);
-            self.status_open = !status.ends_with('\n');
+            self.print_status(status, settled);
         }
-        if settled {
+    }
+
+    pub(super) fn finish(mut self) {
+        if let Some(only) = self.stale.take() {
+            self.print(&only);
+        }
+        self.end_status();
+        self.end_line();
+    }
+
+    /// Prints a piece of an artifact, or as much of a whole one as the stream has not delivered.
+    fn print_artifact(&mut self, artifact: &Value, is_piece: bool) {
+        let id = &artifact["artifactId"];
+        let text = part_texts(&artifact["parts"]).concat();
+        let known = id.as_str().and_then(|id| self.printed.remove(id));
+        let (length, hash) = known.unwrap_or_default();
+        let is_printed = |start: &str| Sha256::digest(start) == hash.clone().finalize();
+        match text.split_at_checked(length).filter(|_| length > 0 && !is_piece) {
+            Some((start, rest)) if is_printed(start) => self.write(rest, id, true),
+            _ => self.write(&parts(&artifact["parts"]), id, is_piece),
+        }
+        let (length, hash) = if is_piece { (length, hash) } else { Default::default() };
+        if let Some(id) = id.as_str().filter(|_| self.printed.len() < ARTIFACTS_MAX) {
+            self.printed.insert(id.to_owned(), (length + text.len(), hash.chain_update(text)));
+        }
+    }
+
+    fn print_status(&mut self, status: String, is_last: bool) {
+        self.has_tokens |= status.starts_with(char::is_whitespace);
+        if is_last {
+            self.end_line();
+        }
+        if is_last || !self.has_tokens {
             self.end_status();
         }
+        output::inform_in_line(&status);
+        self.status_open = !status.ends_with('\n');
+        self.status = status;
     }
 
     fn end_status(&mut self) {
@@ -63,44 +107,22 @@ impl Transcript {
         }
     }
 
-    pub(super) fn finish(mut self) {
-        self.end_status();
-        if self.line_open {
+    fn end_line(&mut self) {
+        if std::mem::take(&mut self.line_open) {
             output::print("\n");
         }
     }
 
-    /// Prints the part of a complete artifact that the stream did not deliver.
-    fn print_rest(&mut self, artifact: &Value) {
-        match (self.printed_of(artifact), part_texts(&artifact["parts"]).concat()) {
-            (printed @ 1.., text) if text.is_char_boundary(printed) => {
-                self.write(&text[printed..], true)
-            }
-            _ => self.write(&parts(&artifact["parts"]), false),
+    /// Writes text on a new line, unless it continues the text that was printed last.
+    fn write(&mut self, text: &str, id: &Value, continues: bool) {
+        if text.is_empty() {
+            return;
         }
-        self.record(artifact, 0);
-    }
-
-    fn printed_of(&self, artifact: &Value) -> usize {
-        artifact["artifactId"].as_str().and_then(|id| self.printed.get(id)).map_or(0, |n| *n)
-    }
-
-    fn record(&mut self, artifact: &Value, earlier: usize) {
-        if let Some(id) =
-            artifact["artifactId"].as_str().filter(|_| self.printed.len() < ARTIFACTS_MAX)
-        {
-            self.printed
-                .insert(id.to_owned(), earlier + part_texts(&artifact["parts"]).concat().len());
+        self.end_status();
+        if !continues || self.last_id.as_ref() != Some(id) {
+            self.end_line();
         }
-    }
-
-    /// Writes text on a new line, unless it continues the previous text.
-    fn write(&mut self, text: &str, append: bool) {
-        if !text.is_empty() {
-            self.end_status();
-            let separator = if self.line_open && !append { "\n" } else { "" };
-            output::print(&format!("{separator}{text}"));
-            (self.has_text, self.line_open) = (true, !text.ends_with('\n'));
-        }
+        output::print(text);
+        (self.last_id, self.line_open) = (Some(id.clone()), !text.ends_with('\n'));
     }
 }
