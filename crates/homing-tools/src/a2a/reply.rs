@@ -329,8 +329,13 @@ mod tests {
 
     #[test]
     fn an_answer_without_artifacts_is_found_where_frameworks_put_it() {
-        let message = |role: &str, id: &str, text: &str| json!({ "role": role, "messageId": id, "parts": [{ "text": text }] });
-        let update = |state: &str, message: Value| json!({ "statusUpdate": { "taskId": "t", "status": { "state": state, "message": message } } });
+        fn message(role: &str, id: &str, text: &str) -> Value {
+            json!({ "role": role, "messageId": id, "parts": [{ "text": text }] })
+        }
+        let update = |state: &str, message: Value| {
+            let status = json!({ "state": state, "message": message });
+            json!({ "statusUpdate": { "taskId": "t", "status": status } })
+        };
         let piece = |text: &str| json!({ "message": message("agent", "m", text) });
         let (working, done) = (update("working", Value::Null), update("completed", Value::Null));
         let answer = message("ROLE_AGENT", "m", "Pay 1250");
