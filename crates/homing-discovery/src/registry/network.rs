@@ -74,8 +74,10 @@ impl NodeNetwork {
 
     /// Returns the known records of the given claimants.
     async fn claims(&self, claimants: Vec<NodeId>) -> Vec<Record> {
-        let known = self.views().await.into_iter();
-        known.filter(|p| claimants.contains(&p.node_id)).filter_map(|p| p.record).collect()
+        let now = self.dialer.agent.now();
+        let record_of = move |agent: &Agent, id| agent.peer(now, id).record;
+        self.look(move |agent| claimants.iter().filter_map(|id| record_of(agent, *id)).collect())
+            .await
     }
 }
 

@@ -98,12 +98,19 @@ fn http_url(text: &str) -> Result<Url, String> {
     }
 }
 
+/// Reads a page's origin. An editor's window has a scheme of its own, as in `vscode-file://vscode-app`.
 fn origin(text: &str) -> Result<String, String> {
-    let url = http_url(text)?;
-    let origin = url.origin().ascii_serialization();
-    match origin == text.trim_end_matches('/') {
-        true => Ok(origin),
-        false => Err(format!("an origin must not include a path; use {origin}")),
+    if text == "*" {
+        return Ok(text.to_owned());
+    }
+    let url = url::Url::parse(text).ok().filter(url::Url::has_host);
+    let url = url.ok_or("expected an origin, such as https://app.example.net, or *")?;
+    let host = &url[url::Position::BeforeHost..url::Position::AfterPort];
+    let origin = format!("{}://{host}", url.scheme());
+    if origin == text.trim_end_matches('/') {
+        Ok(origin)
+    } else {
+        Err(format!("an origin must not include a path; use {origin}"))
     }
 }
 

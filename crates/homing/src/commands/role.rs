@@ -67,7 +67,7 @@ async fn announce(
 }
 
 /// Returns the role's home if a command is meant for it: the command works on an existing home
-/// without its daemon, no home is named, and this host has that role but no agent.
+/// without its daemon or applies its settings, no home is named, and this host has that role but no agent.
 ///
 /// Other commands never reach a role unasked, so that `down` cannot stop a relay and `up` makes an
 /// agent.
@@ -131,6 +131,7 @@ fn works_offline(command: &Command) -> bool {
         | Command::Audit(_)
         | Command::Calls(_)
         | Command::Doctor
+        | Command::Restart(_)
         | Command::SupportBundle(_) => true,
         _ => false,
     }
