@@ -3144,7 +3144,8 @@ type Spender struct {
 	Limits []string `json:"limits"`
 }
 
-// StandIn is a member that answers for a fleet's relays while they are away.
+// StandIn is a member that answers for a fleet's relays while they are away, or for its
+// founder.
 type StandIn struct {
 	// The name of the fleet.
 	Fleet string `json:"fleet"`
@@ -3154,6 +3155,8 @@ type StandIn struct {
 	Address string `json:"address"`
 	// Its node ID.
 	NodeID string `json:"node_id"`
+	// In a fleet without a relay, the UDP address that new tokens have for it.
+	Direct string `json:"direct,omitzero"`
 }
 
 // StatementFacts is the user-visible fields of a signed statement.
@@ -3186,6 +3189,8 @@ type Status struct {
 	Tun *TunFacts `json:"tun,omitzero"`
 	// The members that answer for the relays of this agent's fleets while those are away.
 	StandIns []StandIn `json:"stand_ins,omitzero"`
+	// The setting public_address, if it is a DNS name, which new tokens then carry.
+	PublicName string `json:"public_name,omitzero"`
 }
 
 // StreamOutcome is the state of a stream, and how it ended.

@@ -1,7 +1,8 @@
 //! Compares the lab's predictions with real daemons.
 //!
 //! Forty daemons run under churn, and the lab then replays their joins and leaves with three seeds.
-//! The daemons count all DHT traffic, so it is compared with the lab's upkeep plus command traffic.
+//! Bytes are counted on the loopback of the daemons' own network namespace, so they include every
+//! handshake and keep-alive. The benchmark fails if the lab is off by more than a factor of two.
 
 use std::collections::VecDeque;
 use std::fmt::Write as _;
@@ -11,12 +12,17 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use homing_testing::daemon::Daemon;
+use homing_testing::namespace::Namespace;
 use serde_json::Value;
 
 use super::clusters::{AGENTS, SETTLED, TURNOVER};
 use super::setup::{agents_or, enter, in_scratch};
 
 const LENGTH: Duration = Duration::from_secs(300);
+/// The factor by which the lab may miss the daemons' traffic.
+const ERROR_MAX: f64 = 2.0;
+/// The Ethernet header that loopback counts with each packet.
+const FRAME_BYTES: u64 = 14;
 /// Pause between two lookups of one agent.
 const ASKS_EVERY: Duration = Duration::from_secs(60);
 const CONFIG: &str =
@@ -29,9 +35,16 @@ struct Agent {
     born: Instant,
 }
 
+impl Agent {
+    fn age(&self) -> f64 {
+        self.born.elapsed().as_secs_f64()
+    }
+}
+
 struct Fleet<'a> {
     binary: &'a Path,
     scratch: &'a Path,
+    network: Namespace,
     began: Instant,
     living: VecDeque<Agent>,
     births: usize,
@@ -50,6 +63,7 @@ pub fn measure(binary: &Path) -> Result<()> {
         let mut fleet = Fleet {
             binary,
             scratch,
+            network: Namespace::create("forecast")?,
             began: Instant::now(),
             living: VecDeque::new(),
             births: 0,
@@ -71,6 +85,10 @@ pub fn measure(binary: &Path) -> Result<()> {
         row("found", found, success);
         row("bytes sent per agent-second", sent, bytes);
         println!("{} agents, {} joins, {} lookups", count, fleet.births, fleet.asked);
+        ensure!(
+            (sent / bytes).max(bytes / sent) <= ERROR_MAX,
+            "the lab misses the daemons' traffic"
+        );
         Ok(())
     })
 }
@@ -102,16 +120,15 @@ impl Fleet<'_> {
                 self.ask(usize::try_from(asks)?);
             }
         }
-        while let Some(last) = self.living.pop_back() {
-            self.count(&last)?;
-        }
+        self.bytes = sent_bytes(&self.living[0].daemon)?;
+        self.agent_seconds += self.living.iter().map(Agent::age).sum::<f64>();
         Ok(())
     }
 
     /// Starts an agent and returns the bootstrap ticket.
     fn spawn_agent(&mut self, ticket: Option<&str>) -> Result<String> {
         let name = self.births.to_string();
-        let mut daemon = Daemon::new(self.binary, self.scratch, &name)?;
+        let mut daemon = Daemon::new(self.binary, self.scratch, &name)?.in_namespace(&self.network);
         daemon.configure(CONFIG)?;
         let born = Instant::now();
         let info = enter(&mut daemon, ticket)?;
@@ -124,16 +141,9 @@ impl Fleet<'_> {
     }
 
     fn end(&mut self, mut agent: Agent) -> Result<()> {
-        self.count(&agent)?;
+        self.agent_seconds += agent.age();
         agent.daemon.kill()?;
         self.note(Instant::now(), "leave", &agent.name)
-    }
-
-    fn count(&mut self, agent: &Agent) -> Result<()> {
-        let stats = agent.daemon.json(&["dht", "stats"])?;
-        self.bytes += stats["traffic"]["sent_bytes"].as_u64().context("no counter")?;
-        self.agent_seconds += agent.born.elapsed().as_secs_f64();
-        Ok(())
     }
 
     fn note(&mut self, at: Instant, event: &str, agent: &str) -> Result<()> {
@@ -151,6 +161,15 @@ impl Fleet<'_> {
         self.asked += 1;
         self.found += usize::from(found);
     }
+}
+
+/// Returns the IP bytes that have passed the loopback of a daemon's network namespace.
+fn sent_bytes(daemon: &Daemon) -> Result<u64> {
+    let table = std::fs::read_to_string(format!("/proc/{}/net/dev", daemon.pid()?))?;
+    let row =
+        table.lines().find_map(|line| line.trim().strip_prefix("lo:")).context("no loopback")?;
+    let counters: Vec<u64> = row.split_whitespace().map(str::parse).collect::<Result<_, _>>()?;
+    Ok(counters[0] - FRAME_BYTES * counters[1])
 }
 
 /// Replays the log and returns the predicted success rate and traffic.

@@ -112,6 +112,13 @@ pub enum Input {
         /// The link, which should be replaced.
         link: LinkId,
     },
+    /// An [`Output::DialBack`] has reached the link's peer.
+    DialledBack {
+        /// The link on which the peer asked.
+        link: LinkId,
+        /// The address at which it answered.
+        address: SocketAddr,
+    },
     /// An [`Output::Dial`] failed.
     DialFailed {
         /// The failed attempt.
@@ -224,6 +231,14 @@ pub enum Output {
     },
     /// Challenges a peer, or applies a changed verdict to open streams.
     Attestation(AttestationRequest),
+    /// Checks from a new socket whether a link's peer answers at an address. Only a success is
+    /// reported.
+    DialBack {
+        /// The link on which the peer asked.
+        link: LinkId,
+        /// The address to try.
+        address: SocketAddr,
+    },
     /// An instruction for the port prediction sockets.
     Ports(PortRequest),
     /// Replaces the relays that the transport may use for each fleet, in order of preference.
@@ -398,6 +413,8 @@ pub struct Settings {
     pub takeover: bool,
     /// The DHT settings; `None` disables the DHT.
     pub dht: Option<DhtSettings>,
+    /// Whether a member shares the DHT and its fellows' records with nodes outside its fleets.
+    pub is_dht_open: bool,
     /// The gossip settings; `None` disables gossip.
     pub gossip: Option<GossipSettings>,
     /// The settings for references.

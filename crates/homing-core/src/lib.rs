@@ -38,6 +38,7 @@ pub mod message;
 pub mod messages;
 pub(crate) mod names;
 pub mod ports;
+mod reachability;
 pub(crate) mod records;
 pub mod references;
 pub mod replicas;

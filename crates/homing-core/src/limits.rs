@@ -236,12 +236,23 @@ pub const ALIASES_MAX: usize = 4_096;
 /// Hex digits needed for a node ID prefix to identify a peer.
 pub const PREFIX_DIGITS_MIN: usize = 8;
 
+/// The pauses between the times that an agent asks its peers to dial it back, until one has.
+pub const DIAL_BACK: Backoff = Backoff::from_secs(1, 1_800);
+/// The peers whose word on where they have reached this agent is remembered.
+pub const ARRIVALS_MAX: usize = 16;
+/// Addresses in a record that a NAT maps to the host: a cloud's own, and a load balancer's.
+pub const MAPPED_ADDRESSES_MAX: usize = 2;
+
 /// Outbound DHT-only links; the least recently used is evicted.
 pub const DHT_LINKS_MAX: usize = 64;
 /// Inbound DHT-only links; the least recently used is evicted.
 pub const DHT_LINKS_INBOUND_MAX: usize = 256;
-/// Idle time after which the dialler closes a DHT-only link; the acceptor waits twice as long.
+/// Idle time after which the dialler closes a DHT-only link that a command has used; the acceptor
+/// waits twice as long.
 pub const DHT_LINK_IDLE: Duration = Duration::from_secs(30);
+/// The same for one that only upkeep has used. Upkeep seldom asks the same node twice, and from 5 s
+/// on iroh spends 2.7 kB on another path check, and then 3 kB a minute on keep-alives.
+pub const DHT_UPKEEP_LINK_IDLE: Duration = Duration::from_secs(4);
 /// Silence after a request that marks a DHT-only link as dead.
 pub const DHT_LINK_SILENCE: Duration = Duration::from_secs(3);
 /// Concurrent DHT dials younger than [`DHT_DIAL_TIMEOUT`].

@@ -8,7 +8,7 @@
 //!   Candidates {endpoint, …}   ◄──────────►            only between peers that trust each other
 //!   Records · Ask/Answer · Watch · Ping/Pong/Pace · Echo/EchoReply · Dht · Gossip · Mail
 //!   Reference · Audit · Port · Fleet · Availability · Keeper · Keys · Introduction
-//!   Claim/ClaimGranted/ClaimRefused · Bye
+//!   Claim/ClaimGranted/ClaimRefused · DialBack/Reached · Bye
 //! ```
 //! Enum encoding: `[index, [fields…]]`; structs are integer-keyed maps. Unknown keys are skipped,
 //! and a message with an unknown index is ignored. See `spec/04-mesh.md`.
@@ -17,6 +17,7 @@ use std::net::SocketAddr;
 
 use homing_base::cbor::{self, CborError};
 use homing_base::limits::MESSAGE_BYTES_MAX;
+use homing_base::record::{socket_addr_bytes, socket_addr_from_bytes};
 use homing_base::ticket::ShareSecret;
 use homing_base::{InstanceId, Name, NodeId, Record, RelayRef, Service};
 use minicbor::bytes::ByteVec;
@@ -79,6 +80,12 @@ macro_rules! define_message {
             /// Says why a claim has changed nothing.
             #[n(27)]
             ClaimRefused(#[n(0)] u64, #[n(1)] ClaimRefusal),
+            /// Asks to be dialled at this port of the IP address that the link comes from.
+            #[n(29)]
+            DialBack(#[n(0)] u16),
+            /// Says that the receiver has answered there, to a socket that it had never sent to.
+            #[n(30)]
+            Reached(#[n(0)] Socket),
             $(
                 $(#[$doc])*
                 #[n($number)]
@@ -106,6 +113,7 @@ macro_rules! define_message {
                     Message::Pace(_) => "pace",
                     Message::Claim(..) => "claim",
                     Message::ClaimGranted(..) | Message::ClaimRefused(..) => "claim_reply",
+                    Message::DialBack(_) | Message::Reached(_) => "dial_back",
                     $(Message::$variant(_) => $kind,)*
                 }
             }
@@ -166,6 +174,34 @@ pub struct Hello {
     /// A first [`Message::Pace`].
     #[n(12)]
     pub pace: Option<u32>,
+    /// The address at which the sender sees the receiver. A sender that tells it also answers
+    /// [`Message::DialBack`].
+    #[n(13)]
+    pub seen: Option<Socket>,
+}
+
+/// One UDP address, encoded as in a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Socket(pub SocketAddr);
+
+impl<C> Encode<C> for Socket {
+    fn encode<W: minicbor::encode::Write>(
+        &self,
+        encoder: &mut minicbor::Encoder<W>,
+        _: &mut C,
+    ) -> Result<(), minicbor::encode::Error<W::Error>> {
+        encoder.bytes(&socket_addr_bytes(&self.0))?.ok()
+    }
+}
+
+impl<'b, C> Decode<'b, C> for Socket {
+    fn decode(
+        decoder: &mut minicbor::Decoder<'b>,
+        _: &mut C,
+    ) -> Result<Self, minicbor::decode::Error> {
+        let address = socket_addr_from_bytes(decoder.bytes()?).map(Self);
+        address.ok_or_else(|| minicbor::decode::Error::message("an address has 6 or 18 bytes"))
+    }
 }
 
 /// The payload of [`Hello::proof`].

@@ -9,5 +9,6 @@ pub mod dns;
 pub mod gossip_restore;
 pub mod lan;
 pub mod pointers;
+pub mod public_address;
 #[cfg_attr(not(feature = "registry"), path = "absent/registry.rs")]
 pub mod registry;

@@ -15,6 +15,8 @@ use homing_base::fleet::{
 use homing_base::limits::RELAYS_MAX;
 use homing_base::{Name, NodeId, PublicKey, Ticket, Wall};
 use homing_control::problem::fleet as problem;
+use homing_core::io::PeerHint;
+use homing_home::config::peer_hint;
 use homing_home::identity_file;
 use homing_system::{boxed, pasted, spelling};
 
@@ -81,7 +83,8 @@ impl Admin<'_> {
             self.follow_rebuilt_relays(&mut ledger).await?;
         }
         let mut relays = request.relays.clone();
-        let mut tickets = request.peers.clone();
+        let (mut hosts, mut tickets): (Vec<_>, Vec<_>) =
+            request.peers.iter().cloned().partition(|text| is_host(text));
         if relays.is_empty() {
             relays = for_token(&ledger, &secret.public());
         }
@@ -89,16 +92,19 @@ impl Admin<'_> {
             relays = self.relays_of(&ledger).await?;
         }
         // With a relay's node, members need not know or stay connected to this agent.
-        if !self.has_node(&relays) && tickets.is_empty() {
+        if !self.has_node(&relays) && request.peers.is_empty() {
             tickets.extend(agent.and_then(|agent| agent.ticket));
+            if let Some(daemon) = self.daemon.filter(|_| relays.is_empty()) {
+                hosts = daemon.token_hosts(ledger.name()).await?;
+            }
         }
         let is_public = !relays.is_empty() && !self.has_node(&relays);
-        if is_public && tickets.is_empty() {
+        if is_public && tickets.is_empty() && hosts.is_empty() {
             return Err(ApiError::new(Code::Usage, "the token would lead to no member")
                 .why("on public relays, new members join through a running one")
                 .hint(format!("start this agent first: {HOMING} up; or add --peer TICKET")));
         }
-        if relays.len() > RELAYS_MAX || tickets.len() > TOKEN_PEERS_MAX {
+        if relays.len() > RELAYS_MAX || tickets.len() + hosts.len() > TOKEN_PEERS_MAX {
             let message =
                 format!("a token holds at most {RELAYS_MAX} relays and {TOKEN_PEERS_MAX} peers");
             return Err(ApiError::new(Code::Usage, message));
@@ -124,7 +130,7 @@ impl Admin<'_> {
         })?;
         let invalid = |error| problem::of_signing(ledger.name(), &error);
         let mut token = Token::for_invitation(&ledger, secret, &notice).map_err(invalid)?;
-        (token.relays, token.peers) = (relays, peers);
+        (token.relays, token.peers, token.hosts) = (relays, peers, hosts);
         self.publish(&ledger).await?;
         if is_public && request.peers.is_empty() {
             // The token leads to this agent, which has the ledger.
@@ -192,6 +198,7 @@ impl Admin<'_> {
             let listed = for_token(&ledger, &new.invitation().key);
             new.relays = if listed.is_empty() { old.relays } else { listed };
             new.peers = old.peers;
+            new.hosts = old.hosts;
             new
         };
         let change = FleetChange { changed, ..self.publish(&ledger).await? };
@@ -379,9 +386,13 @@ pub(crate) fn tag(text: &str) -> Result<Name, ApiError> {
         .map_err(|why| ApiError::new(Code::Usage, format!("{text:?} is not a valid tag")).why(why))
 }
 
+fn is_host(text: &str) -> bool {
+    matches!(peer_hint(text), Ok(PeerHint::At { .. } | PeerHint::Named { .. }))
+}
+
 fn ticket(text: &str) -> Result<Ticket, ApiError> {
     pasted::parse::<Ticket>(text, spelling::TICKET_PREFIX).map_err(|error| {
         ApiError::new(Code::Usage, format!("the peer is not a valid ticket: {error}"))
-            .hint("on a member: homing info --ticket")
+            .hint("give a member's HOST:PORT, or the ticket from `homing info --ticket` on that member")
     })
 }

@@ -77,3 +77,5 @@ pub use policy_conflict::describe_conflict;
 pub use policy_review::PolicyReview;
 pub use policy_review::SOFTWARE_MARK;
 pub use removals::Plan;
+#[doc(hidden)]
+pub use routes::token_hosts;

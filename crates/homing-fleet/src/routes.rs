@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use homing_api::ApiError;
+use homing_api::documents::Status;
 use homing_base::fleet::{FleetId, Token};
 use homing_base::{Name, RelayRef, Wall};
 use homing_core::io::TokenRelays;
@@ -47,7 +48,7 @@ impl Route {
         Self {
             name: token.invitation().names.as_ref().and_then(|n| n.to_string().parse().ok()),
             relays: token.relays.clone(),
-            peers: token.peers.iter().map(ToString::to_string).collect(),
+            peers: token.peers.iter().map(ToString::to_string).chain(token.hosts.clone()).collect(),
             source: Some(Source {
                 invitation: token.invitation().key.to_string(),
                 dates_ms: dates_ms(token),
@@ -77,6 +78,17 @@ impl Route {
         let signed = Wall(self.source.as_ref().map_or(0, |source| source.dates_ms.1));
         TokenRelays { signed, relays: self.relays.clone() }
     }
+}
+
+/// Lists the DNS name of the inviting agent, and the fleet's stand-ins. The name goes without an
+/// identity, so that it can later be pointed at any other member.
+#[doc(hidden)]
+#[must_use]
+pub fn token_hosts(fleet: &Name, status: Status) -> Vec<String> {
+    let stand_ins = status.stand_ins.iter().filter(|it| it.fleet == fleet.as_str());
+    let stand_ins =
+        stand_ins.filter_map(|it| Some(format!("{}@{}", it.member.node_id, it.direct?)));
+    status.public_name.into_iter().chain(stand_ins).collect()
 }
 
 /// Reads the routes by fleet ID. A damaged file is skipped, and the next join rewrites it.

@@ -388,6 +388,7 @@ impl Driver {
                 self.health.set("no_relay", !has_relay, String::new);
                 self.transport.set_fleet_relays(relays);
             }
+            Output::DialBack { link, address } => self.transport.dial_back(link, address),
             Output::RelayCrowd(crowd) => self.transport.set_relay_crowd(crowd),
             Output::ConfiguredRelays(relays) => self.transport.set_configured_relays(relays),
             Output::Lan(request) => self.lan.perform(request),

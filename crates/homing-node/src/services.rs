@@ -37,6 +37,9 @@ pub(crate) fn start_services(node: &Node) {
     if let Some(interface) = &shared.tun {
         interface.serve(dialer);
     }
+    if let Some(address) = config.public_address.clone() {
+        agent.spawn(homing_discovery::public_address::run(agent.clone(), address));
+    }
     if let Some(owner) = config.dht.network_key {
         agent.spawn(homing_discovery::dht::setting::run(agent.clone(), owner));
     }

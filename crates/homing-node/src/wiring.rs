@@ -337,9 +337,10 @@ impl Resources {
                 homing_fleet::SOFTWARE_MARK,
                 if self.config.registry.enabled { homing_core::io::REGISTRY_MARK } else { "" }
             ),
-            record_lifetime: self.config.record_lifetime,
+            record_lifetime: self.config.signed_lifetime(),
             takeover: self.takeover,
             dht: self.config.dht.settings(),
+            is_dht_open: self.config.is_dht_open,
             gossip: self.config.gossip.enabled.then(GossipSettings::default),
             references: ReferenceSettings {
                 keep_for_trusted: self.config.references.keep_for_trusted,

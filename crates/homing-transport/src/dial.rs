@@ -8,10 +8,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use homing_base::{InstanceId, RelayRef};
-use homing_core::io::{DialError, DialId, DialTarget, Door, Input};
+use homing_core::io::{DialError, DialId, DialTarget, Door, Input, LinkId};
 use iroh::endpoint::{ConnectOptions, Connection};
 use iroh::{EndpointAddr, EndpointId, TransportAddr};
 
+use crate::doors::remote_of;
 use crate::https::RelayNode;
 use crate::lifetime::stranded;
 use crate::links::NewLink;
@@ -35,6 +36,14 @@ pub(crate) async fn run(
         Err(_) => DialError::Unreachable("no answer".into()),
     };
     shared.emit(TransportEvent::Input(Input::DialFailed { dial, error })).await;
+}
+
+/// Asks who is at an address, and reports it if that is the peer of a link.
+pub(crate) async fn back(shared: Arc<Shared>, link: LinkId, address: SocketAddr) {
+    let peer = shared.links.connection(link).map(|connection| remote_of(&connection));
+    if whois::ask(&[address]).await.is_ok_and(|(found, _)| Some(found) == peer) {
+        shared.emit(TransportEvent::Input(Input::DialledBack { link, address })).await;
+    }
 }
 
 async fn link(

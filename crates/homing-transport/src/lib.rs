@@ -232,6 +232,12 @@ impl Transport {
         self.tasks.spawn(dial::run(self.shared.clone(), dial, target, alpn));
     }
 
+    /// Reports whether a link's peer answers a new socket at this address, as it would a stranger.
+    #[doc(hidden)]
+    pub fn dial_back(&self, link: LinkId, address: std::net::SocketAddr) {
+        self.tasks.spawn(dial::back(self.shared.clone(), link, address));
+    }
+
     /// Queues a message, or drops it if the link is closed. Exceeding
     /// [`limits::LINK_QUEUE_MESSAGES_MAX`] closes the link as overloaded.
     pub fn send(&self, link: LinkId, message: &Message) {

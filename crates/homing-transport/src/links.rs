@@ -95,7 +95,8 @@ impl Links {
         self.by_endpoint.lock().insert((remote, link));
         self.tasks.spawn(write(handle.clone(), send, jobs));
         self.tasks.spawn(follow_path(shared.clone(), link, door, connection.path_events()));
-        let up = LinkUp { link, dial, remote, door };
+        let address = in_use::direct_address(&connection);
+        let up = LinkUp { link, dial, remote, door, address };
         let span = spans::link(link, &connection);
         let reading = read(shared.clone(), up, handle, recv, answer, greeting, span.clone());
         self.tasks.spawn(task::in_span(span, reading.boxed()));

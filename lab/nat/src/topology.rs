@@ -273,6 +273,23 @@ impl Router {
         Ok((self.wan(), port).into())
     }
 
+    /// Maps a new external address to a host, as a cloud does, and returns it. The host's security
+    /// group admits one UDP port, or none.
+    pub fn map_address(&self, host: &Host, port: Option<u16>) -> Result<Ipv4Addr> {
+        let Attachment { namespace, device, segment, .. } = &self.uplink;
+        let (outside, inside) = (segment.fresh_address(), host.address());
+        namespace.ip(&format!("address add {outside}/{} dev {device}", segment.prefix_len))?;
+        let admit =
+            |port| format!("add rule ip lab forward ip daddr {inside} udp dport {port} accept");
+        namespace.nft(&format!(
+            "add rule ip lab inbound ip daddr {outside} dnat to {inside}\n\
+             insert rule ip lab outbound ip saddr {inside} oifname wan snat to {outside}\n\
+             insert rule ip lab outbound ip saddr {inside} ct status dnat snat to {outside}\n{}\n",
+            port.map(admit).unwrap_or_default()
+        ))?;
+        Ok(outside)
+    }
+
     /// Drops all mappings and keeps the external address, like a router that restarts.
     pub fn flush(&self) -> Result<()> {
         self.uplink.replace_address(self.wan())

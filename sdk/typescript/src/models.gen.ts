@@ -3194,7 +3194,7 @@ export interface Spender {
   limits: Array<string>;
 }
 
-/** A member that answers for a fleet's relays while they are away. */
+/** A member that answers for a fleet's relays while they are away, or for its founder. */
 export interface StandIn {
   /** The name of the fleet. */
   fleet: string;
@@ -3204,6 +3204,8 @@ export interface StandIn {
   address: string;
   /** Its node ID. */
   node_id: string;
+  /** In a fleet without a relay, the UDP address that new tokens have for it. */
+  direct?: string | null;
 }
 
 /** The user-visible fields of a signed statement. */
@@ -3237,6 +3239,8 @@ export interface Status {
   tun: TunFacts | null;
   /** The members that answer for the relays of this agent's fleets while those are away. */
   stand_ins?: Array<StandIn>;
+  /** The setting `public_address`, if it is a DNS name, which new tokens then carry. */
+  public_name?: string | null;
 }
 
 /** The state of a stream, and how it ended. */

@@ -179,7 +179,13 @@ impl Link {
                 self.state = State::Up(stream);
                 let remote = InstanceId(*self.remote.as_bytes());
                 let dial = Some(self.dial);
-                inputs.push_back(Input::LinkUp(LinkUp { link, dial, remote, door: Door::Front }));
+                inputs.push_back(Input::LinkUp(LinkUp {
+                    link,
+                    dial,
+                    remote,
+                    door: Door::Front,
+                    address: None,
+                }));
             }
         }
         match self.state {

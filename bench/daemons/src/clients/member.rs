@@ -65,6 +65,7 @@ impl Member {
             public_relays: Vec::new(),
             is_sandboxed: false,
             may_have_moved: false,
+            is_dht_open: false,
         };
         let began = Instant::now();
         let key = IdentityKey::from_seed(random_bytes());

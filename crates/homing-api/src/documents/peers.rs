@@ -35,9 +35,12 @@ pub struct Status {
     /// The members that answer for the relays of this agent's fleets while those are away.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stand_ins: Vec<StandIn>,
+    /// The setting `public_address`, if it is a DNS name, which new tokens then carry.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub public_name: Option<String>,
 }
 
-/// A member that answers for a fleet's relays while they are away.
+/// A member that answers for a fleet's relays while they are away, or for its founder.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct StandIn {
@@ -46,6 +49,9 @@ pub struct StandIn {
     /// The member, which may be this agent.
     #[serde(flatten)]
     pub member: PeerSummary,
+    /// In a fleet without a relay, the UDP address that new tokens have for it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub direct: Option<std::net::SocketAddr>,
 }
 
 /// One peer, from this agent's view.

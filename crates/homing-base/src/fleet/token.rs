@@ -26,6 +26,8 @@ pub struct Token {
     pub relays: Vec<RelayRef>,
     /// Nodes to join through.
     pub peers: Vec<Ticket>,
+    /// Further members to join through, each as `HOST:PORT` or `NODE_ID@HOST:PORT`.
+    pub hosts: Vec<String>,
     secret: IdentityKey,
     notice: Notice,
     ledger: Ledger,
@@ -46,6 +48,8 @@ struct Encoded {
     confirmation: Option<ByteVec>,
     #[n(6)]
     more_relays: Option<Vec<SimilarRelay>>,
+    #[n(7)]
+    hosts: Option<Vec<String>>,
 }
 
 impl Token {
@@ -97,7 +101,15 @@ impl Token {
             ledger.policy_notice().filter(|notice| notice.bytes().len() <= TOKEN_POLICY_BYTES_MAX);
         let ledger =
             Ledger::restore(ledger.authority().chain(policy).chain([notice]).cloned().collect())?;
-        Ok(Self { relays: Vec::new(), peers: Vec::new(), secret, notice: notice.clone(), ledger })
+        let notice = notice.clone();
+        Ok(Self {
+            relays: Vec::new(),
+            peers: Vec::new(),
+            hosts: Vec::new(),
+            secret,
+            notice,
+            ledger,
+        })
     }
 
     /// Leaves out all but the invitation and what authorises its signer. The token's relays or peers
@@ -141,13 +153,15 @@ impl Token {
 
     fn decode(body: &str) -> Option<Self> {
         let bytes = BASE32_NOPAD.decode(body.to_ascii_uppercase().as_bytes()).ok()?;
-        let Encoded { secret, notices, mut relays, peers, confirmation, more_relays } =
+        let Encoded { secret, notices, mut relays, peers, confirmation, more_relays, hosts } =
             cbor::decode(&bytes, TOKEN_CHARS_MAX).ok()?;
+        let hosts = hosts.unwrap_or_default();
         for similar in more_relays.iter().flatten().take(RELAYS_MAX) {
             relays.push(similar.expand(relays.first()?)?);
         }
         let well_formed = relays.len() <= RELAYS_MAX
-            && peers.len() <= TOKEN_PEERS_MAX
+            && peers.len() + hosts.len() <= TOKEN_PEERS_MAX
+            && hosts.iter().all(|host| host.bytes().all(|byte| byte.is_ascii_graphic()))
             && relays.iter().all(RelayRef::is_well_formed)
             && peers.iter().all(|peer| peer.to_string().parse::<Ticket>().is_ok());
         let notices: Result<Vec<_>, _> = notices.iter().map(|bytes| Notice::parse(bytes)).collect();
@@ -161,7 +175,7 @@ impl Token {
                 Self::for_invitation(&ledger, secret, notice).ok()?
             }
         };
-        well_formed.then_some(Self { relays, peers, ..token })
+        well_formed.then_some(Self { relays, peers, hosts, ..token })
     }
 }
 
@@ -169,6 +183,8 @@ impl fmt::Display for Token {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let is_unlisted = self.ledger.invitation(&self.invitation().key).is_none();
         let notices = self.ledger.notices().chain(is_unlisted.then_some(&self.notice));
+        let room = TOKEN_PEERS_MAX.saturating_sub(self.peers.len());
+        let hosts: Vec<_> = self.hosts.iter().take(room).cloned().collect();
         let mut encoded = Encoded {
             secret: self.secret.to_secret_seed(),
             notices: notices.map(|notice| notice.bytes().to_vec().into()).collect(),
@@ -179,6 +195,7 @@ impl fmt::Display for Token {
                 .confirmed()
                 .map(|_| self.notice.bytes().to_vec().into()),
             more_relays: None,
+            hosts: (!hosts.is_empty()).then_some(hosts),
         };
         let plain = encoded.text();
         encoded.pack_relays();

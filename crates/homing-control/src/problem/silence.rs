@@ -2,10 +2,13 @@
 //!
 //! A stopped agent, a new address and a firewall all look the same from here, so each is offered.
 
+use std::net::SocketAddr;
+
 use homing_api::{ApiError, HOMING, words};
 use homing_base::fleet::MemberName;
-use homing_base::{Name, Now};
+use homing_base::{Name, Now, Ticket, UnverifiedRecord};
 use homing_core::io::TrustState;
+use homing_core::ip::is_public;
 use homing_core::{Agent, Failure};
 
 /// A host with containers has dozens of addresses, and the best come first.
@@ -44,7 +47,37 @@ impl Addresses {
     /// Returns the next step for a silent peer, followed by another.
     pub fn hint(&self, then: Option<&str>) -> String {
         let then = then.map(|hint| format!("; {hint}")).unwrap_or_default();
-        self.firewall_rule("its host") + &then
+        let rule = self.firewall_rule("its host") + &then;
+        if !self.are_private() {
+            return rule;
+        }
+        format!(
+            "{rule}. A private address works on its own network only; other networks take a \
+             relay, so its owner has to add one (`--relay public`) and send you a new token, \
+             ticket or line"
+        )
+    }
+
+    /// Warns if a token, ticket or line cannot leave this network. `command` adds a relay.
+    pub fn private_note(&self, what: &str, command: &str) -> Option<String> {
+        self.are_private().then(|| {
+            format!(
+                "note: this {what} holds only private addresses, so it works on this network only. \
+                 Other networks take a relay: run `{HOMING} {command}`, and make a new {what}. On a \
+                 cloud machine, setting public_address will do."
+            )
+        })
+    }
+
+    /// Does the same for this agent's ticket, unless that names a relay.
+    pub fn ticket_note(what: &str, ticket: &Ticket) -> Option<String> {
+        let record = UnverifiedRecord::parse(&ticket.record).ok()?.verify_signature().ok()?;
+        let addresses = Self::new(&ticket.direct).filter(|_| record.relays.is_empty())?;
+        addresses.private_note(what, "restart --relay public")
+    }
+
+    fn are_private(&self) -> bool {
+        self.0.iter().all(|text| text.parse::<SocketAddr>().is_ok_and(|it| !is_public(it.ip())))
     }
 }
 

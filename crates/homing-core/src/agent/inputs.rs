@@ -41,6 +41,9 @@ impl Agent {
 
             Input::LinkInDoubt { link } => self.part::<Connections>().on_transport_doubt(link),
             Input::LinkCrowded { link } => self.part::<Connections>().on_crowded(link),
+            Input::DialledBack { link, address } => {
+                self.part::<Connections>().on_dialled_back(link, address)
+            }
             Input::LinkUp(up) => {
                 self.part::<Dialer>().own().answered.extend(up.dial);
                 self.part::<Connections>().on_link_up(up);
@@ -108,6 +111,10 @@ impl Agent {
             }
             (Message::Candidates(candidates), Some(peer)) => {
                 self.part::<Connections>().on_candidates(id, peer, candidates);
+            }
+            (Message::DialBack(port), Some(_)) => self.part::<Connections>().on_dial_back(id, port),
+            (Message::Reached(at), Some(peer)) => {
+                self.part::<Instance>().on_reached(id, peer, at.0)
             }
             (Message::Watch(keys), Some(peer)) => {
                 self.part::<Connections>().on_watch(id, peer, keys)
@@ -216,6 +223,7 @@ impl Agent {
             }
             Command::SetCard(card) => self.part::<Instance>().set_card(card),
             Command::RenewRecord => self.part::<Instance>().renew_record(),
+            Command::SetPublicAddresses(all) => self.part::<Instance>().set_public_addresses(all),
             Command::SetDraining(on) => self.part::<AvailabilityState>().set_draining(on),
             Command::SetDown(services) => self.part::<AvailabilityState>().set_down(services),
             Command::Attestation(command) => self.on_attestation(command),

@@ -10,10 +10,10 @@ use tracing::debug;
 use super::change::Change;
 use super::context::{Context, Part};
 use super::dialer::is_joining;
-use super::overload;
 use super::protocols::dht::{self, Purpose};
 use super::protocols::gossip;
 use super::state::{Setup, State};
+use super::{overload, privacy};
 use crate::dht::{DhtCommand, Item, Outcome, Reach};
 use crate::io::{Layer, LinkId};
 use crate::limits::{
@@ -81,10 +81,10 @@ impl Part for Context<'_, Lookups> {
             Change::DhtDone { purpose: Purpose::Resolve(key), outcome, report } => {
                 self.on_dht_result(key, outcome, report.holders);
             }
-            Change::DhtDone { purpose: Purpose::Delegated { link, ask }, .. }
-                if self.connections.caller_on(*link).is_some() =>
-            {
-                self.answer(*link, ask.id, records_for(self, &ask.key));
+            Change::DhtDone { purpose: Purpose::Delegated { link, ask }, .. } => {
+                if let Some((peer, _)) = self.connections.caller_on(*link) {
+                    self.answer(*link, ask.id, records_for(self, peer, &ask.key));
+                }
             }
             _ => {}
         }
@@ -281,7 +281,7 @@ impl Context<'_, Lookups> {
         if !self.settings.public && !self.is_admitted(peer) {
             return;
         }
-        let records = records_for(self, &ask.key);
+        let records = records_for(self, peer, &ask.key);
         if records.is_empty() && ask.delegated == Some(true) && dht::takes_delegated_lookup(self) {
             let find = DhtCommand::FindValue { slot: dht::slot(&ask.key) };
             return self.emit(Change::run_in_dht(Purpose::Delegated { link, ask }, find));
@@ -351,7 +351,7 @@ fn neighbour_rank(state: &State, peer: NodeId) -> Option<Rank> {
 }
 
 /// Lists the encoded records that answer another node's lookup.
-fn records_for(state: &State, key: &LookupKey) -> Vec<ByteVec> {
+fn records_for(state: &State, asker: NodeId, key: &LookupKey) -> Vec<ByteVec> {
     let known = &state.directory.known;
     let ids = match key {
         LookupKey::NodeId(id) => vec![*id],
@@ -365,5 +365,6 @@ fn records_for(state: &State, key: &LookupKey) -> Vec<ByteVec> {
             found.push(gossiped);
         }
     }
+    found.retain(|record| privacy::may_learn(state, asker, record.node_id()));
     found.into_iter().take(ANSWER_RECORDS_MAX).map(|r| r.bytes().to_vec().into()).collect()
 }

@@ -26,6 +26,7 @@ mod lookups;
 mod meanings;
 mod naming;
 mod overload;
+mod privacy;
 pub(crate) mod protocols;
 mod requests;
 mod routes;

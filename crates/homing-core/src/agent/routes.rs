@@ -10,7 +10,7 @@ use super::dialer::{Seed, SeedTarget};
 use super::locality;
 use super::protocols::fleets;
 use super::state::State;
-use crate::io::{DialTarget, Door, PeerHint};
+use crate::io::{DialTarget, Door, PeerHint, PeerRef};
 use crate::limits::{MAIN_DIAL_BY_CALLER, MAIN_DIAL_DELAY};
 use crate::links::redial::Goal;
 
@@ -152,6 +152,13 @@ pub(super) fn to_seed(state: &State, seed: &Seed) -> Vec<Route> {
     let routes: Vec<Route> = match &seed.target {
         SeedTarget::Relay(relay) => {
             return vec![(DialTarget::Relay(relay.clone()), format!("the relay {}", relay.url))];
+        }
+        // A stand-in that has moved is followed, as the peer of a ticket is.
+        SeedTarget::Hint(PeerHint::At { direct, peer: Some(PeerRef::NodeId(peer)) }) => {
+            let newest = state.directory.known.valid(state.now, *peer);
+            let has_moved = |record: &&Record| !direct.iter().any(|it| record.direct.contains(it));
+            let moved = newest.filter(has_moved).and_then(|record| to_instance(state, record));
+            moved.into_iter().chain(to_sockets(direct)).collect()
         }
         SeedTarget::Hint(PeerHint::At { direct, .. }) => to_sockets(direct).into_iter().collect(),
         SeedTarget::Hint(PeerHint::Named { host, port, .. }) => {

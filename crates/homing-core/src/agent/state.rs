@@ -128,6 +128,11 @@ impl State {
         self.has_relay_node() || (self.instance.is_relayed() && !self.uses_public_relay())
     }
 
+    /// Returns whether a relay's node or a registry spreads this agent's record, linked or not.
+    pub(crate) fn has_carrier(&self) -> bool {
+        self.is_behind_relay() || self.dialer.seeds.iter().any(|seed| seed.is_public)
+    }
+
     /// Returns whether this member has a relay's node or a registry for a fleet, linked or not.
     pub(crate) fn expects_carrier(&self, id: FleetId) -> bool {
         let own = self.fleets.machine.relays_of(id);

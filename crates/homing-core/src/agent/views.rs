@@ -54,6 +54,12 @@ impl Agent {
         self.state.instance.own.for_ticket()
     }
 
+    /// Lists the addresses of the main door, best first, including those that a NAT maps to it.
+    #[must_use]
+    pub fn addresses(&self) -> Vec<std::net::SocketAddr> {
+        super::locality::own_addresses(&self.state).to_vec()
+    }
+
     /// Returns the last record of the run before this one, if that ran with another store and a
     /// relay or peer has returned it.
     #[must_use]
@@ -447,6 +453,12 @@ impl Agent {
     #[must_use]
     pub fn fleets(&self, now: Now) -> Vec<FleetView> {
         self.state.fleets.machine.views(now)
+    }
+
+    /// Lists the members that this agent's tokens lead to if the fleet has no relay, and where.
+    #[must_use]
+    pub fn token_stand_ins(&self, id: FleetId) -> Vec<(NodeId, std::net::SocketAddr)> {
+        fleets::token_stand_ins(&self.state, id)
     }
 
     /// Applies the policy of each known fleet that two other agents share, even while they are away.

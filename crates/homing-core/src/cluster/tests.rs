@@ -16,7 +16,7 @@ fn at(seconds: u64) -> Mono {
 }
 
 fn census(members: usize, near: usize) -> Census {
-    Census { members, near, network: 0 }
+    Census { members, near, ..Census::default() }
 }
 
 fn leaf(depth: u8, members: u16) -> Leaf {
@@ -101,7 +101,7 @@ fn a_node_alone_stands_at_the_root_and_bounds_are_checked() {
     assert_eq!(decide_for(&mut alone, census(1, 1), 61), Some(Change::Follow));
     assert_eq!(alone.depth(), Some(0));
     let mut all_new = Topology::new(Bounds::default(), at(0));
-    let crowd = Census { members: 1_000, near: 500, network: 1_000 };
+    let crowd = Census { members: 1_000, near: 500, network: 1_000, ..Census::default() };
     assert_eq!(decide_for(&mut all_new, crowd, 61), Some(Change::Follow));
     assert_eq!(all_new.depth(), Some(3), "1,000 / 64 is between 2^3 and 2^4");
     assert_eq!(all_new.decide(census(130, 65), DWELL, at(62)), Some(Change::Split), "far beyond");

@@ -9,8 +9,6 @@ use crate::io::{Bounds, Changes, Leaf};
 
 /// The number of peer reports kept.
 const REPORTS_MAX: usize = 15;
-/// How long a peer report is kept.
-const REPORT_LIFETIME: Duration = Duration::from_secs(600);
 /// Reports required before a node adopts its peers' depth.
 const QUORUM: usize = 3;
 /// The maximum depth, enough for 2^40 clusters.
@@ -25,6 +23,8 @@ pub struct Census {
     pub members: usize,
     /// Members that also share the next ID bit.
     pub near: usize,
+    /// Whether the sibling region has no known member left, who could report its size.
+    pub is_sibling_empty: bool,
     /// The estimated network size, or 0 if unknown.
     pub network: usize,
 }
@@ -95,16 +95,26 @@ impl Topology {
     /// Records a verified peer's report. `peer` is the first 64 bits of its ID, and `common_bits`
     /// the length of the prefix it shares with this node.
     pub fn on_report(&mut self, peer: u64, common_bits: usize, leaf: Leaf, now: Mono) {
-        self.reports.retain(|h| h.peer != peer && now.since(h.at) < REPORT_LIFETIME);
+        self.forget(peer);
         if self.reports.len() == 2 * REPORTS_MAX {
             self.reports.pop_front();
         }
         self.reports.push_back(LeafReport { peer, common_bits, leaf, at: now });
     }
 
-    /// Returns recent reports from one side, newest first. Without a local depth, each peer's own
+    /// Drops the report of a peer.
+    pub fn forget(&mut self, peer: u64) {
+        self.reports.retain(|report| report.peer != peer);
+    }
+
+    /// Drops the reports that are older than `age`.
+    pub fn expire(&mut self, age: Duration, now: Mono) {
+        self.reports.retain(|report| now.since(report.at) < age);
+    }
+
+    /// Returns the reports from one side, newest first. Without a local depth, each peer's own
     /// depth decides the side.
-    fn reported(&self, side: Side, now: Mono) -> impl Iterator<Item = Leaf> {
+    fn reported(&self, side: Side) -> impl Iterator<Item = Leaf> {
         let depth = usize::from(self.depth.unwrap_or(0));
         let settled = self.depth.is_some();
         let of_side = move |h: &&LeafReport| match side {
@@ -112,8 +122,7 @@ impl Topology {
             Side::Ours => h.common_bits >= usize::from(h.leaf.depth),
             Side::Sibling => depth > 0 && h.common_bits == depth - 1,
         };
-        let fresh = move |h: &&LeafReport| now.since(h.at) < REPORT_LIFETIME;
-        self.reports.iter().rev().filter(of_side).filter(fresh).take(REPORTS_MAX).map(|h| h.leaf)
+        self.reports.iter().rev().filter(of_side).take(REPORTS_MAX).map(|h| h.leaf)
     }
 
     /// Updates the depth from the current counts. A change must be due for `dwell` before it
@@ -123,7 +132,7 @@ impl Topology {
             self.depth = self.first_depth(census.network, dwell, now);
             return self.depth.map(|_| Change::Follow);
         };
-        let Some((change, to, dwells)) = self.wanted(depth, census, now) else {
+        let Some((change, to, dwells)) = self.wanted(depth, census) else {
             self.due = None;
             return None;
         };
@@ -152,7 +161,7 @@ impl Topology {
     /// average cluster would not split.
     fn first_depth(&self, network: usize, dwell: Duration, now: Mono) -> Option<u8> {
         let mut reported: Vec<_> =
-            self.reported(Side::Ours, now).map(|l| l.depth.min(DEPTH_MAX)).collect();
+            self.reported(Side::Ours).map(|l| l.depth.min(DEPTH_MAX)).collect();
         reported.sort_unstable();
         let waited = now.since(self.began) >= dwell * FOLLOW_DWELLS;
         match reported.len() {
@@ -167,11 +176,11 @@ impl Topology {
         clusters.checked_ilog2().map_or(0, |bits| bits.min(u32::from(DEPTH_MAX)) as u8)
     }
 
-    fn wanted(&self, depth: u8, census: Census, now: Mono) -> Option<(Change, u8, u32)> {
-        if let Some(elsewhere) = self.majority_depth(depth, now) {
+    fn wanted(&self, depth: u8, census: Census) -> Option<(Change, u8, u32)> {
+        if let Some(elsewhere) = self.majority_depth(depth) {
             return Some((Change::Follow, elsewhere, FOLLOW_DWELLS));
         }
-        let (fewer, more) = self.counts(depth, census.members, now);
+        let (fewer, more) = self.counts(depth, census.members);
         let half = usize::from(self.bounds.half_min());
         let far = census.members - census.near.min(census.members);
         if fewer > usize::from(self.bounds.split_above)
@@ -183,14 +192,15 @@ impl Topology {
             let dwells = u32::from(fewer < 2 * usize::from(self.bounds.split_above));
             return Some((Change::Split, depth + 1, dwells));
         }
-        let sibling = self.sibling(depth, more, now)?;
+        let sibling =
+            if depth > 0 && census.is_sibling_empty { 0 } else { self.sibling(depth, more)? };
         let small = more + sibling < usize::from(self.bounds.merge_below());
         small.then(|| (Change::Merge, depth - 1, 1))
     }
 
     /// Returns the depth used by most peers on this side, if it differs.
-    fn majority_depth(&self, depth: u8, now: Mono) -> Option<u8> {
-        let mut reported: Vec<_> = self.reported(Side::Ours, now).map(|l| l.depth).collect();
+    fn majority_depth(&self, depth: u8) -> Option<u8> {
+        let mut reported: Vec<_> = self.reported(Side::Ours).map(|l| l.depth).collect();
         reported.sort_unstable();
         let other = *reported.get(reported.len() / 2).filter(|d| **d != depth)?;
         let with = reported.iter().filter(|d| **d == other).count();
@@ -199,8 +209,8 @@ impl Topology {
 
     /// Returns the local count and the peers' median, smaller first. Both must cross a threshold,
     /// so neither an incomplete table nor a lying peer can trigger a change.
-    fn counts(&self, depth: u8, members: usize, now: Mono) -> (usize, usize) {
-        let ours = self.reported(Side::Ours, now).filter(|l| l.depth == depth);
+    fn counts(&self, depth: u8, members: usize) -> (usize, usize) {
+        let ours = self.reported(Side::Ours).filter(|l| l.depth == depth);
         let mut reported: Vec<_> = ours.map(|l| usize::from(l.members)).collect();
         reported.sort_unstable();
         let median = reported.get(reported.len() / 2).copied().unwrap_or(members);
@@ -208,14 +218,14 @@ impl Topology {
     }
 
     /// Returns the sibling region's reported size, or `None` if it is unknown or subdivided.
-    fn sibling(&self, depth: u8, members: usize, now: Mono) -> Option<usize> {
+    fn sibling(&self, depth: u8, members: usize) -> Option<usize> {
         let count = |leaf: Leaf| match leaf.depth {
             d if d == depth => Some(usize::from(leaf.members)),
             // This peer has already merged and counts both sides.
             d if d < depth => Some(usize::from(leaf.members).saturating_sub(members)),
             _ => None,
         };
-        let mut reported: Vec<_> = self.reported(Side::Sibling, now).map(count).collect();
+        let mut reported: Vec<_> = self.reported(Side::Sibling).map(count).collect();
         if depth == 0 || reported.is_empty() {
             return None;
         }

@@ -111,7 +111,7 @@ impl Trie {
         if depth > 0 {
             observer.on_report(2, usize::from(depth) - 1, beside, now);
         }
-        match observer.decide(Census { members, near, network: 0 }, Duration::ZERO, now) {
+        match observer.decide(Census { members, near, ..Census::default() }, Duration::ZERO, now) {
             Some(Change::Split) => self.divide(here),
             Some(Change::Merge) => self.unite((depth - 1, bits >> 1)),
             _ => return false,

@@ -2,7 +2,8 @@
 //!
 //! The session estimate is the maximum likelihood for censored exponential lifetimes, `λ = (1 + D)
 //! / (3600 s + E)`, with D dead contacts and E observed contact-seconds, both halved every 30 min.
-//! The result is the median of this and each sibling's latest report, so one liar has no effect.
+//! The median of this and each living sibling's latest report lowers it, so one liar has no effect.
+//! It does not raise it: under fast churn most siblings are too young to have seen a death.
 //!
 //! The i-th closest of N random IDs is expected at i/N of the ID space. Each lookup and the leafset
 //! provide a size sample, and the median is used.
@@ -47,9 +48,10 @@ impl Estimates {
         self.at = now;
     }
 
-    /// Records a dead contact.
-    pub fn death(&mut self) {
+    /// Records a dead contact, and forgets its report.
+    pub fn on_death(&mut self, peer: &NodeId) {
         self.deaths += 1.0;
+        self.heard_s.retain(|(who, _)| who != peer);
     }
 
     /// Records a sibling's session estimate.
@@ -68,14 +70,14 @@ impl Estimates {
         Duration::from_secs_f64(mean).clamp(SESSION_MIN, SESSION_MAX)
     }
 
-    /// Returns the median of the local and the siblings' estimates.
+    /// Returns the local estimate, or the median of all if that is shorter.
     #[must_use]
     pub fn session(&self) -> Duration {
         let own = u32::try_from(self.own_session().as_secs()).unwrap_or(u32::MAX);
         let mut all: Vec<u32> = self.heard_s.iter().map(|(_, session_s)| *session_s).collect();
         all.push(own);
         all.sort_unstable();
-        Duration::from_secs(u64::from(all[all.len() / 2])).clamp(SESSION_MIN, SESSION_MAX)
+        Duration::from_secs(u64::from(all[all.len() / 2].min(own))).clamp(SESSION_MIN, SESSION_MAX)
     }
 
     /// Adds a size sample: the `rank`-th closest node to a key is `share` of the ID space away.

@@ -16,6 +16,11 @@ use crate::cluster::{Census, Changes, Leaf, Topology};
 
 /// The number of exchanges for which a depth change must stay due before it applies.
 const DWELL_EXCHANGES: u32 = 3;
+/// The longest such wait, which a calm network would otherwise stretch to a quarter of an hour.
+const DWELL_MAX: Duration = Duration::from_secs(120);
+/// The exchanges for which a peer's report counts, so that it lasts until the next from its region.
+const REPORT_EXCHANGES: u32 = 2 * SIBLING_TURN as u32;
+const REPORT_LIFETIME_MIN: Duration = Duration::from_secs(600);
 /// One in this many exchanges goes to the sibling region.
 const SIBLING_TURN: u64 = 4;
 /// The fraction of a mean session for which a new member is a spare.
@@ -84,12 +89,16 @@ impl<P: Locator, V: Value> Dht<P, V> {
 
     /// Updates the depth and promotes spares. Runs at each exchange.
     pub(super) fn maintain_cluster(&mut self, now: Now) {
-        let dwell = self.intervals().exchange * DWELL_EXCHANGES;
+        let exchange = self.intervals().exchange;
+        let dwell = (exchange * DWELL_EXCHANGES).min(DWELL_MAX);
         let Some(topology) = &mut self.topology else { return };
+        topology.expire((exchange * REPORT_EXCHANGES).max(REPORT_LIFETIME_MIN), now.mono);
         let depth = topology.depth().unwrap_or(0);
         let census = Census {
             members: self.table.sharing(depth) + 1,
             near: self.table.sharing(depth + 1) + 1,
+            is_sibling_empty: self.table.sharing(depth.saturating_sub(1))
+                == self.table.sharing(depth),
             network: self.estimates.size().map_or(0, |size| size as usize),
         };
         if topology.decide(census, dwell, now.mono).is_some() {

@@ -180,7 +180,7 @@ impl Intervals {
         let stale = within(s * Self::STALE_SHARE, 20.0, 7_200.0);
         let exchange = s / (4.0 * config.k.max(1) as f64);
         Self {
-            exchange: within(exchange, 4.0, 60.0),
+            exchange: within(exchange, 4.0, 300.0),
             probe: within(stale.as_secs_f64() / entries.max(1) as f64, 0.5, 100.0),
             stale,
             refresh: within(s / 50.0, 10.0, 600.0),

@@ -17,6 +17,10 @@ pub trait Locator: Clone + fmt::Debug + PartialEq {
     fn group(&self) -> Option<u64>;
     /// Returns the encoded size in bytes.
     fn wire_len(&self) -> usize;
+    /// Returns whether two locations of one node belong to the same run of it.
+    fn is_same_run(&self, _other: &Self) -> bool {
+        true
+    }
 }
 
 impl Locator for Reach {
@@ -26,6 +30,10 @@ impl Locator for Reach {
 
     fn wire_len(&self) -> usize {
         super::wire::reach_len(self)
+    }
+
+    fn is_same_run(&self, other: &Self) -> bool {
+        self.instance == other.instance
     }
 }
 

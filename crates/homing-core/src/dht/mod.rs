@@ -152,6 +152,9 @@ impl<P: Locator, V: Value> Dht<P, V> {
 
     /// Processes an input and queues the resulting outputs.
     pub fn handle(&mut self, now: Now, input: DhtInput<P, V>) {
+        if let DhtInput::Message { from: contact, .. } | DhtInput::Moved { contact } = &input {
+            self.notice_restart(contact, now);
+        }
         match input {
             DhtInput::Message { from, message } if from.id == self.me.id => drop(message),
             DhtInput::Message { from, message } if message.body.is_answer() => {

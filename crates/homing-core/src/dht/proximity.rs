@@ -1,6 +1,6 @@
 //! Proximity neighbour selection by random sampling (Rhea et al., USENIX ATC 2004 §4.4).
 //!
-//! A random spare is pinged and replaces a contact in its bucket if it is at least 10 % faster.
+//! At each refresh, a random spare is pinged and replaces a contact in its bucket if it is at least 10 % faster.
 //! Long-lived contacts are more valuable than fast ones (Kademlia §2.2), and a nearby attacker must
 //! not take over the table. So at most [`SWAP_SHARE`] of a bucket is replaced per hour, youngest
 //! first, and siblings are never replaced.

@@ -1,8 +1,8 @@
 //! Periodic maintenance: leafset exchange, probes, refresh, value sync, republishing and expiry.
 //!
-//! Following Rhea et al. (USENIX ATC 2004), failures never trigger traffic. Intervals are jittered
-//! and scale with the session estimate ([`super::config::Intervals`]). All pings are sent from
-//! here.
+//! Following Rhea et al. (USENIX ATC 2004), a failure triggers no more than a ping of the suspect.
+//! Intervals are jittered and scale with the session estimate ([`super::config::Intervals`]). All
+//! pings are sent from here.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -27,14 +27,15 @@ const VERIFY_JOINING: Duration = Duration::from_millis(50);
 const VERIFY_STEADY: Duration = Duration::from_millis(500);
 /// How long after startup a node counts as joining.
 pub(super) const JOINING: Duration = Duration::from_secs(60);
-/// How soon a passive node checks a suspect contact, which may be its only server.
-const PROBE_PASSIVE: Duration = Duration::from_secs(2);
+/// How soon a suspect contact is checked. A calm network probes every 100 s, and would take minutes
+/// to notice that it is calm no longer. The suspect may also be a passive node's only server.
+const PROBE_SUSPECT: Duration = Duration::from_secs(2);
 /// How often a passive node looks at the timers whose work it skips.
 const SKIPPED: Duration = Duration::from_secs(120);
 /// Suspect contacts pinged per probe tick.
 const SUSPECTS_PER_TICK: usize = 2;
 /// The number of siblings probed per exchange is k divided by this value.
-const SIBLINGS_SHARE: usize = 5;
+const SIBLINGS_SHARE: usize = 10;
 /// How many of a value's closest holders offer it to a newcomer.
 const HANDOFF_HOLDERS: usize = 2;
 /// Refreshes right after joining, one per second.
@@ -118,9 +119,9 @@ impl<P: Locator, V: Value> Dht<P, V> {
     }
 
     pub(super) fn hasten_probe(&mut self, now: Now) {
-        if self.passive && self.table.entries().iter().any(|e| e.failures > 0) {
+        if self.table.entries().iter().any(|e| e.failures > 0) {
             let at = self.timers.0[Timer::Probe as usize];
-            self.timers.set(Timer::Probe, at.min(now.mono.after(PROBE_PASSIVE)));
+            self.timers.set(Timer::Probe, at.min(now.mono.after(PROBE_SUSPECT)));
         }
     }
 
@@ -147,6 +148,9 @@ impl<P: Locator, V: Value> Dht<P, V> {
             }
             Timer::Refresh => {
                 self.refresh(now);
+                if self.config.proximity {
+                    self.sample(now);
+                }
                 if self.fill_rounds > 0 { Duration::from_secs(1) } else { every.refresh }
             }
             Timer::Sync => {
@@ -172,7 +176,7 @@ impl<P: Locator, V: Value> Dht<P, V> {
             }
             Timer::Heal => {
                 self.probe_evicted(now);
-                PARTITION_PROBE_INTERVAL
+                PARTITION_PROBE_INTERVAL.max(every.exchange)
             }
         }
     }
@@ -325,9 +329,40 @@ impl<P: Locator, V: Value> Dht<P, V> {
         self.offer(contact, mine, now);
     }
 
+    /// Treats a contact's new run as a death and an arrival. An agent keeps its ID when its host is
+    /// replaced, but not its replicas, and it is often back before a probe has missed it. A fleet
+    /// on spot instances would look calm while it lost every copy of a value.
+    /// Test: `a_value_outlives_a_restart_of_every_replica`.
+    pub(super) fn notice_restart(&mut self, contact: &Contact<P>, now: Now) {
+        let known = self.table.entry(&contact.id);
+        if known.is_none_or(|known| known.contact.place.is_same_run(&contact.place)) {
+            return;
+        }
+        self.table.relocate(contact);
+        self.count_death(&contact.id, now);
+        if self.table.is_sibling(&contact.id) {
+            self.on_new_sibling(contact, now);
+        }
+    }
+
+    fn count_death(&mut self, peer: &NodeId, now: Now) {
+        self.estimates.on_death(peer);
+        if let Some(topology) = &mut self.topology {
+            topology.forget(id_prefix(peer));
+        }
+        // These timers were set for the churn that was known then.
+        let every = self.intervals();
+        for (timer, interval) in [(Timer::Exchange, every.exchange), (Timer::Sync, every.sync)] {
+            let at = self.timers.0[timer as usize];
+            if at < Mono::MAX {
+                self.timers.set(timer, at.min(now.mono.after(interval)));
+            }
+        }
+    }
+
     // ---- probes
 
-    /// Evicts dead contacts, then pings suspects, the stalest entry and one spare.
+    /// Evicts dead contacts, then pings suspects and the stalest entry.
     fn probe(&mut self, stale: Duration, now: Now) {
         self.evict_dead(now);
         let suspects: Vec<_> = self
@@ -355,9 +390,6 @@ impl<P: Locator, V: Value> Dht<P, V> {
         if let Some(contact) = stalest {
             self.ping(contact, Purpose::Probe, now);
         }
-        if self.config.proximity {
-            self.sample(now);
-        }
     }
 
     fn evict_dead(&mut self, now: Now) {
@@ -365,7 +397,7 @@ impl<P: Locator, V: Value> Dht<P, V> {
             if let Some(contact) = self.table.evict(&id) {
                 self.remember_evicted(contact);
             }
-            self.estimates.death();
+            self.count_death(&id, now);
             self.stats.evicted += 1;
             self.suspect(&id, now);
             let bucket = self.table.bucket_of(&id);
@@ -569,7 +601,7 @@ impl<P: Locator, V: Value> Dht<P, V> {
     pub(super) fn react(&mut self, peer: &NodeId, now: Now) {
         let bucket = self.table.bucket_of(peer);
         self.table.evict(peer);
-        self.estimates.death();
+        self.estimates.on_death(peer);
         self.stats.evicted += 1;
         let target = self.random_in_bucket(bucket);
         self.start(None, Goal::Fill, target, Vec::new(), Class::Maintenance, now);

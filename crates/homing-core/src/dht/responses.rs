@@ -15,7 +15,7 @@ use super::{Dht, Recovery};
 
 /// The number of dead siblings reported to peers.
 const SUSPECTED_MAX: usize = 16;
-/// How long a dead sibling is reported: two exchanges at the slowest pace.
+/// How long a dead sibling is reported, unless two exchanges take longer.
 const SUSPECT_TIME: Duration = Duration::from_secs(120);
 
 impl<P: Locator, V: Value> Dht<P, V> {
@@ -167,7 +167,8 @@ impl<P: Locator, V: Value> Dht<P, V> {
 
     /// Expires suspicions, so that a node that returns can be admitted again.
     pub(super) fn expire_suspicions(&mut self, now: Now) {
-        self.suspected.retain(|(_, at)| now.mono.since(*at) < SUSPECT_TIME);
+        let kept = SUSPECT_TIME.max(2 * self.intervals().exchange);
+        self.suspected.retain(|(_, at)| now.mono.since(*at) < kept);
     }
 
     pub(super) fn is_suspected(&self, prefix: u64) -> bool {

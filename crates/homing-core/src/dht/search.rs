@@ -128,14 +128,12 @@ impl<P: Locator, V: Value> Dht<P, V> {
     /// Looks for a value locally, then in the network.
     pub(super) fn find_value(&mut self, id: CommandId, slot: Slot, now: Now) {
         let here = self.held_here(&slot, now);
-        let is_moving = matches!(slot.kind, Kind::Reference | Kind::Bound);
-        if !here.is_empty() && slot.kind != Kind::Name && !is_moving {
+        if !here.is_empty() && matches!(slot.kind, Kind::Agent | Kind::Address) {
             return self.finish(id, Outcome::Values(here), Report::default());
         }
-        // References change, so the local copy counts as only one replica.
-        let voice = if is_moving { here } else { Vec::new() };
+        // References change and names gain claimants, so the local copy counts as only one replica.
         let goal = Goal::Find(slot);
-        self.start_with_values(Some(id), goal, slot.key, Vec::new(), Class::Command, voice, now);
+        self.start_with_values(Some(id), goal, slot.key, Vec::new(), Class::Command, here, now);
     }
 
     pub(super) fn put(

@@ -53,6 +53,14 @@ impl Fleets {
             || self.fleets.get(&id).is_some_and(|f| f.had_seed || now.mono < f.handover_ends)
     }
 
+    /// Returns the same of a seed that all members link to. Seeds that are ordinary members differ
+    /// from token to token, so links to them need not hold the fleet together.
+    pub(crate) fn expects_hub(&self, now: Now, id: FleetId) -> bool {
+        let is_hub =
+            |seed| self.is_carrying_seed(id, seed) || self.peers[&seed].administers.contains(&id);
+        self.seeds_of(id).any(is_hub) || (!self.has_seed(id) && self.expects_seed(now, id))
+    }
+
     /// Lists the connected peers that count as seeds.
     pub fn seeds(&self) -> impl Iterator<Item = NodeId> {
         self.hubs.iter().copied().filter(|node| self.peers.get(node).is_some_and(|p| p.info.seed))

@@ -145,6 +145,8 @@ pub const RING_CANDIDATES_MAX: usize = 12;
 pub const STAND_INS_MIN: usize = 5;
 /// The stand-ins of the largest fleet. They fit into one message.
 pub const STAND_INS_MAX: usize = PAGE_MEMBERS_MAX;
+/// The stand-ins in a token without a relay. A member stays linked to each, for 3 kB a minute.
+pub const TOKEN_STAND_INS: usize = 3;
 /// The members for which a large fleet gets one more stand-in.
 pub const MEMBERS_PER_STAND_IN: usize = 256;
 /// How long a relay collects changes before it chooses stand-ins, or tells a member of them.

@@ -306,8 +306,8 @@ impl Fleets {
 
     pub(super) fn is_full(&self, id: FleetId) -> bool {
         let fleet = &self.fleets[&id];
-        let keeps_all = (self.public || fleet.administered || self.stands_in(id))
-            && self.membership_count() < MEMBERS_MAX;
+        let is_asked = self.public || fleet.administered || self.stands_in(id) || !self.has_carrier;
+        let keeps_all = is_asked && self.membership_count() < MEMBERS_MAX;
         let exempt = self.pinned.len() + fleet.replica_count();
         !keeps_all && fleet.directory.len() >= MEMBERS_CACHED_MAX + exempt
     }

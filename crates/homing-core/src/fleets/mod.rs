@@ -80,6 +80,7 @@ pub use offers::Callers;
 pub use queries::Need;
 pub use relays::{RelayCandidates, stored_relay_candidates};
 pub use rows::stored_memberships;
+pub(crate) use stand_ins::choose_for_token;
 pub use stand_ins::return_spread;
 pub use status::Status;
 use wire::{Exchange, FleetMessage};
@@ -139,6 +140,8 @@ pub struct Fleets {
     lists_due: Deadlines<(FleetId, NodeId)>,
     /// Whether this agent may have missed a removal, and so cannot stand in yet.
     is_catching_up: bool,
+    /// Whether a relay or a registry holds the roster. Otherwise new members ask this agent for it.
+    has_carrier: bool,
     /// When the store was created or copied back.
     stored_since: Wall,
     started: Mono,
@@ -335,6 +338,7 @@ impl Fleets {
             choices_due: Deadlines::default(),
             lists_due: Deadlines::default(),
             is_catching_up: false,
+            has_carrier: true,
             stored_since: Wall(0),
             started: now.mono,
             next_round: now.mono.after(ROUND),
@@ -346,6 +350,10 @@ impl Fleets {
     /// Says whether this agent may have missed a removal.
     pub(crate) fn set_catching_up(&mut self, is_catching_up: bool) {
         self.is_catching_up = is_catching_up;
+    }
+
+    pub(crate) fn set_has_carrier(&mut self, has_carrier: bool) {
+        self.has_carrier = has_carrier;
     }
 
     /// Returns the next action.

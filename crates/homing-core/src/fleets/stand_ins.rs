@@ -17,7 +17,9 @@ use homing_base::fleet::{FleetId, NoticeId};
 use homing_base::{Mono, NodeId, Now, cbor};
 
 use super::directory::Member;
-use super::limits::{CROWD_MIN, HANDOVER, RETURN_PER_MEMBER, RETURN_SPREAD_MAX, STAND_INS_BATCH};
+use super::limits::{
+    CROWD_MIN, HANDOVER, RETURN_PER_MEMBER, RETURN_SPREAD_MAX, STAND_INS_BATCH, TOKEN_STAND_INS,
+};
 use super::rows::Row;
 use super::wire::{Addresses, Exchange, Fellow, StandIns};
 use super::{Fleets, FleetsOutput, Interest};
@@ -35,6 +37,13 @@ pub(super) struct Deposit {
 #[must_use]
 pub fn return_spread(crowd: u32) -> Duration {
     (RETURN_PER_MEMBER * crowd).min(RETURN_SPREAD_MAX)
+}
+
+/// Chooses the members that a token of a fleet without a relay leads to. Gossip gives every member of
+/// such a fleet the roster, so nobody has to be told.
+pub(crate) fn choose_for_token(members: impl Iterator<Item = (NodeId, Addresses)>) -> Vec<NodeId> {
+    let candidates = members.map(|(node, addresses)| Candidate::new(node, &addresses));
+    choice::rank(candidates.collect()).take(TOKEN_STAND_INS).collect()
 }
 
 impl Fleets {

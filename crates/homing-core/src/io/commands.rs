@@ -199,6 +199,8 @@ pub enum Command {
     SetCard(Option<CardRef>),
     /// Publishes the record under a new sequence, so that peers drop what they have cached with it.
     RenewRecord,
+    /// Replaces the addresses that the setting `public_address` stands for.
+    SetPublicAddresses(Vec<std::net::SocketAddr>),
     /// Tells peers that this agent takes no new calls, or takes them again.
     SetDraining(bool),
     /// Tells peers which of the services in the record have a target that is down.

@@ -18,6 +18,8 @@ pub struct LinkUp {
     pub remote: InstanceId,
     /// The local endpoint that carries the link.
     pub door: Door,
+    /// The peer's UDP address, unless the link begins on a relay.
+    pub address: Option<SocketAddr>,
 }
 
 /// One of a node's endpoints; untrusted peers see only the front door.

@@ -18,6 +18,7 @@ mod tests;
 pub(crate) mod window;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 
 pub(crate) use homing_base::rate;
 use homing_base::{InstanceId, Mono, NodeId, Seq};
@@ -37,6 +38,7 @@ pub(crate) struct Link {
     /// The endpoint key that the transport authenticated.
     pub remote: InstanceId,
     pub door: Door,
+    pub dial_back: DialBack,
     /// Whether the link ends at our main door (or our only door).
     pub local_main: bool,
     pub up_at: Mono,
@@ -101,6 +103,17 @@ pub(crate) struct Introduction {
     pub offered: Option<Box<Candidates>>,
 }
 
+/// What the two sides of a link see of each other's addresses.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct DialBack {
+    /// Where this agent sees the peer, if the link began on a direct path.
+    pub theirs: Option<SocketAddr>,
+    /// Where the peer says that it sees this agent.
+    pub ours: Option<SocketAddr>,
+    /// When this agent last dialled the peer back.
+    pub served_at: Option<Mono>,
+}
+
 /// The state last sent over a link, kept to avoid repeats.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LastSent {
@@ -121,6 +134,7 @@ impl Link {
             dial: up.dial,
             remote: up.remote,
             door: up.door,
+            dial_back: DialBack { theirs: up.address, ..DialBack::default() },
             local_main,
             up_at: now,
             proven: None,

@@ -27,7 +27,8 @@ fn endpoint(n: u8) -> InstanceId {
 
 fn link(id: u64, dial: Option<u64>, remote: u8) -> Link {
     let (link, remote, dial) = (LinkId(id), endpoint(remote), dial.map(DialId));
-    let mut link = Link::new(at(0), LinkUp { link, dial, remote, door: Door::Main }, true);
+    let mut link =
+        Link::new(at(0), LinkUp { link, dial, remote, door: Door::Main, address: None }, true);
     link.proven = Some(PeerIdentity {
         peer: peer(2),
         instance: remote,

@@ -46,6 +46,7 @@ fn settings() -> Settings {
         public_relays: Vec::new(),
         is_sandboxed: false,
         may_have_moved: false,
+        is_dht_open: false,
         token_relays: Default::default(),
         own_relay: None,
     }

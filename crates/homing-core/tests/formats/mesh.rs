@@ -11,7 +11,7 @@ use homing_core::introductions::{Found, IntroductionMessage, Request, Search, St
 use homing_core::key_checks::KeyMessage;
 use homing_core::message::{
     ByeReason, Candidates, EchoReply, EndpointProof, Hello, LookupKey, LookupRequest,
-    LookupResponse, MESH_VERSION, Network, Refusal, Sought, TrustSync,
+    LookupResponse, MESH_VERSION, Network, Refusal, Socket, Sought, TrustSync,
 };
 use homing_core::ports::wire::{ForwarderReady, Ipv4Endpoint, Offer, PortMessage, Ready};
 use proptest::prelude::*;
@@ -55,6 +55,7 @@ fn hello(proof: Option<Vec<u8>>) -> Message {
         certificates: None,
         early: None,
         pace: None,
+        seen: None,
     })
 }
 
@@ -86,6 +87,7 @@ fn messages() -> Vec<(&'static str, Message)> {
         certificates: None,
         early: None,
         pace: None,
+        seen: None,
     };
     let request = Request {
         fleet: homing_base::fleet::FleetId(IdentityKey::from_seed([2; 32]).public()),
@@ -123,6 +125,7 @@ fn messages() -> Vec<(&'static str, Message)> {
     let draining = homing_core::availability::AvailabilityMessage { version: 2, availability };
     let port = |word: PortMessage| Message::Port(word.encode());
     let place = Ipv4Endpoint { ip: [203, 0, 113, 7], port: 41_641 };
+    let plain = bare.clone();
     vec![
         ("hello", Message::Hello(bare)),
         ("hello with everything", hello(Some(proof()))),
@@ -151,6 +154,9 @@ fn messages() -> Vec<(&'static str, Message)> {
         ("ping", Message::Ping(1)),
         ("pong", Message::Pong(u64::MAX)),
         ("pace", Message::Pace(7_800)),
+        ("hello: seen", Message::Hello(Hello { seen: Some(Socket(sockets()[0])), ..plain })),
+        ("dial back", Message::DialBack(4_433)),
+        ("reached", Message::Reached(Socket(sockets()[0]))),
         ("echo", Message::Echo(500)),
         ("echo reply", Message::EchoReply(EchoReply { token: 500, refused: None })),
         ("echo reply: refused", Message::EchoReply(EchoReply { token: 500, refused })),

@@ -36,6 +36,11 @@ pub trait Daemon: Sync {
     async fn join_with(&self, token: String) -> Result<Fleet, ApiError> {
         self.join(&JoinFleet { token, ephemeral: false }).await
     }
+    /// Lists where a token of a fleet without a relay leads, besides this agent's ticket.
+    #[doc(hidden)]
+    async fn token_hosts(&self, _fleet: &Name) -> Result<Vec<String>, ApiError> {
+        Ok(Vec::new())
+    }
     /// Lists its local names for peers.
     async fn names(&self) -> Result<Vec<AliasEntry>, ApiError> {
         Ok(Vec::new())
@@ -112,6 +117,13 @@ macro_rules! implement_daemon {
 
             async fn join(&self, request: &JoinFleet) -> Result<Fleet, ApiError> {
                 self.join_fleet(request).await
+            }
+
+            async fn token_hosts(
+                &self,
+                fleet: &homing_base::Name,
+            ) -> Result<Vec<String>, ApiError> {
+                Ok($crate::token_hosts(fleet, self.peer_status(None).await?))
             }
 
             async fn names(&self) -> Result<Vec<homing_api::peers::AliasEntry>, ApiError> {

@@ -37,7 +37,7 @@ pub struct DhtConfig {
     pub alpha: usize,
     /// How often this agent republishes its record; at least 60 s. Default 1 h.
     pub republish: Duration,
-    /// How long other agents' records are stored. The default and maximum is 24 h.
+    /// How long a record outlasts its agent. The default and maximum is 24 h.
     pub expiry: Duration,
 }
 

@@ -42,6 +42,7 @@ keys! {
     "name" Text "" "the agent's name, a DNS label such as my-agent";
     "identity" Text "" "path of the key file; unset: identity.json in the home directory";
     "listen" Text "" "address for QUIC (UDP) and lanes (TCP), such as 0.0.0.0:41641; unset: any free port";
+    "public_address" Text "" "HOST:PORT at which other networks reach this agent; unset: learnt from peers";
     "relays" List "" "relay URLs printed by `homing relay serve`, or `public`";
     "peers" List "" "peers to join through: tickets or ADDRESS@HOST:PORT";
     "ephemeral" Bool "false" "join fleets as a member that disappears from lists soon after it stops";
@@ -82,11 +83,12 @@ keys! {
     "dht.decide" Bool "false" "choose the mode from measured size and churn; only for the dht.network_key agent";
     "dht.decide_after_seconds" Number "600" "how long a condition must persist before the mode changes, 10 to 86400";
     "dht.cluster_size" Number "64" "number of members above which a cluster splits, 8 to 256";
-    "dht.server" Text "auto" "serve others: auto (when publicly reachable), always, never";
+    "dht.server" Text "auto" "serve others: auto (once peers have reached it), always, never";
+    "dht.open" Bool "false" "in a fleet without a relay, share the DHT and members' addresses with outsiders";
     "dht.k" Number "20" "replication factor and bucket size";
     "dht.alpha" Number "3" "requests in flight per lookup, 1 to 10";
     "dht.republish_interval_seconds" Number "3600" "how often this agent republishes its record, 60 or more";
-    "dht.expiry_seconds" Number "86400" "how long other agents' records are stored, at most 86400";
+    "dht.expiry_seconds" Number "86400" "how long a record outlasts its agent, 60 to 86400";
     "attest.respond" Bool "true" "answer attestation challenges from trusted peers";
     "attest.tcti" Text "" "how to reach the TPM, such as swtpm:port=2321; unset: $TPM2TOOLS_TCTI or device:/dev/tpmrm0";
     "attest.tpm_authorities" List "" "files with the CA certificates of trusted TPM manufacturers";
@@ -154,7 +156,7 @@ keys! {
     "registry.title" Text "Homing registry" "the registry's title in catalogues";
     "registry.peers" List "" "URLs of registries to copy and search without joining them";
     "registry.publish" List "" "members of the registry's fleets that anyone may see: tag:TAG, or * for all";
-    "registry.cors_origins" List "" "web origins allowed to read the registry's responses";
+    "registry.cors_origins" List "" "origins that may read the registry's responses, such as vscode-file://vscode-app, or *";
     "registry.allowed_hosts" List "" "Host headers to accept besides localhost, IP addresses and the public URL";
     "registry.trusted_proxies" List "" "addresses or ranges of proxies whose X-Forwarded-For header is trusted";
     "registry.rate_per_second" Number "100" "requests per second per client IP; 0: no limit";

@@ -61,7 +61,7 @@ pub use public::{PublicServers, RelayChoice};
 pub use registry::{RegistryDatabase, RegistrySettings};
 pub use relay::{RelayAccess, RelaySettings};
 pub use saved::SavedFlags;
-pub use settings::Settings;
+pub use settings::{PublicAddress, Settings};
 pub use tun::TunConfig;
 pub use value::{Origin, Setting, Value};
 

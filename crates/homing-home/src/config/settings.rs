@@ -42,6 +42,8 @@ pub struct Settings {
     /// The UDP address of the main endpoint. Default: any free port on IPv4 and IPv6, preferring
     /// the previous run's because routers remember mappings.
     pub listen: Option<SocketAddr>,
+    /// Where other networks reach the main endpoint. Default: wherever peers have dialled it.
+    pub public_address: Option<PublicAddress>,
     /// Relays in order of preference. There are no built-in relays.
     pub relays: Vec<RelayRef>,
     /// Peers to join through: tickets, `ADDRESS@HOST:PORT`, `NODE_ID@HOST:PORT` or `HOST:PORT`.
@@ -68,6 +70,8 @@ pub struct Settings {
     pub relay: RelaySettings,
     /// The distributed hash table.
     pub dht: DhtConfig,
+    /// Whether a member without a relay shares the DHT with outsiders. Default `false`.
+    pub is_dht_open: bool,
     /// The audit log.
     pub audit: AuditSettings,
     /// The anchoring settings, or `None` if anchoring is disabled.
@@ -116,7 +120,52 @@ pub struct Settings {
     pub public: PublicServers,
 }
 
+/// The setting `public_address`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PublicAddress {
+    /// An IP address or a DNS name.
+    pub host: String,
+    /// The UDP port.
+    pub port: u16,
+}
+
+impl PublicAddress {
+    /// Reads `HOST:PORT`.
+    ///
+    /// # Errors
+    /// Says what was expected.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let (host, port) = match peer_hint(text) {
+            Ok(PeerHint::Named { peer: None, host, port }) => (host, port),
+            Ok(PeerHint::At { peer: None, direct }) if !direct[0].ip().is_unspecified() => {
+                (direct[0].ip().to_string(), direct[0].port())
+            }
+            _ => (String::new(), 0),
+        };
+        let expected = "expected HOST:PORT, such as 203.0.113.7:41641 or fleet.example.net:41641";
+        if port == 0 { Err(expected.to_owned()) } else { Ok(Self { host, port }) }
+    }
+
+    /// Returns `HOST:PORT` if the host is a DNS name.
+    #[must_use]
+    pub fn name(&self) -> Option<String> {
+        let is_name = self.host.parse::<std::net::IpAddr>().is_err();
+        is_name.then(|| format!("{}:{}", self.host, self.port))
+    }
+}
+
 impl Settings {
+    /// Returns the lifetime to sign into this agent's record. The DHT's replicas hand a record to
+    /// each other, and each copy starts a new clock, so only the signed one can end it everywhere.
+    #[must_use]
+    pub fn signed_lifetime(&self) -> Duration {
+        if self.dht.enabled {
+            self.record_lifetime.min(self.dht.expiry)
+        } else {
+            self.record_lifetime
+        }
+    }
+
     /// Validates all values.
     ///
     /// # Errors
@@ -128,6 +177,7 @@ impl Settings {
         Ok(Self {
             name: layers.maybe("name", spelling::name)?,
             listen: layers.optional("listen")?,
+            public_address: layers.maybe("public_address", PublicAddress::parse)?,
             relays: layers.relays(&public, &audit)?,
             peers: layers.list("peers", peer_hint)?,
             publish_addresses: layers.bool("publish_addresses"),
@@ -139,6 +189,7 @@ impl Settings {
             log: LogConfig { level: layers.one("log.level", log_level)? },
             relay: layers.relay()?,
             dht: layers.dht()?,
+            is_dht_open: layers.bool("dht.open"),
             registry: layers.registry()?,
             gateway: layers.gateway()?,
             dns: layers.dns()?,

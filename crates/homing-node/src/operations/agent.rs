@@ -32,10 +32,10 @@ impl Node {
     /// # Errors
     /// Fails only if the node has stopped.
     pub async fn info(&self) -> Result<Info, ApiError> {
-        let (record, ticket_record, superseded) = self
+        let (record, ticket, direct, superseded) = self
             .query(|agent| {
                 let superseded = agent.superseded_by().is_some();
-                (agent.own_record().cloned(), agent.ticket_record().cloned(), superseded)
+                (agent.own_record().cloned(), ticket_of(agent), agent.addresses(), superseded)
             })
             .await?;
         self.check_key().await?;
@@ -54,9 +54,9 @@ impl Node {
             online: facts.online,
             superseded,
             relays: self.relay_links(),
-            ticket: ticket_record.map(|record| self.ticket_of(&record)),
+            ticket,
             record: record.as_ref().map(record_facts),
-            direct: facts.direct,
+            direct,
             publishes_addresses: facts.publish_direct,
             services: self.shared.exposures.advertised(),
             network: network_of(shared),
@@ -83,18 +83,13 @@ impl Node {
     pub async fn ticket(&self) -> Result<String, ApiError> {
         let deadline = self.now().mono.after(FIRST_RECORD_MAX);
         while self.now().mono < deadline {
-            if let Some(record) = self.query(|agent| agent.ticket_record().cloned()).await? {
-                return Ok(self.ticket_of(&record));
+            if let Some(ticket) = self.query(ticket_of).await? {
+                return Ok(ticket);
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         Err(ApiError::new(Code::Timeout, "this agent has no record yet")
             .hint(format!("see what is missing: {HOMING} doctor")))
-    }
-
-    fn ticket_of(&self, record: &Record) -> String {
-        let direct = self.shared.transport.facts().direct;
-        Ticket { record: record.bytes().to_vec(), direct }.to_string()
     }
 
     pub(super) fn relay_links(&self) -> Vec<RelayLink> {
@@ -149,6 +144,11 @@ impl Node {
             values: self.shared.listed_settings.iter().map(config_value).collect(),
         }
     }
+}
+
+fn ticket_of(agent: &homing_core::Agent) -> Option<String> {
+    let record = agent.ticket_record()?.bytes().to_vec();
+    Some(Ticket { record, direct: agent.addresses() }.to_string())
 }
 
 fn record_facts(record: &Record) -> RecordFacts {

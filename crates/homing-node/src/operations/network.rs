@@ -36,7 +36,7 @@ impl Node {
             global_v6,
             nat: nat(network, global_v4, homing_transport::own_v4()).to_owned(),
             relays: self.relay_links(),
-            direct: self.shared.transport.facts().direct,
+            direct: self.query(homing_core::Agent::addresses).await?,
             peer: diagnosis,
             faults: self.conditions(&[&RELAY_FAULTS[..], &UDP_FAULTS[..]].concat()),
             lanes_open: self.lanes_open(&self.views().await?),

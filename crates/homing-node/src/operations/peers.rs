@@ -56,6 +56,7 @@ impl Node {
             health: self.check_key().await.map(|()| self.health())?,
             tun: shared.tun.as_ref().map(|tun| tun.facts()),
             stand_ins: self.stand_ins().await?,
+            public_name: shared.config.public_address.as_ref().and_then(|it| it.name()),
         })
     }
 
@@ -64,9 +65,14 @@ impl Node {
         self.query(move |agent| {
             let mut all = Vec::new();
             for fleet in agent.fleets(now) {
-                all.extend(fleet.stand_ins.into_iter().map(|(node_id, name)| StandIn {
+                let for_relay = fleet.stand_ins.into_iter().map(|(node, name)| (node, name, None));
+                let for_tokens = agent.token_stand_ins(fleet.ledger.id()).into_iter();
+                let for_tokens =
+                    for_tokens.map(|(node, at)| (node, agent.peer(now, node).name, Some(at)));
+                all.extend(for_relay.chain(for_tokens).map(|(node_id, name, direct)| StandIn {
                     fleet: fleet.ledger.name().to_string(),
                     member: PeerSummary { name, address: Address::of(&node_id), node_id },
+                    direct,
                 }));
             }
             all.sort_by_cached_key(|it| (it.fleet.clone(), it.member.label()));

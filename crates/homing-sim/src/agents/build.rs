@@ -245,6 +245,7 @@ impl Mesh {
             public_relays: Vec::new(),
             is_sandboxed: false,
             may_have_moved: false,
+            is_dht_open: false,
             token_relays: Default::default(),
             own_relay: identity.serves.map(|relay| self.relays[relay.0].reference.clone()),
         }

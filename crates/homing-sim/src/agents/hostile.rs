@@ -92,6 +92,7 @@ impl Hostile {
             certificates: None,
             early: None,
             pace: None,
+            seen: None,
         };
         Message::Hello(hello).encode()
     }

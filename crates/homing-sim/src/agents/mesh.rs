@@ -308,7 +308,7 @@ impl Mesh {
         if let Some(dial) = end.dial {
             run.dials.remove(&dial);
         }
-        let up = LinkUp { link: end.id, dial: end.dial, remote, door: end.door };
+        let up = LinkUp { link: end.id, dial: end.dial, remote, door: end.door, address: None };
         let run = end.run;
         self.live_links.insert(ix);
         self.check_introduction(ix);

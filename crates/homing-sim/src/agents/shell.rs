@@ -106,6 +106,7 @@ impl Mesh {
             | Output::FleetRelays(_)
             | Output::ConfiguredRelays(_)
             | Output::Lan(_)
+            | Output::DialBack { .. }
             | Output::FetchPointer { .. } => {}
             Output::RelayCrowd(crowd) => self.runs[run.0].relay_crowd = crowd,
             Output::ReplicasChanged => self.on_replicas_changed(run),
@@ -375,6 +376,7 @@ impl Mesh {
             Input::Garbage { link }
             | Input::LinkInDoubt { link }
             | Input::LinkAlive { link }
+            | Input::DialledBack { link, .. }
             | Input::LinkCrowded { link } => (4, link.0),
             Input::DialFailed { dial, .. } => (5, dial.0),
             Input::Endpoint(_) => (6, 0),
@@ -400,6 +402,7 @@ impl Mesh {
             | Output::RelayCrowd(_)
             | Output::ConfiguredRelays(_)
             | Output::Lan(_)
+            | Output::DialBack { .. }
             | Output::FetchPointer { .. }
             | Output::Registry { .. }
             | Output::ReplicasChanged

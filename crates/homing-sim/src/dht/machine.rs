@@ -25,6 +25,9 @@ pub(crate) trait Machine: Sized {
     type Value: SimValue;
     type Message;
 
+    /// How long a link stays open after maintenance has used it.
+    const UPKEEP_LINK_IDLE: std::time::Duration = homing_core::limits::DHT_UPKEEP_LINK_IDLE;
+
     fn start(of: &Settings, me: Contact, server: bool, seed: [u8; 32], now: Now) -> Self;
     fn command(&mut self, now: Now, id: CommandId, command: DhtCommand<SimLocator, Self::Value>);
     fn receive(&mut self, now: Now, from: Contact, message: Self::Message);

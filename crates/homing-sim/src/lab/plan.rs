@@ -276,7 +276,7 @@ impl Requirements {
             )
         } else {
             let bytes = expected.upkeep_bytes.max(1.0);
-            let points = (10.0 - 3.0 * (bytes / 10.0).log10()).clamp(0.0, 10.0);
+            let points = (10.0 - 3.0 * (bytes / 100.0).log10()).clamp(0.0, 10.0);
             let overhead = (points, format!("{bytes:.0} bytes of upkeep per agent-second"));
             (
                 expected.failure_below,

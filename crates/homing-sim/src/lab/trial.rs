@@ -77,7 +77,7 @@ pub struct Figures {
     pub latency_p95_ms: f64,
     /// The 99th-percentile latency.
     pub latency_p99_ms: f64,
-    /// Maintenance traffic per agent per second.
+    /// Maintenance bytes that an agent sends per second, with its links. It receives as many.
     pub upkeep_bytes: f64,
     /// Lookup and store traffic per agent per second.
     pub command_bytes: f64,
@@ -317,8 +317,8 @@ impl<'a, M: Machine> Runner<'a, M> {
             latency_p50_ms: summary.latency_ms.p50,
             latency_p95_ms: summary.latency_ms.p95,
             latency_p99_ms: summary.latency_ms.p99,
-            upkeep_bytes: total.per_node_second(total.maintenance_bytes),
-            command_bytes: total.per_node_second(total.command_bytes),
+            upkeep_bytes: total.upkeep_per_node_second(),
+            command_bytes: total.commands_per_node_second(),
             messages: total.per_node_second(total.messages),
             dropped: total.dropped,
             topology_changes: changes,

@@ -18,7 +18,7 @@ use homing_base::{Mono, Now, Wall};
 use queue::Queue;
 pub(crate) use random::Random;
 pub(crate) use trace::{Trace, hex};
-pub(crate) use traffic::Traffic;
+pub(crate) use traffic::{KEEP_ALIVE_BYTES_PER_SECOND, LINK_BYTES, Traffic};
 
 /// A network of nodes that runs in a [`World`].
 pub(crate) trait Model: Sized {

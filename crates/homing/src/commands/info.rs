@@ -9,6 +9,7 @@ use homing_api::dht::DhtBrief;
 use homing_api::keys::KeyCertificate;
 use homing_api::network::NetworkFacts;
 use homing_api::{ApiError, Code, HOMING};
+use homing_control::problem::silence::Addresses;
 use homing_node::home::Home;
 use homing_node::identity_file;
 use serde::Serialize;
@@ -48,6 +49,11 @@ pub(crate) async fn run(session: &Session, args: &InfoArgs) -> Outcome {
         let text = if args.code { code.as_deref().ok_or_else(no_code)? } else { ticket };
         if !session.out.format.is_json() {
             crate::output::print(&format!("{text}\n"));
+            if let Some(note) =
+                text.parse().ok().and_then(|it| Addresses::ticket_note("ticket", &it))
+            {
+                session.out.advise(&note);
+            }
             return Ok(OK);
         }
     }

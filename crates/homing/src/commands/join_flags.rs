@@ -339,8 +339,9 @@ fn why_unanswered(token: &Token) -> String {
 
 /// Returns where a token without a relay leads.
 pub(super) fn direct_addresses(token: &Token) -> Option<Addresses> {
-    let all = token.peers.iter().flat_map(|ticket| ticket.direct.iter().copied());
-    Addresses::new(all).filter(|_| token.relays.is_empty())
+    let all = token.peers.iter().flat_map(|ticket| &ticket.direct).map(ToString::to_string);
+    let hosts = token.hosts.iter().filter_map(|host| host.rsplit('@').next()).map(str::to_owned);
+    Addresses::new(all.chain(hosts)).filter(|_| token.relays.is_empty())
 }
 
 /// Formats the lines that confirm a join and say what it opens.

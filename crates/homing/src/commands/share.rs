@@ -11,6 +11,7 @@ use homing_api::trust::ServiceLimits;
 use homing_api::{ApiError, HOMING};
 use homing_base::Service;
 use homing_base::permit::describe_limits;
+use homing_control::problem::silence::Addresses;
 use homing_home::flags::RequireArgs;
 use homing_system::spelling;
 
@@ -117,6 +118,9 @@ async fn lend(session: &Session, service: Service, args: &ShareArgs) -> Outcome 
         terms(&new.share)
     ));
     session.out.value(&new, &new.line);
+    if let Some(note) = Addresses::ticket_note("line", &spelling::share_ticket(&new.line)?.ticket) {
+        session.out.advise(&note);
+    }
     Ok(OK)
 }
 

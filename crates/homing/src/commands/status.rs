@@ -156,7 +156,8 @@ fn table(overview: &Overview) -> String {
     for members in status.stand_ins.chunk_by(|a, b| a.fleet == b.fleet) {
         let names: Vec<_> = members.iter().map(|it| it.member.label()).collect();
         let fleet = &members[0].fleet;
-        text.push_str(&format!("stand-ins for the relay of {fleet}: {}\n", names.join(", ")));
+        let role = if members[0].direct.is_some() { "in new tokens" } else { "for the relay" };
+        text.push_str(&format!("stand-ins {role} of {fleet}: {}\n", names.join(", ")));
     }
     if !dht_only.is_empty() {
         let nodes = words::count(dht_only.len(), "node");

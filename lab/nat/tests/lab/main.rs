@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, clippy::print_stdout, clippy::print_stderr)]
 
 mod choices;
+mod clouds;
 mod containers;
 mod detours;
 mod diagnosis;
@@ -65,6 +66,7 @@ fn main() -> ExitCode {
         random::SCENARIOS,
         fleets::SCENARIOS,
         stand_ins::SCENARIOS,
+        clouds::SCENARIOS,
         public::SCENARIOS,
         leases::SCENARIOS,
         names::SCENARIOS,

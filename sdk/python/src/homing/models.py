@@ -3388,7 +3388,7 @@ class Spender(Model):
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
 class StandIn(Model):
-    """A member that answers for a fleet's relays while they are away."""
+    """A member that answers for a fleet's relays while they are away, or for its founder."""
 
     fleet: str
     """The name of the fleet."""
@@ -3398,6 +3398,8 @@ class StandIn(Model):
     """Its address."""
     node_id: str
     """Its node ID."""
+    direct: str | None = None
+    """In a fleet without a relay, the UDP address that new tokens have for it."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -3435,6 +3437,8 @@ class Status(Model):
     """The network interface, when there is one."""
     stand_ins: list[StandIn] = dataclasses.field(default_factory=list)
     """The members that answer for the relays of this agent's fleets while those are away."""
+    public_name: str | None = None
+    """The setting `public_address`, if it is a DNS name, which new tokens then carry."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)

@@ -13,7 +13,7 @@ use crate::io::{Door, Event, LinkId, LinkUp, Reach};
 use crate::limits::{LINKS_PER_PEER_MAX, LINKS_STRANGERS_MAX, LINKS_UNPROVEN_MAX};
 use crate::links::hello::{self, HelloError};
 use crate::links::{Link, PeerIdentity};
-use crate::message::{ByeReason, Hello, MESH_VERSION, Message};
+use crate::message::{ByeReason, Hello, MESH_VERSION, Message, Socket};
 use crate::records::cache::Freshness;
 
 /// Returns the `Hello` for an ordinary link of the main door, once this agent has a record.
@@ -31,6 +31,7 @@ pub(crate) fn own_hello(state: &State) -> Option<Hello> {
         certificates: Some(true),
         early: Some(true),
         pace: super::pace::to_announce(state),
+        seen: None,
     })
 }
 
@@ -81,6 +82,7 @@ impl Context<'_, Connections> {
         let Some(mut hello) = own_hello(self) else { return };
         hello.proof.take_if(|_| !link.local_main);
         hello.dht.take_if(|_| is_for_inquiry);
+        hello.seen = link.dial_back.theirs.map(Socket);
         hello.brief = (brief && link.dial.is_some()).then_some(true);
         let (sequence, peer) = (record.sequence, link.peer());
         if let Some(link) = self.link_mut(id) {
@@ -157,6 +159,7 @@ impl Context<'_, Connections> {
             }
             link.liveness.on_answer(now.mono, now.mono.since(link.up_at));
             link.place = Some(Reach::of(&record));
+            link.dial_back.ours = hello.seen.map(|seen| seen.0);
             link.software = hello.software.as_deref().map(hello::software);
         }
         let public = hello.public == Some(true);

@@ -26,6 +26,7 @@ use homing_base::{InstanceId, Mono, NodeId, Record, RelayRef, Wall};
 
 use super::change::Change;
 use super::context::{Context, Part};
+use super::privacy;
 use super::protocols::fleets;
 use super::state::Setup;
 use crate::deadlines::Deadlines;
@@ -399,7 +400,10 @@ impl Context<'_, Connections> {
             // A retired identity has no instance that could tell each of its relays.
             watchers.extend(links.public().filter(|link| !link.watches.contains(&peer)));
         }
-        watchers.retain(|link| Some(link.id) != from && link.peer() != Some(peer));
+        let may_learn = |watcher| {
+            watcher != peer && (record.direct.is_empty() || privacy::may_learn(self, watcher, peer))
+        };
+        watchers.retain(|link| Some(link.id) != from && link.peer().is_none_or(may_learn));
         for id in watchers.into_iter().map(|link| link.id).collect::<Vec<_>>() {
             self.send_record(id, record.bytes());
         }

@@ -1,8 +1,7 @@
 //! This run of the agent: publishes its record, and yields to a newer run of the same identity.
 
+mod addresses;
 mod standby;
-
-use std::net::SocketAddr;
 
 use homing_base::limits::{CARD_URL_BYTES_MAX, SERVICES_MAX};
 use homing_base::record::CardRef;
@@ -18,12 +17,16 @@ use crate::io::floors::{Floors, Subject};
 use crate::io::{Answer, EndpointFacts, Event, Failure, Write};
 use crate::links::hello;
 use crate::records::own::{OwnRecord, OwnRecordOutcome, PendingRecord, inherited_floors};
+use addresses::Addresses;
+pub(crate) use addresses::range;
 use standby::Standby;
 
 /// This run's record and reachability.
 pub(crate) struct Instance {
     pub own: OwnRecord,
+    /// What the transport reports, with the addresses that only peers or the settings know.
     pub facts: Option<EndpointFacts>,
+    addresses: Addresses,
     /// Binds the main door's endpoint to this run; `None` if there is only one door.
     pub main_proof: Option<Vec<u8>>,
     pub stopped: bool,
@@ -57,6 +60,9 @@ impl Instance {
         Self {
             own,
             facts: None,
+            addresses: Addresses::new(
+                !settings.peers.is_empty() || !stored.dht_contacts.is_empty(),
+            ),
             main_proof: (main != instance).then(|| hello::sign_proof(key, instance, main)),
             stopped: false,
             standby: None,
@@ -89,9 +95,10 @@ impl Part for Context<'_, Instance> {
     fn on_change(&mut self, change: &Change) {
         match change {
             Change::Started => self.audit_new_key(),
-            Change::LinkUp { .. } => {
+            Change::LinkUp { link, .. } => {
                 let now = self.now.mono;
-                self.own().own.on_linked(now)
+                self.own().own.on_linked(now);
+                self.note_tester(*link);
             }
             Change::RecordFound { record, .. } if record.node_id() == self.me => {
                 self.on_own_seen(record);
@@ -117,6 +124,7 @@ impl Part for Context<'_, Instance> {
 
     fn tick(&mut self) {
         self.tick_standby();
+        self.review_addresses();
         self.publish_if_due();
         self.finish_draining();
     }
@@ -127,19 +135,15 @@ impl Part for Context<'_, Instance> {
             let is_due = own.due(self.now, &self.key, &self.settings, facts);
             if is_due { own.not_before() } else { own.deadline(self.now) }
         });
-        [publication, self.drain_deadline(), self.standby_deadline()].into_iter().flatten().min()
+        let test = self.instance.addresses.deadline();
+        [publication, test, self.drain_deadline(), self.standby_deadline()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 }
 
 impl Context<'_, Instance> {
-    pub(crate) fn on_facts(&mut self, facts: EndpointFacts) {
-        let old = self.instance.facts.as_ref();
-        let came_online = facts.online && !old.is_some_and(|old| old.online);
-        let moved = old.is_some_and(|old| has_moved(&old.direct, &facts.direct));
-        self.own().facts = Some(facts);
-        self.emit(Change::EndpointChanged { came_online, moved });
-    }
-
     pub(crate) fn set_services(
         &mut self,
         mut services: Vec<Service>,
@@ -292,10 +296,4 @@ fn facts_to_publish(state: &State) -> Option<&EndpointFacts> {
     let facts = state.instance.facts.as_ref().filter(|_| state.is_active())?;
     let begins = !state.settings.takeover || facts.online;
     (begins || state.instance.own.record().is_some()).then_some(facts)
-}
-
-/// Returns whether one address replaced another, which may have broken existing links.
-fn has_moved(old: &[SocketAddr], new: &[SocketAddr]) -> bool {
-    let lacks = |list: &[SocketAddr], other: &[SocketAddr]| other.iter().any(|a| !list.contains(a));
-    lacks(new, old) && lacks(old, new)
 }

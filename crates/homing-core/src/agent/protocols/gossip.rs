@@ -17,6 +17,7 @@ use super::{Budget, Protocol};
 use crate::agent::change::Change;
 use crate::agent::context::{Context, Outcome, Part};
 use crate::agent::lookups::is_answer;
+use crate::agent::privacy;
 use crate::agent::state::{Setup, State};
 use crate::agent::touched::Partners;
 use crate::gossip::{Config, Gossip, GossipInput, GossipOutput, wire};
@@ -31,6 +32,8 @@ pub(crate) struct GossipState {
     /// The peers that the protocol considers connected.
     up: Partners<()>,
     is_leaf: bool,
+    /// Whether it gossiped only with members at the last tick.
+    is_closed: bool,
 }
 
 impl GossipState {
@@ -44,7 +47,7 @@ impl GossipState {
             Box::new(gossip)
         });
         let up = Partners::new(|state, peer| link_to(state, peer).map(|_| ()));
-        Self { machine, up, is_leaf: false }
+        Self { machine, up, is_leaf: false, is_closed: false }
     }
 
     pub(crate) fn view(&self) -> Option<GossipView> {
@@ -155,8 +158,11 @@ impl Context<'_, GossipState> {
 
     /// Decides whether this agent is a leaf, and returns whether that has changed.
     fn review_role(&mut self) -> bool {
-        let has_carrier = self.is_behind_relay() || self.dialer.seeds.iter().any(|it| it.is_public);
-        let is_leaf = has_carrier && is_ordinary_member(self);
+        let is_closed = privacy::is_closed(self);
+        if std::mem::replace(&mut self.own().is_closed, is_closed) != is_closed {
+            self.own().up.touched.everyone = true;
+        }
+        let is_leaf = self.has_carrier() && is_ordinary_member(self);
         std::mem::replace(&mut self.own().is_leaf, is_leaf) != is_leaf
     }
 
@@ -330,7 +336,7 @@ fn link_to(state: &State, peer: NodeId) -> Option<LinkId> {
     } else {
         state.settings.public || is_public || state.is_admitted(peer)
     };
-    may.then_some(link.id)
+    (may && privacy::may_learn_all(state, peer)).then_some(link.id)
 }
 
 /// Returns whether this agent takes no part in gossip because its relay does.

@@ -461,3 +461,18 @@ fn references_are_renewed_and_stored_again_after_steps_of_the_wall_clock() {
         }
     }
 }
+
+#[test]
+fn a_value_outlives_a_restart_of_every_replica() {
+    let mut world = World::new();
+    chain(&mut world, &[1, 2, 3, 4, 5]);
+    world.run_for(secs(30));
+    world.kill(5);
+    for n in 1..=4 {
+        world.kill(n);
+        world.start(n, Settings { peers: vec![hint(n % 4 + 1)], ..dht(n, 2) });
+        world.run_for(secs(10));
+    }
+    client(&mut world, 6, 1);
+    assert_eq!(resolved(&mut world, 6, PeerRef::NodeId(id(5))).record.node_id(), id(5));
+}

@@ -380,6 +380,7 @@ fn a_stranger_may_ask_for_trust_and_for_nothing_else() {
         certificates: None,
         early: None,
         pace: None,
+        seen: None,
     };
     world.inject(1, link, Message::Hello(hello));
     world.log.clear();

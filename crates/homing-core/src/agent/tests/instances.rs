@@ -25,6 +25,7 @@ pub(super) fn hello(record: &Record) -> Message {
         certificates: None,
         early: None,
         pace: None,
+        seen: None,
     })
 }
 

@@ -97,6 +97,7 @@ pub(super) fn settings(n: u8, run: u64) -> Settings {
         public_relays: Vec::new(),
         is_sandboxed: false,
         may_have_moved: false,
+        is_dht_open: false,
         token_relays: Default::default(),
         own_relay: None,
     }
@@ -298,6 +299,7 @@ impl World {
             | Output::Attestation(_)
             | Output::FleetRelays(_)
             | Output::RelayCrowd(_)
+            | Output::DialBack { .. }
             | Output::ConfiguredRelays(_)
             | Output::Lan(_)
             | Output::FetchPointer { .. } => {}
@@ -356,8 +358,9 @@ impl World {
         let key_of = |s: &Settings, d: Door| if d == Door::Main { s.main } else { s.instance };
         let mine = key_of(&self.nodes[&n].settings, from);
         let theirs = key_of(&self.nodes[&to].settings, there);
-        let up = LinkUp { link: here_id, dial: Some(dial), remote: theirs, door: from };
-        let back = LinkUp { link: there_id, dial: None, remote: mine, door: there };
+        let up =
+            LinkUp { link: here_id, dial: Some(dial), remote: theirs, door: from, address: None };
+        let back = LinkUp { link: there_id, dial: None, remote: mine, door: there, address: None };
         let at = self.now.after(DELAY);
         self.push(at, to, to_run, EventKind::Input(Box::new(Input::LinkUp(back))));
         self.push(at, n, run, EventKind::Input(Box::new(Input::LinkUp(up))));
@@ -446,7 +449,7 @@ impl World {
     pub(super) fn stranger(&mut self, n: u8, remote: InstanceId) -> LinkId {
         self.next += 1;
         let link = LinkId(1_000_000 + self.next);
-        let up = LinkUp { link, dial: None, remote, door: Door::Front };
+        let up = LinkUp { link, dial: None, remote, door: Door::Front, address: None };
         self.input(n, Input::LinkUp(up));
         link
     }

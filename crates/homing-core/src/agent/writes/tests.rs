@@ -140,6 +140,7 @@ fn a_link_that_opens_in_an_outage_gets_a_trust_floor_only_once_it_is_saved() {
             certificates: None,
             early: None,
             pace: None,
+            seen: None,
         };
         send(1, Message::Hello(hello))
     };

@@ -45,8 +45,21 @@ fn deaths_shorten_the_estimated_session() {
     let mut estimates = Estimates::new(Mono(0));
     estimates.observe(100, Mono(360_000_000));
     let calm = estimates.own_session();
-    (0..100).for_each(|_| estimates.death());
+    (0..100).for_each(|_| estimates.on_death(&id(1)));
     assert!(estimates.own_session() < calm / 50);
+}
+
+#[test]
+fn young_and_dead_siblings_do_not_hide_the_deaths_that_a_node_has_seen() {
+    let mut estimates = Estimates::new(Mono(0));
+    (1..10).for_each(|n| estimates.on_report(id(n), 3_600));
+    (20..39).for_each(|n| estimates.on_death(&id(n)));
+    assert_eq!(estimates.session(), Duration::from_secs(180));
+
+    let mut estimates = Estimates::new(Mono(0));
+    (1..3).for_each(|n| estimates.on_report(id(n), 60));
+    (1..3).for_each(|n| estimates.on_death(&id(n)));
+    assert_eq!(estimates.session(), Duration::from_secs(1_200));
 }
 
 fn shape(paths: usize) -> LookupParams {

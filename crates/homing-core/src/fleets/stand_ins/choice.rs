@@ -61,10 +61,22 @@ pub(super) fn places(members: usize) -> usize {
 /// Returns the stand-ins, sorted. The `incumbents` keep the places that no candidate can take, so
 /// that a fleet which is switched off host by host does not end with a single one.
 pub(super) fn choose(
-    mut candidates: Vec<Candidate>,
+    candidates: Vec<Candidate>,
     incumbents: impl Iterator<Item = NodeId>,
 ) -> Vec<NodeId> {
     let places = places(candidates.len());
+    let mut chosen: Vec<_> = rank(candidates).take(places).collect();
+    for incumbent in incumbents {
+        if chosen.len() < places && !chosen.contains(&incumbent) {
+            chosen.push(incumbent);
+        }
+    }
+    chosen.sort_unstable();
+    chosen
+}
+
+/// Orders the candidates, best first.
+pub(super) fn rank(mut candidates: Vec<Candidate>) -> impl Iterator<Item = NodeId> {
     let mut sizes = BTreeMap::<Network, usize>::new();
     for candidate in &candidates {
         *sizes.entry(candidate.network).or_default() += 1;
@@ -79,14 +91,7 @@ pub(super) fn choose(
     });
     let mut ranked: Vec<_> = shares.collect();
     ranked.sort_unstable();
-    let mut chosen: Vec<_> = ranked.into_iter().take(places).map(|(.., it)| it.node).collect();
-    for incumbent in incumbents {
-        if chosen.len() < places && !chosen.contains(&incumbent) {
-            chosen.push(incumbent);
-        }
-    }
-    chosen.sort_unstable();
-    chosen
+    ranked.into_iter().map(|(.., it)| it.node)
 }
 
 #[cfg(test)]

@@ -97,6 +97,7 @@ impl<M: Machine> Network<M> {
             started: now.mono,
             stored: now.mono,
             uplink_free: Mono(0),
+            links: Vec::new(),
         };
         self.register(handle, node);
         self.schedule_leave(handle, Lifetimes::draw);

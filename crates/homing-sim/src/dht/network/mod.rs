@@ -1,7 +1,7 @@
 //! The network of DHT nodes behind both the DHT scenarios and `homing lab`.
 //!
-//! A message passes the sender's uplink and may then be lost or delayed. Connection setup is not
-//! modelled, so a request takes one round trip.
+//! A message passes the sender's uplink and may then be lost or delayed. A new link costs its bytes but
+//! no time, so a request takes one round trip.
 
 mod membership;
 mod workload;
@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use homing_base::{Mono, NodeId, Now, Seq, Wall};
 use homing_core::dht::{Class, Mode};
+use homing_core::limits::DHT_LINK_IDLE;
 
 use super::adversary::{LIE_CONTACTS, Liar, Role};
 use super::clusters::Regions;
@@ -20,7 +21,7 @@ use super::report::{Lookup, Miss};
 use super::settings::Settings;
 use super::topology::Location;
 use super::value::Contact;
-use crate::world::{Model, World};
+use crate::world::{KEEP_ALIVE_BYTES_PER_SECOND, LINK_BYTES, Model, World};
 pub(crate) use workload::{Completion, Op};
 
 /// Simulated time between checks for divergence or interruption.
@@ -58,6 +59,8 @@ pub(crate) struct Node<M: Machine> {
     started: Mono,
     stored: Mono,
     uplink_free: Mono,
+    /// Its links with nodes whose handles are lower, and when each closes.
+    links: Vec<(u32, Mono)>,
 }
 
 pub(crate) struct Network<M: Machine> {
@@ -224,7 +227,24 @@ impl<M: Machine> Network<M> {
         self.nodes[node as usize].dht = Some(dht);
     }
 
+    /// Counts what a daemon pays to open the link for a request, or to keep it for longer.
+    fn use_link(&mut self, from: u32, to: u32, class: Class) {
+        let now = self.world.time;
+        let idle = if class == Class::Command { DHT_LINK_IDLE } else { M::UPKEEP_LINK_IDLE };
+        let links = &mut self.nodes[from.max(to) as usize].links;
+        links.retain(|(_, closes)| *closes > now);
+        let open = links.iter().position(|(peer, _)| *peer == from.min(to));
+        let paid_until = open.map_or(now, |at| links.swap_remove(at).1);
+        links.push((from.min(to), paid_until.max(now.after(idle))));
+        let kept = now.after(idle).since(paid_until).as_secs_f64() * KEEP_ALIVE_BYTES_PER_SECOND;
+        let opened = if open.is_none() { LINK_BYTES } else { 0.0 };
+        self.world.traffic.count_link(class, (opened + kept) as u64);
+    }
+
     fn send(&mut self, from: u32, to: u32, class: Class, message: M::Message) {
+        if !M::is_answer(&message) {
+            self.use_link(from, to, class);
+        }
         let bytes =
             self.world.traffic.count_message(class, M::kind(&message), M::wire_len(&message));
         let mut departure = self.world.time;

@@ -193,6 +193,10 @@ impl Machine for Chord {
     type Value = Token;
     type Message = Message;
 
+    /// Chord asks the same few nodes again and again, so a daemon would keep its links for as long
+    /// as that costs less than a new one.
+    const UPKEEP_LINK_IDLE: Duration = Duration::from_secs(220);
+
     fn start(settings: &Settings, me: Contact, _: bool, seed: [u8; 32], now: Now) -> Self {
         let mut rng = Random::from_bytes(seed);
         let (least, most) = INTERVAL;

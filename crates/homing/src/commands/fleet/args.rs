@@ -410,7 +410,8 @@ pub(super) struct InviteArgs {
     /// A relay for the token, which the fleet then lists; may be repeated [default: the fleet's]
     #[arg(long, value_name = "URL")]
     pub(super) relay: Vec<RelayRef>,
-    /// A member to join through; may be repeated [default: this agent, if there is no relay]
+    /// A member to join through, as a ticket or HOST:PORT; may be repeated [default: without a
+    /// relay, this agent and three other members]
     #[arg(long, value_name = "TICKET")]
     pub(super) peer: Vec<String>,
 }

@@ -66,11 +66,14 @@ pub(super) async fn run(context: &Context<'_>, args: InviteArgs) -> Outcome {
         context.advise(&note);
     }
     if let Some(at) = join_flags::direct_addresses(&token) {
-        let rule = at.firewall_rule("that host");
+        let rule = at.firewall_rule("a host");
         context.advise(&format!("note: without a relay, agents join at {}; {rule}", at.list()));
+        if let Some(note) = at.private_note("token", "fleet relay add public") {
+            context.advise(&note);
+        }
     }
     report::unheard(context);
-    if token.relays.is_empty() && token.peers.is_empty() {
+    if token.relays.is_empty() && token.peers.is_empty() && token.hosts.is_empty() {
         output::inform(
             "warning: the token contains no relay or member to connect to. Start this agent before \
              inviting, or pass --relay or --peer.",

@@ -14,7 +14,7 @@ use super::DhtState;
 use super::Purpose;
 use crate::agent::change::Change;
 use crate::agent::context::Context;
-use crate::agent::{dialer, overload};
+use crate::agent::{dialer, overload, privacy};
 use crate::dht::{Contact, DhtCommand, DhtInput, Item, Outcome, Reach, Report};
 use crate::io::LinkId;
 use crate::limits::{DHT_NEWCOMERS_INTERVAL, DHT_NEWCOMERS_MAX, DHT_REJOIN, DHT_ROLE_DELAY};
@@ -43,8 +43,6 @@ pub(super) struct Bootstrap {
     newcomers_at: Option<Mono>,
     /// When the current role became unsuitable.
     pub(super) unsuitable_since: Option<Mono>,
-    /// Whether a peer with a public address has connected to us.
-    pub(super) reached: bool,
 }
 
 impl Bootstrap {
@@ -60,7 +58,6 @@ impl Bootstrap {
             seed_retries: 0,
             newcomers_at: None,
             unsuitable_since: None,
-            reached: false,
         }
     }
 
@@ -87,7 +84,9 @@ impl Context<'_, DhtState> {
         let Some(link) = self.connections.links.link(id).filter(|l| l.dht == Some(true)) else {
             return;
         };
-        let Some(place) = link.place.clone() else { return };
+        let Some(place) = link.place.clone().filter(|_| privacy::may_learn_all(self, peer)) else {
+            return;
+        };
         let persistent = !link.brief;
         let Some(dht) = self.node_mut() else { return };
         let table = dht.machine.table();
@@ -102,7 +101,8 @@ impl Context<'_, DhtState> {
     /// Makes a client join through the peer, if it is a public server on a long-lived link.
     pub(super) fn rejoin_through(&mut self, id: LinkId, peer: NodeId) {
         let link = self.connections.links.link(id).filter(|l| l.dht == Some(true) && !l.brief);
-        let place = link.filter(|_| self.connections.is_public(peer)).and_then(|l| l.place.clone());
+        let is_hub = self.connections.is_public(peer) && privacy::may_learn_all(self, peer);
+        let place = link.filter(|_| is_hub).and_then(|l| l.place.clone());
         if let (Some(place), Some(dht)) = (place, self.node_mut().filter(|dht| !dht.serving)) {
             dht.bootstrap.enqueue(Contact { id: peer, place });
             dht.bootstrap.rejoin = true;

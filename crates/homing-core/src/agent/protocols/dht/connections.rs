@@ -17,13 +17,13 @@ use tracing::debug;
 use super::DhtState;
 use crate::agent::change::Change;
 use crate::agent::context::Context;
-use crate::agent::routes;
+use crate::agent::{privacy, routes};
 use crate::dht::{Body, Class, Contact, DhtInput, Reach, wire};
 use crate::io::{DialTarget, Door, LinkId};
 use crate::limits::{
     DHT_DIAL_TIMEOUT, DHT_DIALS_MAX, DHT_DIALS_OPEN_MAX, DHT_DIALS_QUEUED_MAX, DHT_LINK_IDLE,
     DHT_LINK_SILENCE, DHT_LINKS_INBOUND_MAX, DHT_LINKS_MAX, DHT_QUEUE_MAX, DHT_UNREACHABLE,
-    DHT_UNREACHABLE_MAX,
+    DHT_UNREACHABLE_MAX, DHT_UPKEEP_LINK_IDLE,
 };
 use crate::links::Link;
 use crate::links::redial::Goal;
@@ -34,6 +34,8 @@ pub(super) struct BriefLink {
     sent: Mono,
     /// When the oldest unanswered request was sent.
     pub pending_since: Option<Mono>,
+    /// Whether a lookup or a store has used it. The next one often asks the same nodes.
+    has_served_command: bool,
 }
 
 impl BriefLink {
@@ -42,7 +44,13 @@ impl BriefLink {
     }
 
     fn deadline(&self, link: &Link) -> Mono {
-        let idle_limit = if link.dial.is_some() { DHT_LINK_IDLE } else { 2 * DHT_LINK_IDLE };
+        let idle_limit = if link.dial.is_none() {
+            2 * DHT_LINK_IDLE
+        } else if self.has_served_command || link.dht.is_none() {
+            DHT_LINK_IDLE
+        } else {
+            DHT_UPKEEP_LINK_IDLE
+        };
         let silent = self.pending_since.map_or(Mono::MAX, |at| at.after(DHT_LINK_SILENCE));
         self.used(link).after(idle_limit).min(silent)
     }
@@ -117,7 +125,7 @@ impl Context<'_, DhtState> {
             if expects && class == Class::Command && !self.dht.brief_links.contains_key(&id) {
                 return self.send_request(id, envelope);
             }
-            return self.send_on(id, envelope, expects);
+            return self.send_on(id, envelope, expects.then_some(class));
         }
         if !expects {
             self.counters().dht_undelivered += 1;
@@ -126,19 +134,24 @@ impl Context<'_, DhtState> {
         self.queue_dial(to, envelope, class);
     }
 
-    /// Picks the best link on which the peer has the DHT enabled.
+    /// Picks the best link on which the peer has the DHT enabled, if it may take part.
     fn link_to(&self, peer: NodeId) -> Option<LinkId> {
+        if !privacy::may_learn_all(self, peer) {
+            return None;
+        }
         let links = self.connections.links.of(peer).filter(|l| l.dht.is_some());
         let best = links.max_by_key(|l| (!l.brief, l.is_confirmed(), l.liveness.heard, l.id));
         best.map(|l| l.id)
     }
 
-    fn send_on(&mut self, id: LinkId, message: Message, expects: bool) {
+    /// Sends a message, with its class if it expects an answer.
+    fn send_on(&mut self, id: LinkId, message: Message, request: Option<Class>) {
         let now = self.now;
         let DhtState { brief_links, brief_deadline, .. } = self.own();
         if let Some(brief) = brief_links.get_mut(&id) {
             brief.sent = now.mono;
-            brief.pending_since = brief.pending_since.or(expects.then_some(now.mono));
+            brief.pending_since = brief.pending_since.or(request.map(|_| now.mono));
+            brief.has_served_command |= request == Some(Class::Command);
             let silent = brief.pending_since.map(|at| at.after(DHT_LINK_SILENCE));
             *brief_deadline = brief_deadline.take().into_iter().chain(silent).min();
         }
@@ -259,9 +272,11 @@ impl Context<'_, DhtState> {
     /// Flushes the messages queued for a newly authenticated peer.
     pub(super) fn on_link_up(&mut self, id: LinkId, peer: NodeId) {
         let Some(link) = self.connections.links.link(id) else { return };
-        let (takes_part, sent) = (link.dht.is_some(), link.up_at);
+        let takes_part = link.dht.is_some() && privacy::may_learn_all(self, peer);
         if link.brief {
-            self.own().brief_links.insert(id, BriefLink { sent, pending_since: None });
+            let brief =
+                BriefLink { sent: link.up_at, pending_since: None, has_served_command: false };
+            self.own().brief_links.insert(id, brief);
             self.own().brief_changed = true;
         }
         let Some(dht) = self.node_mut() else { return };
@@ -274,7 +289,7 @@ impl Context<'_, DhtState> {
         }
         dht.enqueue(DhtInput::Connected { peer });
         for message in queued.queue {
-            self.send_on(id, message, true);
+            self.send_on(id, message, Some(queued.class));
         }
     }
 

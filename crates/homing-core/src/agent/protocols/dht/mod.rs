@@ -30,6 +30,7 @@ pub(crate) use self::views::{describe_lookup, view};
 use super::{Budget, Protocol};
 use crate::agent::change::Change;
 use crate::agent::context::{self, Context, Part};
+use crate::agent::privacy;
 use crate::agent::state::{Setup, State};
 use crate::dht::{
     CommandId, Config, Contact, Dht, DhtCommand, DhtInput, DhtOutput, Item, Mode, Outcome, Reach,
@@ -185,7 +186,6 @@ impl Part for Context<'_, DhtState> {
             Change::LinkUp { link, peer } => {
                 self.on_link_up(*link, *peer);
                 self.queue_delegated_record(*peer);
-                self.note_reached(*link);
                 self.meet_server(*link, *peer);
             }
             Change::LinkPromoted { link, peer } => {
@@ -210,6 +210,12 @@ impl Part for Context<'_, DhtState> {
                 let contact = Contact { id: record.node_id(), place: Reach::of(record) };
                 self.with_node(|node| node.enqueue(DhtInput::Moved { contact }));
                 self.queue_delegated_record(record.node_id());
+            }
+            // A member's first link can be older than its membership.
+            Change::ContactAdded(peer) => {
+                for link in self.connections.links.ids_of(*peer) {
+                    self.meet_server(link, *peer);
+                }
             }
             Change::EndpointChanged { .. } => self.review_role(),
             Change::OwnRecordPublished => self.with_node(|node| node.put_soon(now)),
@@ -260,7 +266,9 @@ impl Protocol for Context<'_, DhtState> {
             self.own().brief_changed = true;
         }
         let link = self.connections.links.link(id).filter(|link| link.dht.is_some());
-        let Some(link) = link.filter(|_| node(self).is_some()) else {
+        let Some(link) =
+            link.filter(|_| node(self).is_some() && privacy::may_learn_all(self, peer))
+        else {
             self.counters().dht_ignored += 1;
             return;
         };

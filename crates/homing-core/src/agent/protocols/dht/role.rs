@@ -1,9 +1,9 @@
 //! Decides whether this agent is a DHT server or a client.
 //!
-//! In `auto` mode a public node serves. So does a node that publishes direct addresses, unless they
-//! are all private and it knows public contacts but none has connected to it. A relay-only node
-//! serves while fewer than k directly reachable servers are known. A node starts serving
-//! immediately and stops only after being unsuitable for a minute.
+//! In `auto` mode a public node serves. So does a node that peers have [dialled
+//! back](crate::reachability), unless only its own network has and it knows public contacts. A
+//! relay-only node serves while fewer than k directly reachable servers are known. A node starts
+//! serving immediately and stops only after being unsuitable for a minute.
 //!
 //! These rules do not apply to a fleet's member that has a relay or a public server, even one that
 //! is down. It is a *passive* client, which does no routine maintenance.
@@ -12,13 +12,16 @@ use std::net::SocketAddr;
 
 use tracing::debug;
 
-use super::DhtState;
+use super::{DhtState, Purpose};
 use crate::agent::change::Change;
 use crate::agent::context::Context;
+use crate::agent::instance;
 use crate::audit::entry::{Fact, RoleChange};
-use crate::dht::contact::ip_group;
-use crate::io::{DhtRole, LinkId};
+use crate::dht::DhtCommand;
+use crate::io::DhtRole;
+use crate::ip::is_public;
 use crate::limits::DHT_ROLE_DELAY;
+use crate::reachability::Range;
 
 impl Context<'_, DhtState> {
     /// Switches between server and client as needed and announces the change on every link.
@@ -41,6 +44,10 @@ impl Context<'_, DhtState> {
         dht.bootstrap.unsuitable_since = None;
         dht.serving = fits;
         dht.machine.set_server(fits);
+        if fits && !dht.machine.table().is_empty() {
+            // Its siblings have met it as a client, and left it out of their tables.
+            dht.start(Purpose::Nothing, DhtCommand::Join { seeds: Vec::new() });
+        }
         debug!(serving = fits, "role in the DHT changed");
         self.audit(Fact::Role(RoleChange { role: "dht_server".into(), on: fits }));
         self.emit(Change::DhtRoleChanged);
@@ -77,29 +84,24 @@ impl Context<'_, DhtState> {
         }
     }
 
-    /// Returns whether these addresses are probably reachable. That is assumed if they are public,
-    /// if no public contact is known, or if a public contact has connected to us.
+    /// Returns whether the DHT's nodes can dial the first of these addresses. If nobody could have
+    /// tried, as with a network's first node, the kind of address decides.
     fn is_reachable(&self, direct: &[SocketAddr]) -> bool {
-        let public = |a: &SocketAddr| ip_group(a.ip()).is_some();
         let Some(dht) = self.dht.node.as_deref() else { return false };
-        let entries = dht.machine.table().entries();
-        let outside =
-            || entries.iter().any(|e| e.contact.place.direct.as_ref().is_some_and(public));
-        let inside = !direct.is_empty() && (dht.bootstrap.reached || !outside());
-        direct.iter().any(public) || inside
-    }
-
-    /// Notes an inbound link from a public address as proof of reachability.
-    pub(super) fn note_reached(&mut self, id: LinkId) {
-        let Some(link) =
-            self.connections.links.link(id).filter(|l| l.dial.is_none() && l.local_main)
-        else {
-            return;
-        };
-        let from = link.place.as_ref().and_then(|place| place.direct);
-        let outside = from.is_some_and(|a| ip_group(a.ip()).is_some());
-        if let Some(dht) = self.node_mut() {
-            dht.bootstrap.reached |= outside;
+        // Peers take the address from the record, which may not have it yet.
+        let published = self.instance.own.record().map(|record| record.direct.first());
+        if direct.is_empty() || published.is_some_and(|first| first != direct.first()) {
+            return dht.serving && !direct.is_empty();
+        }
+        let public = |a: &SocketAddr| is_public(a.ip());
+        let mut contacts = dht.machine.table().entries().iter();
+        match instance::range(self) {
+            Some(Range::OtherNetworks) => true,
+            Some(Range::Nowhere) => false,
+            None if direct.iter().any(public) => true,
+            None | Some(Range::OwnNetwork) => {
+                !contacts.any(|it| it.contact.place.direct.as_ref().is_some_and(public))
+            }
         }
     }
 

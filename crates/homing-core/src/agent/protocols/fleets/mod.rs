@@ -29,6 +29,7 @@ use homing_base::{Mono, NodeId, Record, Service};
 use super::{Budget, Protocol};
 use crate::agent::change::Change;
 use crate::agent::context::{Context, Part};
+use crate::agent::privacy;
 use crate::agent::state::Setup;
 use crate::audit::entry::{Fact, FleetFact};
 use crate::fleets::limits::{CATCH_UP, STARTUP};
@@ -40,7 +41,7 @@ pub(crate) use catch_up::is_fellow;
 pub(crate) use claims::has_unchecked_claim;
 pub(crate) use replicas::{is_listing, replica_changes};
 pub(crate) use silence::{has_just_restarted, is_in_doubt, is_vouched_for};
-pub(crate) use stand_ins::{awaits_stand_in, is_only_stand_in, is_stranded};
+pub(crate) use stand_ins::{awaits_stand_in, is_only_stand_in, is_stranded, token_stand_ins};
 pub(crate) use wanted::wants_member;
 
 /// Room for the encoding of [`Message::Fleet`] around its payload.
@@ -250,6 +251,8 @@ impl Part for Context<'_, FleetState> {
     fn tick(&mut self) {
         let now = self.now;
         self.own().needs_tick = false;
+        let has_carrier = self.has_carrier();
+        self.own().machine.set_has_carrier(has_carrier);
         self.update_peers();
         self.await_returning_relay();
         self.spare_slow_relay();
@@ -469,8 +472,10 @@ impl Context<'_, FleetState> {
         let Some(&(link, _)) = self.fleets.up.get(&to) else { return };
         let is_old = self.connections.predates_certificates(link);
         for listing in message.listings_mut() {
-            let record =
-                self.newest_record(listing.member).filter(|r| !is_old || r.certificate().is_none());
+            let record = self.newest_record(listing.member).filter(|record| {
+                (!is_old || record.certificate().is_none())
+                    && privacy::may_learn(self, to, listing.member)
+            });
             listing.record = record.map(|record| record.bytes().to_vec().into());
             if !listing.presence.online
                 && self.availability.has_just_drained(self.now.mono, listing.member)

@@ -29,7 +29,7 @@ use crate::fleets::limits::{
     CATCH_UP_SOURCES, STAND_IN_AFTER, STAND_IN_HEAD_START, STAND_IN_IDLE, STAND_IN_ROUND,
 };
 use crate::fleets::wire::Addresses;
-use crate::fleets::{Need, return_spread};
+use crate::fleets::{Need, choose_for_token, return_spread};
 use crate::io::Output;
 use crate::limits::DIAL_STALE;
 use crate::links::redial::Goal;
@@ -135,6 +135,29 @@ pub(crate) fn is_only_stand_in(state: &State, peer: NodeId) -> bool {
         && !state.requests.needs_link(peer)
         && !state.fleets.has_streams(peer)
         && !state.mail.wants_link(peer)
+}
+
+/// Lists the stand-ins for the tokens of a fleet without a relay, each with its best address. They
+/// are linked to this agent, have been dialled back, and are meant to stay.
+pub(crate) fn token_stand_ins(state: &State, id: FleetId) -> Vec<(NodeId, SocketAddr)> {
+    let machine = &state.fleets.machine;
+    if state.has_relay() || state.has_carrier() || !machine.administers(id) {
+        return Vec::new();
+    }
+    let addresses_of = |peer| state.directory.known.valid(state.now, peer).map(|it| &it.direct);
+    let candidates = state.connections.links.peers().filter_map(|peer| {
+        let link = state.connections.usable_link(peer)?;
+        let is_fit = link.dht != Some(false)
+            && machine.is_valid_member(state.now, id, peer)
+            && !machine.is_ephemeral(peer)
+            && !machine.is_draining(peer);
+        let direct = addresses_of(peer).filter(|direct| is_fit && !direct.is_empty())?.clone();
+        let linked_for = state.now.mono.since(link.up_at).as_millis() as u64;
+        let since = Wall(state.now.wall.0.saturating_sub(linked_for));
+        Some((peer, Addresses { direct, since: Some(since) }))
+    });
+    let chosen = choose_for_token(candidates).into_iter();
+    chosen.filter_map(|peer| Some((peer, *addresses_of(peer)?.first()?))).collect()
 }
 
 /// Returns whether a stand-in is linked, or may be soon. After a round has failed, calls do not wait

@@ -73,7 +73,7 @@ fn standing(state: &State) -> BTreeSet<NodeId> {
     let machine = &state.fleets.machine;
     let mut wanted: BTreeSet<NodeId> = machine.counters(state.now).collect();
     for id in machine.ids(None) {
-        if !machine.expects_seed(state.now, id) && !awaits_seed(state) && !state.expects_carrier(id)
+        if !machine.expects_hub(state.now, id) && !awaits_seed(state) && !state.expects_carrier(id)
         {
             wanted.extend(ring(state, machine.successors(state.now, id)));
         }

@@ -175,6 +175,7 @@ fn a_leaf_gossips_with_a_relay_that_knows_no_leaves() {
         certificates: None,
         early: None,
         pace: None,
+        seen: None,
     };
     fleet.world.inject(DB, link, Message::Hello(old));
     fleet.world.run_for(secs(5));
