@@ -75,6 +75,11 @@ mod assistants {
         story("browser");
     }
 
+    #[test]
+    fn an_import_grants_no_more_than_the_owner_had_and_first_turns_have_its_tools() {
+        story("imported");
+    }
+
     fn story(name: &str) {
         // A skip inside the namespace would count as a pass.
         for (variable, program) in [

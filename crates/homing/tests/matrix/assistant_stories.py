@@ -1,30 +1,40 @@
 """Real assistants use real servers of a fleet after `homing mcp install` alone.
 
-`assistant_stories.py files|browser FOLDER` keeps the homes and logs in that empty folder. It needs
-a network namespace that has only loopback.
+`assistant_stories.py files|browser|imported FOLDER` keeps the homes and logs in that empty folder.
+It needs a network namespace that has only loopback.
 """
 
 import asyncio
+import json
 import os
 import shutil
 import sys
 import threading
+from contextlib import chdir
 from pathlib import Path
 
 from assistants import PACKAGES, Assistant, ClaudeCode, Codex, Gemini
 from fleet import Agent, Caller
-from processes import WAIT_LIMIT_SECONDS, kill_all
+from processes import WAIT_LIMIT_SECONDS, kill_all, output, script
 from scripted_model import Step
 
+FILESYSTEM = f"{os.environ['HOMING_SERVER_TOOLS']}/node_modules/.bin/mcp-server-filesystem"
 
-async def fleet_with(service: str, *server: str) -> Agent:
-    """Exposes a server on `box`, and returns another member."""
+
+async def two_members() -> tuple[Caller, Agent]:
+    """Returns `caller` and `box`, whose fleet allows everything."""
     caller, host = Caller("caller"), Agent("box")
     await caller.create_fleet()
     Path("policy.toml").write_text('default = "allow"')
     await caller.run("fleet", "policy", "set", "policy.toml")
     await host.start("--hostname", "box", "--join", caller.token)
     await host.until_ok("ping", "caller")
+    return caller, host
+
+
+async def fleet_with(service: str, *server: str) -> Agent:
+    """Exposes a server on `box`, and returns another member."""
+    caller, host = await two_members()
     await host.run("mcp", "expose", "--name", service, "--", *server)
     return caller
 
@@ -33,8 +43,7 @@ async def files() -> None:
     notes = Path("notes").resolve()
     notes.mkdir()
     (notes / "plan.txt").write_text("ship it")
-    server = f"{os.environ['HOMING_SERVER_TOOLS']}/node_modules/.bin/mcp-server-filesystem"
-    caller = await fleet_with("fs", server, str(notes))
+    caller = await fleet_with("fs", FILESYSTEM, str(notes))
     codex = Codex()
     for assistant in (codex, ClaudeCode(), Gemini()):
         await assistant.install(caller, "--write")
@@ -71,9 +80,63 @@ async def browser() -> None:
     )
 
 
+def write_project() -> None:
+    plain = [*script("plain_server.py"), "sessions", "read"]
+    commands = {
+        "cluster": script("cluster_server.py"),
+        "fs": [FILESYSTEM, os.getcwd()],
+        "off": plain,
+        "quick": plain,
+    }
+    servers = {name: {"command": it[0], "args": it[1:]} for name, it in commands.items()}
+    Path(".mcp.json").write_text(json.dumps({"mcpServers": servers}))
+    permissions = {"allow": ["mcp__cluster"], "deny": ["mcp__fs__write_file"]}
+    settings = {"permissions": permissions, "disabledMcpjsonServers": ["off"]}
+    Path(".claude").mkdir()
+    Path(".claude/settings.local.json").write_text(json.dumps(settings))
+
+
+async def imported() -> None:
+    caller, host = await two_members()
+    context = Step("_current_context", {})
+    Path("project").mkdir()
+    with chdir("project"):
+        write_project()
+        owner = ClaudeCode().offer_first_lists()
+        owner.variables["KUBECONFIG"] = "staging"
+        model = await owner.converse(context)
+        assert "staging" in model.results[0], model.results
+        assert {"mcp__fs__read_file", "mcp__quick__read"} <= {*model.offered}, model.offered
+        assert not {"mcp__fs__write_file", "mcp__off__read"} & {*model.offered}, model.offered
+
+        command = [*host.command, "mcp", "import", "--yes"]
+        plan = await output(command, **owner.variables)
+        print(plan)
+        assert plan, "the import failed; see project/commands.log"
+        await caller.until_ok("mcp", "call", "box/quick", "read")
+        write = json.dumps({"path": os.path.abspath("written"), "content": "hello"})
+        for call in (["box/fs", "write_file", write], ["box/off", "read"]):
+            answer = await output([*caller.command, "mcp", "call", *call])
+            assert answer is None, f"another member has called {call}"
+        assert "KUBECONFIG" in plan, "the plan does not name the withheld variable"
+        assert "production" in await caller.run("mcp", "call", "box/cluster", "current_context")
+        passed_on = await output([*command, "--env", "KUBECONFIG"], **owner.variables)
+        assert passed_on, "the import with --env failed; see project/commands.log"
+
+    # Without a search, the model gives up unless its first request has the tool.
+    for assistant in (ClaudeCode().offer_first_lists(), Codex()):
+        await assistant.install(caller, "--write")
+        await asyncio.gather(host.run("restart"), caller.run("restart"))
+        await caller.until_ok("ping", "box")
+        await caller.until_ready(1)
+        model = await assistant.converse(context)
+        print(assistant.client, *model.results, sep="\n  ")
+        assert "staging" in model.results[0]
+
+
 async def main(story: str) -> None:
     try:
-        await {"files": files, "browser": browser}[story]()
+        await {"files": files, "browser": browser, "imported": imported}[story]()
     finally:
         await kill_all()
 

@@ -9,6 +9,7 @@ import os
 import socket
 from abc import ABC, abstractmethod
 from pathlib import Path
+from typing import Self
 
 from fleet import Agent
 from processes import WAIT_LIMIT_SECONDS, output, start
@@ -69,6 +70,13 @@ class Codex(Assistant):
 class ClaudeCode(Assistant):
     client = "claude-code"
     folder_variable = "CLAUDE_CONFIG_DIR"
+
+    def offer_first_lists(self) -> Self:
+        """Has its first request offer each server's first list, also on a busy machine."""
+        self.variables["ENABLE_TOOL_SEARCH"] = "false"
+        self.variables["MCP_CONNECTION_NONBLOCKING"] = "false"
+        self.variables["MCP_CONNECT_TIMEOUT_MS"] = str(int(WAIT_LIMIT_SECONDS * 1000))
+        return self
 
     def launch(self, url: str) -> tuple[list[str], dict[str, str]]:
         program = f"{PACKAGES}/@anthropic-ai/claude-code/cli-wrapper.cjs"

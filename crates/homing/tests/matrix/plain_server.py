@@ -55,7 +55,7 @@ for line in sys.stdin:
         case "stateless", "server/discover":
             send(id=request["id"], result={"supportedVersions": ["2026-07-28"]})
         case _, "tools/list":
-            send(id=request["id"], result=page(int(request["params"].get("cursor", 0))))
+            send(id=request["id"], result=page(int(request.get("params", {}).get("cursor", 0))))
         case _, "tools/call":
             call(request["id"], request["params"])
         case _, "notifications/cancelled":
