@@ -117,6 +117,29 @@ const MCP: NodePackages = NodePackages {
     mark: "node_modules/@modelcontextprotocol/conformance/package.json",
 };
 
+/// The version of that suite which also tests servers of MCP 2026-07-28.
+const CONFORMANCE: NodePackages = NodePackages {
+    name: "conformance-tools",
+    variable: "HOMING_CONFORMANCE_TOOLS",
+    packages: &["@modelcontextprotocol/conformance@0.2.0-alpha.12"],
+    mark: "node_modules/.bin/conformance",
+};
+
+/// The official Go SDK's server for the suite, whose package has none.
+const CONFORMANCE_SERVER: &str =
+    "github.com/modelcontextprotocol/go-sdk/conformance/everything-server@v1.9.1";
+
+/// Installs the suite and its server. The suite needs the Node of [`install_clients`].
+pub fn install_conformance(root: &Path) -> Tools {
+    let folder = root.join(install_packages(root, &CONFORMANCE));
+    let programs = folder.join("bin");
+    let install = run::program(root, "go", &["install", CONFORMANCE_SERVER]);
+    if !programs.join("everything-server").is_file() && !install.env("GOBIN", programs).succeeds() {
+        could_not(CONFORMANCE_SERVER);
+    }
+    vec![(CONFORMANCE.variable, folder.into())]
+}
+
 /// The Python programs of the client matrix, and its type checker.
 const MATRIX_PYTHON: Environment = Environment {
     name: "matrix-tools",

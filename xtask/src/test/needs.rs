@@ -23,6 +23,7 @@ pub enum Need {
     Sandbox,
     Servers,
     Assistants,
+    Conformance,
     Frameworks,
     Model,
     Chain,
@@ -46,6 +47,7 @@ impl Need {
             "+sandbox" => Self::Sandbox,
             "+servers" => Self::Servers,
             "+assistants" => Self::Assistants,
+            "+conformance" => Self::Conformance,
             "+frameworks" => Self::Frameworks,
             "+model" => Self::Model,
             "+chain" => Self::Chain,
@@ -66,6 +68,7 @@ impl Need {
                 | Self::Sandbox
                 | Self::Servers
                 | Self::Assistants
+                | Self::Conformance
                 | Self::Frameworks
                 | Self::Model
                 | Self::Kubo
@@ -102,6 +105,7 @@ impl Need {
             }
             Self::Servers => tools = foreign::install_servers(root),
             Self::Assistants => tools = foreign::install_assistants(root),
+            Self::Conformance => tools = foreign::install_conformance(root),
             Self::Frameworks => tools = foreign::install_frameworks(root),
             Self::Model => tools = foreign::install_model(root),
             Self::Chain => {

@@ -8,6 +8,9 @@ use homing_testing::skip;
 
 use crate::support::{Home, binary, finished};
 
+/// A network with only loopback, whose processes end with the test.
+const OFFLINE: &[&str] = &["--map-root-user", "--net", "--pid", "--kill-child", "--mount-proc"];
+
 #[test]
 fn real_clients_lose_no_call_in_a_rolling_restart() {
     run("run.py", &["--folder"]);
@@ -59,8 +62,7 @@ mod assistants {
     use homing_testing::skip;
     use homing_testing::swtpm::program;
 
-    /// A network with only loopback, whose processes end with the test.
-    const OFFLINE: &[&str] = &["--map-root-user", "--net", "--pid", "--kill-child", "--mount-proc"];
+    use super::OFFLINE;
 
     #[test]
     fn each_calls_a_fleets_tool_by_its_name_and_codex_only_reads_unasked() {
@@ -97,6 +99,42 @@ mod assistants {
         }
         if in_namespace(OFFLINE) {
             super::run("assistant_stories.py", &[name]);
+        }
+    }
+}
+
+mod conformance {
+    use std::path::PathBuf;
+
+    use homing_testing::namespace::in_namespace;
+    use homing_testing::skip;
+
+    use super::OFFLINE;
+
+    #[test]
+    fn a_server_with_sessions_passes_by_url_and_through_the_entry() {
+        compare("2025-11-25");
+    }
+
+    #[test]
+    fn a_stateless_server_passes_by_url_and_through_the_entry() {
+        compare("2026-07-28");
+    }
+
+    fn compare(revision: &str) {
+        // A skip inside the namespace would count as a pass.
+        for (variable, file) in [
+            ("HOMING_CONFORMANCE_TOOLS", "bin/everything-server"),
+            ("HOMING_CONFORMANCE_TOOLS", "node_modules/.bin/conformance"),
+            ("HOMING_MATRIX_TOOLS", "node_modules/.bin/mcp-inspector"),
+        ] {
+            let tools = PathBuf::from(std::env::var_os(variable).unwrap_or_default());
+            if !tools.join(file).is_file() {
+                return skip("MCP conformance", &format!("{variable} names no folder with {file}"));
+            }
+        }
+        if in_namespace(OFFLINE) {
+            super::run("conformance.py", &[revision]);
         }
     }
 }
