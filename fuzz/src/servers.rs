@@ -4,7 +4,8 @@ use std::path::Path;
 
 use homing_proxy::exposure::sift_stdout;
 use homing_proxy::import::expansion::Scope;
-use homing_proxy::import::server::{Server, is_homing, reservation};
+use homing_proxy::import::restrictions::reservations;
+use homing_proxy::import::server::{Server, is_homing};
 use homing_proxy::import::source::Source;
 use homing_system::env_file::Variables;
 
@@ -26,9 +27,11 @@ pub fn mcp_import(data: &[u8]) {
     for file in [".mcp.json", ".gemini/settings.json", "config.toml"] {
         let text = String::from_utf8_lossy(data);
         let Ok(source) = Source::parse(project.join(file), &text, project) else { continue };
-        let scope = Scope { dialect: source.dialect, project, shell: &shell };
+        let scope = Scope { dialect: source.dialect, project, shell: &shell, key_folder: None };
         for entry in &source.entries {
-            assert!(reservation(entry, project).is_some() || !entry.is_disabled);
+            assert!(
+                !reservations(&source, entry, &[]).is_empty() || entry.fields["disabled"] != true
+            );
             match Server::read(&entry.fields, &scope) {
                 Ok(server) => {
                     assert_eq!(server.header_lines().lines().count(), server.headers.len());

@@ -954,6 +954,8 @@ type ExposeRequest struct {
 	CardPath string `json:"card_path,omitzero"`
 	// The absolute path of a file with Name: value lines, which are added to each request.
 	HeaderFile string `json:"header_file,omitzero"`
+	// Whether those headers may go unencrypted to another host of the local network.
+	AllowPlainHTTP bool `json:"allow_plain_http,omitzero"`
 	// A command's variables. With any, it gets only a few of the daemon's. A row hides the values.
 	Env map[string]string `json:"env,omitzero"`
 	// The absolute paths of files with NAME=VALUE lines. Later files and env take precedence.
@@ -964,6 +966,9 @@ type ExposeRequest struct {
 	Exclude []string `json:"exclude,omitzero"`
 	// The entry from which homing mcp import made the service, as FILE#NAME.
 	ImportedFrom string `json:"imported_from,omitzero"`
+	// The variables and files that the owner has added to that entry's, which the next import
+	// keeps.
+	AddedToImport []string `json:"added_to_import,omitzero"`
 	// What the service speaks, mcp or a2a, so that a search by protocol finds it.
 	Protocol string `json:"protocol,omitzero"`
 	// The evidence that callers must present. unset keeps the requirement; none removes it.
@@ -3022,6 +3027,8 @@ type ServiceView struct {
 	CardPath string `json:"card_path,omitzero"`
 	// The absolute path of a file with Name: value lines, which are added to each request.
 	HeaderFile string `json:"header_file,omitzero"`
+	// Whether those headers may go unencrypted to another host of the local network.
+	AllowPlainHTTP bool `json:"allow_plain_http,omitzero"`
 	// A command's variables. With any, it gets only a few of the daemon's. A row hides the values.
 	Env map[string]string `json:"env,omitzero"`
 	// The absolute paths of files with NAME=VALUE lines. Later files and env take precedence.
@@ -3032,6 +3039,9 @@ type ServiceView struct {
 	Exclude []string `json:"exclude,omitzero"`
 	// The entry from which homing mcp import made the service, as FILE#NAME.
 	ImportedFrom string `json:"imported_from,omitzero"`
+	// The variables and files that the owner has added to that entry's, which the next import
+	// keeps.
+	AddedToImport []string `json:"added_to_import,omitzero"`
 	// The protocol announced to connecting peers.
 	Protocol Protocol `json:"protocol"`
 	// Whether the agent record lists the service; it lists at most 16.
@@ -3349,6 +3359,8 @@ type ToolList struct {
 	Servers []ToolServer `json:"servers"`
 	// Whether all servers are known and have answered. Otherwise, tools may be missing.
 	Complete bool `json:"complete"`
+	// The fleets that were not searched, because this agent is no longer a member.
+	LostFleets []string `json:"lost_fleets,omitzero"`
 }
 
 // ToolMessage is a server's notification, or its question to the client. A new client's first

@@ -55,6 +55,9 @@ pub struct ToolList {
     pub servers: Vec<ToolServer>,
     /// Whether all servers are known and have answered. Otherwise, tools may be missing.
     pub complete: bool,
+    /// The fleets that were not searched, because this agent is no longer a member.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lost_fleets: Vec<String>,
 }
 
 impl ToolList {

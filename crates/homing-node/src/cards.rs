@@ -222,6 +222,13 @@ async fn serve(sources: (Cards, Arc<Streams>, OwnSummary), stream: Stream) {
                     readiness::of_service(agent, &streams, exposures, peer, &wanted, example).await;
                 return Ok(reports::response(state.ok().flatten()));
             }
+            if let Some(Ok(wanted)) =
+                request.uri().path().strip_prefix(reports::TOOLS_PATH).map(str::parse)
+            {
+                let (agent, exposures) = (&cards.agent, &cards.exposures);
+                let list = readiness::tried_list(agent, &streams, exposures, peer, &wanted).await;
+                return Ok(reports::response(list));
+            }
             let asked = request.uri().path().strip_prefix(homing_tools::PROTOCOLS_PATH);
             if let Some(Ok(wanted)) = asked.map(str::parse) {
                 let protocols = cards.exposures.protocols_for(peer, &wanted).await;

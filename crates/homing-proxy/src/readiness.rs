@@ -3,10 +3,11 @@
 //! See `spec/24-reports.md`.
 
 use homing_api::ApiError;
-use homing_base::permit::{CallRate, Clause, ExampleRequest, McpAsk, Prediction};
+use homing_base::permit::{Ask, CallRate, Clause, ExampleRequest, McpAsk, Prediction};
 use homing_base::{NodeId, Service};
 use homing_control::agent::AgentHandle;
 use homing_core::io::EvidenceStatus;
+use homing_streams::reports::TriedList;
 use homing_streams::streams::Streams;
 use homing_system::boxed;
 use serde::{Deserialize, Serialize};
@@ -93,6 +94,29 @@ pub fn example_in(query: &str) -> Option<ExampleRequest> {
         pairs.find(|(name, _)| name == wanted).map(|(_, value)| value)
     });
     ExampleRequest::new(tool.as_deref(), method.as_deref(), path.as_deref()).ok()?
+}
+
+/// Returns the tools of a server's trial that `peer` may call now.
+#[boxed]
+pub async fn tried_list(
+    agent: &AgentHandle,
+    streams: &Streams,
+    exposures: &Exposures,
+    peer: NodeId,
+    service: &Service,
+) -> Option<TriedList> {
+    let (now, asked) = (agent.now(), service.clone());
+    let decision = agent.query(move |agent| agent.access(now, peer).incoming(&asked)).await.ok()?;
+    let evidence = &decision.evidence;
+    let is_attested = matches!(evidence.status, EvidenceStatus::Verified)
+        || (evidence.by_grant.is_none() && evidence.by_service.is_empty());
+    let mut list =
+        exposures.tried_list(service).filter(|_| decision.is_permitted() && is_attested)?;
+    let permit = decision.permit.at(streams.backend_of(service));
+    list.tools.retain(|name, _| {
+        permit.decide(&Ask { http: Some(("POST", "/")), mcp: Some(McpAsk::Tool(name)) }).allows
+    });
+    Some(list).filter(|list| !list.tools.is_empty())
 }
 
 /// Returns `None` if `peer` may not use the service, so that it learns nothing about it.

@@ -2,6 +2,7 @@
 //!
 //! An older agent answers any path with its card, so a header marks the reports.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use homing_api::{ApiError, Code};
@@ -11,8 +12,9 @@ use homing_system::boxed;
 use http_body_util::Full;
 use hyper::Response;
 use hyper::body::Bytes;
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 
 use crate::call_limit::CallLimit;
 use crate::dialer::Dialer;
@@ -23,6 +25,21 @@ const MARK: &str = "homing-report";
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Enough for the largest summary of calls.
 const RESPONSE_BYTES_MAX: u64 = 2 * 1_024 * 1_024;
+
+/// The path of a [`TriedList`], followed by the service's name.
+pub const TOOLS_PATH: &str = "/.well-known/homing/tools/";
+
+/// What an MCP server has listed when its host tried it.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TriedList {
+    /// The definitions by name.
+    pub tools: BTreeMap<String, Box<RawValue>>,
+    /// What the server tells a model.
+    pub instructions: Option<String>,
+    /// Whether its replicas can answer for it.
+    pub interchangeable: bool,
+}
 
 /// What a peer has answered.
 pub enum Reply<T> {

@@ -180,7 +180,13 @@ impl Calls {
         is_call: bool,
         send: impl Fn(Arc<Session>, ListChanges) -> Sending<'a, T>,
     ) -> Result<Answered<T>, ApiError> {
-        let route = Route { dialer: &self.dialer, gateway: &self.gateway, client, target };
+        let route = Route {
+            dialer: &self.dialer,
+            gateway: &self.gateway,
+            client,
+            shared: &self.shared,
+            target,
+        };
         let server = names::of(&target.peer, &target.service);
         let mut error = lost(&server);
         for _ in 0..ATTEMPTS_MAX {

@@ -65,7 +65,11 @@ impl Catalogue {
                 other => other.is_none(),
             };
             let mut list = search.run(replicas::merge(&hosts, &offers, &is_whole, query.offers));
-            list.complete = is_complete;
+            if peer.is_none() {
+                list.lost_fleets = self.hosts.lost_fleets().await?;
+                list.lost_fleets.retain(|name| query.fleet.as_ref().is_none_or(|it| it == name));
+            }
+            list.complete = is_complete && list.lost_fleets.is_empty();
             Ok(list)
         })
     }

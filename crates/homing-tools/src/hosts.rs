@@ -102,6 +102,14 @@ impl Hosts {
         self.dialer.agent.query(describe).await
     }
 
+    /// Names the fleets that have removed this agent, or revoked its invitation.
+    pub(crate) async fn lost_fleets(&self) -> Result<Vec<String>, ApiError> {
+        let now = self.dialer.agent.now();
+        let mut fleets = self.dialer.agent.query(move |agent| agent.fleets(now)).await?;
+        fleets.retain(|fleet| matches!(fleet.validity, Some(Err(_))) && !is_joining(fleet));
+        Ok(fleets.iter().map(|fleet| fleet.ledger.name().to_string()).collect())
+    }
+
     async fn roster(&self, fleet: FleetId, demand: Demand) -> Option<Arc<Roster>> {
         let agent = self.dialer.agent.clone();
         let load = move |_| async move { roster::all(&agent, fleet).await.map(Arc::new) }.boxed();

@@ -8,6 +8,8 @@ pub(crate) const ANSWER_WAIT: Duration = Duration::from_secs(3);
 pub(crate) const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a server counts as starting, so that a search without a match waits for it.
 pub(crate) const START_WAIT: Duration = Duration::from_secs(20);
+/// A server that has not listed its tools by then is starting, so its host is asked for them.
+pub(crate) const TRIED_LIST_DELAY: Duration = Duration::from_millis(100);
 /// The age at which a command is started again for its list, if nothing has changed at its host.
 pub(crate) const COMMAND_LIST_FRESH: Duration = Duration::from_secs(24 * 3_600);
 /// How long a server's last good list is kept if nobody renews it.
@@ -94,6 +96,8 @@ pub(crate) const RECEIPT_POLL: Duration = Duration::from_millis(50);
 pub(crate) const INBOX_WAIT_MAX: Duration = Duration::from_secs(300);
 /// The questions of servers that wait for one client. A further one ends the oldest.
 pub(crate) const QUESTIONS_MAX: usize = 256;
+/// How often a stateless server may come back with questions about one request.
+pub(crate) const QUESTION_ROUNDS_MAX: usize = 32;
 /// The running requests of one entry. Further ones fail.
 pub(crate) const REQUESTS_MAX: usize = 1_024;
 /// The interval of comments on a silent event stream, which keep clients from timing out.

@@ -1,7 +1,8 @@
 //! Gets the list of one server: the tools that a client's next call there would find.
 //!
 //! That is the list of the client's session, or else that of a new one, which is kept for all
-//! clients with the same capabilities.
+//! clients with the same capabilities. Until a server has first answered, the list from its host's
+//! trial stands in.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -18,7 +19,7 @@ use homing_gateway::{Peer, Target};
 use parking_lot::Mutex;
 use serde_json::{Map, Value};
 use tokio::sync::Semaphore;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::cache::{Cache, Demand, Loaded, Version};
 use crate::calls::Calls;
@@ -27,13 +28,14 @@ use crate::client::session::{Owner, Session, raw};
 use crate::hosts::{self, Host};
 use crate::kept::{Kept, too_slow};
 use crate::limits::{
-    ANSWER_WAIT, BUSY_WAIT, COMMAND_LIST_FRESH, INSTRUCTIONS_CHARS_MAX, LIST_AGE_MAX, LIST_FRESH,
+    ANSWER_WAIT, BUSY_WAIT, CACHE_AGE_MAX, COMMAND_LIST_FRESH, LIST_AGE_MAX, LIST_FRESH,
     LISTING_TURN, LISTINGS_MAX, LISTINGS_PER_HOST_MAX, OFFER_BYTES_MAX, START_TIMEOUT, START_WAIT,
+    TRIED_LIST_DELAY,
 };
-use crate::names;
 use crate::replicas::Offer;
 use crate::search::{Listing, cut};
 use crate::sessions::Sessions;
+use crate::{names, trial};
 
 /// A server, and a client's capabilities as JSON, since a server may offer more for them.
 type Key = (NodeId, Service, String);
@@ -41,6 +43,7 @@ type Key = (NodeId, Service, String);
 pub(crate) struct Lists {
     calls: Calls,
     listings: Cache<Key, Listing>,
+    tried: Cache<(NodeId, Service), Option<Arc<Listing>>>,
     turns: Arc<Semaphore>,
     turns_by_host: Mutex<BTreeMap<NodeId, Weak<Semaphore>>>,
 }
@@ -58,6 +61,7 @@ impl Lists {
         Self {
             calls: calls.clone(),
             listings: Cache::new(&calls.dialer.agent, LIST_FRESH, LIST_AGE_MAX, |_| Duration::ZERO),
+            tried: Cache::new(&calls.dialer.agent, LIST_FRESH, CACHE_AGE_MAX, |_| Duration::ZERO),
             turns: Arc::new(Semaphore::new(LISTINGS_MAX)),
             turns_by_host: Mutex::default(),
         }
@@ -72,13 +76,28 @@ impl Lists {
     /// Returns the server's list, or why it has given none, with its last good one.
     pub(crate) async fn read<'a>(&self, inquiry: Inquiry<'a>) -> Offer<'a> {
         let Inquiry { host, service, .. } = inquiry;
-        let error = match self.current(&inquiry).await {
+        let last_good = || {
+            let of = |keys| self.listings.last_good(keys, host.version);
+            of(inquiry.own_keys()).or_else(|| of(inquiry.all_keys()))
+        };
+        let key = (host.about.node_id, service.clone());
+        let ask_host = async {
+            sleep(TRIED_LIST_DELAY).await;
+            if last_good().is_none() {
+                let (dialer, (id, service)) = (self.calls.dialer.clone(), key.clone());
+                let load = async move { trial::fetch(&dialer, id, &service).await.map(Arc::new) };
+                self.tried.read(key.clone(), host.version, inquiry.demand, |_| load.boxed()).await;
+            }
+            std::future::pending().await
+        };
+        let error = match tokio::select! { it = self.current(&inquiry) => it, it = ask_host => it }
+        {
             Ok(listing) => return Offer { host, service, listing: Some(listing), error: None },
             Err(error) => error,
         };
         let is_withdrawn = error.code.denies_access() || error.code == Code::NoSuchService;
-        let last_good = |keys| self.listings.last_good(keys, host.version);
-        let listing = last_good(inquiry.own_keys()).or_else(|| last_good(inquiry.all_keys()));
+        let tried = || Arc::unwrap_or_clone(self.tried.last_good(&key..=&key, host.version)?);
+        let listing = last_good().or_else(|| tried().filter(|_| error.code == Code::Timeout));
         Offer { host, service, listing: listing.filter(|_| !is_withdrawn), error: Some(error) }
     }
 
@@ -271,8 +290,7 @@ async fn list(session: &Session, now: Mono, with_offer: bool) -> Loaded<Listing>
     let greeting = session.greeting();
     let about = &mut listing.about;
     about.program = cut(greeting["serverInfo"]["name"].as_str().unwrap_or_default());
-    let instructions = greeting["instructions"].as_str().filter(|text| !text.is_empty());
-    about.instructions = instructions.map(|it| it.chars().take(INSTRUCTIONS_CHARS_MAX).collect());
+    about.instructions = trial::instructions(greeting["instructions"].as_str());
     about.is_interchangeable = session.headers().contains_key(INTERCHANGEABLE);
     about.started = session.headers().contains_key(ON_DEMAND).then_some(now);
     let offer = &mut about.offer;

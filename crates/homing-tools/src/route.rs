@@ -20,6 +20,7 @@ pub(crate) struct Route<'a> {
     pub(crate) dialer: &'a Dialer,
     pub(crate) gateway: &'a Gateway,
     pub(crate) client: &'a Sessions,
+    pub(crate) shared: &'a Sessions,
     pub(crate) target: &'a Target,
 }
 
@@ -62,6 +63,13 @@ impl Route<'_> {
 
     async fn open(&self, target: &Target, member: Option<NodeId>) -> Result<Arc<Kept>, ApiError> {
         let Sessions { agent, capabilities, listener, .. } = self.client;
+        if !self.client.is_shared() {
+            let members = match &target.peer {
+                Peer::Tag(tag) => self.dialer.running_members(tag, &target.service).await,
+                _ => Vec::from_iter(member),
+            };
+            members.into_iter().for_each(|id| self.shared.give_way(id, &target.service));
+        }
         Kept::open(agent, capabilities, listener.as_ref(), self.gateway, target, member).await
     }
 

@@ -66,10 +66,6 @@ impl Listing {
         }
     }
 
-    pub(crate) fn names(self) -> Vec<String> {
-        self.tools.into_iter().map(|tool| tool.name).collect()
-    }
-
     pub(crate) fn tool_count(&self) -> usize {
         self.tools.len()
     }

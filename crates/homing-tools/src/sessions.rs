@@ -1,7 +1,7 @@
 //! One client's sessions: at most one with each server of a member, however that was named.
 //!
 //! An assistant's sessions end with it. Commands and SDKs count as one *shared* client, whose
-//! sessions end when they have been idle for a while.
+//! sessions end when they have been idle for a while, or stand in an assistant's way.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -10,6 +10,7 @@ use homing_api::{ApiError, Code};
 use homing_base::fleet::TagRef;
 use homing_base::{NodeId, Service};
 use homing_control::agent::AgentHandle;
+use homing_gateway::hop::ON_DEMAND;
 use homing_gateway::{Peer, Target};
 use parking_lot::Mutex;
 use serde_json::{Map, Value};
@@ -114,6 +115,19 @@ impl Sessions {
         }
         rows.push(Row { kept: new.clone(), spellings: Vec::new() });
         Ok(new)
+    }
+
+    /// Ends an idle session with a command, whose process may hold a lock or a port that another
+    /// client's will need.
+    pub(crate) fn give_way(&self, member: NodeId, service: &Service) {
+        let has_process =
+            |it: &Kept| it.session().is_some_and(|it| it.headers().contains_key(ON_DEMAND));
+        if let Some(kept) = self
+            .with_member(member, service)
+            .filter(|it| it.usage().running == 0 && has_process(it))
+        {
+            kept.end();
+        }
     }
 
     pub(crate) fn remove(&self, kept: &Arc<Kept>) {

@@ -142,7 +142,7 @@ impl Tunnel {
         ApiError::new(Code::LimitReached, message)
             .why(format!("this client holds at most {} MiB of one answer", BODY_BYTES_MAX >> 20))
             .hint(format!(
-                "use another client, with the URL from: {HOMING} url {} {}",
+                "use another client, with the URL from: {HOMING} url {}/{}",
                 self.peer, self.service
             ))
     }
@@ -173,8 +173,8 @@ pub fn is_unread(status: StatusCode, headers: &HeaderMap) -> bool {
 pub fn check_protocol(peer: &str, service: &str, protocol: Protocol) -> Result<(), ApiError> {
     let hint = match protocol {
         Protocol::Bytes | Protocol::Http => return Ok(()),
-        Protocol::Sessions => format!("{HOMING} forward PORT {peer}:{service} --resume"),
-        Protocol::Datagrams => format!("{HOMING} forward udp:PORT {peer}:{service}"),
+        Protocol::Sessions => format!("{HOMING} forward PORT {peer}/{service} --resume"),
+        Protocol::Datagrams => format!("{HOMING} forward udp:PORT {peer}/{service}"),
     };
     let message = format!("service {service} on {peer} only accepts {}", protocol.as_str());
     Err(ApiError::new(Code::Usage, message).hint(hint))

@@ -964,6 +964,8 @@ export interface ExposeRequest {
   card_path?: string | null;
   /** The absolute path of a file with `Name: value` lines, which are added to each request. */
   header_file?: string | null;
+  /** Whether those headers may go unencrypted to another host of the local network. */
+  allow_plain_http?: boolean;
   /** A command's variables. With any, it gets only a few of the daemon's. A row hides the values. */
   env?: { [key: string]: string };
   /** The absolute paths of files with `NAME=VALUE` lines. Later files and `env` take precedence. */
@@ -974,6 +976,8 @@ export interface ExposeRequest {
   exclude?: Array<string>;
   /** The entry from which `homing mcp import` made the service, as `FILE#NAME`. */
   imported_from?: string | null;
+  /** The variables and files that the owner has added to that entry's, which the next import keeps. */
+  added_to_import?: Array<string>;
   /** What the service speaks, `mcp` or `a2a`, so that a search by protocol finds it. */
   protocol?: string | null;
   /** The evidence that callers must present. `null` keeps the requirement; `none` removes it. */
@@ -3070,6 +3074,8 @@ export interface ServiceView {
   card_path?: string | null;
   /** The absolute path of a file with `Name: value` lines, which are added to each request. */
   header_file?: string | null;
+  /** Whether those headers may go unencrypted to another host of the local network. */
+  allow_plain_http?: boolean;
   /** A command's variables. With any, it gets only a few of the daemon's. A row hides the values. */
   env?: { [key: string]: string };
   /** The absolute paths of files with `NAME=VALUE` lines. Later files and `env` take precedence. */
@@ -3080,6 +3086,8 @@ export interface ServiceView {
   exclude?: Array<string>;
   /** The entry from which `homing mcp import` made the service, as `FILE#NAME`. */
   imported_from?: string | null;
+  /** The variables and files that the owner has added to that entry's, which the next import keeps. */
+  added_to_import?: Array<string>;
   /** The protocol announced to connecting peers. */
   protocol: Protocol;
   /** Whether the agent record lists the service; it lists at most 16. */
@@ -3400,6 +3408,8 @@ export interface ToolList {
   servers: Array<ToolServer>;
   /** Whether all servers are known and have answered. Otherwise, tools may be missing. */
   complete: boolean;
+  /** The fleets that were not searched, because this agent is no longer a member. */
+  lost_fleets?: Array<string>;
 }
 
 /** A server's notification, or its question to the client. A new client's first event has neither. */

@@ -53,6 +53,9 @@ pub struct ServiceOptions {
     /// The absolute path of a file with `Name: value` lines, which are added to each request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub header_file: Option<PathBuf>,
+    /// Whether those headers may go unencrypted to another host of the local network.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub allow_plain_http: bool,
     /// A command's variables. With any, it gets only a few of the daemon's. A row hides the values.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub env: BTreeMap<String, String>,
@@ -68,6 +71,9 @@ pub struct ServiceOptions {
     /// The entry from which `homing mcp import` made the service, as `FILE#NAME`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub imported_from: Option<String>,
+    /// The variables and files that the owner has added to that entry's, which the next import keeps.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub added_to_import: Vec<String>,
 }
 
 impl ServiceOptions {
@@ -90,6 +96,7 @@ impl ServiceOptions {
     pub fn notes(&self) -> Vec<String> {
         let notes = [
             self.allow_roots.then_some("receives its callers' MCP roots"),
+            self.allow_plain_http.then_some("may send its headers unencrypted"),
             self.sticky.then_some("sticky: each caller stays with one replica"),
             self.interchangeable.then_some("interchangeable with its replicas"),
             self.shared_tasks.then_some("callers see each other's tasks"),

@@ -123,6 +123,11 @@ pub(super) fn is_plain(word: &str) -> bool {
     if is_path(word) || word.parse::<u16>().is_ok() || word.parse::<std::net::IpAddr>().is_ok() {
         return true;
     }
+    if let Some((package, version)) = word.rsplit_once(['@', ':']).filter(|it| !it.0.is_empty())
+        && is_version(version)
+    {
+        return is_plain(package);
+    }
     if !consists_of(word, "-_./@,") || is_random(word) {
         return false;
     }
@@ -131,9 +136,18 @@ pub(super) fn is_plain(word: &str) -> bool {
     let is_flag = word.starts_with("--") || (word.starts_with('-') && word.len() <= 3);
     let is_variable =
         word.contains('_') && word.chars().all(|c| c.is_ascii_uppercase() || c == '_');
-    let is_package = word.starts_with('@') || word.starts_with("python") || word.contains("mcp-");
+    let is_package = word.starts_with('@')
+        || word.starts_with("python")
+        || word.contains("mcp-")
+        || word.ends_with("-mcp");
     let is_words = !word.contains(|c: char| c.is_numeric() || c.is_uppercase());
     is_file || is_flag || is_variable || ((is_package || is_words) && !is_secret_name(word))
+}
+
+fn is_version(text: &str) -> bool {
+    let is_number = |part: &str| part.parse::<u16>().is_ok();
+    text == "latest"
+        || (text.contains('.') && text.trim_start_matches('v').split('.').all(is_number))
 }
 
 /// Returns whether plain words stand where passwords often do: `-p word`, `-pword`, `password word`.

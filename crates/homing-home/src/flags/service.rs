@@ -27,6 +27,9 @@ pub struct ServiceArgs {
     /// Add this file's `Name: value` lines to each request, so that callers need no API key
     #[arg(long, value_name = "FILE")]
     pub header_file: Option<PathBuf>,
+    /// Let those headers go unencrypted to another host of the local network
+    #[arg(long, requires = "header_file")]
+    allow_plain_http: bool,
     /// Give the command a variable, and few others; NAME alone takes this shell's value
     #[arg(long, value_name = "NAME[=VALUE]")]
     env: Vec<String>,
@@ -98,7 +101,9 @@ impl ServiceArgs {
                 .map(|it| env_file(base, it))
                 .collect::<Result<_, _>>()?,
             search_path: self.search_path(),
+            allow_plain_http: self.allow_plain_http,
             imported_from: None,
+            added_to_import: Vec::new(),
             exclude: self.exclude.clone(),
         };
         let require = self.require.for_request()?;

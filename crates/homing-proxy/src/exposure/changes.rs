@@ -29,7 +29,7 @@ impl Exposures {
     pub async fn expose(&self, request: ExposeRequest) -> Result<Exposed, ApiError> {
         let _changing = self.changing.lock().await;
         let (wanted, may_replace) = (request.requirement()?, request.replace);
-        let mut entry = self.checked(request)?;
+        let mut entry = self.checked(self.with_earlier_options(request))?;
         self.usable()?;
         let key = (entry.name.clone(), None);
         let old = self.table.lock().get(&key).map(|it| (it.entry.clone(), it.running.is_ok()));

@@ -117,7 +117,9 @@ impl Entry {
             let flag = match (field.as_str(), value.as_str()) {
                 ("mode", Some(mode)) => format!("--{mode}"),
                 ("env_files", _) => "--env-file".to_owned(),
-                ("imported_from", _) => "the file that it was imported from".to_owned(),
+                ("imported_from" | "added_to_import", _) => {
+                    "the file that it was imported from".to_owned()
+                }
                 ("search_path", _) => "PATH".to_owned(),
                 _ => format!("--{}", field.replace('_', "-")),
             };

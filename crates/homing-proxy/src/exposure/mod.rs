@@ -36,6 +36,7 @@ mod headers;
 mod health;
 mod hold;
 mod http;
+mod imported;
 mod inspection;
 mod limits;
 mod listing;

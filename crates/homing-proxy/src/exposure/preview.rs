@@ -10,11 +10,12 @@ use super::secret::{checks, spenders};
 impl Exposures {
     /// Checks a request, except that its header file need not exist yet, and lists who could call.
     pub async fn preview(&self, request: ExposeRequest) -> Result<ServicePreview, ApiError> {
+        let request = self.with_earlier_options(request);
         let mut without_file = request.clone();
         without_file.options.header_file = None;
         self.checked(without_file)?;
         if request.options.header_file.is_some() {
-            checks::check_target(&request.target, request.options.mode, request.options.keep_host)?;
+            checks::check_target(&request.target, &request.options)?;
         }
         let (name, now) = (request.service()?, self.agent.now());
         let entry = Entry::new(name.clone(), request, Stamp(now.wall));

@@ -75,11 +75,7 @@ impl RunningService {
         let header_file = entry.options.header_file.as_deref();
         if header_file.is_some() {
             // `services.json` may have been edited.
-            secret::checks::check_target(
-                &entry.target,
-                entry.options.mode,
-                entry.options.keep_host,
-            )?;
+            secret::checks::check_target(&entry.target, &entry.options)?;
         }
         let proxy = Proxy::new(&entry.target, entry.options.keep_host, header_file)?;
         let monitor = Monitor::of(entry);

@@ -5,12 +5,16 @@
 //! | `${NAME}`, `${NAME:-default}` | Claude Code, Gemini CLI |
 //! | `$NAME` | Gemini CLI |
 //! | `${env:NAME}`, `${userHome}`, `${workspaceFolder}`, `${input:id}` | VS Code, Cursor |
-//! | `{env:NAME}` | opencode |
+//! | `{env:NAME}`, `{file:PATH}` | opencode |
 
 use std::path::Path;
 
 use homing_api::{ApiError, Code};
 use homing_system::env_file::{Variables, is_name};
+use homing_system::text_file;
+
+/// The size of a file that a reference may stand for.
+const KEY_BYTES_MAX: u64 = 64 * 1_024;
 
 /// Which references a file can have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,6 +35,9 @@ pub struct Scope<'a> {
     pub project: &'a Path,
     /// The variables of the importing shell.
     pub shell: &'a Variables,
+    /// The folder at which `{file:PATH}` starts. Only opencode reads such files, and a project's
+    /// entry for another assistant must not send one to its URL.
+    pub key_folder: Option<&'a Path>,
 }
 
 impl Scope<'_> {
@@ -96,6 +103,10 @@ impl Scope<'_> {
     }
 
     fn resolve(&self, reference: &str) -> Result<String, ApiError> {
+        if let Some((path, folder)) = reference.strip_prefix("file:").zip(self.key_folder) {
+            let text = text_file::read(&folder.join(self.path(path)?), KEY_BYTES_MAX);
+            return Ok(text.map_err(|error| ApiError::from(&error))?.trim().to_owned());
+        }
         if let Some((reference, default)) = reference.split_once(":-") {
             let found = self.resolve(reference).ok().filter(|value| !value.is_empty());
             return Ok(found.unwrap_or_else(|| default.to_owned()));

@@ -12,13 +12,7 @@ use serde_json::Value;
 use url::Url;
 
 use super::expansion::{Dialect, Scope};
-use super::source::{Entry, URL_KEYS};
-
-/// The keys with which assistants allow only some of a server's tools, and withhold some.
-const ALLOWED_TOOLS: [&str; 3] = ["includeTools", "enabled_tools", "tools"];
-const DENIED_TOOLS: [&str; 3] = ["excludeTools", "disabledTools", "disabled_tools"];
-/// The keys with which an assistant obtains credentials itself.
-const SIGN_IN: [&str; 4] = ["oauth", "auth", "authProviderType", "headersHelper"];
+use super::source::URL_KEYS;
 
 /// A server with its references filled in.
 pub struct Server {
@@ -26,26 +20,6 @@ pub struct Server {
     pub request: ExposeRequest,
     /// What belongs in its header file.
     pub headers: Variables,
-}
-
-/// Says why an entry is left out unless the user names it.
-pub fn reservation(entry: &Entry, here: &Path) -> Option<String> {
-    let list = |key: &&str| entry.fields[*key].as_array();
-    let limits_tools =
-        ALLOWED_TOOLS.iter().filter_map(list).any(|it| it.iter().all(|tool| tool != "*"))
-            || DENIED_TOOLS.iter().filter_map(list).any(|it| !it.is_empty());
-    let is_on = |value: &Value| !value.is_null() && *value != false && value["enabled"] != false;
-    Some(match &entry.project {
-        _ if entry.is_disabled => "it is disabled".to_owned(),
-        Some(project) if !here.starts_with(project) => {
-            format!("it is for the project {}", project.display())
-        }
-        _ if limits_tools => "the file limits its tools, which for peers takes a rule".to_owned(),
-        _ if SIGN_IN.iter().any(|key| is_on(&entry.fields[*key])) => {
-            "its assistant signs in to it, and peers would not be signed in".to_owned()
-        }
-        _ => return None,
-    })
 }
 
 /// Returns whether a target leads back into Homing. Offering it would lend this agent's access.
@@ -100,6 +74,8 @@ impl Server {
         if let Some(variable) = fields["bearer_token_env_var"].as_str() {
             headers.insert("Authorization".into(), format!("Bearer {}", scope.variable(variable)?));
         }
+        // An optional key is often left empty.
+        headers.retain(|_, value| !value.trim().is_empty());
         if headers.keys().chain(headers.values()).any(|text| text.contains(['\r', '\n'])) {
             return Err(invalid("a header has a line break".into()));
         }
@@ -164,7 +140,7 @@ fn command(
     let own = env.iter().filter(|(name, value)| scope.shell.get(*name) != Some(*value));
     let mut shell = scope.shell.clone();
     shell.extend(own.map(|(name, _)| (name.clone(), format!("${{{name}}}"))));
-    let for_arguments = Scope { dialect: scope.dialect, project: scope.project, shell: &shell };
+    let for_arguments = Scope { shell: &shell, ..*scope };
     let arguments = words[1..].iter().map(|word| for_arguments.expand(word));
     std::iter::once(scope.path(&words[0])).chain(arguments).collect()
 }

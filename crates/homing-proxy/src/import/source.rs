@@ -40,6 +40,9 @@ pub struct Source {
     pub project: Option<PathBuf>,
     /// Its servers, of which there is at least one.
     pub entries: Vec<Entry>,
+    /// The user's folder and the root of its repository, either of which may be called its project.
+    pub(super) folders: Vec<PathBuf>,
+    pub(super) document: Value,
 }
 
 /// A server as the file states it.
@@ -48,8 +51,6 @@ pub struct Entry {
     pub name: String,
     /// Its settings.
     pub fields: Value,
-    /// Whether the file switches it off.
-    pub is_disabled: bool,
     /// The only project in which Claude Code uses it.
     pub project: Option<PathBuf>,
 }
@@ -58,7 +59,8 @@ impl Source {
     /// Reads the text of `file` for a user in the folder `here`.
     pub fn parse(file: PathBuf, text: &str, here: &Path) -> Result<Self, ApiError> {
         let (document, dialect) = document(&file, text)?;
-        let entries = entries(&document, here);
+        let folders = project_folders(here);
+        let entries = entries(&document, &folders);
         if entries.is_empty() {
             return Err(ApiError::new(
                 Code::NotFound,
@@ -66,7 +68,23 @@ impl Source {
             )
             .hint("name a file with mcpServers, servers or mcp_servers"));
         }
-        Ok(Self { project: project(&file), file, dialect, entries })
+        Ok(Self { project: project(&file), file, dialect, entries, folders, document })
+    }
+
+    /// Returns whether the user is in this project.
+    pub fn is_current(&self, project: &Path) -> bool {
+        self.folders.iter().any(|folder| folder == project)
+    }
+
+    /// Returns whether the file is opencode's.
+    pub fn is_of_opencode(&self) -> bool {
+        let mut all = self.document["mcp"].as_object().into_iter().flatten();
+        all.any(|(_, fields)| fields["type"] == "local" || fields["type"] == "remote")
+    }
+
+    /// Returns whether its assistant merges the entries of one name from several files, key by key.
+    pub(super) fn is_merged(&self) -> bool {
+        self.dialect == Dialect::Literal || self.is_of_opencode()
     }
 
     /// Returns what a service records about the entry of this name.
@@ -75,7 +93,14 @@ impl Source {
     }
 }
 
-fn document(file: &Path, text: &str) -> Result<(Value, Dialect), ApiError> {
+/// Returns `here`, and the root of its repository if that is another folder.
+pub fn project_folders(here: &Path) -> Vec<PathBuf> {
+    let root = here.ancestors().find(|folder| folder.join(".git").exists());
+    [here].into_iter().chain(root.filter(|root| *root != here)).map(Path::to_owned).collect()
+}
+
+/// Parses a file in JSON or TOML.
+pub fn document(file: &Path, text: &str) -> Result<(Value, Dialect), ApiError> {
     let name = file.display().to_string();
     match text.parse::<DocumentMut>() {
         Ok(toml) => Ok((from_toml(toml.as_item()), Dialect::Literal)),
@@ -100,10 +125,13 @@ fn document(file: &Path, text: &str) -> Result<(Value, Dialect), ApiError> {
     }
 }
 
-/// Converts TOML to JSON. Dates and arrays of tables become null.
+/// Converts TOML to JSON. Dates become null.
 pub fn from_toml(item: &Item) -> Value {
     if let Some(table) = item.as_table_like() {
         return table.iter().map(|(key, item)| (key, from_toml(item))).collect();
+    }
+    if let Some(tables) = item.as_array_of_tables() {
+        return tables.iter().map(|table| from_toml(&Item::Table(table.clone()))).collect();
     }
     if let Some(array) = item.as_array() {
         return array.iter().map(|value| from_toml(&Item::Value(value.clone()))).collect();
@@ -113,34 +141,31 @@ pub fn from_toml(item: &Item) -> Value {
 }
 
 /// Lists the servers. Of several with one name, that of the current project counts.
-fn entries(document: &Value, here: &Path) -> Vec<Entry> {
+pub(super) fn entries(document: &Value, folders: &[PathBuf]) -> Vec<Entry> {
     let projects = document["projects"].as_object().into_iter().flatten();
-    let projects = projects.map(|(path, it)| (Some(Path::new(path)), it));
-    let (current, others): (Vec<_>, Vec<_>) = projects.partition(|(path, _)| *path == Some(here));
-    let local = current.first().map_or(document, |(_, settings)| *settings);
+    let projects = projects.map(|(path, it)| (Some(PathBuf::from(path)), it));
+    let (current, others): (Vec<_>, Vec<_>) =
+        projects.partition(|(path, _)| path.as_ref().is_some_and(|it| folders.contains(it)));
     let mut all: Vec<Entry> = Vec::new();
     for (project, settings) in current.into_iter().chain([(None, document)]).chain(others) {
         for (name, fields) in servers(settings) {
             if all.iter().all(|earlier| earlier.name != *name) {
-                let is_off = fields["disabled"] == true || fields["enabled"] == false;
-                all.push(Entry {
-                    name: name.clone(),
-                    fields: fields.clone(),
-                    is_disabled: is_off || excludes(settings, name) || excludes(local, name),
-                    project: project.map(Path::to_owned),
-                });
+                let (name, fields, project) = (name.clone(), fields.clone(), project.clone());
+                all.push(Entry { name, fields, project });
             }
         }
     }
     all
 }
 
+/// Returns whether settings state a command or a URL.
+pub fn is_server(fields: &Value) -> bool {
+    URL_KEYS.iter().chain(&["command"]).any(|key| !fields[*key].is_null())
+}
+
 fn servers(settings: &Value) -> Vec<(&String, &Value)> {
-    let is_server = |fields: &Value| {
-        // Claude Code's status line and hooks have a command too.
-        fields["type"] != "command"
-            && URL_KEYS.iter().chain(&["command"]).any(|key| !fields[*key].is_null())
-    };
+    // Claude Code's status line and hooks have a command too.
+    let is_server = |fields: &Value| fields["type"] != "command" && is_server(fields);
     let listed = |pointer: &&str| -> Vec<(&String, &Value)> {
         let is_for_servers = pointer.to_lowercase().ends_with("servers");
         let all = settings.pointer(pointer).and_then(Value::as_object).into_iter().flatten();

@@ -127,7 +127,7 @@ impl Link {
     }
 
     fn explain(&self) -> String {
-        format!("{HOMING} explain self {} {}", self.peer, self.service)
+        format!("{HOMING} explain {}/{}", self.peer, self.service)
     }
 }
 

@@ -12,7 +12,7 @@ use serde_json::{Map, Value, json};
 
 use super::limits::PAGES_MAX;
 use super::session::{Failure, News, OnProgress, RawObject, Session, raw};
-use crate::limits::LIST_BYTES_MAX;
+use crate::limits::{LIST_BYTES_MAX, QUESTION_ROUNDS_MAX};
 
 impl Session {
     pub(crate) async fn list_tools(&self) -> Result<Vec<Value>, Failure> {
@@ -40,7 +40,8 @@ impl Session {
                 return Err(link.failure(&Value::Null, &why).into());
             };
             items.append(listed);
-            match page["nextCursor"].as_str().filter(|cursor| !cursor.is_empty()) {
+            // Servers from before MCP 2026-07-28 end a list with an empty cursor.
+            match page["nextCursor"].as_str().filter(|it| self.is_stateless || !it.is_empty()) {
                 Some(cursor) => params.insert("cursor".to_owned(), raw(&cursor)),
                 None => return Ok(items),
             };
@@ -56,7 +57,7 @@ impl Session {
     ) -> Result<(Box<RawValue>, HeaderMap), Failure> {
         let mut meta = call.meta.clone().unwrap_or_default();
         meta.insert("progressToken".into(), self.next_id.load(Ordering::Relaxed).into());
-        let params = RawObject::from([
+        let mut params = RawObject::from([
             ("name".into(), raw(&call.tool)),
             ("arguments".into(), call.arguments.clone().unwrap_or_else(|| raw(&Map::new()))),
             ("_meta".into(), raw(&meta)),
@@ -75,16 +76,23 @@ impl Session {
             }
             failure
         };
-        let (response, headers) =
-            self.exchange(CALL_TOOL, params, &on_news).await.map_err(name_tool)?;
-        let result = self.result(&response).map_err(name_tool)?;
-        let members: RawObject = serde_json::from_str(result.get()).unwrap_or_default();
-        if members.get("resultType").is_some_and(|it| it.get() != r#""complete""#) {
-            let why = "the tool needs a client that can answer its questions";
-            let error = self.board.link.failure(&Value::Null, why);
-            return Err(error.hint(self.own_entry_hint()).into());
+        for _ in 0..QUESTION_ROUNDS_MAX {
+            let (response, headers) =
+                self.exchange(CALL_TOOL, params.clone(), &on_news).await.map_err(name_tool)?;
+            let result = self.result(&response).map_err(name_tool)?;
+            let mut members: RawObject = serde_json::from_str(result.get()).unwrap_or_default();
+            if members.get("resultType").is_none_or(|it| it.get() == r#""complete""#) {
+                return Ok((result, headers));
+            }
+            // Without a question, the server only asks to be called again with its state.
+            let questions = members.get("inputRequests").map(|it| serde_json::from_str(it.get()));
+            let asks =
+                questions.is_some_and(|it: Result<RawObject, _>| it.is_ok_and(|it| !it.is_empty()));
+            let Some(state) = members.remove("requestState").filter(|_| !asks) else { break };
+            params.insert("requestState".into(), state);
         }
-        Ok((result, headers))
+        let why = "the tool needs a client that can answer its questions";
+        Err(self.board.link.failure(&Value::Null, why).hint(self.own_entry_hint()).into())
     }
 
     fn own_entry_hint(&self) -> String {

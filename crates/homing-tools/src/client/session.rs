@@ -84,7 +84,7 @@ pub(crate) struct Session {
     /// Closes when the session is dropped.
     _alive: oneshot::Sender<()>,
     greeting: Value,
-    is_stateless: bool,
+    pub(super) is_stateless: bool,
     has_state: bool,
     pub(super) next_id: AtomicU64,
 }
@@ -127,12 +127,12 @@ impl Session {
                 timeout(ASIDE_TIMEOUT, running).await.ok();
             }
         });
-        session.greet().await?;
+        session.greet(&http).await?;
         session.has_state = !session.is_stateless && http.has_state();
         Ok(session)
     }
 
-    async fn greet(&mut self) -> Result<(), ApiError> {
+    async fn greet(&mut self, http: &HttpSession) -> Result<(), ApiError> {
         let params = RawObject::from([
             ("protocolVersion".into(), raw(&LATEST_SESSION_VERSION)),
             ("capabilities".into(), raw(&self.board.owner.capabilities)),
@@ -143,6 +143,15 @@ impl Session {
             Err(Failure::Refused(_, error)) if error.code == Code::AgentFailed => {
                 self.is_stateless = true;
                 self.ask(DISCOVER, RawObject::new()).await.map_err(|_| error)?
+            }
+            // A server of both generations that keeps no session can ask only in the later one.
+            Ok(first) if !http.has_state() && !self.board.owner.capabilities.is_empty() => {
+                self.is_stateless = true;
+                let second = self.ask(DISCOVER, RawObject::new()).await.ok();
+                let second =
+                    second.filter(|it| it.0.to_value()["result"]["supportedVersions"].is_array());
+                self.is_stateless = second.is_some();
+                second.unwrap_or(first)
             }
             outcome => outcome?,
         };

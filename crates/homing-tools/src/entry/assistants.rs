@@ -1,6 +1,6 @@
 //! Tells the assistants at the entry's URL apart, and notices when one is gone.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Instant;
@@ -23,6 +23,8 @@ use crate::server::{Dispatcher, Server};
 pub struct Assistants {
     client: Client,
     table: Mutex<BTreeMap<Identity, Arc<Assistant>>>,
+    /// The latest sessions that their clients have ended. Any other may be from before a restart.
+    ended: Mutex<VecDeque<Identity>>,
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -54,7 +56,7 @@ impl Assistants {
     /// Creates the server for the daemon behind `client`.
     #[must_use]
     pub fn new(client: Client) -> Arc<Self> {
-        Arc::new(Self { client, table: Mutex::default() })
+        Arc::new(Self { client, table: Mutex::default(), ended: Mutex::default() })
     }
 
     pub(super) fn visit(
@@ -63,6 +65,9 @@ impl Assistants {
         capacity: Option<Capacity>,
         greets: bool,
     ) -> Result<Visit, ApiError> {
+        if self.ended.lock().contains(identity) {
+            return Err(ApiError::new(Code::NotFound, "this session has ended"));
+        }
         let mut table = self.table.lock();
         // Whoever greets in place of an assistant that is gone has lost nothing.
         let known = table.get(identity);
@@ -78,7 +83,7 @@ impl Assistants {
             let oldest = oldest.ok_or_else(full)?.0.clone();
             table.remove(&oldest);
         }
-        let entry = Entry::new(self.client.clone(), capacity);
+        let entry = Entry::new(self.client.clone(), capacity, Vec::new());
         // After a 404, clients reconnect and repeat their call, as if nothing had been lost.
         if let (Identity::Session(id), false) = (identity, greets) {
             entry.daemon.assume_losses();
@@ -91,6 +96,9 @@ impl Assistants {
 
     pub(super) fn end(&self, identity: &Identity) {
         if let Some(assistant) = self.table.lock().remove(identity) {
+            let mut ended = self.ended.lock();
+            ended.push_front(identity.clone());
+            ended.truncate(ASSISTANTS_MAX);
             assistant.entry.close();
             assistant.entry.release();
         }

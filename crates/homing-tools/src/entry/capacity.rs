@@ -2,6 +2,8 @@
 
 use homing_api::{ApiError, Code};
 
+const SAME_PREFIX: &str = "same-prefix";
+
 /// The limits of an assistant that is offered the tools of peers under their own names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Capacity {
@@ -9,6 +11,9 @@ pub struct Capacity {
     pub tools: usize,
     /// The characters of a name, without the prefix that the assistant adds.
     pub name_length: usize,
+    /// Whether all names of one server begin alike. Entries of 0.4.0 lack this, and their users'
+    /// rules name the tools as they were listed then.
+    pub same_prefix: bool,
 }
 
 impl Capacity {
@@ -25,7 +30,11 @@ impl Capacity {
     ///
     /// # Errors
     /// `usage` if one is out of range.
-    pub fn new(tools: usize, name_length: Option<usize>) -> Result<Self, ApiError> {
+    pub fn new(
+        tools: usize,
+        name_length: Option<usize>,
+        same_prefix: bool,
+    ) -> Result<Self, ApiError> {
         if tools < Self::TOOLS_MIN {
             let message = format!("max-tools must be at least {}", Self::TOOLS_MIN);
             return Err(ApiError::new(Code::Usage, message).why("the entry's own tools count too"));
@@ -36,19 +45,22 @@ impl Capacity {
             let message = format!("max-name-length must be from {min} to {max}");
             return Err(ApiError::new(Code::Usage, message));
         }
-        Ok(Self { tools, name_length })
+        Ok(Self { tools, name_length, same_prefix })
     }
 
     /// Returns the options of `mcp connect`.
     #[must_use]
     pub fn args(self) -> Vec<String> {
-        self.options().flat_map(|(key, value)| [format!("--{key}"), value.to_string()]).collect()
+        let numbers =
+            self.options().flat_map(|(key, value)| [format!("--{key}"), value.to_string()]);
+        numbers.chain(self.same_prefix.then(|| format!("--{SAME_PREFIX}"))).collect()
     }
 
     /// Returns the query of the entry's URL, without the question mark.
     #[must_use]
     pub fn query(self) -> String {
-        self.options().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join("&")
+        let all = self.options().chain(self.same_prefix.then_some((SAME_PREFIX, 1)));
+        all.map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join("&")
     }
 
     fn options(self) -> impl Iterator<Item = (&'static str, usize)> {
@@ -63,7 +75,9 @@ impl Capacity {
             parsed.map_err(|_| ApiError::new(Code::Usage, format!("{wanted} must be a number")))
         };
         match (number("max-tools")?, number("max-name-length")?) {
-            (Some(tools), length) => Self::new(tools, length).map(Some),
+            (Some(tools), length) => {
+                Self::new(tools, length, number(SAME_PREFIX)? > Some(0)).map(Some)
+            }
             (None, Some(_)) => Err(ApiError::new(Code::Usage, "max-name-length needs max-tools")),
             (None, None) => Ok(None),
         }
@@ -77,7 +91,7 @@ mod tests {
     #[test]
     fn a_query_is_honoured_or_refused() {
         for length in [None, Some(40)] {
-            let capacity = Capacity::new(100, length).unwrap();
+            let capacity = Capacity::new(100, length, length.is_some()).unwrap();
             assert_eq!(Capacity::of_query(&capacity.query()), Ok(Some(capacity)));
         }
         assert_eq!(Capacity::of_query(""), Ok(None));

@@ -24,6 +24,8 @@ pub(super) struct Directory {
     pub(super) tools: BTreeMap<String, Definition>,
     /// Where each name leads, also one that is not listed, or no longer.
     pub(super) tool_routes: BTreeMap<String, Route>,
+    /// The servers with an MCP App, by the name that they are called by.
+    pub(super) with_pages: BTreeSet<String>,
     pub(super) prompts: Vec<Definition>,
     pub(super) prompt_routes: BTreeMap<String, Route>,
     pub(super) resources: Vec<RawObject>,
@@ -86,6 +88,9 @@ impl Directory {
                 }
                 if namesakes.get(&route.name) > Some(&1) {
                     name_server(&mut tool, server);
+                }
+                if server.trusted && tool.get("_meta").is_some_and(has_page) {
+                    next.with_pages.insert(route.server.clone());
                 }
                 next.tool_routes.insert(name.clone(), route);
                 tools.extend(presentable(server, tool).map(|tool| (server.trusted, name, tool)));
@@ -167,6 +172,14 @@ impl Directory {
         }
     }
 
+    /// Returns the tool that the page of an MCP App means by its own name, if only one can be meant.
+    pub(super) fn route_of_page(&self, name: &str) -> Option<Route> {
+        let is_it = |route: &&Route| route.name == name && self.with_pages.contains(&route.server);
+        let mut all = self.tool_routes.values().filter(is_it);
+        let first = all.next()?;
+        all.all(|other| other.server == first.server).then(|| first.clone())
+    }
+
     /// Returns the servers that have a capability.
     pub(super) fn capable(&self, key: &str) -> Vec<&ToolServer> {
         let has = |server: &&ToolServer| {
@@ -221,6 +234,10 @@ impl Directory {
     }
 }
 
+fn has_page(meta: &Value) -> bool {
+    meta["ui"].is_object() || meta["ui/resourceUri"].is_string()
+}
+
 fn is_unknown(server: &ToolServer) -> bool {
     server.tool_count == 0 && server.error.as_ref().is_some_and(|it| !it.code.denies_access())
 }
@@ -232,7 +249,7 @@ fn rename(
     capacity: Capacity,
 ) -> Option<(String, Route)> {
     let name = definition.get("name")?.as_str()?.to_owned();
-    let shown = naming::name(group.unwrap_or(server), &name, capacity.name_length);
+    let shown = naming::name(group.unwrap_or(server), &name, capacity);
     definition.insert("name".to_owned(), shown.clone().into());
     definition.retain(|_, value| !value.is_null());
     Some((shown, Route { server: naming::route(server), origin: server.server.clone(), name }))
@@ -294,7 +311,7 @@ mod tests {
         tool.definition =
             json!({ "name": "add", "inputSchema": { "type": "object" } }).as_object().cloned();
         (list.tools, list.servers) = (vec![tool], servers);
-        earlier.next(list, Capacity::new(40, None).unwrap(), &mut Handles::default())
+        earlier.next(list, Capacity::new(40, None, true).unwrap(), &mut Handles::default())
     }
 
     #[test]

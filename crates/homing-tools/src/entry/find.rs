@@ -77,7 +77,13 @@ fn summary(query: &ToolQuery, list: &ToolList) -> Value {
         all.iter().map(|it| server(it, instructions.get(it.server.as_str()))).collect()
     };
     let for_schema = if others.is_empty() { "" } else { FOR_SCHEMA };
-    let incomplete = if list.complete { "" } else { INCOMPLETE };
+    let incomplete = match list.lost_fleets.join(", ") {
+        _ if list.complete => String::new(),
+        lost if lost.is_empty() => INCOMPLETE.to_owned(),
+        lost => format!(
+            " This agent is no longer a member of {lost}, so it cannot use those tools; tell the user."
+        ),
+    };
     json!({
         "notice": format!("{NOTICE}{for_schema}{incomplete}"),
         "tools": tools,

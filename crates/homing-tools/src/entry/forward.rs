@@ -13,11 +13,12 @@ use tokio::time::sleep;
 
 use super::daemon::{OnMessage, answerer};
 use super::directory::{Directory, Route};
-use super::limits::{DEFINITION_WAIT, LIST_REUSE, QUESTION_ROUNDS_MAX, TASK_PAGES_MAX};
+use super::limits::{DEFINITION_WAIT, LIST_REUSE, TASK_PAGES_MAX};
 use super::naming;
 use super::state::Entry;
 use super::values::{member, object, part};
 use crate::client::session::{RawObject, raw};
+use crate::limits::QUESTION_ROUNDS_MAX;
 use crate::lists::is_starting;
 use crate::server::{Request, Response, rpc_error};
 

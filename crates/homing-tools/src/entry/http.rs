@@ -7,13 +7,13 @@ use futures_util::stream::{self, BoxStream};
 use futures_util::{FutureExt, StreamExt};
 use homing_api::{ApiError, Code};
 use homing_gateway::{LocalResponse, LocalServer};
-use homing_mcp::headers::{SESSION_ID, field_value, represents};
+use homing_mcp::headers::{SESSION_ID, VERSION, field_value, represents};
 use homing_mcp::message::{Frame, Message, NO_ID};
 use homing_mcp::methods::Access;
 use homing_mcp::rules;
 use homing_mcp::wire::{
-    HEADER_MISMATCH, INITIALIZE, INVALID_REQUEST, LISTEN, MESSAGE_BYTES_MAX, METHOD_NOT_FOUND,
-    PARSE_ERROR, too_large,
+    HEADER_MISMATCH, INITIALIZE, INVALID_PARAMS, INVALID_REQUEST, LISTEN, MESSAGE_BYTES_MAX,
+    METHOD_NOT_FOUND, PARSE_ERROR, PING, STATELESS_VERSION, too_large,
 };
 use http_body_util::{BodyExt, Limited};
 use hyper::body::{Bytes, Incoming};
@@ -24,6 +24,7 @@ use tokio::time::timeout;
 
 use super::assistants::{Assistants, Identity, Visit, session_id};
 use super::capacity::Capacity;
+use super::forward::SET_LEVEL;
 use super::values::{member, part};
 use crate::client::session::RawObject;
 use crate::limits::{KEEP_ALIVE_PERIOD, REQUESTS_MAX};
@@ -31,6 +32,17 @@ use crate::server::{Dispatcher, Server, rpc_error};
 
 const JSON: &str = "application/json";
 const EVENTS: &str = "text/event-stream";
+const CAPABILITIES: &str = "io.modelcontextprotocol/clientCapabilities";
+/// The methods that MCP 2026-07-28 has removed.
+const SESSION_METHODS: [&str; 7] = [
+    INITIALIZE,
+    PING,
+    SET_LEVEL,
+    "resources/subscribe",
+    "resources/unsubscribe",
+    "tasks/list",
+    "tasks/result",
+];
 
 impl LocalServer for Assistants {
     fn answer(self: Arc<Self>, request: Request<Incoming>) -> BoxFuture<'static, LocalResponse> {
@@ -72,7 +84,11 @@ impl LocalServer for Assistants {
 
 async fn post(assistants: &Assistants, head: &Parts, frame: Frame) -> LocalResponse {
     if let Some(fault) = fault(&head.headers, &frame) {
-        return whole(StatusCode::BAD_REQUEST, fault.line);
+        let is_unknown = fault.seen.error_code == Some(METHOD_NOT_FOUND);
+        return whole(
+            if is_unknown { StatusCode::NOT_FOUND } else { StatusCode::BAD_REQUEST },
+            fault.line,
+        );
     }
     let Frame { messages, is_batch, .. } = frame;
     let with = |method: &str| messages.iter().find(|it| it.seen.method.as_deref() == Some(method));
@@ -128,10 +144,14 @@ fn session(head: &Parts) -> Option<Identity> {
 }
 
 fn description(head: &Parts, message: &Message) -> Identity {
-    let params: RawObject = part(&message.line, "params").unwrap_or_default();
-    let meta: RawObject = member(&params, "_meta").unwrap_or_default();
-    let program = meta.get("io.modelcontextprotocol/clientInfo");
+    let meta = meta_of(message);
+    let program = ["io.modelcontextprotocol/clientInfo", CAPABILITIES].map(|key| meta.get(key));
     Identity::Described(format!("{:?}", (head.uri.query(), head.headers.get(USER_AGENT), program)))
+}
+
+fn meta_of(message: &Message) -> RawObject {
+    let params: RawObject = part(&message.line, "params").unwrap_or_default();
+    member(&params, "_meta").unwrap_or_default()
 }
 
 fn visit(
@@ -144,8 +164,11 @@ fn visit(
 }
 
 fn refusal(error: ApiError) -> LocalResponse {
-    let is_full = error.code == Code::LimitReached;
-    let status = if is_full { StatusCode::TOO_MANY_REQUESTS } else { StatusCode::BAD_REQUEST };
+    let status = match error.code {
+        Code::LimitReached => StatusCode::TOO_MANY_REQUESTS,
+        Code::NotFound => StatusCode::NOT_FOUND,
+        _ => StatusCode::BAD_REQUEST,
+    };
     rejection(status, &error.message_with_cause())
 }
 
@@ -161,12 +184,24 @@ fn fault(headers: &HeaderMap, frame: &Frame) -> Option<Message> {
     {
         return refuse(NO_ID, INVALID_REQUEST, "expected a JSON-RPC 2.0 message");
     }
-    messages.iter().filter(|message| message.seen.version.is_some()).find_map(|message| {
+    let says_stateless = headers.get(VERSION).is_some_and(|it| it == STATELESS_VERSION);
+    messages.iter().filter(|it| says_stateless || it.seen.version.is_some()).find_map(|message| {
+        let id = message.request_id()?;
+        if message.seen.version.is_none() || !meta_of(message).contains_key(CAPABILITIES) {
+            return refuse(
+                id,
+                INVALID_PARAMS,
+                "_meta needs the protocol version and the client's capabilities",
+            );
+        }
+        if SESSION_METHODS.contains(&message.seen.method.as_deref()?) {
+            return refuse(id, METHOD_NOT_FOUND, "this version of MCP has no such method");
+        }
         let (name, _) = message
             .mirrored()
             .find(|(name, text)| !headers.get(name).is_some_and(|it| represents(it, text)))?;
         let why = format!("the header {name} is missing or differs from the body");
-        refuse(message.request_id()?, HEADER_MISMATCH, &why)
+        refuse(id, HEADER_MISMATCH, &why)
     })
 }
 

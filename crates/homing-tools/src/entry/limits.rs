@@ -5,7 +5,8 @@ use std::time::Duration;
 /// How long a list waits for slow servers, while the assistant's user waits too. A dead server
 /// costs all of it once, and one that is merely late is announced as a change.
 pub(super) const LIST_WAIT: Duration = Duration::from_millis(500);
-/// The same for the first list while it has no tool, or if it is the only one. Codex waits 10 s.
+/// The same for the first list, while neither a server nor its host has listed its tools. Codex
+/// waits 10 s.
 pub(super) const FIRST_LIST_WAIT: Duration = Duration::from_secs(6);
 /// How long the daemon may take over a list that it has at hand.
 pub(super) const DAEMON_WAIT: Duration = Duration::from_secs(3);
@@ -27,8 +28,6 @@ pub(super) const FORMER_NAMES_MAX: usize = 16_384;
 pub(super) const HANDLES_MAX: usize = 16_384;
 /// A longer one carries it too.
 pub(super) const HANDLE_BYTES_MAX: usize = 1_024;
-/// How often a stateless server may come back with questions about one request.
-pub(super) const QUESTION_ROUNDS_MAX: usize = 32;
 /// The assistants that are served over HTTP. An idle one makes room for a new one.
 pub(super) const ASSISTANTS_MAX: usize = 256;
 /// How long one of them has to reopen its event stream before it counts as gone.

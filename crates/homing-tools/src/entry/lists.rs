@@ -16,10 +16,9 @@ use super::limits::{
     DAEMON_WAIT, FIRST_LIST_WAIT, LIST_REUSE, LIST_WAIT, WATCH_PERIOD_MAX, WATCH_PERIOD_MIN,
 };
 use super::state::Entry;
-use super::values::{member, notification};
+use super::values::notification;
 use crate::client::session::{RawObject, raw};
 use crate::lists::is_starting;
-use crate::server::Request;
 
 pub(super) const CALL_READ_ONLY: &str = "call_read_only_tool";
 const OWN_TOOLS: &str = include_str!("tools.json");
@@ -38,8 +37,6 @@ pub(super) struct Lists {
     /// Until when the directory answers further requests. It is `None` before the first load.
     fresh_until: Option<Instant>,
     is_stale: bool,
-    /// Whether the assistant ignores changes of the list, which no capability says.
-    lists_once: bool,
     /// The servers' instructions that the greeting had.
     greeted: Vec<String>,
     /// A digest of each list as the assistant knows it.
@@ -64,7 +61,10 @@ impl Entry {
             return earlier;
         }
         let next = Arc::new(match self.load(fresh_until.is_none()).await {
-            Ok(list) => earlier.next(list, capacity, &mut self.handles.lock()),
+            Ok(mut list) => {
+                self.leave_out_own(&mut list).await;
+                earlier.next(list, capacity, &mut self.handles.lock())
+            }
             Err(error) => Directory { failure: Some(error), ..Directory::clone(&earlier) },
         });
         // The list that follows a greeting must not wait for the same slow servers again.
@@ -88,10 +88,9 @@ impl Entry {
             Ok(list) => (list?, false),
             Err(_) => (ask(Some(Duration::ZERO)).await?, true),
         };
-        let lists_once = self.lists.lock().lists_once;
+        // Some assistants never ask again, and others not before their first turn.
         while is_first
-            && (list.tools.is_empty() || lists_once)
-            && (list.servers.iter().any(is_starting) || is_cut)
+            && (list.servers.iter().any(is_starting) || (is_cut && !list.is_pending()))
             && began.elapsed() < FIRST_LIST_WAIT
         {
             sleep(LIST_WAIT / 5).await;
@@ -100,13 +99,26 @@ impl Entry {
         Ok(list)
     }
 
+    /// Removes the servers that this agent has imported from the assistant, which has them anyway.
+    async fn leave_out_own(&self, list: &mut ToolList) {
+        let api = &self.daemon.api;
+        if self.own_entries.is_empty() {
+            return;
+        }
+        let asking = async { tokio::try_join!(api.info(), api.list_services()) };
+        let Ok(Ok((info, mut own))) = timeout(DAEMON_WAIT, asking).await else { return };
+        own.services.retain(|service| {
+            service.options.imported_from.as_ref().is_some_and(|it| self.own_entries.contains(it))
+        });
+        list.servers.retain(|server| {
+            server.hosts.iter().all(|host| host.node_id != info.node_id)
+                || own.services.iter().all(|service| service.name != server.service)
+        });
+        list.tools.retain(|tool| list.servers.iter().any(|it| it.server == tool.server));
+    }
+
     /// Returns the instructions of members. Clients put them into the model's system prompt.
-    pub(super) async fn instructions(&self, request: &Request) -> String {
-        let about = member(&request.meta(), "io.modelcontextprotocol/clientInfo");
-        let about: Value =
-            about.or_else(|| member(&request.params, "clientInfo")).unwrap_or_default();
-        self.lists.lock().lists_once =
-            about["name"].as_str().is_some_and(|it| it.starts_with("codex"));
+    pub(super) async fn instructions(&self) -> String {
         let paragraphs = self.refresh().await.instructions(false);
         self.lists.lock().greeted.clone_from(&paragraphs);
         for (key, _) in KINDS {

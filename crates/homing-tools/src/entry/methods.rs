@@ -26,7 +26,7 @@ const INSTRUCTIONS: &str = "This server reaches the other agents that this one m
 impl Server for Entry {
     async fn greet(&self, request: &Request) -> Value {
         self.note_capabilities(request);
-        let instructions = INSTRUCTIONS.to_owned() + self.instructions(request).await.as_str();
+        let instructions = INSTRUCTIONS.to_owned() + self.instructions().await.as_str();
         // Any of these may be needed for a server that appears later.
         let changes = self.capacity.is_some();
         let mut capabilities = json!({

@@ -11,13 +11,16 @@ use homing_api::tools::ToolServer;
 use homing_base::Address;
 use sha2::{Digest, Sha256};
 
+use super::capacity::Capacity;
 use crate::names;
 
 /// 50 bits, which makes it costly to search for a server with another's digest.
 const SERVER_DIGEST_CHARS: usize = 10;
 /// Enough to tell apart the tools of one server whose names had to be changed.
 const ITEM_DIGEST_CHARS: usize = 6;
-/// What a long tool name leaves to the name of its server.
+/// A server's name gets up to a third of the room.
+const LABEL_SHARE: usize = 3;
+/// What a long tool name leaves to it where names need not begin alike.
 const LABEL_CHARS_MIN: usize = 3;
 
 /// Returns the name by which a server is called: its tag, or else its agent's address.
@@ -28,14 +31,16 @@ pub(super) fn route(server: &ToolServer) -> String {
     }
 }
 
-pub(super) fn name(server: &ToolServer, item: &str, length: usize) -> String {
-    let room = length - SERVER_DIGEST_CHARS - 2;
-    let mut shown = words(item, room - LABEL_CHARS_MIN);
+pub(super) fn name(server: &ToolServer, item: &str, capacity: Capacity) -> String {
+    let room = capacity.name_length - SERVER_DIGEST_CHARS - 2;
+    let fixed = capacity.same_prefix.then(|| label(server, room / LABEL_SHARE));
+    let item_room = room - fixed.as_ref().map_or(LABEL_CHARS_MIN, String::len);
+    let mut shown = words(item, item_room);
     if shown != item {
-        let start = words(item, room - LABEL_CHARS_MIN - ITEM_DIGEST_CHARS - 1);
+        let start = words(item, item_room - ITEM_DIGEST_CHARS - 1);
         shown = format!("{start}-{}", digest(item, ITEM_DIGEST_CHARS));
     }
-    let label = label(server, room - shown.len());
+    let label = fixed.unwrap_or_else(|| label(server, room - shown.len()));
     format!("{label}_{}_{shown}", digest(&route(server), SERVER_DIGEST_CHARS))
 }
 
@@ -90,11 +95,23 @@ mod tests {
         ToolServer::new(name.to_owned(), service.parse().unwrap(), vec![host])
     }
 
+    fn of(length: usize, same_prefix: bool) -> Capacity {
+        Capacity::new(40, Some(length), same_prefix).unwrap()
+    }
+
     #[test]
     fn names_are_pinned_because_approvals_refer_to_them() {
         let replicas = server("tag:gpu.lab/fs", 1);
-        assert_eq!(name(&replicas, "read_file", 45), "gpu_fs_ajyiveazap_read_file");
-        assert_eq!(name(&replicas, "read.file", 45), "gpu_fs_ajyiveazap_read_file-3uzm35");
+        assert_eq!(name(&replicas, "read_file", of(45, false)), "gpu_fs_ajyiveazap_read_file");
+        let long = "list-data-source-templates-all";
+        assert_eq!(name(&replicas, long, of(45, false)), format!("fs_ajyiveazap_{long}"));
+        assert!(
+            name(&replicas, long, of(45, true)).starts_with("gpu_fs_ajyiveazap_list-data-source-")
+        );
+        assert_eq!(
+            name(&replicas, "read.file", of(45, true)),
+            "gpu_fs_ajyiveazap_read_file-3uzm35"
+        );
     }
 
     #[test]
@@ -105,11 +122,13 @@ mod tests {
             ["a.b", "a", "a/b", "a.b", "a.b/c", "a-b.c", "tag:a.b", "tag.a/b", "1a.b", &far];
         let longer = format!("{long}b");
         let tools = ["c", "_c", "c__c", "c.c", "c_c", "c c", "ü", "é", &long, &longer];
-        for length in 32..=128 {
+        for (length, same_prefix) in (32..=128).flat_map(|it| [(it, false), (it, true)]) {
             let mut seen = BTreeSet::new();
             for (key, spelled) in (1..).zip(servers) {
                 for tool in tools {
-                    let name = name(&server(spelled, key), tool, length);
+                    let [name, short] = [tool, "c"]
+                        .map(|it| name(&server(spelled, key), it, of(length, same_prefix)));
+                    assert!(!same_prefix || name.starts_with(&short[..short.len() - 1]), "{name}");
                     assert!(name.len() <= length && name.chars().all(is_allowed), "{name}");
                     assert!(starts_with_letter(&name) && seen.insert(name), "{spelled} {tool}");
                 }

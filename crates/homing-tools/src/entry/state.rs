@@ -23,6 +23,8 @@ pub struct Entry {
     pub(super) daemon: Daemon,
     /// Without it, only five tools of the entry's own are listed.
     pub(super) capacity: Option<Capacity>,
+    /// The assistant's other servers, as the services that were imported from them name them.
+    pub(super) own_entries: Vec<String>,
     pub(super) lists: Mutex<Lists>,
     pub(super) loading: tokio::sync::Mutex<()>,
     pub(super) outdated: Notify,
@@ -43,7 +45,7 @@ pub(super) struct Logging {
 impl Entry {
     /// Creates the server for a daemon, which need not be running.
     #[must_use]
-    pub fn new(client: Client, capacity: Option<Capacity>) -> Arc<Self> {
+    pub fn new(client: Client, capacity: Option<Capacity>, own_entries: Vec<String>) -> Arc<Self> {
         Arc::new_cyclic(|entry: &Weak<Self>| {
             let entry = entry.clone();
             let listener = move |server: &str, message: Message| {
@@ -54,6 +56,7 @@ impl Entry {
             Self {
                 daemon: Daemon::new(client, Arc::new(listener)),
                 capacity,
+                own_entries,
                 lists: Mutex::default(),
                 loading: tokio::sync::Mutex::default(),
                 outdated: Notify::new(),

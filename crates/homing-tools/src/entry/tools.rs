@@ -51,7 +51,8 @@ impl Exchange<'_> {
 
     /// Calls a tool by its listed name. The server's own errors pass unchanged.
     async fn call_listed(&self, name: &str) -> Response {
-        let Some(route) = self.route(name, |it| &it.tool_routes).await else {
+        let listed = self.route(name, |it| &it.tool_routes).await;
+        let Some(route) = listed.or_else(|| self.entry.directory().route_of_page(name)) else {
             let unknown = || rpc_error(INVALID_PARAMS, "unknown tool; search with find_tools");
             return Err(self.entry.directory().failure.clone().map_or_else(unknown, in_transit));
         };

@@ -10,6 +10,7 @@
 //! The peer announces whether a service uses HTTP when it accepts the stream. Standard output carries only
 //! JSON-RPC.
 
+mod assistant;
 mod call;
 mod clients;
 mod connect;

@@ -176,3 +176,36 @@ fn an_import_is_shown_first_and_can_be_repeated() {
     host.json(&["expose", "rm", "context7"]);
     assert!(!file.exists());
 }
+
+#[test]
+fn what_the_owner_adds_to_an_import_outlasts_the_next() {
+    let host = Home::offline();
+    host.json(&["up", "--hostname", "host"]);
+    let mut servers = json!({ "vars": {"command": "env", "env": {"OLD": "1"}} });
+    assert_eq!(import(&host, &servers, &["--yes", "--env", "ITS_KEY"]), ["add"]);
+    servers["vars"]["env"] = json!({"NEW": "1"});
+    assert_eq!(import(&host, &servers, &["--yes"]), ["replace"]);
+    let row = || host.json(&["expose", "list"])["services"][0].take();
+    assert_eq!(row()["env"], json!({"ITS_KEY": "…", "NEW": "…"}));
+
+    let own = "mcp expose --name vars --replace --sticky --env OWN=1 -- env";
+    succeed(&host, &[], &own.split(' ').collect::<Vec<_>>());
+    assert_eq!(import(&host, &servers, &["--yes"]), ["replace"]);
+    assert_eq!(import(&host, &servers, &[]), ["keep"]);
+    assert!(
+        row()["sticky"] == true && row()["env"] == json!({"NEW": "…", "OWN": "…"}),
+        "{}",
+        row()
+    );
+}
+
+#[test]
+fn headers_go_unencrypted_only_to_the_local_network_and_with_the_owners_word() {
+    let host = Home::offline();
+    host.json(&["up"]);
+    let server =
+        |url: &str| json!({"url": url, "headers": {"Authorization": "Bearer s3cret-a", "Key": ""}});
+    let servers = json!({ "home": server("http://192.168.1.5:8123/mcp"), "far": server("http://192.0.2.1/mcp") });
+    assert_eq!(import(&host, &servers, &["--dry-run"]), ["fail", "fail"]);
+    assert_eq!(import(&host, &servers, &["--dry-run", "--allow-plain-http"]), ["add", "fail"]);
+}

@@ -3268,6 +3268,8 @@ class ServiceView(Model):
     """The path and query of the server's A2A card, with which the well-known path is answered."""
     header_file: str | None = None
     """The absolute path of a file with `Name: value` lines, which are added to each request."""
+    allow_plain_http: bool = False
+    """Whether those headers may go unencrypted to another host of the local network."""
     env: dict[str, str] = dataclasses.field(default_factory=dict)
     """A command's variables. With any, it gets only a few of the daemon's. A row hides the
     values."""
@@ -3280,6 +3282,9 @@ class ServiceView(Model):
     """The names, paths or patterns that a directory hides, such as `drafts` or `*.log`."""
     imported_from: str | None = None
     """The entry from which `homing mcp import` made the service, as `FILE#NAME`."""
+    added_to_import: list[str] = dataclasses.field(default_factory=list)
+    """The variables and files that the owner has added to that entry's, which the next import
+    keeps."""
     protocol: Protocol
     """The protocol announced to connecting peers."""
     listed: bool
@@ -3557,6 +3562,8 @@ class ToolList(Model):
     """The servers by name, including those that have not answered."""
     complete: bool
     """Whether all servers are known and have answered. Otherwise, tools may be missing."""
+    lost_fleets: list[str] = dataclasses.field(default_factory=list)
+    """The fleets that were not searched, because this agent is no longer a member."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)

@@ -6,6 +6,7 @@ use homing_api::documents::OutputLine;
 use homing_api::exposures::Target;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::Service;
+use homing_streams::reports::TriedList;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -58,7 +59,7 @@ impl State {
 /// The result of a trial.
 #[derive(Clone, Debug)]
 pub(super) struct Report {
-    pub(super) tools: Result<Vec<String>, ApiError>,
+    pub(super) tools: Result<Arc<TriedList>, ApiError>,
     pub(super) output: Vec<OutputLine>,
 }
 

@@ -8,6 +8,7 @@ use homing_api::exposures::{Mode, Target};
 use homing_api::{ApiError, Code, Schema};
 use homing_base::Service;
 use homing_control::own_record;
+use homing_streams::reports::TriedList;
 use homing_system::boxed;
 
 use super::monitor::Monitor;
@@ -42,9 +43,19 @@ impl Exposures {
         drop((host, monitor));
         let report = state.wait_for(|it| it.report.is_some()).await.map(|it| it.report.clone());
         let mut report = report.ok().flatten().ok_or_else(|| not_exposed(&name))?;
-        let (tools, error) = (report.tools.clone().ok(), report.tools.err());
+        let tools = report.tools.as_ref().ok().map(|it| it.tools.keys().cloned().collect());
+        let error = report.tools.err();
         report.output.retain(|line| error.is_some() && line.source != OutputSource::Homing);
         Ok(ServiceTrial { schema: Schema::new(), name, tools, error, output: report.output })
+    }
+
+    /// Returns what a command has listed in its trial. A web server answers as quickly itself.
+    pub(crate) fn tried_list(&self, name: &Service) -> Option<TriedList> {
+        let (host, monitor) = self.servers(name).ok()?.pop()?;
+        let list = monitor.state.borrow().report.as_ref()?.tools.clone().ok()?;
+        let interchangeable = host.entry.options.interchangeable;
+        (matches!(host.entry.target, Target::Command { .. }) && monitor.fault().is_none())
+            .then(|| TriedList { interchangeable, ..TriedList::clone(&list) })
     }
 
     /// Ends a service's processes, and tries it again. Only a command counts as changed.

@@ -11,6 +11,7 @@ use homing_api::documents::OutputLine;
 use homing_api::{ApiError, Code, words};
 use homing_base::Service;
 use homing_control::agent::AgentHandle;
+use homing_streams::reports::TriedList;
 use tokio::io::DuplexStream;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::{sleep, timeout};
@@ -24,8 +25,8 @@ use super::trial_route::TrialRoute;
 use crate::exposure::context::{Content, Host};
 use crate::exposure::environment::Environment;
 
-/// The names of the tools. The outer error is the handshake's, and the inner one the list's.
-type Listed = Result<Result<Vec<String>, ApiError>, ApiError>;
+/// The outer error is the handshake's, and the inner one the list's.
+type Listed = Result<Result<TriedList, ApiError>, ApiError>;
 
 /// The MCP client, which lists a service's tools over the HTTP connections that a function opens.
 pub type ToolLister = fn(
@@ -129,7 +130,7 @@ impl Trials {
 
     /// Words a failure, with the code `target_down` if callers would meet it too. Peers may see
     /// its message, so the server's own words go into `why`.
-    fn judge(&self, listed: Listed, route: &TrialRoute) -> Result<Vec<String>, ApiError> {
+    fn judge(&self, listed: Listed, route: &TrialRoute) -> Result<TriedList, ApiError> {
         let (error, is_down) = match listed {
             Ok(Ok(tools)) => return Ok(tools),
             Ok(Err(error)) => {
@@ -145,6 +146,10 @@ impl Trials {
         }
         let unlisted = ApiError::new(Code::AgentFailed, "the server did not list its tools");
         let failure = match (is_down, route.wants_key()) {
+            (true, true) if entry.options.header_file.is_none() => {
+                down_error(entry, "the server needs a login, which only its assistant has".into())
+                    .hint("if it takes a key, add that to the entry's headers and import again")
+            }
             (true, true) => down_error(entry, "the server refuses its key".to_owned())
                 .hint("correct the key in the service's --header-file"),
             (true, false) => {
@@ -164,7 +169,7 @@ impl Trials {
         proxy.upstream.fault()
     }
 
-    fn conclude(&self, tools: Result<Vec<String>, ApiError>, mut output: Vec<OutputLine>) {
+    fn conclude(&self, tools: Result<TriedList, ApiError>, mut output: Vec<OutputLine>) {
         // The probe sees sooner than a trial that a server listens again.
         let is_ours =
             |it: &&ApiError| it.code == Code::TargetDown && self.fault_of_upstream().is_none();
@@ -180,7 +185,8 @@ impl Trials {
                 // A server that locks a file fails only because it is in use. It is tried afterwards.
                 state.crash = fault;
             }
-            state.report = (!state.is_wanted).then_some(Report { tools, output });
+            state.report =
+                (!state.is_wanted).then(|| Report { tools: tools.map(Arc::new), output });
         });
     }
 

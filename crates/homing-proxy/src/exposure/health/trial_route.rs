@@ -60,8 +60,10 @@ impl TrialRoute {
         let entry = &self.host.entry;
         match self.last_status.lock().as_u16() {
             429 => true,
-            // Callers may sign in for themselves.
-            401 | 403 => entry.options.header_file.is_none(),
+            // Callers may sign in for themselves, but not to a URL that an assistant signed in to.
+            401 | 403 => {
+                entry.options.header_file.is_none() && entry.options.imported_from.is_none()
+            }
             // Callers may know the path behind a port, or behind a URL that names a whole site.
             404 | 405 => match &entry.target {
                 Target::Url { url } => {

@@ -74,6 +74,55 @@ impl Program {
         files
     }
 
+    /// Lists the files outside any project that state or restrict the client's servers.
+    pub(super) fn settings_files(self) -> Vec<PathBuf> {
+        let mut files = self.merged_files();
+        files.retain(|file| file.is_absolute());
+        let beside = |name: &str| Some(self.file()?.with_file_name(name));
+        let system = |linux: &str, macos: &str| match cfg!(target_os = "macos") {
+            true => Path::new("/Library/Application Support").join(macos),
+            false => Path::new("/etc").join(linux),
+        };
+        match self {
+            Program::ClaudeCode => {
+                let folder = variable("CLAUDE_CONFIG_DIR").or_else(|| in_home(".claude"));
+                files.extend(folder.map(|folder| folder.join("settings.json")));
+                files.push(system("claude-code", "ClaudeCode").join("managed-settings.json"));
+            }
+            Program::Cursor => files.extend(beside("cli-config.json")),
+            Program::Gemini => {
+                files.extend(beside("mcp-server-enablement.json"));
+                files.push(system("gemini-cli", "GeminiCli").join("settings.json"));
+                let policies = beside("policies").and_then(|folder| folder.read_dir().ok());
+                let policies = policies.into_iter().flatten().flatten().map(|it| it.path());
+                files.extend(policies.filter(|it| it.extension().is_some_and(|it| it == "toml")));
+            }
+            _ => {}
+        }
+        files
+    }
+
+    /// Lists the same for a project, relative to its folder.
+    pub(super) fn project_files(self) -> &'static [&'static str] {
+        match self {
+            Program::ClaudeCode => {
+                &[".mcp.json", ".claude/settings.json", ".claude/settings.local.json"]
+            }
+            Program::Codex => &[".codex/config.toml"],
+            Program::Cursor => &[".cursor/mcp.json", ".cursor/cli.json"],
+            Program::Gemini => &[".gemini/settings.json"],
+            Program::Opencode => &["opencode.json", "opencode.jsonc", ".opencode/opencode.json"],
+            Program::Vscode => &[".vscode/mcp.json"],
+            Program::Zed => &[".zed/settings.json"],
+            Program::ClaudeDesktop | Program::Windsurf | Program::Generic => &[],
+        }
+    }
+
+    /// Returns whether the client gives its servers the variables of the shell that started it.
+    pub(super) fn passes_variables(self) -> bool {
+        !matches!(self, Program::ClaudeDesktop | Program::Codex)
+    }
+
     /// Returns the key under which the file lists servers.
     pub(super) fn section(self) -> &'static str {
         match self {

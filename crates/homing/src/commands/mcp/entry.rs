@@ -1,10 +1,12 @@
 //! `mcp connect` without a peer: serves the [`Entry`] on standard input and output.
 
+use std::path::PathBuf;
+
 use clap::Args;
 use homing_api::{ApiError, Code};
 use homing_tools::entry::{Capacity, Entry};
 
-use super::own_server;
+use super::{assistant, own_server};
 use crate::commands::Outcome;
 use crate::session::Session;
 
@@ -16,12 +18,20 @@ pub(super) struct EntryArgs {
     /// Shorten those names to this many characters [default: 45]
     #[arg(long, value_name = "COUNT", requires = "max_tools", conflicts_with = "target")]
     max_name_length: Option<usize>,
+    /// Begin all names of one server alike, so that one rule of the assistant covers them
+    #[arg(long, requires = "max_tools", conflicts_with = "target")]
+    same_prefix: bool,
+    /// Do not list the servers that were imported from the assistant with this file
+    #[arg(long, value_name = "FILE", requires = "max_tools", conflicts_with = "target")]
+    assistant_file: Option<PathBuf>,
 }
 
 pub(super) async fn run(session: &Session, args: &EntryArgs) -> Outcome {
     refuse_timeout(session)?;
-    let capacity = args.max_tools.map(|tools| Capacity::new(tools, args.max_name_length));
-    own_server::run(Entry::new(session.client()?.clone(), capacity.transpose()?)).await
+    let capacity =
+        args.max_tools.map(|tools| Capacity::new(tools, args.max_name_length, args.same_prefix));
+    let own = args.assistant_file.as_deref().map(assistant::entries).unwrap_or_default();
+    own_server::run(Entry::new(session.client()?.clone(), capacity.transpose()?, own)).await
 }
 
 /// Fails for `--timeout`, which limits the outages of one server.

@@ -85,7 +85,7 @@ async fn report(session: &Session, own: &str, exposed: &Exposed) {
     session.out.result(&full, || vec![name.to_string()], text);
     let server = if name.as_str() == super::SERVICE { String::new() } else { format!("/{name}") };
     session.out.advise(&format!("trusted peers can run: homing mcp connect {own}{server}"));
-    session.out.advise(&format!("  or, for an HTTP client: homing url {own} {name}"));
+    session.out.advise(&format!("  or, for an HTTP client: homing url {own}/{name}"));
     full.warn(session);
 }
 

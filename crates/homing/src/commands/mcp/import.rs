@@ -10,9 +10,10 @@ mod plan;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use clap::{Args, ValueEnum};
+use clap::Args;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::Service;
 use homing_home::config::declaration::reason;
@@ -22,14 +23,12 @@ use homing_system::text_file;
 use serde::Serialize;
 
 use self::plan::{Action, Step};
+use super::assistant::{self, FILE_BYTES_MAX};
 use super::clients::Program;
 use crate::commands::exposing::in_current_dir;
 use crate::commands::{OK, Outcome, header_file, prompt, trial};
 use crate::output;
 use crate::session::Session;
-
-/// Claude Code keeps its history in the same file.
-const FILE_BYTES_MAX: u64 = 64 * 1_024 * 1_024;
 
 #[derive(Debug, Args)]
 pub(crate) struct ImportArgs {
@@ -39,9 +38,15 @@ pub(crate) struct ImportArgs {
     /// The MCP client whose file to read; generic uses .mcp.json in the current directory
     #[arg(long, value_enum, default_value_t, value_name = "PROGRAM", conflicts_with = "file")]
     client: Program,
-    /// Import only these servers, even if the file disables them or limits their tools
+    /// Import only these servers, even if their assistant disables, limits or sandboxes them
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     only: Vec<String>,
+    /// Give the commands these variables of this shell, also after later imports
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    env: Vec<String>,
+    /// Let headers go unencrypted to other hosts of the local network
+    #[arg(long)]
+    allow_plain_http: bool,
     /// Also replace services that did not come from this file
     #[arg(long)]
     replace: bool,
@@ -61,8 +66,10 @@ struct Import {
     dry_run: bool,
     changed: bool,
     servers: Vec<Step>,
-    /// The services from this file that are still exposed, although it has dropped or disabled them.
+    /// The services from this file that are still exposed, although an import would not offer them.
     left_over: Vec<Service>,
+    #[serde(skip)]
+    assistant: Program,
 }
 
 pub(super) async fn run(session: &Session, args: &ImportArgs) -> Outcome {
@@ -78,13 +85,15 @@ pub(super) async fn run(session: &Session, args: &ImportArgs) -> Outcome {
             ApiError::new(Code::VersionIncompatible, message).hint(format!("{HOMING} restart"))
         );
     }
+    let (servers, left_over) = plan::steps(session, args, &source, &present.services).await?;
     let mut import = Import {
         schema: "homing.mcp_import/v1",
         file: source.file.display().to_string(),
         dry_run: args.dry_run,
         changed: false,
-        servers: plan::steps(session, args, &source, &present.services).await?,
-        left_over: plan::left_over(&source, &present.services),
+        servers,
+        left_over,
+        assistant: assistant::of_file(&source.file),
     };
     let asks = !args.dry_run && !args.yes && import.servers.iter().any(Step::changes);
     if session.out.format.is_text() {
@@ -113,7 +122,7 @@ fn read(file: &Path) -> Result<Source, ApiError> {
     })?;
     let mut source = Source::parse(resolved(&here, file), &text, &here)?;
     // An assistant's own file applies to all projects.
-    if Program::value_variants().iter().any(|it| it.file().as_ref() == Some(&source.file)) {
+    if assistant::of_global_file(&source.file).is_some() {
         source.project = None;
     }
     Ok(source)
@@ -141,9 +150,39 @@ impl Import {
 
     fn preview(&self) -> String {
         let left_over = self.left_over.iter().map(|name| {
-            format!("keep     {name}, which the file does not enable; to remove it: {HOMING} expose rm {name}\n")
+            format!(
+                "keep     {name}, which its assistant has dropped or restricts; to remove it: \
+                 {HOMING} expose rm {name}\n"
+            )
         });
-        self.servers.iter().map(describe).chain(left_over).collect()
+        self.servers.iter().map(describe).chain(left_over).chain(self.differences()).collect()
+    }
+
+    /// Says how the servers will differ from the assistant's, whatever their entries are.
+    fn differences(&self) -> Vec<String> {
+        if self.offered().is_empty() {
+            return Vec::new();
+        }
+        let mut notes = vec![
+            "peers get every tool, without your assistant's approvals, and no server gets its roots"
+                .to_owned(),
+        ];
+        if matches!(self.assistant, Program::Cursor | Program::Vscode | Program::ClaudeDesktop) {
+            notes.push(
+                "what you have switched off in its window is not in the file, so check this list"
+                    .into(),
+            );
+        }
+        let withheld: BTreeSet<_> =
+            self.servers.iter().flat_map(|it| &it.withheld).cloned().collect();
+        if let Some(first) = withheld.first() {
+            notes.push(format!(
+                "your assistant would pass these variables on. Without them, a command may act on \
+                 another account or target: {}\n      to pass one: --env {first}",
+                Vec::from_iter(withheld.iter().map(String::as_str)).join(", ")
+            ));
+        }
+        notes.iter().map(|note| format!("note: {note}\n")).collect()
     }
 
     fn offered(&self) -> Vec<String> {
@@ -182,6 +221,7 @@ fn describe(step: &Step) -> String {
         lines.push(reason.clone());
     } else {
         lines.extend(step.details());
+        lines.extend(step.overruled.iter().map(|why| format!("warning: offered although {why}")));
         lines.extend(header_file::spenders(&step.callers).iter().map(|who| format!("for {who}")));
     }
     lines.join("\n         ") + "\n"

@@ -6,11 +6,9 @@ mod ownership;
 mod settings;
 
 use std::path::PathBuf;
-use std::time::Duration;
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
-use homing_api::tools::ToolQuery;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::Name;
 use homing_base::fleet::TagRef;
@@ -31,9 +29,6 @@ use crate::session::Session;
 const ALL_PEERS: &str = "homing-tools";
 /// Models take tool names of 64 characters, and clients put up to `mcp__ENTRY__` before ours.
 const NAMES_LENGTH_MAX: usize = 64 - "mcp____".len();
-/// How long an installation waits for the servers' tools before it says so, and how long after that.
-const QUIET_WAIT: Duration = Duration::from_secs(2);
-const START_WAIT: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Args)]
 pub(crate) struct InstallArgs {
@@ -116,9 +111,6 @@ pub(super) async fn run(session: &Session, args: &InstallArgs) -> Outcome {
     }
     if args.target.is_none() && !args.remove {
         explain(session, &done.entry);
-        if args.write {
-            warm_up(session).await;
-        }
     }
     Ok(OK)
 }
@@ -131,8 +123,9 @@ async fn describe(
     done: &mut Installed,
 ) -> Result<(), ApiError> {
     let room = NAMES_LENGTH_MAX.saturating_sub(done.name.len()).max(Capacity::NAME_LENGTH_MIN);
-    let capacity = Capacity::new(args.max_tools.unwrap_or(client.tools_max()), Some(room))?;
-    done.entry = client.entry(&program()?, &arguments(session, args, capacity));
+    let capacity = Capacity::new(args.max_tools.unwrap_or(client.tools_max()), Some(room), true)?;
+    done.entry =
+        client.entry(&program()?, &arguments(session, args, capacity, done.file.as_deref()));
     if let Some(target) = &args.target {
         warn_if_unknown(session, &target.peer).await;
         done.offered = is_offered(session, target).await;
@@ -164,29 +157,6 @@ fn explain(session: &Session, entry: &Value) {
         session
             .out
             .advise("note: Codex waits for this entry, so --remove it before you uninstall Homing");
-    }
-}
-
-/// Has the daemon fetch the lists of tools, because some clients ask only once, when they start.
-async fn warm_up(session: &Session) {
-    let Ok(client) = session.client() else { return };
-    let is_pending = async |wait: Duration| {
-        let mut query = ToolQuery::default();
-        query.offers = true;
-        query.timeout_ms = Some(wait.as_millis() as u64);
-        let listed = tokio::time::timeout(wait + QUIET_WAIT, client.tools(&query)).await;
-        matches!(listed, Ok(Ok(list)) if list.is_pending())
-    };
-    if !is_pending(QUIET_WAIT).await {
-        return;
-    }
-    session
-        .out
-        .advise(&format!("waiting up to {} s for the servers to start", START_WAIT.as_secs()));
-    if is_pending(START_WAIT).await {
-        session
-            .out
-            .advise(&format!("note: some servers have not answered; see: {HOMING} mcp tools"));
     }
 }
 
@@ -257,12 +227,20 @@ fn program() -> Result<String, ApiError> {
 }
 
 /// Builds the arguments, including a custom home because the client may not pass on `HOMING_HOME`.
-fn arguments(session: &Session, args: &InstallArgs, capacity: Capacity) -> Vec<String> {
+fn arguments(
+    session: &Session,
+    args: &InstallArgs,
+    capacity: Capacity,
+    file: Option<&str>,
+) -> Vec<String> {
     let mut arguments = vec!["mcp".to_owned(), "connect".to_owned()];
     if let Some(target) = &args.target {
         arguments.extend([target.to_string(), "--retry".to_owned()]);
     } else {
         arguments.extend(capacity.args());
+        if let Some(file) = file.and_then(|file| std::path::absolute(file).ok()) {
+            arguments.extend(["--assistant-file".to_owned(), file.display().to_string()]);
+        }
     }
     arguments.extend(args.transport.http.then(|| "--http".to_owned()));
     if let Some(path) = &args.transport.path {

@@ -62,7 +62,8 @@ pub(super) async fn run(session: &Session, args: &ListArgs) -> Outcome {
     {
         return Err(first.clone());
     }
-    let is_explained = list.tools.is_empty() && info::warn_if_no_member(session).await;
+    let is_explained = (list.tools.is_empty() || !list.lost_fleets.is_empty())
+        && info::warn_if_no_member(session).await;
     let names = || list.tools.iter().map(|tool| one_line(&tool.name)).collect();
     session.out.result(&list, names, || text(&list, is_explained));
     let notes = failures.iter().map(|error| one_line(&error.message_with_cause()));
@@ -94,7 +95,9 @@ fn exit_code(list: &ToolList) -> u8 {
         return OK;
     }
     let first = list.servers.iter().find_map(|server| server.error.as_ref());
-    let code = first.map_or(Code::RelayUnavailable, |error| error.code);
+    let unasked =
+        if list.lost_fleets.is_empty() { Code::RelayUnavailable } else { Code::PeerNotTrusted };
+    let code = first.map_or(unasked, |error| error.code);
     if list.is_pending() { Code::Timeout.exit() } else { code.exit() }
 }
 
@@ -102,12 +105,14 @@ fn text(list: &ToolList, is_explained: bool) -> String {
     let none = if list.complete && list.servers.is_empty() && !is_explained {
         format!(
             "there is no MCP server that this agent may use\n\
-             to see whether a rule denies one: {HOMING} explain self PEER SERVICE\n\
+             to see whether a rule denies one: {HOMING} explain PEER/SERVICE\n\
              to offer one: {HOMING} mcp expose --help\n"
         )
     } else if list.is_pending() {
         "some servers have not answered yet; try again, or wait longer with --timeout 1m\n"
             .to_owned()
+    } else if !list.lost_fleets.is_empty() {
+        format!("this agent is no longer a member of {}\n", list.lost_fleets.join(", "))
     } else if !list.complete {
         "the tools are not known, because not every member or server could be asked\n".to_owned()
     } else {
@@ -118,7 +123,6 @@ fn text(list: &ToolList, is_explained: bool) -> String {
         .column("TOOL", |tool| &tool.name)
         .column("ARGUMENTS", |tool| cut(&arguments(tool).unwrap_or_default(), CELL_COLUMNS_MAX))
         .column("DESCRIPTION", |tool| cut(&one_line(&tool.description), CELL_COLUMNS_MAX))
-        .optional(&["ARGUMENTS"])
         .render_or(&none)
 }
 

@@ -184,6 +184,7 @@ async fn all_services(client: &Client) -> Result<Value, ApiError> {
         service.options.header_file = None;
         service.options.env_files.clear();
         service.options.imported_from = None;
+        service.options.added_to_import.clear();
         service.target = shown::target(&service.target, Reader::Others);
     }
     let mut all = json!(own);

@@ -6,7 +6,7 @@ use homing_testing::until;
 use serde_json::{Value, json};
 
 use super::tools::{Assistant, expose, expose_with, until_tools};
-use super::{Fleet, invite, member};
+use super::{Fleet, invite, member, set_policy};
 use crate::support::{Home, Running};
 
 const SERVER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/matrix/plain_server.py");
@@ -128,4 +128,32 @@ fn the_last_good_list_outlasts_a_failure_that_the_search_admits() {
     let list = admin.json(&["api", "POST", "/v1/tools", "--data", query]);
     assert!(list["tools"][0]["name"] == "add" && list["complete"] == false, "{list}");
     assert_eq!(list["servers"][0]["error"]["code"], "timeout");
+}
+
+#[test]
+fn the_first_list_has_what_the_host_has_tried_as_far_as_the_rules_allow() {
+    let Fleet { admin, .. } = &Fleet::new();
+    let host = member("host", &invite(admin, &[]));
+    set_policy(
+        admin,
+        "default = 'deny'\n[[rule]]\nfrom = '*'\nto = '*'\nservices = ['slow']\ntools = ['add']",
+    );
+    // Only the first process, which is the trial's, ever answers.
+    let script =
+        r#"test -e "$0" && exec sleep 600; touch "$0"; exec python3 -IS "$1" sessions add erase"#;
+    expose_script(&host, "slow", script);
+    admin.until_json(&["services"], |list| list["services"][0]["service"] == "slow");
+    let mut assistant = Assistant::with(admin, &["mcp", "connect", "--max-tools", "20"]);
+    let tools = assistant.ask("tools/list", &json!({}))["result"]["tools"].take();
+    assert!(tools[6]["name"].to_string().contains("_add") && tools[7].is_null(), "{tools}");
+}
+
+#[test]
+fn an_idle_session_of_the_shell_gives_way_to_an_assistant() {
+    let Fleet { admin, .. } = &Fleet::new();
+    let host = member("host", &invite(admin, &[]));
+    expose_script(&host, "mcp", r#"exec flock "$0" python3 -IS "$1" sessions add"#);
+    until_tools(admin, &["host.research add"]);
+    assert_eq!([count(admin, "host"), count(admin, "host")], [1, 2]);
+    assert_eq!(add(&mut Assistant::start(admin, "connect"), "host")["calls"], 1);
 }

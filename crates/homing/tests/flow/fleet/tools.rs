@@ -125,10 +125,16 @@ fn a_member_sees_and_finds_the_tools_that_it_may_call() {
     until_tools(admin, &["one.research add"]);
     let denied = admin.failure(&["mcp", "call", "one", "erase"]);
     assert_eq!(denied["code"], "policy_denied");
-    assert!(denied["hint"].to_string().contains("explain self"), "{denied}");
-    assert!(denied["hint"].to_string().contains(" mcp --tool erase"), "{denied}");
+    assert!(denied["hint"].to_string().contains("explain "), "{denied}");
+    assert!(denied["hint"].to_string().contains("/mcp --tool erase"), "{denied}");
     admin.json(&["fleet", "remove", "one", "--yes"]);
     until_tools(admin, &[]);
+    let removed = &mut Assistant::start(&one, "connect");
+    until("the removed member's search says so", || {
+        let found = removed.call("find_tools", &json!({}));
+        found["complete"] == false
+            && text(&found["notice"]).contains("no longer a member of research")
+    });
     set_policy(admin, "default = 'deny'");
     admin.until_json(&["mcp", "tools"], |list| list["servers"] == json!([]));
     assert!(admin.run(&["mcp", "tools"]).stdout.contains("whether a rule denies"));

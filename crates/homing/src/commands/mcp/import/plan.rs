@@ -4,7 +4,7 @@ use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 
-use homing_api::documents::{ServiceTrial, ServiceView};
+use homing_api::documents::{ServiceOptions, ServiceTrial, ServiceView};
 use homing_api::exposures::{Spender, Target, label};
 use homing_api::hint::shell_quote;
 use homing_api::shown::{self, Reader};
@@ -13,14 +13,17 @@ use homing_base::Service;
 use homing_home::home::Home;
 use homing_proxy::exposure::secret::check_headers;
 use homing_proxy::import::expansion::Scope;
-use homing_proxy::import::server::{Server, invalid, is_homing, reservation};
-use homing_proxy::import::source::{Entry, Source};
+use homing_proxy::import::restrictions::{Settings, reservations};
+use homing_proxy::import::server::{Server, invalid, is_homing};
+use homing_proxy::import::source::{Entry, Source, is_server};
+use homing_proxy::import::withheld::selectors;
 use homing_system::env_file::{self, Variables};
 use serde::Serialize;
 
 use super::ImportArgs;
 use crate::commands::card::write_error;
 use crate::commands::exposing::in_current_dir;
+use crate::commands::mcp::assistant;
 use crate::session::Session;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -43,7 +46,11 @@ pub(super) struct Step {
     /// The target without its secrets.
     pub(super) target: Option<Target>,
     variables: Vec<String>,
+    /// The variables of this shell that it will lack, and that could select an account or a target.
+    pub(super) withheld: Vec<String>,
     headers: Vec<String>,
+    /// Why it would have been skipped without `--only`.
+    pub(super) overruled: Vec<String>,
     pub(super) callers: Vec<Spender>,
     /// Why it is skipped.
     pub(super) reason: Option<String>,
@@ -59,17 +66,19 @@ struct Planner<'a> {
     args: &'a ImportArgs,
     source: &'a Source,
     present: &'a [ServiceView],
+    settings: Vec<Settings>,
     here: PathBuf,
     shell: Variables,
     gateway_port: Option<u16>,
 }
 
+/// Returns the steps, and the services that are left over.
 pub(super) async fn steps(
     session: &Session,
     args: &ImportArgs,
     source: &Source,
     present: &[ServiceView],
-) -> Result<Vec<Step>, ApiError> {
+) -> Result<(Vec<Step>, Vec<Service>), ApiError> {
     let named: Vec<_> = source.entries.iter().zip(names(source, present)).collect();
     let is_called = |(entry, service): &(&Entry, Service), name: &str| {
         entry.name == name || service.as_str() == name
@@ -80,9 +89,15 @@ pub(super) async fn steps(
             .hint(format!("choose from: {}", all.join(", "))));
     }
     let gateway_port = session.client()?.info().await?.gateway.map(|it| it.listen.port());
-    let (here, shell) =
+    let (here, shell): (_, Variables) =
         (in_current_dir(|dir| Ok(dir.to_owned()))?, env_file::of_process().collect());
-    let planner = Planner { session, args, source, present, here, shell, gateway_port };
+    if !args.env.iter().all(|name| shell.contains_key(name)) {
+        // After `--env $KEY`, the text is the secret itself.
+        return Err(ApiError::new(Code::Usage, "--env needs the names of exported variables")
+            .hint("for example: --env KUBECONFIG,AWS_PROFILE"));
+    }
+    let settings = assistant::settings(source, &here);
+    let planner = Planner { session, args, source, present, settings, here, shell, gateway_port };
     let mut steps = Vec::new();
     for pair @ (entry, service) in &named {
         if args.only.is_empty() || args.only.iter().any(|name| is_called(pair, name)) {
@@ -93,17 +108,10 @@ pub(super) async fn steps(
             steps.push(step);
         }
     }
-    Ok(steps)
-}
-
-/// Lists the services that came from entries which the file has since dropped or disabled.
-pub(super) fn left_over(source: &Source, present: &[ServiceView]) -> Vec<Service> {
-    let prefix = source.origin("");
-    let is_left = |service: &&ServiceView| {
-        let name = service.options.imported_from.as_deref().and_then(|it| it.strip_prefix(&prefix));
-        name.is_some_and(|name| source.entries.iter().all(|it| it.name != name || it.is_disabled))
-    };
-    present.iter().filter(is_left).map(|service| service.name.clone()).collect()
+    let is_offered =
+        |name: &Service| steps.iter().any(|it| it.service == *name && it.server.is_some());
+    let left_over = planner.left_over().filter(|name| !is_offered(name)).collect();
+    Ok((steps, left_over))
 }
 
 /// Names each entry's service. An entry keeps the name that it has, because rules refer to it.
@@ -139,14 +147,31 @@ fn candidates(name: &str) -> impl Iterator<Item = Service> + use<> {
 }
 
 impl Planner<'_> {
+    /// Lists the services from entries that the assistant has since dropped or restricted.
+    fn left_over(&self) -> impl Iterator<Item = Service> {
+        let prefix = self.source.origin("");
+        let is_faithful = |it: &Entry| reservations(self.source, it, &self.settings).is_empty();
+        self.present.iter().filter_map(move |service| {
+            let name = service.options.imported_from.as_deref()?.strip_prefix(&prefix)?;
+            let entry = self.source.entries.iter().find(|it| it.name == name);
+            (!entry.is_some_and(is_faithful)).then(|| service.name.clone())
+        })
+    }
+
     async fn decide(&self, entry: &Entry, step: &mut Step) -> Result<(), ApiError> {
-        if let Some(reason) = reservation(entry, &self.here).filter(|_| self.args.only.is_empty()) {
-            step.reason = Some(format!(
-                "{reason}; to offer it anyway, use --only {}",
-                shell_quote(&entry.name)
-            ));
+        let is_extension =
+            entry.fields["source"] == "extension" || entry.fields["settings"].is_object();
+        if is_extension && !is_server(&entry.fields) {
+            step.reason = Some("it is an extension, which only its assistant can start".to_owned());
             return Ok(());
         }
+        let reservations = reservations(self.source, entry, &self.settings);
+        if !reservations.is_empty() && self.args.only.is_empty() {
+            let (why, name) = (reservations.join("; "), shell_quote(&entry.name));
+            step.reason = Some(format!("{why}; to offer it anyway, use --only {name}"));
+            return Ok(());
+        }
+        step.overruled = reservations;
         let present = self.present.iter().find(|it| it.name == step.service);
         let server = self.server(entry, &step.service, present)?;
         if is_homing(&server.request.target, self.gateway_port) {
@@ -172,7 +197,17 @@ impl Planner<'_> {
             Some(_) => Action::Keep,
         };
         step.target = Some(shown::target(&server.request.target, Reader::Owner));
-        step.variables = options.env.keys().cloned().collect();
+        let mut given = options.env.clone();
+        if let Some(ServiceView { options: kept, .. }) = present.filter(|it| !is_foreign(it)) {
+            given.extend(
+                kept.env.clone().into_iter().filter(|it| kept.added_to_import.contains(&it.0)),
+            );
+        }
+        let is_command = matches!(server.request.target, Target::Command { .. });
+        if is_command && assistant::of_file(&self.source.file).passes_variables() {
+            step.withheld = selectors(&self.shell, &given);
+        }
+        step.variables = given.into_keys().collect();
         step.headers = server.headers.keys().cloned().collect();
         (step.callers, step.server) = (preview.callers, Some(server));
         Ok(())
@@ -200,11 +235,21 @@ impl Planner<'_> {
             dialect: self.source.dialect,
             project: project.unwrap_or(&self.here),
             shell: &self.shell,
+            key_folder: self.source.file.parent().filter(|_| self.source.is_of_opencode()),
         };
         let mut server = Server::read(&entry.fields, &scope)?;
         server.request.name = Some(name.clone());
         server.request.replace = present.is_some();
-        server.request.options.imported_from = origin;
+        let options = &mut server.request.options;
+        options.imported_from = origin;
+        options.allow_plain_http = self.args.allow_plain_http && !server.headers.is_empty();
+        // What the entry sets outranks the shell in the assistant too.
+        for (name, value) in self.shell.iter().filter(|it| self.args.env.contains(it.0)) {
+            if options.search_path.is_some() && !options.env.contains_key(name) {
+                options.env.insert(name.clone(), value.clone());
+                options.added_to_import.push(name.clone());
+            }
+        }
         if !server.headers.is_empty() {
             check_headers(&server.header_lines())
                 .map_err(|why| invalid("its headers cannot be used".into()).why(why))?;
@@ -231,7 +276,9 @@ impl Step {
             action: Action::Skip,
             target: None,
             variables: Vec::new(),
+            withheld: Vec::new(),
             headers: Vec::new(),
+            overruled: Vec::new(),
             callers: Vec::new(),
             reason: None,
             error: None,
@@ -255,7 +302,9 @@ impl Step {
         if let Target::Command { cwd: Some(cwd), .. } = &request.target {
             lines.push(format!("in {}", cwd.display()));
         }
-        lines.extend(request.options.variable_sources().map(|it| format!("variables: {it}")));
+        let env = self.variables.iter().map(|name| (name.clone(), String::new())).collect();
+        let options = ServiceOptions { env, ..request.options.clone() };
+        lines.extend(options.variable_sources().map(|it| format!("variables: {it}")));
         if !self.headers.is_empty() {
             lines.push(format!("headers: {}", self.headers.join(", ")));
         }

@@ -2,8 +2,10 @@ use std::path::Path;
 
 use homing_api::ApiError;
 use homing_proxy::import::expansion::Scope;
-use homing_proxy::import::server::{Server, is_homing, reservation};
+use homing_proxy::import::restrictions::{Settings, reservations};
+use homing_proxy::import::server::{Server, is_homing};
 use homing_proxy::import::source::Source;
+use homing_proxy::import::withheld::selectors;
 use homing_system::env_file::Variables;
 use serde_json::{Value, json};
 
@@ -20,7 +22,7 @@ fn first(file: &str, text: &str) -> Result<Server, ApiError> {
     let (shell, project) = (Variables::from(shell), source.project.as_deref().unwrap());
     Server::read(
         &source.entries[0].fields,
-        &Scope { dialect: source.dialect, project, shell: &shell },
+        &Scope { dialect: source.dialect, project, shell: &shell, key_folder: None },
     )
 }
 
@@ -94,7 +96,8 @@ fn a_reference_is_filled_in_left_to_its_program_or_refused() {
     let request = json!(first("file", &listing(&own)).unwrap().request);
     assert_eq!(request["target"]["argv"], json!(["x", "A:${OWN}", "$1"]));
     assert_eq!(request["env"]["OWN"], "pa$$word");
-    for value in ["${UNSET}", "$NOT_SET", "${input:other}", "${command:pick}"] {
+    for value in ["${UNSET}", "$NOT_SET", "${input:other}", "${command:pick}", "{file:/etc/passwd}"]
+    {
         assert!(
             first("file", &listing(&json!({"command": "x", "env": {"A": value}}))).is_err(),
             "{value}"
@@ -104,14 +107,20 @@ fn a_reference_is_filled_in_left_to_its_program_or_refused() {
 
 #[test]
 fn what_the_assistant_withholds_is_not_offered() {
-    let is_reserved =
-        |text: &str| reservation(&source("file", text).entries[0], Path::new("/app")).is_some();
+    let is_reserved = |text: &str| {
+        let source = source("file", text);
+        !reservations(&source, &source.entries[0], &[]).is_empty()
+    };
     assert!(!is_reserved(&listing(
         &json!({"disabled": false, "disabledTools": [], "tools": ["*"]})
     )));
-    for fields in
-        [json!({"disabled": true}), json!({"includeTools": ["read"]}), json!({"oauth": {}})]
-    {
+    for fields in [
+        json!({"disabled": true}),
+        json!({"includeTools": ["read"]}),
+        json!({"oauth": {}}),
+        json!({"sandboxEnabled": true}),
+        json!({"isActive": false}),
+    ] {
         assert!(is_reserved(&listing(&fields)), "{fields}");
     }
     assert!(is_reserved("[mcp_servers.a]\nenabled=false"));
@@ -129,4 +138,50 @@ fn any_name_becomes_a_service_of_its_own() {
     let text = r#"{"servers":{"Context7":{},"files":{},"a_b":{},"a-b":{},"80":{},"天气":{},"io.x/git":{}}}"#;
     let names: Vec<_> = names(&source("file", text), &[]).iter().map(ToString::to_string).collect();
     assert_eq!(names, ["context7", "mcp-files", "a-b-2", "a-b", "mcp-80", "mcp-server", "git"]);
+}
+
+#[test]
+fn a_denial_in_any_of_the_assistants_settings_holds_a_server_back() {
+    let source = source(".mcp.json", r#"{"mcpServers":{"db":{"command":"x"}}}"#);
+    let holds_back = |document: Option<Value>| {
+        let settings = Settings { file: "/settings".into(), is_of_project: false, document };
+        !reservations(&source, &source.entries[0], &[settings]).is_empty()
+    };
+    assert!(holds_back(None), "settings that cannot be read may say anything");
+    for denial in [
+        json!({"permissions": {"deny": ["mcp__db__drop_table"]}}),
+        json!({"permissions": {"deny": ["mcp__db"]}}),
+        json!({"permissions": {"deny": ["mcp__*"]}}),
+        json!({"permissions": {"deny": ["Mcp(db:drop)"]}}),
+        json!({"disabledMcpjsonServers": ["db"]}),
+        json!({"projects": {"/app": {"disabledMcpServers": ["db"]}}}),
+        json!({"projects": {"/app": {"mcpServers": {"db": {"command": "y"}}}}}),
+        json!({"deniedMcpServers": [{"serverCommand": ["x"]}]}),
+        json!({"allowedMcpServers": [{"serverName": "other"}]}),
+        json!({"hooks": {"PreToolUse": [{"matcher": "Write|mcp__db__.*"}]}}),
+        json!({"tools": {"db_*": false}}),
+        json!({"permission": {"*": "deny"}}),
+        json!({"mcp_servers": {"db": {"disabled_tools": ["drop"]}}}),
+        json!({"db": {"enabled": false}}),
+        json!({"rule": [{"mcpName": "db", "decision": "deny"}]}),
+    ] {
+        assert!(holds_back(Some(denial.clone())), "{denial}");
+    }
+    for other in [
+        json!({"permissions": {"allow": ["mcp__db"], "deny": ["mcp__db_admin__drop", "Bash(rm:*)"]}}),
+        json!({"projects": {"/other": {"disabledMcpServers": ["db"]}}}),
+        json!({"mcpServers": {"db": {"command": "y"}, "b": {"url": "u", "excludeTools": ["*"]}}}),
+        json!({"tools": {"write": false}, "permission": {"*": "ask"}}),
+    ] {
+        assert!(!holds_back(Some(other.clone())), "{other}");
+    }
+}
+
+#[test]
+fn the_variables_that_could_select_an_account_are_named() {
+    let of = |names: &str| names.split(' ').map(|it| (it.to_owned(), String::new())).collect();
+    let shell =
+        of("AWS_PROFILE DISPLAY GH_TOKEN HOME KUBECONFIG PGHOST PWD SSH_AUTH_SOCK SSH_TTY TERM");
+    let named = selectors(&shell, &of("GH_TOKEN")).join(" ");
+    assert_eq!(named, "AWS_PROFILE DISPLAY KUBECONFIG PGHOST SSH_AUTH_SOCK");
 }

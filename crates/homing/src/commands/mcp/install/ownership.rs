@@ -57,7 +57,8 @@ fn read_arguments<'a>(mut words: &[&'a str]) -> Option<(Option<Target>, Option<&
     loop {
         words = match words {
             [] => return Some((target, home)),
-            ["--retry" | "--http", rest @ ..]
+            ["--retry" | "--http" | "--same-prefix", rest @ ..]
+            | ["--assistant-file", _, rest @ ..]
             | ["--path" | "--timeout" | "--max-tools" | "--max-name-length", _, rest @ ..] => rest,
             ["--home", folder, rest @ ..] => {
                 home = Some(*folder);

@@ -1,0 +1,73 @@
+//! Reads all files of the assistant that one configuration file belongs to.
+
+use std::path::{Path, PathBuf};
+
+use clap::ValueEnum;
+use homing_api::{ApiError, Code};
+use homing_proxy::import::restrictions::Settings;
+use homing_proxy::import::source::{self, Source, project_folders};
+use homing_system::text_file;
+
+use super::clients::Program;
+
+/// Claude Code keeps its history in the same file.
+pub(super) const FILE_BYTES_MAX: u64 = 64 * 1_024 * 1_024;
+
+/// Returns the assistant for whose every project a file applies.
+pub(super) fn of_global_file(file: &Path) -> Option<Program> {
+    let mut all = Program::value_variants().iter().copied();
+    all.find(|program| program.merged_files().iter().any(|it| it == file))
+}
+
+/// Returns the assistant that reads a file, by its place.
+pub(super) fn of_file(file: &Path) -> Program {
+    let mut all = Program::value_variants().iter().copied();
+    let of_project = || all.find(|it| it.project_files().iter().any(|name| file.ends_with(name)));
+    of_global_file(file).or_else(of_project).unwrap_or_else(|| Program::of_file(file))
+}
+
+/// Lists the files that the assistant reads in these folders, and whether each is a project's.
+fn files(program: Program, folders: &[PathBuf]) -> Vec<(PathBuf, bool)> {
+    let mut all: Vec<_> = program.settings_files().into_iter().map(|it| (it, false)).collect();
+    for file in
+        folders.iter().flat_map(|it| program.project_files().iter().map(|name| it.join(name)))
+    {
+        if all.iter().all(|(earlier, _)| *earlier != file) {
+            all.push((file, true));
+        }
+    }
+    all
+}
+
+/// Reads the assistant's other files, for a user in the folder `here`.
+pub(super) fn settings(source: &Source, here: &Path) -> Vec<Settings> {
+    let mut folders = project_folders(here);
+    folders.extend(source.project.clone());
+    let read = |(file, is_of_project): (PathBuf, bool)| {
+        let text = text_file::read(&file, FILE_BYTES_MAX).map_err(|error| ApiError::from(&error));
+        let is_absent =
+            text.as_ref().map_or_else(|it| it.code == Code::NotFound, |it| it.trim().is_empty());
+        let document = text.and_then(|text| source::document(&file, &text)).ok().map(|it| it.0);
+        (!is_absent && file != source.file).then_some(Settings { file, is_of_project, document })
+    };
+    files(of_file(&source.file), &folders).into_iter().filter_map(read).collect()
+}
+
+/// Lists the servers that the assistant has in the current folder, as an import records them.
+pub(super) fn entries(file: &Path) -> Vec<String> {
+    let here = std::env::current_dir().unwrap_or_default();
+    let others = files(of_file(file), &project_folders(&here)).into_iter().map(|it| it.0);
+    let read = |file: PathBuf| {
+        let text = text_file::read(&file, FILE_BYTES_MAX).ok()?;
+        Source::parse(file, &text, &here).ok()
+    };
+    let mut all = Vec::new();
+    for source in others.chain([here.join(file)]).filter_map(read) {
+        let used = source
+            .entries
+            .iter()
+            .filter(|it| it.project.as_ref().is_none_or(|it| source.is_current(it)));
+        all.extend(used.map(|entry| source.origin(&entry.name)));
+    }
+    all
+}
