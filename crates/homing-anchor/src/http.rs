@@ -5,6 +5,7 @@ use std::time::Duration;
 use homing_base::with_causes;
 use homing_http::Outbound;
 use homing_http::client::read_body;
+use reqwest::header::RETRY_AFTER;
 use reqwest::{Client, RequestBuilder, StatusCode};
 use url::Url;
 
@@ -38,19 +39,30 @@ pub(crate) fn shown(url: &Url) -> String {
     url.port().map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"))
 }
 
-/// Sends a request and returns the status and a body of at most `bytes_max` bytes.
+/// A service's response.
+pub(crate) struct Reply {
+    pub(crate) status: StatusCode,
+    /// `Retry-After`, if that is a number of seconds.
+    #[cfg_attr(not(feature = "evm"), allow(dead_code))]
+    pub(crate) retry_after: Option<Duration>,
+    pub(crate) body: Vec<u8>,
+}
+
+/// Sends a request and returns the response, with a body of at most `bytes_max` bytes.
 pub(crate) async fn exchange(
     service: &Url,
     request: RequestBuilder,
     bytes_max: usize,
-) -> Result<(StatusCode, Vec<u8>), AnchorError> {
+) -> Result<Reply, AnchorError> {
     let away =
         |reason: String| AnchorError::Away { service: shown(service), reason: brief(&reason) };
     let failed = |e: reqwest::Error| away(with_causes(&e.without_url()));
     let answer = request.send().await.map_err(failed)?;
     let status = answer.status();
+    let seconds = answer.headers().get(RETRY_AFTER).and_then(|it| it.to_str().ok()?.parse().ok());
     let body = read_body(answer, bytes_max).await.map_err(failed)?;
-    Ok((status, body.ok_or_else(|| away(format!("its response exceeds {bytes_max} bytes")))?))
+    let body = body.ok_or_else(|| away(format!("its response exceeds {bytes_max} bytes")))?;
+    Ok(Reply { status, retry_after: seconds.map(Duration::from_secs), body })
 }
 
 /// Shortens a service's message to a single line.

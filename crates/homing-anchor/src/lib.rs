@@ -81,6 +81,29 @@ pub fn origin_hash(origin: &str) -> [u8; 32] {
     Sha256::digest(origin.as_bytes()).into()
 }
 
+/// The entry of a log in the list of its agent's logs.
+///
+/// The list is made of checkpoints of an origin of its own, so it needs no other contract, and a
+/// verifier that does not know it is not disturbed. Each has a log's [`origin_hash`] as its root.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LogListing {
+    /// The [`origin_hash`] of the list.
+    pub list: [u8; 32],
+    /// When the log began, in Unix milliseconds. It is the checkpoint's size, unless that has to be
+    /// larger for the contract to take it.
+    pub begun_ms: u64,
+}
+
+impl LogListing {
+    /// Reads an origin line such as `homing.audit/NODE_ID/BEGUN`.
+    #[must_use]
+    pub fn of(origin: &str) -> Option<Self> {
+        let (agent, begun) =
+            origin.rsplit_once('/').filter(|_| origin.starts_with("homing.audit/"))?;
+        Some(Self { list: origin_hash(agent), begun_ms: begun.parse().ok()? })
+    }
+}
+
 /// The result of one round.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Round {
@@ -90,6 +113,8 @@ pub struct Round {
     pub removed: usize,
     /// Transactions or requests sent.
     pub sent: usize,
+    /// Whether something is due that has to wait for the transaction in flight.
+    pub has_more: bool,
     /// The reason why pending work was not sent, if any.
     pub held: Option<DeferralReason>,
     /// The suggested delay before the next round; zero if more work is ready.
@@ -130,14 +155,12 @@ impl std::fmt::Display for DeferralReason {
                 f.write_str("another transaction from this account is pending")
             }
             Self::NodeBehind => f.write_str(
-                "the chain node is still syncing: it lacks a block with an earlier anchor",
+                "the chain node lacks a block with an earlier anchor: it is still syncing, or its chain was reset",
             ),
             Self::EarlierLogs => {
                 f.write_str("the logs of earlier hosts have not arrived from the log keeper yet")
             }
-            Self::Reading => f.write_str(
-                "still scanning past events; `audit.anchor.start_block` shortens the scan",
-            ),
+            Self::Reading => f.write_str("still searching the chain for this log's earlier anchors"),
         }
     }
 }
@@ -148,7 +171,7 @@ pub trait Anchor: Send {
     /// Returns `evm` or `rfc3161`.
     fn kind(&self) -> &'static str;
 
-    /// Returns the same anchor for the log `origin`, without loading its key again.
+    /// Returns the same anchor for the earlier log `origin`, without loading its key again.
     fn for_log(&self, origin: &str) -> Box<dyn Anchor>;
 
     /// Settles earlier requests, then sends pending work. A round can fail or be cancelled at any
@@ -211,6 +234,14 @@ pub enum AnchorError {
     Reverted {
         /// The transaction hash.
         hash: String,
+    },
+    /// A deployment was sent, and may still succeed.
+    #[error("transaction {hash} is not in a block yet; once it is, the contract is at {contract}")]
+    Unconfirmed {
+        /// The transaction hash.
+        hash: String,
+        /// The contract's address.
+        contract: String,
     },
     /// A different history of this log is anchored.
     #[error("a different root is anchored at size {size}: the log has forked")]

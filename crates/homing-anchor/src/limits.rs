@@ -2,14 +2,28 @@
 
 use std::time::Duration;
 
-/// Maximum updates per transaction: 1,000 cost about 7.7 million gas, and EIP-7825 allows
-/// 16,777,216 per transaction.
-pub const UPDATES_PER_TRANSACTION_MAX: usize = 1_000;
+/// Maximum updates per transaction. Each takes 160 bytes, and geth takes 128 KiB (`txMaxSize`).
+pub const UPDATES_PER_TRANSACTION_MAX: usize = 500;
+
+/// How long a round repeats a request that has met a passing error. The next round goes on anyway.
+pub const ROUND_PATIENCE: Duration = Duration::from_secs(15);
+
+/// The same for a check or a deployment, which would have to start again.
+pub const COMMAND_PATIENCE: Duration = Duration::from_secs(120);
+
+/// How far the clock that dates a log may be ahead of the chain's, besides what can be measured.
+pub const CLOCK_MARGIN: Duration = Duration::from_secs(15 * 60);
+
+/// How many blocks one of a provider's nodes may be behind the others.
+pub const LAG_BLOCKS_MAX: u64 = 256;
+
+/// A replacement offers at most this multiple of the chain's fee, because more would not help.
+pub const FEE_FACTOR_MAX: u128 = 2;
 
 /// Maximum pending updates, enough for a year at 1.9 per minute. Further ones are rejected.
 pub const UPDATES_WAITING_MAX: u64 = 1_000_000;
 
-/// Maximum evidence size. A receipt with 1,000 updates takes 400 kB, and a token 1 to 8 kB.
+/// Maximum evidence size. A receipt with 1,000 updates, as 0.4.0 sent, takes 400 kB, and a token 1 to 8 kB.
 pub const EVIDENCE_BYTES_MAX: usize = 2 << 20;
 
 /// Maximum nodes in a receipt proof. Eight nodes and a leaf cover 16^8 receipts.
@@ -29,9 +43,6 @@ pub const LOG_BLOCKS_MAX: u64 = 10_000;
 
 /// Maximum `eth_getLogs` calls per round; the scan resumes in the next round.
 pub const LOG_CALLS_PER_ROUND_MAX: usize = 100;
-
-/// Maximum `eth_getLogs` calls of an auditor's search: 50 million blocks in the usual range.
-pub const LOG_CALLS_PER_SEARCH_MAX: usize = 5_000;
 
 /// Maximum events that an auditor's search collects, about 250 bytes each.
 pub const RECORDS_MAX: usize = 1_000_000;

@@ -50,7 +50,8 @@ impl WitnessClient {
     ) -> Result<WitnessReply, AnchorError> {
         let request = self.client.post(self.url.clone()).header(CONTENT_TYPE, "text/plain");
         let request = request.header("homing-delegation", BASE64.encode(delegation)).body(proof);
-        let (status, body) = http::exchange(&self.url, request, WITNESS_ANSWER_BYTES_MAX).await?;
+        let http::Reply { status, body, .. } =
+            http::exchange(&self.url, request, WITNESS_ANSWER_BYTES_MAX).await?;
         let body = String::from_utf8_lossy(&body).into_owned();
         let reason = match (status.as_u16(), body.trim().parse()) {
             (200, _) => return Ok(WitnessReply::Cosigned(body)),

@@ -141,6 +141,7 @@ fn fact(n: u64) -> Fact {
         timestamp: Wall(BEGUN.0 + n),
         signature: vec![7; 64],
         record: Hash::digest(&n.to_be_bytes()),
+        label: None,
     })
 }
 

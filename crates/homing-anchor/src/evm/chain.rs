@@ -9,7 +9,7 @@ use super::contract::{self, ContractEvent};
 use super::receipt::RpcReceipt;
 use super::rpc::Rpc;
 use crate::AnchorError;
-use crate::limits::SINGLE_RECEIPTS_MAX;
+use crate::limits::{CLOCK_MARGIN, LAG_BLOCKS_MAX, SINGLE_RECEIPTS_MAX};
 
 /// A chain node plus the contract, account and log to query.
 #[derive(Clone, Debug)]
@@ -26,8 +26,29 @@ pub(crate) struct Chain {
 pub(crate) struct Head {
     pub(crate) number: U64,
     pub(crate) hash: B256,
+    pub(crate) timestamp: U64,
     #[serde(default)]
     pub(crate) base_fee_per_gas: Option<U128>,
+}
+
+impl Head {
+    pub(crate) fn time_ms(&self) -> u64 {
+        self.timestamp.to::<u64>().saturating_mul(1_000)
+    }
+}
+
+/// EIP-1559 fees, in wei per gas.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Price {
+    pub(crate) fee: u128,
+    pub(crate) priority: u128,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct RpcTransaction {
+    max_fee_per_gas: U128,
+    max_priority_fee_per_gas: U128,
 }
 
 /// A contract event and its position on the chain.
@@ -86,16 +107,48 @@ impl Chain {
         Ok(self.block(&tag(number)).await?.map(|head| head.hash))
     }
 
+    /// Returns a block from shortly before a log began, by a clock that has since shown `now_ms`.
+    ///
+    /// It steps back from the head, so that it needs no block much older than the log, and ends at
+    /// the oldest that a pruned node has.
+    pub(crate) async fn block_before(
+        &self,
+        begun_ms: u64,
+        now_ms: u64,
+        head: &Head,
+    ) -> Result<u64, AnchorError> {
+        let ahead = now_ms.saturating_sub(head.time_ms()) + CLOCK_MARGIN.as_millis() as u64;
+        let begun_ms = begun_ms.saturating_sub(ahead);
+        let time_of = async |number: u64| match self.block(&tag(number)).await {
+            Err(AnchorError::Refused { .. }) => Ok(None),
+            block => block.map(|block| block.map(|it| it.time_ms())),
+        };
+        // The log began after `low`, which the node may lack, and before `high`.
+        let (mut low, mut high, mut has_low) = (0, head.number.to::<u64>(), true);
+        let mut step = LAG_BLOCKS_MAX;
+        while high - low > if has_low { LAG_BLOCKS_MAX } else { 1 } {
+            let probe = high.saturating_sub(step).max(low.midpoint(high));
+            match time_of(probe).await? {
+                Some(time) if time >= begun_ms => (high, step) = (probe, step.saturating_mul(2)),
+                time => (low, has_low) = (probe, time.is_some()),
+            }
+        }
+        Ok(if has_low { low } else { high })
+    }
+
     /// Returns the owner's next nonce after block `tag`.
     pub(crate) async fn nonce(&self, tag: &str) -> Result<u64, AnchorError> {
         let nonce: U64 = self.rpc.call("eth_getTransactionCount", json!([self.owner, tag])).await?;
         Ok(nonce.to())
     }
 
-    /// Returns the size and root prefix that the contract stores at block `number`.
-    pub(crate) async fn tip(&self, number: u64) -> Result<(u64, [u8; 24]), AnchorError> {
-        let call =
-            json!({ "to": self.contract, "input": contract::tip_call(self.owner, self.origin) });
+    /// Returns the size and root prefix that the contract stores for `origin` at block `number`.
+    pub(crate) async fn tip(
+        &self,
+        origin: B256,
+        number: u64,
+    ) -> Result<(u64, [u8; 24]), AnchorError> {
+        let call = json!({ "to": self.contract, "input": contract::tip_call(self.owner, origin) });
         let answer: Bytes = self.rpc.call("eth_call", json!([call, tag(number)])).await?;
         contract::tip_answer(&answer).ok_or_else(|| {
             AnchorError::Setting(format!(
@@ -188,10 +241,23 @@ impl Chain {
         Ok(receipt.filter(|receipt| receipt.block_hash.is_some_and(|hash| !hash.is_zero())))
     }
 
-    /// Returns whether the node has the transaction, mined or pending.
-    pub(crate) async fn knows(&self, hash: B256) -> Result<bool, AnchorError> {
-        let found: Option<Value> = self.rpc.call("eth_getTransactionByHash", json!([hash])).await?;
-        Ok(found.is_some())
+    /// Returns the fees of a transaction if the node has it, mined or pending.
+    pub(crate) async fn fees_of(&self, hash: B256) -> Result<Option<Price>, AnchorError> {
+        let found: Option<RpcTransaction> =
+            self.rpc.call("eth_getTransactionByHash", json!([hash])).await?;
+        Ok(found.map(|it| Price {
+            fee: it.max_fee_per_gas.to(),
+            priority: it.max_priority_fee_per_gas.to(),
+        }))
+    }
+
+    /// Fails unless the account can pay for this much gas.
+    pub(crate) async fn check_funds(&self, gas: u64, price: Price) -> Result<(), AnchorError> {
+        let balance: U256 = self.rpc.call("eth_getBalance", json!([self.owner, "latest"])).await?;
+        if balance < U256::from(gas) * U256::from(price.fee) {
+            return Err(AnchorError::Unfunded { account: format!("{:#x}", self.owner) });
+        }
+        Ok(())
     }
 
     /// Estimates the gas for calling the contract with `input`.
@@ -235,7 +301,11 @@ impl Chain {
 
     pub(crate) async fn send(&self, raw: &[u8]) -> Result<(), AnchorError> {
         let raw = Bytes::copy_from_slice(raw);
-        self.paid_call::<B256>("eth_sendRawTransaction", json!([raw])).await.map(|_| ())
+        match self.paid_call::<B256>("eth_sendRawTransaction", json!([raw])).await {
+            // That is geth's answer to a repeated request.
+            Err(AnchorError::Refused { reason, .. }) if reason.contains("already known") => Ok(()),
+            result => result.map(drop),
+        }
     }
 }
 

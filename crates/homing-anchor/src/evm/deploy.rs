@@ -5,15 +5,16 @@ use std::time::Duration;
 use alloy_consensus::TxEip1559;
 use alloy_primitives::{Address, B256, TxKind, U64, U256};
 use serde_json::json;
+use tokio::time::{sleep, timeout};
 
 use super::chain::Chain;
-use super::rpc::Rpc;
+use super::rpc::{Caller, Rpc};
 use super::{Account, contract};
 use crate::AnchorError;
 
 /// The polling interval while waiting for the receipt.
 const ASK_EVERY: Duration = Duration::from_millis(500);
-const ASK_MAX: u32 = 600;
+const WAIT_MAX: Duration = Duration::from_secs(300);
 
 /// The target chain and cost limits of a deployment.
 #[derive(Clone, Copy, Debug)]
@@ -42,6 +43,7 @@ pub struct Deployed {
 }
 
 /// Deploys the contract from `account` and waits up to five minutes for it to be mined.
+/// `on_sent` gets the contract's address before that wait, which a user may interrupt.
 ///
 /// # Errors
 /// [`AnchorError`].
@@ -49,9 +51,10 @@ pub async fn deploy(
     rpc_url: &str,
     account: &Account,
     terms: &Terms,
+    on_sent: impl FnOnce([u8; 20]),
 ) -> Result<Deployed, AnchorError> {
     let chain = Chain {
-        rpc: Rpc::new(rpc_url)?,
+        rpc: Rpc::new(rpc_url, Caller::Command)?,
         contract: Address::ZERO,
         owner: account.address(),
         origin: B256::ZERO,
@@ -59,25 +62,37 @@ pub async fn deploy(
     let nonce = chain.nonce("pending").await?;
     let transaction = creation(&chain, nonce, terms).await?;
     let (raw, hash) = account.sign(transaction);
-    chain.send(&raw).await?;
-    for _ in 0..ASK_MAX {
-        match chain.receipt(hash).await? {
-            Some(receipt) if receipt.succeeded() => {
-                return Ok(Deployed {
-                    contract: chain.owner.create(nonce).into_array(),
-                    account: chain.owner.into_array(),
-                    transaction: hash.0,
-                    block: receipt.block(),
-                    gas: receipt.gas(),
-                });
-            }
-            Some(_) => return Err(AnchorError::Reverted { hash: hash.to_string() }),
-            None => tokio::time::sleep(ASK_EVERY).await,
-        }
+    let contract = chain.owner.create(nonce);
+    // After any other error, and after a repeated request, the node may have it all the same.
+    if let Err(error @ (AnchorError::Refused { .. } | AnchorError::Unfunded { .. })) =
+        chain.send(&raw).await
+        && matches!(chain.fees_of(hash).await, Ok(None))
+    {
+        return Err(error);
     }
-    let state =
-        if chain.knows(hash).await? { "is still pending" } else { "is unknown to the node" };
-    Err(AnchorError::Setting(format!("transaction {hash} {state} after five minutes")))
+    on_sent(contract.into_array());
+    let mined = async {
+        loop {
+            match chain.receipt(hash).await {
+                Ok(Some(receipt)) => break receipt,
+                _ => sleep(ASK_EVERY).await,
+            }
+        }
+    };
+    let receipt = timeout(WAIT_MAX, mined).await.map_err(|_| AnchorError::Unconfirmed {
+        hash: hash.to_string(),
+        contract: format!("{contract:#x}"),
+    })?;
+    if !receipt.succeeded() {
+        return Err(AnchorError::Reverted { hash: hash.to_string() });
+    }
+    Ok(Deployed {
+        contract: contract.into_array(),
+        account: chain.owner.into_array(),
+        transaction: hash.0,
+        block: receipt.block(),
+        gas: receipt.gas(),
+    })
 }
 
 /// Builds the deployment transaction within the cost limits.

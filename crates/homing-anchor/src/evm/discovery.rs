@@ -3,15 +3,18 @@
 //! Providers limit log queries to as few as five blocks, and a lagging node omits events without an
 //! error. Every anchor uses one nonce of the account, so the search ends once every nonce is
 //! accounted for. It tries the receipts of journaled transactions, then a binary search of the
-//! blocks by nonce, and finally a log scan, which is repeated when its blocks are final.
+//! blocks by nonce, and finally a log scan, which is repeated when its blocks are final. No search
+//! begins before the log did, and that for an earlier host's log ends at its last anchor.
 
 use alloy_primitives::B256;
 
-use super::chain::{ChainEvent, tag};
+use super::chain::{ChainEvent, Head, tag};
 use super::receipt::RpcReceipt;
 use super::{EvmAnchor, Mode};
 use crate::journal::{Mark, SentTransaction, Subject};
-use crate::limits::{BISECTED_TRANSACTIONS_MAX, LOG_BLOCKS_MAX, LOG_CALLS_PER_ROUND_MAX};
+use crate::limits::{
+    BISECTED_TRANSACTIONS_MAX, LAG_BLOCKS_MAX, LOG_BLOCKS_MAX, LOG_CALLS_PER_ROUND_MAX,
+};
 use crate::{AnchorError, Journal, JournalError};
 
 /// Journal key: all anchors up to this final block are known.
@@ -20,8 +23,8 @@ const READ: &str = "read";
 const ACCOUNTED: &str = "accounted";
 /// Journal key: the last block that was scanned before it was final.
 const RESCAN: &str = "rescan";
-/// How many blocks are searched again when a scan missed an anchor that the contract reports.
-const LAG_BLOCKS_MAX: u64 = 256;
+/// Journal key: one more than the last block from before the log began, or zero if that is unknown.
+const START: &str = "start";
 
 /// Makes the next search cover `block` and all later blocks again.
 pub(super) fn rewind(journal: &mut Journal, block: u64) -> Result<(), JournalError> {
@@ -76,31 +79,42 @@ impl EvmAnchor {
     pub(super) async fn discover(
         &mut self,
         journal: &mut Journal,
-        head: u64,
+        newest: &Head,
         last_final: u64,
         nonce: u64,
+        now_ms: u64,
     ) -> Result<bool, AnchorError> {
-        let tip = match self.config.mode {
-            Mode::Checkpoint => Some(self.chain.tip(head).await?.0),
-            Mode::Update { .. } => None,
+        let (head, has_ended) = (newest.number.to(), self.has_ended);
+        let tip = self.chain.tip(self.chain.origin, head).await?.0;
+        let has_events = self.config.mode != Mode::Checkpoint;
+        let is_complete = |journal: &Journal| -> Result<bool, JournalError> {
+            let has_updates = !has_events
+                || journal.number(ACCOUNTED)? >= nonce
+                || (has_ended && journal.recorded(false)? >= journal.updates_wanted()?);
+            Ok(has_updates && (tip == 0 || journal.has_mark(tip)?))
         };
-        let is_complete = |journal: &Journal| match tip {
-            Some(0) => Ok(true),
-            Some(size) => journal.has_mark(size),
-            None => journal.number(ACCOUNTED).map(|accounted| accounted >= nonce),
-        };
+        if let Some(listing) = self.listing
+            && journal.number(START)? == 0
+            && !is_complete(journal)?
+        {
+            let before = self.chain.block_before(listing.begun_ms, now_ms, newest).await?;
+            journal.set_number(START, before + 1)?;
+        }
         if !is_complete(journal)? && !self.bisect(journal, head, nonce).await? {
-            if !self.scan(journal, head, last_final).await? {
+            let has_all = |journal: &Journal| Ok(has_ended && is_complete(journal)?);
+            if !self.scan(journal, head, last_final, has_all).await? {
                 return Ok(false);
             }
-            journal.set_number(RESCAN, head)?;
+            if !has_all(journal)? {
+                journal.set_number(RESCAN, head)?;
+            }
         }
         journal.set_number(ACCOUNTED, nonce)?;
         let rescan = journal.number(RESCAN)?;
         if !is_complete(journal)? {
             rewind(journal, last_final.saturating_sub(LAG_BLOCKS_MAX))?;
         } else if rescan <= last_final {
-            if !self.scan(journal, rescan, last_final).await? {
+            if !self.scan(journal, rescan, last_final, |_| Ok(false)).await? {
                 return Ok(false);
             }
             journal.set_number(READ, last_final)?;
@@ -109,7 +123,8 @@ impl EvmAnchor {
     }
 
     fn last_read(&self, journal: &Journal) -> Result<u64, JournalError> {
-        Ok(journal.number(READ)?.max(self.config.start_block.saturating_sub(1)))
+        let first = journal.number(START)?.max(self.config.start_block);
+        Ok(journal.number(READ)?.max(first.saturating_sub(1)))
     }
 
     /// Reads the blocks in which the account's nonce grew. Returns `false` if there are too many, or
@@ -158,17 +173,18 @@ impl EvmAnchor {
         }
     }
 
-    /// Scans unread blocks for events. Returns whether it reached block `end`.
+    /// Scans unread blocks for events. Returns whether it has reached block `end`, or `has_all`.
     async fn scan(
         &mut self,
         journal: &mut Journal,
         end: u64,
         last_final: u64,
+        has_all: impl Fn(&Journal) -> Result<bool, JournalError> + Send,
     ) -> Result<bool, AnchorError> {
         let mut range = self.log_range;
         for _ in 0..LOG_CALLS_PER_ROUND_MAX {
             let done = self.last_read(journal)?.max(self.scanned);
-            if done >= end {
+            if done >= end || has_all(journal)? {
                 self.scanned = 0;
                 return Ok(true);
             }
@@ -183,7 +199,7 @@ impl EvmAnchor {
                 }
             }
         }
-        // The refusal may have been a rate limit, so the next round tries a larger range.
+        // The refusal may have been about the number of events, so the next round tries a larger range.
         self.log_range = (range * 2).min(LOG_BLOCKS_MAX);
         Ok(false)
     }

@@ -8,10 +8,14 @@
 //! therefore cannot anchor anything twice. The contract also rejects repeated checkpoints. After a
 //! reorg, a nonce is reused for the same updates.
 //!
+//! **An agent lists its logs.** Before a log's first anchor, one more checkpoint names it under an
+//! origin that all logs of the agent share ([`LogListing`]). A verifier thus finds a later host.
+//!
 //! An anchor is confirmed once its block is `finalized` or has reached the configured depth. See
 //! the Ethereum Execution APIs, EIP-155, EIP-1559 and EIP-2718.
 
 mod chain;
+mod choice;
 mod contract;
 mod deploy;
 mod discovery;
@@ -33,18 +37,18 @@ pub(crate) use receipt::confirm;
 pub use signer::{Account, KeySource};
 
 use crate::limits::{LOG_BLOCKS_MAX, UPDATES_PER_TRANSACTION_MAX};
-use crate::{AnchorError, origin_hash};
+use crate::{AnchorError, LogListing, origin_hash};
 use chain::Chain;
-use rpc::Rpc;
+use rpc::{Caller, Rpc};
 
 /// The kind of data to anchor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
     /// The latest checkpoint, which covers all earlier entries.
     Checkpoint,
-    /// Every reference update, as a separate event.
+    /// That too, and every reference update as a separate event.
     Update {
-        /// The maximum number of updates per transaction, from 1 to 1,000.
+        /// The maximum number of updates per transaction. More than 500 are never sent.
         batch: usize,
     },
 }
@@ -77,7 +81,7 @@ pub struct EvmConfig {
     pub max_gas: u64,
     /// The rule for treating a block as final.
     pub finality: Finality,
-    /// The first block to search, usually the one that deployed the contract.
+    /// A block before which nothing is searched, even if the log is older.
     pub start_block: u64,
     /// The pause after everything that waited has been sent.
     pub interval: Duration,
@@ -93,6 +97,12 @@ pub struct EvmAnchor {
     chain: Chain,
     account: Account,
     config: EvmConfig,
+    /// When the log began, and what lists the logs of its agent.
+    listing: Option<LogListing>,
+    /// Whether the log is that of an earlier host, and so grows no more.
+    has_ended: bool,
+    /// The most updates in one transaction, which shrinks if the node refuses the size.
+    batch: u64,
     /// Whether the chain ID and the contract have been checked.
     is_checked: bool,
     /// When a pending transaction that is not in the journal was first seen.
@@ -111,26 +121,24 @@ impl EvmAnchor {
     /// # Errors
     /// [`AnchorError::Setting`].
     pub fn new(config: EvmConfig, origin: &str) -> Result<Self, AnchorError> {
-        if let Mode::Update { batch } = config.mode
-            && !(1..=UPDATES_PER_TRANSACTION_MAX).contains(&batch)
-        {
-            let most = UPDATES_PER_TRANSACTION_MAX;
-            return Err(AnchorError::Setting(format!(
-                "a transaction must contain 1 to {most} updates"
-            )));
-        }
         let account = Account::open(&config.key)?;
         let chain = Chain {
-            rpc: Rpc::new(&config.rpc_url)?,
+            rpc: Rpc::new(&config.rpc_url, Caller::Round)?,
             contract: Address::from(config.contract),
             owner: account.address(),
             origin: origin_hash(origin).into(),
         };
-        Ok(Self::on(chain, account, config))
+        Ok(Self::on(chain, account, config, origin))
     }
 
-    fn on(chain: Chain, account: Account, config: EvmConfig) -> Self {
+    fn on(chain: Chain, account: Account, config: EvmConfig, origin: &str) -> Self {
         Self {
+            listing: LogListing::of(origin),
+            has_ended: false,
+            batch: match config.mode {
+                Mode::Checkpoint => 0,
+                Mode::Update { batch } => batch.clamp(1, UPDATES_PER_TRANSACTION_MAX) as u64,
+            },
             chain,
             account,
             config,

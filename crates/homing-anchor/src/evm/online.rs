@@ -3,10 +3,10 @@
 use alloy_primitives::{Address, B256, Bytes};
 use serde_json::{Value, json};
 
-use super::chain::Chain;
+use super::chain::{Chain, Head, tag};
 use super::contract;
-use super::rpc::Rpc;
-use crate::limits::{LOG_CALLS_PER_SEARCH_MAX, RECORDS_MAX};
+use super::rpc::{Caller, Rpc};
+use crate::limits::{LOG_CALLS_PER_ROUND_MAX, RECORDS_MAX};
 use crate::{AnchorError, ChainRecord, EvidenceError, VerifiedAnchor};
 
 /// The status of an anchor's block, according to one node.
@@ -50,12 +50,13 @@ pub async fn block_status(
             ));
         }
     }
-    let Search { head, last_final, .. } = Search::on(chain, 0).await?;
+    let Search { head, last_final, .. } = Search::on(chain).await?;
+    let head: u64 = head.number.to();
     Ok(BlockStatus { is_final: last_final >= *block, depth: head.saturating_sub(*block) })
 }
 
 fn open(rpc_url: &str, contract: [u8; 20]) -> Result<Chain, AnchorError> {
-    let rpc = Rpc::new(rpc_url)?;
+    let rpc = Rpc::new(rpc_url, Caller::Command)?;
     Ok(Chain { rpc, contract: contract.into(), owner: Address::ZERO, origin: B256::ZERO })
 }
 
@@ -63,66 +64,74 @@ fn open(rpc_url: &str, contract: [u8; 20]) -> Result<Chain, AnchorError> {
 #[derive(Debug)]
 pub struct Search {
     chain: Chain,
-    from: u64,
-    head: u64,
+    head: Head,
     last_final: u64,
 }
 
 impl Search {
-    /// Checks the code of `contract`, and prepares a search that starts at block `from`.
+    /// Checks the code of `contract`, and prepares a search.
     ///
     /// # Errors
     /// [`AnchorError::Evidence`] if it is another contract; other variants if a query fails.
-    pub async fn begin(rpc_url: &str, contract: [u8; 20], from: u64) -> Result<Self, AnchorError> {
-        Self::on(open(rpc_url, contract)?, from).await
+    pub async fn begin(rpc_url: &str, contract: [u8; 20]) -> Result<Self, AnchorError> {
+        Self::on(open(rpc_url, contract)?).await
     }
 
-    async fn on(chain: Chain, from: u64) -> Result<Self, AnchorError> {
+    async fn on(chain: Chain) -> Result<Self, AnchorError> {
         let code: Bytes = chain.rpc.call("eth_getCode", json!([chain.contract, "latest"])).await?;
         if code != contract::deployed_code() {
             let text = format!("the code at {} is not the anchor contract", chain.contract);
             return Err(EvidenceError::Subject(text).into());
         }
-        let head = chain.head().await?.number.to();
+        let head = chain.head().await?;
         let last_final = match chain.finalized().await {
             Err(AnchorError::Refused { .. }) => 0,
             number => number?,
         };
-        Ok(Self { chain, from, head, last_final })
+        Ok(Self { chain, head, last_final })
     }
 
-    /// Lists what any account has anchored for these logs, in the chain's order.
+    /// Returns the number and the time of the node's newest block.
+    #[must_use]
+    pub fn newest(&self) -> (u64, u64) {
+        (self.head.number.to(), self.head.time_ms())
+    }
+
+    /// Returns a block from before a log began, by a clock that has since shown `latest_ms`.
     ///
     /// # Errors
     /// [`AnchorError`].
-    pub async fn of_logs(&self, origins: &[[u8; 32]]) -> Result<Vec<ChainRecord>, AnchorError> {
-        let origins: Vec<B256> = origins.iter().map(B256::from).collect();
-        self.records(&Value::Null, &json!(origins)).await
+    pub async fn block_before(&self, begun_ms: u64, latest_ms: u64) -> Result<u64, AnchorError> {
+        self.chain.block_before(begun_ms, latest_ms, &self.head).await
     }
 
-    /// Lists what these accounts have anchored for any log, in the chain's order.
+    /// Returns the time of a block in Unix milliseconds, if the node has it.
     ///
     /// # Errors
     /// [`AnchorError`].
-    pub async fn of_accounts(&self, owners: &[[u8; 20]]) -> Result<Vec<ChainRecord>, AnchorError> {
-        let owners: Vec<B256> = owners.iter().map(|it| Address::from(*it).into_word()).collect();
-        self.records(&json!(owners), &Value::Null).await
+    pub async fn time_of(&self, block: u64) -> Result<Option<u64>, AnchorError> {
+        Ok(self.chain.block(&tag(block)).await?.map(|head| head.time_ms()))
     }
 
-    async fn records(
+    /// Lists what any account has anchored for these origins from block `from` on, in the chain's
+    /// order. `on_progress` gets the last block that has been read.
+    ///
+    /// # Errors
+    /// [`AnchorError`].
+    pub async fn of_origins(
         &self,
-        owners: &Value,
-        origins: &Value,
+        origins: &[[u8; 32]],
+        from: u64,
+        mut on_progress: impl FnMut(u64),
     ) -> Result<Vec<ChainRecord>, AnchorError> {
-        let (mut records, mut next, mut range) = (Vec::new(), self.from, self.head);
-        for _ in 0..LOG_CALLS_PER_SEARCH_MAX {
-            if next > self.head {
-                return Ok(records);
-            }
-            let to = self.head.min(next.saturating_add(range));
-            match self.chain.events_of(owners, origins, next, to).await {
+        let origins = json!(origins.iter().map(B256::from).collect::<Vec<_>>());
+        let head: u64 = self.head.number.to();
+        let (mut records, mut next, mut range, mut successes) = (Vec::new(), from, head + 1, 0);
+        while next <= head {
+            let to = head.min(next.saturating_add(range - 1));
+            match self.chain.events_of(&Value::Null, &origins, next, to).await {
                 // There is no standard error code or message for "range too large".
-                Err(AnchorError::Refused { .. }) if to > next => range = (to - next) / 2,
+                Err(AnchorError::Refused { .. }) if to > next => range = (to - next).div_ceil(2),
                 events => {
                     records.extend(events?.into_iter().map(|event| ChainRecord {
                         account: event.decoded.owner.into_array(),
@@ -132,13 +141,18 @@ impl Search {
                         block: event.block,
                         is_final: event.block <= self.last_final,
                     }));
-                    next = to + 1;
+                    on_progress(to);
+                    (next, successes) = (to + 1, successes + 1);
+                    // The refusal may have been about the number of events.
+                    if successes % LOG_CALLS_PER_ROUND_MAX == 0 {
+                        range = range.saturating_mul(2);
+                    }
                 }
             }
             if records.len() > RECORDS_MAX {
-                break;
+                return Err(self.chain.rpc.away("eth_getLogs", "there are too many events"));
             }
         }
-        Err(self.chain.rpc.away("eth_getLogs", "there are too many blocks or events to search"))
+        Ok(records)
     }
 }

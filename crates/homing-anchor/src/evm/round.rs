@@ -17,7 +17,8 @@ impl Anchor for EvmAnchor {
 
     fn for_log(&self, origin: &str) -> Box<dyn Anchor> {
         let chain = Chain { origin: origin_hash(origin).into(), ..self.chain.clone() };
-        Box::new(Self::on(chain, self.account.clone(), self.config.clone()))
+        let anchor = Self::on(chain, self.account.clone(), self.config.clone(), origin);
+        Box::new(Self { has_ended: true, ..anchor })
     }
 
     async fn round(&mut self, journal: &mut Journal, now_ms: u64) -> Result<Round, AnchorError> {
@@ -34,7 +35,7 @@ impl Anchor for EvmAnchor {
         round.removed = self.remove_orphans(journal).await?;
         let nonce = self.chain.nonce(&tag(height)).await?;
         let is_settled = self.settle_transactions(journal, height, nonce).await?;
-        if is_settled && !self.discover(journal, height, last_final, nonce).await? {
+        if is_settled && !self.discover(journal, &head, last_final, nonce, now_ms).await? {
             (round.held, round.again) = (Some(DeferralReason::Reading), std::time::Duration::ZERO);
         }
         // A block that yields no evidence is reported, but does not hold up later anchors.
@@ -61,7 +62,7 @@ impl EvmAnchor {
         }
         self.chain.check_id(self.config.chain_id).await?;
         // Fails if there is no contract, since a transaction would cost gas and do nothing.
-        self.chain.tip(self.chain.head().await?.number.to()).await?;
+        self.chain.tip(self.chain.origin, self.chain.head().await?.number.to()).await?;
         journal.bind(self.config.chain_id, self.config.contract, self.owner())?;
         self.is_checked = true;
         Ok(())

@@ -1,20 +1,17 @@
-//! Chooses, prices, signs and resends transactions.
+//! Prices, signs and resends transactions.
+//!
+//! The journal has every transaction that may have been sent, but only the node knows which it has
+//! accepted. A fee therefore builds on what the node reports, and otherwise on the market alone.
 
 use alloy_consensus::TxEip1559;
 use alloy_primitives::{B256, Bytes, TxKind, U256};
 
-use super::chain::Head;
-use super::{EvmAnchor, Mode, contract};
+use super::chain::{Head, Price};
+use super::choice::Choice;
+use super::{EvmAnchor, contract};
 use crate::journal::{SentTransaction, Subject};
-use crate::limits::IDLE_INTERVAL;
-use crate::{AnchorError, DeferralReason, Journal, Point, Round};
-
-/// EIP-1559 fees, in wei per gas.
-#[derive(Clone, Copy)]
-struct Price {
-    fee: u128,
-    priority: u128,
-}
+use crate::limits::FEE_FACTOR_MAX;
+use crate::{AnchorError, DeferralReason, Journal, Round};
 
 impl EvmAnchor {
     /// Sends the next anchor with `nonce`, unless it is pending, not due or too expensive.
@@ -27,23 +24,29 @@ impl EvmAnchor {
         round: &mut Round,
     ) -> Result<(), AnchorError> {
         let before = journal.sent(nonce)?;
-        let Some(subject) = self.wanted(journal, head, before.as_ref()).await? else {
-            if journal.waiting(self.config.mode == Mode::Checkpoint)?.entries == 0
-                && journal.open_marks(1)?.is_empty()
-            {
-                round.again = IDLE_INTERVAL;
+        let subject = match self.choose(journal, head.number.to(), before.as_ref(), now_ms).await? {
+            Choice::Send(subject) => subject,
+            Choice::Wait(wait) => {
+                if journal.open_marks(1)?.is_empty() {
+                    round.again = round.again.max(wait);
+                }
+                return Ok(());
             }
-            return Ok(());
         };
-        let is_late =
-            |since: u64| now_ms.saturating_sub(since) >= millis(self.config.replace_after);
-        if let Some(sent) = &before
-            && sent.covers(subject)
-            && !is_late(sent.sent_ms)
-        {
-            return self.send_again(journal, sent, round).await;
+        round.has_more = match subject {
+            Subject::Point(point) => self.origin_of(point) != self.chain.origin,
+            Subject::Updates { .. } => journal.waiting(true)?.entries > 0,
+        };
+        let late = millis(self.config.replace_after);
+        let is_late = |since: u64| now_ms.saturating_sub(since) >= late;
+        let accepted = self.accepted(before.as_ref()).await?;
+        if let Some((sent, (_, true))) = before.as_ref().zip(accepted) {
+            journal.accept(sent.subject)?;
+            if sent.covers(subject) && !is_late(sent.sent_ms) {
+                return Ok(());
+            }
         }
-        if before.is_none() && self.chain.nonce("pending").await? > nonce {
+        if accepted.is_none() && self.chain.nonce("pending").await? > nonce {
             if !is_late(*self.foreign_since_ms.get_or_insert(now_ms)) {
                 round.held = Some(DeferralReason::ForeignTransaction);
                 return Ok(());
@@ -51,27 +54,42 @@ impl EvmAnchor {
         } else {
             self.foreign_since_ms = None;
         }
-        let remaining = journal.until_due(self.config.interval, now_ms)?;
-        if before.is_none() && !remaining.is_zero() {
-            if journal.open_marks(1)?.is_empty() {
-                round.again = round.again.max(remaining);
-            }
+        let Some(price) = self.price(head, accepted.map(|it| it.0), round).await? else {
+            round.has_more = false;
             return Ok(());
-        }
-        let Some(price) = self.price(head, before.as_ref(), round).await? else {
-            return match &before {
-                Some(sent) => self.send_again(journal, sent, round).await,
-                None => Ok(()),
-            };
         };
         let sent = self.sign(journal, subject, nonce, price, before, now_ms).await?;
-        // A pause after each batch would let a busy publisher outrun the chain for good.
-        let wanted = journal.updates_wanted()?;
-        if !matches!(sent.subject, Subject::Updates { last, .. } if last + 1 < wanted) {
-            journal.start_interval(now_ms)?;
+        match sent.subject {
+            Subject::Point(point) if self.origin_of(point) != self.chain.origin => {}
+            Subject::Point(_) => journal.start_interval(true, now_ms)?,
+            // A pause after each batch would let a busy publisher outrun the chain for good.
+            Subject::Updates { last, .. } if last + 1 < journal.updates_wanted()? => {}
+            Subject::Updates { .. } => journal.start_interval(false, now_ms)?,
         }
         round.sent += 1;
-        self.broadcast(journal, &sent).await
+        match (self.broadcast(journal, &sent).await, sent.subject) {
+            (Err(error), Subject::Updates { first, last })
+                if last > first && is_oversized(&error) =>
+            {
+                (self.batch, round.again) = ((last - first).div_ceil(2), std::time::Duration::ZERO);
+                Ok(())
+            }
+            (result, _) => result,
+        }
+    }
+
+    /// Returns the fees of the version that the node has, and whether that is the latest one.
+    async fn accepted(
+        &self,
+        sent: Option<&SentTransaction>,
+    ) -> Result<Option<(Price, bool)>, AnchorError> {
+        let hashes = sent.map_or(&[][..], |sent| &sent.hashes);
+        for (age, hash) in hashes.iter().rev().enumerate() {
+            if let Some(price) = self.chain.fees_of(B256::from(*hash)).await? {
+                return Ok(Some((price, age == 0)));
+            }
+        }
+        Ok(None)
     }
 
     /// Gives a transaction to the node. It is no error if another process was faster.
@@ -82,7 +100,7 @@ impl EvmAnchor {
     ) -> Result<(), AnchorError> {
         match self.chain.send(&sent.raw).await {
             Err(error @ AnchorError::Refused { .. }) => {
-                if !self.is_known(sent).await? {
+                if !matches!(self.accepted(Some(sent)).await?, Some((_, true))) {
                     let is_overtaken = self.chain.nonce("latest").await? > sent.nonce;
                     return if is_overtaken { Ok(()) } else { Err(error) };
                 }
@@ -92,67 +110,25 @@ impl EvmAnchor {
         Ok(journal.accept(sent.subject)?)
     }
 
-    async fn is_known(&self, sent: &SentTransaction) -> Result<bool, AnchorError> {
-        self.chain.knows(B256::from(sent.hashes.last().copied().unwrap_or_default())).await
-    }
-
-    /// Returns the data not yet anchored at `head`. `before` is this nonce's earlier transaction.
-    async fn wanted(
-        &self,
-        journal: &mut Journal,
-        head: &Head,
-        before: Option<&SentTransaction>,
-    ) -> Result<Option<Subject>, AnchorError> {
-        let Mode::Update { batch } = self.config.mode else {
-            let Some((newest, _)) = journal.newest_point()? else { return Ok(None) };
-            let (size, root) = self.chain.tip(head.number.to()).await?;
-            return Ok(is_newer(journal, newest, size, root)?.then_some(Subject::Point(newest)));
-        };
-        let (first, wanted) = (journal.reached(false, false)?, journal.updates_wanted()?);
-        if first >= wanted {
-            return Ok(None);
-        }
-        if let Some(SentTransaction {
-            subject: subject @ Subject::Updates { first: again, .. },
-            ..
-        }) = before
-            && *again == first
-        {
-            return Ok(Some(*subject));
-        }
-        let last = wanted.min(first + batch as u64) - 1;
-        Ok(Some(Subject::Updates { first, last }))
-    }
-
-    /// Resends the same transaction if the node has dropped it.
-    async fn send_again(
-        &self,
-        journal: &mut Journal,
-        sent: &SentTransaction,
-        round: &mut Round,
-    ) -> Result<(), AnchorError> {
-        if self.is_known(sent).await? {
-            return Ok(journal.accept(sent.subject)?);
-        }
-        round.sent += 1;
-        self.broadcast(journal, sent).await
-    }
-
-    /// Returns the current fees, raised for a replacement, or `None` if they exceed the limit.
+    /// Returns the current fees, raised over the `accepted` ones, or `None` if that is too much.
     async fn price(
         &self,
         head: &Head,
-        before: Option<&SentTransaction>,
+        accepted: Option<Price>,
         round: &mut Round,
     ) -> Result<Option<Price>, AnchorError> {
         let base: u128 = head.base_fee_per_gas.map_or(0, |fee| fee.to());
         let ceiling = self.config.max_fee;
         let mut priority = self.chain.priority_fee(base).await?;
-        let mut asked = base.saturating_add(priority);
-        if let Some(before) = before {
+        let market = base.saturating_add(priority);
+        let mut asked = market;
+        if let Some(accepted) = accepted {
             // Nodes accept a replacement only if both fees are at least 10% higher.
-            priority = priority.max(before.priority + before.priority / 8 + 1);
-            asked = asked.max(before.fee + before.fee / 8 + 1);
+            priority = priority.max(accepted.priority + accepted.priority / 8 + 1);
+            asked = asked.max(accepted.fee + accepted.fee / 8 + 1);
+        }
+        if base.saturating_add(priority) > market.saturating_mul(FEE_FACTOR_MAX) {
+            return Ok(None);
         }
         if asked > ceiling {
             round.held = Some(DeferralReason::Fee { asked, ceiling });
@@ -187,11 +163,13 @@ impl EvmAnchor {
         if needed > ceiling {
             return Err(AnchorError::Gas { needed, ceiling });
         }
+        // Add 20% in case the state changes after the estimate.
+        let gas_limit = (needed + needed / 5).min(ceiling);
+        self.chain.check_funds(gas_limit, price).await?;
         let transaction = TxEip1559 {
             chain_id: self.config.chain_id,
             nonce,
-            // Add 20% in case the state changes after the estimate.
-            gas_limit: (needed + needed / 5).min(ceiling),
+            gas_limit,
             max_fee_per_gas: price.fee,
             max_priority_fee_per_gas: price.priority,
             to: TxKind::Call(self.chain.contract),
@@ -200,6 +178,9 @@ impl EvmAnchor {
             input,
         };
         let (raw, hash) = self.account.sign(transaction);
+        if let Some(same) = before.as_ref().filter(|it| it.raw == raw) {
+            return Ok(same.clone());
+        }
         let mut hashes = before.map(|f| f.hashes).unwrap_or_default();
         hashes.push(hash.0);
         let sent = SentTransaction {
@@ -217,7 +198,9 @@ impl EvmAnchor {
 
     fn input(&self, journal: &Journal, subject: Subject) -> Result<Bytes, AnchorError> {
         match subject {
-            Subject::Point(point) => Ok(contract::anchor_call(self.chain.origin, &point)),
+            Subject::Point(point) => {
+                Ok(contract::anchor_call(self.origin_of(point).into(), &point))
+            }
             Subject::Updates { first, last } => {
                 let count = usize::try_from(last - first + 1).unwrap_or(usize::MAX);
                 let updates = journal.updates(first, count)?;
@@ -243,22 +226,10 @@ impl SentTransaction {
     }
 }
 
-/// Returns whether `newest` is ahead of the size and root prefix stored on the chain.
-fn is_newer(
-    journal: &Journal,
-    newest: Point,
-    size: u64,
-    root: [u8; 24],
-) -> Result<bool, AnchorError> {
-    if size > newest.size {
-        return Err(AnchorError::Behind { anchored: size, own: newest.size });
-    }
-    if let Some(own) = journal.root_at(size)?
-        && own[..24] != root
-    {
-        return Err(AnchorError::Fork { size });
-    }
-    Ok(newest.size > size)
+/// Reads geth's "oversized data", and what other nodes and proxies say for it.
+fn is_oversized(error: &AnchorError) -> bool {
+    let AnchorError::Refused { reason, .. } = error else { return false };
+    ["oversized", "size limit", "too large"].iter().any(|it| reason.to_lowercase().contains(it))
 }
 
 fn millis(duration: std::time::Duration) -> u64 {

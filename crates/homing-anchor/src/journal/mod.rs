@@ -317,26 +317,28 @@ impl Journal {
         })
     }
 
-    /// Lets the next round send, however recent the latest anchor is.
+    /// Lets the next round send a checkpoint if `points` is set, and otherwise updates, however
+    /// recent the latest such anchor is.
     ///
     /// # Errors
     /// [`JournalError::Sqlite`].
-    pub fn end_interval(&mut self) -> Result<(), JournalError> {
-        self.start_interval(0)
+    pub fn end_interval(&mut self, points: bool) -> Result<(), JournalError> {
+        self.start_interval(points, 0)
     }
 
-    /// Records when the latest anchor was sent.
-    pub(crate) fn start_interval(&mut self, now_ms: u64) -> Result<(), JournalError> {
-        self.set_number("last_sent_ms", now_ms)
+    /// Records when the latest anchor of this kind was sent.
+    pub(crate) fn start_interval(&mut self, points: bool, now_ms: u64) -> Result<(), JournalError> {
+        self.set_number(last_sent(points), now_ms)
     }
 
-    /// Returns the time until the next anchor may be sent; zero if the clock was set back.
+    /// Returns the time until the next may be sent; zero if the clock was set back.
     pub(crate) fn until_due(
         &self,
+        points: bool,
         interval: Duration,
         now_ms: u64,
     ) -> Result<Duration, JournalError> {
-        let last = self.number("last_sent_ms")?;
+        let last = self.number(last_sent(points))?;
         let elapsed = now_ms.checked_sub(last).filter(|_| last > 0).map(Duration::from_millis);
         Ok(elapsed.map_or(Duration::ZERO, |elapsed| interval.saturating_sub(elapsed)))
     }
@@ -401,6 +403,10 @@ impl Journal {
         let rows = statement.query_map(values, read).map_err(failed)?;
         rows.collect::<Result<_, _>>().map_err(failed)
     }
+}
+
+fn last_sent(points: bool) -> &'static str {
+    if points { "last_sent_ms" } else { "updates_sent_ms" }
 }
 
 fn columns(subject: Subject) -> (i64, i64, Option<[u8; 32]>) {

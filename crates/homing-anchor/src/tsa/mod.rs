@@ -78,7 +78,8 @@ impl TsaAnchor {
             .header(CONTENT_TYPE, "application/timestamp-query")
             .header(ACCEPT, "application/timestamp-reply")
             .body(request);
-        let (status, answer) = http::exchange(&self.url, builder, TSA_ANSWER_BYTES_MAX).await?;
+        let http::Reply { status, body: answer, .. } =
+            http::exchange(&self.url, builder, TSA_ANSWER_BYTES_MAX).await?;
         let refused = |reason: String| AnchorError::Refused {
             service: http::shown(&self.url),
             reason: http::brief(&reason),
@@ -146,7 +147,7 @@ impl Anchor for TsaAnchor {
         if journal.reached(true, true)? >= point.size {
             return Ok(round);
         }
-        let remaining = journal.until_due(self.config.interval, now_ms)?;
+        let remaining = journal.until_due(true, self.config.interval, now_ms)?;
         if !remaining.is_zero() {
             return Ok(Round { again: remaining, ..round });
         }
@@ -164,7 +165,7 @@ impl Anchor for TsaAnchor {
             transaction: [0; 32],
         };
         journal.insert_final(&mark, &evidence)?;
-        journal.start_interval(now_ms)?;
+        journal.start_interval(true, now_ms)?;
         round.confirmed = 1;
         Ok(round)
     }

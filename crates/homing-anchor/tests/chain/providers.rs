@@ -1,15 +1,16 @@
 //! The limits and quirks of hosted providers, and chains other than Ethereum.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
-use homing_anchor::DeferralReason;
 use homing_anchor::evm::{EvmConfig, Mode};
 use homing_anchor::limits::IDLE_INTERVAL;
+use homing_anchor::{AnchorError, DeferralReason};
 use homing_testing::anvil::{Anvil, binary, number};
 use serde_json::{Value, json};
 
 use crate::chain::proxy::{Proxy, Quirk};
-use crate::chain::worker::{Worker, assert_numbers, config, contract, updates};
+use crate::chain::worker::{Worker, assert_numbers, config, contract, gas, updates};
 
 struct Fixture {
     chain: Anvil,
@@ -127,4 +128,47 @@ async fn a_block_with_an_op_stack_deposit_yields_evidence() {
     );
     let evidence = worker.journal.evidence_of_update(0).unwrap().unwrap();
     evidence.confirm_update(crate::chain::worker::ORIGIN, 0, &updates(0, 1)[0]).unwrap();
+}
+
+fn error(message: &str) -> Value {
+    json!({ "error": { "code": -32000, "message": message } })
+}
+
+#[tokio::test]
+async fn a_passing_error_ends_no_round() {
+    let Some(fixture) = Fixture::start(&[]).await else { return };
+    let calls = AtomicUsize::new(0);
+    let quirk = move |_: &str, _: &Value| {
+        (calls.fetch_add(1, Ordering::Relaxed) % 7 == 3)
+            .then(|| error("transaction indexing is in progress"))
+    };
+    fixture.anchor("a.db", 2, Arc::new(quirk)).await;
+}
+
+#[tokio::test]
+async fn a_batch_shrinks_to_what_the_node_takes() {
+    let Some(mut fixture) = Fixture::start(&[]).await else { return };
+    fixture.config.mode = Mode::Update { batch: 1_000 };
+    let quirk = |method: &str, params: &Value| {
+        let is_large = method == "eth_sendRawTransaction" && params[0].as_str()?.len() > 2 * 32_768;
+        is_large.then(|| error("oversized data"))
+    };
+    fixture.anchor("a.db", 830, Arc::new(quirk)).await;
+    assert_eq!(gas(&fixture.chain, fixture.config.contract).await.1, 7, "125 in each");
+}
+
+#[tokio::test]
+async fn no_fee_builds_on_a_transaction_that_the_node_has_not_accepted() {
+    let Some(fixture) = Fixture::start(&[]).await else { return };
+    let refuses = |method: &str, _: &Value| {
+        (method == "eth_sendRawTransaction").then(|| error("insufficient funds"))
+    };
+    let mut worker = fixture.worker("a.db", 1, Arc::new(refuses)).await;
+    let mut fees = Vec::new();
+    for _ in 0..20 {
+        worker.now_ms += 240_000;
+        assert!(matches!(worker.round().await, Err(AnchorError::Unfunded { .. })));
+        fees.push(worker.journal.sent(1).unwrap().unwrap().fee);
+    }
+    assert_eq!(fees, [fees[0]; 20]);
 }

@@ -28,7 +28,7 @@ async fn ten_thousand_updates_under_ten_checkpoints() {
 }
 
 #[tokio::test]
-async fn ten_thousand_updates_as_events_a_thousand_per_transaction() {
+async fn ten_thousand_updates_as_events_five_hundred_per_transaction() {
     let Some(binary) = binary("ten thousand updates as events") else { return };
     let dir = tempfile::tempdir().unwrap();
     let chain = Anvil::start(&binary);
@@ -45,7 +45,7 @@ async fn ten_thousand_updates_as_events_a_thousand_per_transaction() {
     assert_numbers(&chain, contract, 10_000).await;
     let (gas, count) = gas(&chain, contract).await;
     println!(
-        "update mode, 1,000 per transaction: 10,000 updates, {count} transactions, {gas} gas, {} gas per update",
+        "update mode, 500 per transaction: 10,000 updates, {count} transactions, {gas} gas, {} gas per update",
         gas / 10_000
     );
     assert!(gas / 10_000 < 9_000);

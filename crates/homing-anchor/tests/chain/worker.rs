@@ -31,7 +31,7 @@ pub(crate) fn key_file(dir: &Path) -> PathBuf {
 pub(crate) async fn contract(chain: &Anvil, dir: &Path) -> [u8; 20] {
     let account = Account::open(&KeySource::File(key_file(dir))).unwrap();
     let terms = Terms { chain_id: CHAIN_ID, max_fee: 100 * GWEI, max_gas: 1_000_000 };
-    deploy(&chain.url(), &account, &terms).await.unwrap().contract
+    deploy(&chain.url(), &account, &terms, drop).await.unwrap().contract
 }
 
 pub(crate) fn config(url: &str, contract: [u8; 20], dir: &Path, mode: Mode) -> EvmConfig {

@@ -1,7 +1,7 @@
 //! Creates audit log entries; each [`Output::Audit`] precedes the outputs that announce the change.
 
 use homing_base::permit::describe_limits;
-use homing_base::{Certificate, InstanceId, IpnsRecord, NodeId, Record};
+use homing_base::{Certificate, InstanceId, NodeId, Record, Reference};
 
 use super::context::Context;
 use crate::audit::Hash;
@@ -34,7 +34,8 @@ impl<P> Context<'_, P> {
     }
 
     /// Logs a new version or the withdrawal of a reference.
-    pub(super) fn audit_reference(&mut self, version: &Version, record: &IpnsRecord) {
+    pub(super) fn audit_reference(&mut self, version: &Version, reference: &Reference) {
+        let record = &reference.record;
         let update = ReferenceUpdate {
             name: version.ipns.to_string(),
             sequence: version.sequence,
@@ -43,6 +44,7 @@ impl<P> Context<'_, P> {
             timestamp: version.at,
             signature: record.signature().to_vec(),
             record: Hash::digest(record.bytes()),
+            label: reference.owner().map(|(_, name)| name.to_string()),
         };
         self.audit(Fact::Reference(update));
     }

@@ -95,6 +95,10 @@ pub struct ReferenceUpdate {
     /// SHA-256 of the whole record.
     #[n(7)]
     pub record: Hash,
+    /// The name that its owner has given it. Entries from before 0.5.0 have none.
+    #[n(8)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub label: Option<String>,
 }
 
 /// A transition between two trust states, or a change of a grant's limits.

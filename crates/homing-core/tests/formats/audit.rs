@@ -54,6 +54,7 @@ fn facts() -> Vec<Fact> {
             timestamp: BEGUN,
             signature: vec![0x55; 64],
             record: digest("reference"),
+            label: None,
         }),
         Fact::Trust(TrustChange {
             peer: NodeId([0x22; 32]),

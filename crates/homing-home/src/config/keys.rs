@@ -116,14 +116,14 @@ keys! {
     "audit.anchor.keystore" Text "" "instead of key_file: Web3 keystore of the account, mode 0600";
     "audit.anchor.passphrase_file" Text "" "file with the keystore's passphrase, mode 0600";
     "audit.anchor.mode" Text "checkpoint"
-        "what to anchor: checkpoint (the latest one) or update (every reference update)";
-    "audit.anchor.batch" Number "100" "most updates in one transaction, 1 to 1000";
+        "what to anchor: checkpoint (the latest one) or update (also every reference update)";
+    "audit.anchor.batch" Number "100" "most updates in one transaction; more than 500 count as 500";
     "audit.anchor.interval" Text "10m" "pause after anchoring all that waited, 1s or more";
     "audit.anchor.max_fee_gwei" Number "50" "maximum fee per unit of gas, in gwei";
     "audit.anchor.max_gas" Number "16000000" "gas limit per transaction";
     "audit.anchor.confirmations" Number "0" "confirmations required for an anchor; 0: wait for finality";
     "audit.anchor.start_block" Number "0"
-        "block in which the contract was deployed; searches for lost anchors start there";
+        "first block to search for lost anchors; 0: the one at which the log began";
     "audit.anchor.ca_file" Text "" "PEM certificates of the time-stamp authority or its issuers";
     "calls.enabled" Bool "true" "keep a log of calls in the home directory";
     "calls.max_bytes" Number "134217728" "maximum size of the call log on disk, in bytes, 262144 or more";
@@ -156,7 +156,7 @@ keys! {
     "registry.title" Text "Homing registry" "the registry's title in catalogues";
     "registry.peers" List "" "URLs of registries to copy and search without joining them";
     "registry.publish" List "" "members of the registry's fleets that anyone may see: tag:TAG, or * for all";
-    "registry.cors_origins" List "" "origins that may read the registry's responses, such as vscode-file://vscode-app, or *";
+    "registry.cors_origins" List "" "origins that may read the responses, such as vscode-file://vscode-app, or *";
     "registry.allowed_hosts" List "" "Host headers to accept besides localhost, IP addresses and the public URL";
     "registry.trusted_proxies" List "" "addresses or ranges of proxies whose X-Forwarded-For header is trusted";
     "registry.rate_per_second" Number "100" "requests per second per client IP; 0: no limit";

@@ -328,6 +328,7 @@ fn update_of(reference: &Reference, now: Wall) -> ReferenceUpdate {
         timestamp: Wall(record.sequence).min(now),
         signature: record.signature().to_vec(),
         record: Hash::digest(record.bytes()),
+        label: reference.owner().map(|(_, name)| name.to_string()),
     }
 }
 

@@ -17,6 +17,7 @@ use homing_core::audit::{Checkpoint, SignedNote, UnverifiedEntry, begun, epoch_o
 use homing_home::config::{AnchorConfig, AnchorKind};
 use homing_home::home::Home;
 use homing_system::{boxed, clock};
+use tokio::time::sleep;
 
 use super::log::{
     Anchoring, AnchoringError, POLL, anchors_updates, existing_journal, feed_updates, journal_path,
@@ -25,6 +26,8 @@ use super::log::{
 /// The bounds of the pause in [`Lineage::flush`], which grows to save a provider's quota.
 const FLUSH_POLL_MIN: Duration = Duration::from_millis(200);
 const FLUSH_POLL_MAX: Duration = Duration::from_secs(30);
+/// How long a flush waits for a block, because another transaction has to follow.
+const BLOCK_WAIT_MAX: Duration = Duration::from_secs(30);
 /// How long a version that was lost for good is reported.
 const GAP_SHOWN: Duration = Duration::from_secs(7 * 86_400);
 /// The updates that are read from a journal at once.
@@ -189,12 +192,13 @@ impl Lineage {
         let (mut at, mut failure) = (0, None);
         while let Some(log) = self.earlier.get_mut(at) {
             // An earlier log has ended, so there is nothing to collect during an interval.
-            log.anchoring.journal.end_interval()?;
-            let round = match log.anchoring.waiting()?.entries {
+            log.anchoring.end_intervals()?;
+            let round = match log.anchoring.unconfirmed()? {
                 0 => Ok(Round { again: IDLE_INTERVAL, ..Round::default() }),
                 _ => log.round(self.key.as_ref(), now).await,
             };
-            let (is_recorded, stats) = (log.unrecorded()? == 0, log.anchoring.waiting()?);
+            let is_recorded = log.unrecorded(true)? + log.unrecorded(false)? == 0;
+            let (is_final, stats) = (log.anchoring.unconfirmed()? == 0, log.anchoring.waiting()?);
             let mut loss = None;
             match round {
                 Ok(round) => add_round(&mut total, round),
@@ -205,7 +209,7 @@ impl Lineage {
                 Err(error) if is_recorded => failure = Some(error),
                 Err(error) => return Err(error),
             }
-            if stats.entries == 0 || loss.is_some() {
+            if is_final || loss.is_some() {
                 self.settle(at, loss, stats);
             } else if is_recorded {
                 at += 1;
@@ -240,30 +244,44 @@ impl Lineage {
         loop {
             let now = clock::wall();
             self.feed(now)?;
-            let (unsent, unrecorded) = (self.unsent()?, self.unrecorded()?);
+            let (unsent, unrecorded) =
+                (self.unsent()?, self.unrecorded(true)? + self.unrecorded(false)?);
             if goal == Goal::Sent && unsent == 0 {
                 return Ok(Progress { is_done: true, held: None });
             }
-            self.own.anchoring.journal.end_interval()?;
-            let round = self.round(now).await?;
-            let is_final = self.waiting()?.entries == 0 && !self.is_held;
-            let has_advanced = round.confirmed > 0 || self.unrecorded()? < unrecorded;
+            match goal {
+                Goal::Sent => self.own.anchoring.journal.end_interval(false)?,
+                _ => self.own.anchoring.end_intervals()?,
+            }
+            let round = match self.round(now).await {
+                Err(AnchoringError::Anchor(AnchorError::Away { .. }))
+                    if goal == Goal::Final && began.elapsed() < limit =>
+                {
+                    sleep(POLL.min(limit.saturating_sub(began.elapsed()))).await;
+                    continue;
+                }
+                round => round?,
+            };
+            let is_final = self.queued()? + self.waiting()?.entries == 0 && !self.is_held;
+            let has_advanced = round.confirmed > 0
+                || self.unrecorded(true)? + self.unrecorded(false)? < unrecorded;
             let continues = round.again.is_zero()
                 || (round.sent == 0 && has_advanced)
+                || (round.has_more && last_sent.elapsed() < BLOCK_WAIT_MAX)
                 || (1..unsent).contains(&self.unsent()?);
             let is_done = is_final || (goal == Goal::Attempted && !continues);
             let left = limit.saturating_sub(began.elapsed());
             if is_done || left.is_zero() {
                 return Ok(Progress { is_done, held: round.held.filter(|_| !is_final) });
             }
-            if round.sent > 0 || continues {
+            if round.sent > 0 || (continues && !round.has_more) {
                 last_sent = clock::instant();
             }
             let pause = match goal {
                 Goal::Final => (last_sent.elapsed() / 2).clamp(FLUSH_POLL_MIN, FLUSH_POLL_MAX),
                 _ => FLUSH_POLL_MIN,
             };
-            tokio::time::sleep(pause.min(left)).await;
+            sleep(pause.min(left)).await;
         }
     }
 
@@ -280,12 +298,12 @@ impl Lineage {
     /// Counts what waits in the journals. A round can do nothing for an update that the log still
     /// holds back, so one must follow when that arrives.
     pub(super) fn queued(&self) -> Result<u64, AnchoringError> {
-        self.logs().map(|log| Ok(log.anchoring.waiting()?.entries)).sum()
+        self.logs().map(|log| log.anchoring.unconfirmed()).sum()
     }
 
-    /// Counts the entries or updates that are not in a block.
-    pub(super) fn unrecorded(&self) -> Result<u64, AnchoringError> {
-        self.logs().map(AnchoredLog::unrecorded).sum()
+    /// Counts the entries if `points` is set, and otherwise the updates, that are not in a block.
+    pub(super) fn unrecorded(&self, points: bool) -> Result<u64, AnchoringError> {
+        self.logs().map(|log| log.unrecorded(points)).sum()
     }
 
     fn unsent(&self) -> Result<u64, AnchoringError> {
@@ -333,13 +351,14 @@ impl AnchoredLog {
         Ok(())
     }
 
-    fn unrecorded(&self) -> Result<u64, AnchoringError> {
+    fn unrecorded(&self, points: bool) -> Result<u64, AnchoringError> {
         let Anchoring { journal, updates, .. } = &self.anchoring;
-        let wanted = match updates {
-            true => journal.updates_wanted()?,
-            false => journal.newest_point()?.map_or(0, |(point, _)| point.size),
+        let wanted = match (points, updates) {
+            (true, _) => journal.newest_point()?.map_or(0, |(point, _)| point.size),
+            (false, true) => journal.updates_wanted()?,
+            (false, false) => 0,
         };
-        Ok(wanted.saturating_sub(journal.recorded(!updates)?))
+        Ok(wanted.saturating_sub(journal.recorded(points)?))
     }
 }
 
@@ -444,6 +463,7 @@ fn add_round(total: &mut Round, round: Round) {
     total.confirmed += round.confirmed;
     total.removed += round.removed;
     total.sent += round.sent;
+    total.has_more |= round.has_more;
     total.held = round.held.or(total.held.take());
     total.again = total.again.min(round.again);
 }

@@ -70,14 +70,14 @@ impl Anchoring {
         Ok(Self { anchor, journal, updates: anchors_updates(config) })
     }
 
-    /// Queues new updates, or the latest checkpoint. A cosigned checkpoint is preferred unless it
+    /// Queues new updates and the latest checkpoint. A cosigned checkpoint is preferred unless it
     /// omits entries that are over a minute old.
     ///
     /// # Errors
     /// [`AnchoringError`].
     pub fn feed(&mut self, reader: &mut Reader, now_ms: u64) -> Result<(), AnchoringError> {
         if self.updates {
-            return feed_updates(&mut self.journal, reader, now_ms);
+            feed_updates(&mut self.journal, reader, now_ms)?;
         }
         if reader.size() <= self.journal.newest_point()?.map_or(0, |(point, _)| point.size) {
             return Ok(());
@@ -108,6 +108,18 @@ impl Anchoring {
     /// [`AnchoringError::Journal`].
     pub fn waiting(&self) -> Result<JournalStats, AnchoringError> {
         Ok(self.journal.waiting(!self.updates)?)
+    }
+
+    /// Counts the entries and the updates that no final anchor covers.
+    pub(super) fn unconfirmed(&self) -> Result<u64, AnchoringError> {
+        let updates = if self.updates { self.journal.waiting(false)?.entries } else { 0 };
+        Ok(updates + self.journal.waiting(true)?.entries)
+    }
+
+    /// Lets the next round send whatever waits.
+    pub(super) fn end_intervals(&mut self) -> Result<(), AnchoringError> {
+        self.journal.end_interval(false)?;
+        Ok(self.journal.end_interval(true)?)
     }
 }
 
@@ -207,6 +219,19 @@ fn wei(gwei: u64) -> u128 {
 #[cfg(feature = "evm")]
 #[boxed]
 pub async fn deploy(config: &AnchorConfig) -> Result<homing_anchor::evm::Deployed, AnchoringError> {
+    deploy_telling(config, drop).await
+}
+
+/// Does the same, and passes the contract's address to `on_sent` before it waits for a block.
+///
+/// # Errors
+/// [`AnchoringError`].
+#[cfg(feature = "evm")]
+#[boxed]
+pub async fn deploy_telling(
+    config: &AnchorConfig,
+    on_sent: fn([u8; 20]),
+) -> Result<homing_anchor::evm::Deployed, AnchoringError> {
     use homing_anchor::evm::{Account, Terms, deploy};
     let url = config.url.as_ref().ok_or(AnchoringError::Unset("audit.anchor.url"))?;
     let terms = Terms {
@@ -215,7 +240,7 @@ pub async fn deploy(config: &AnchorConfig) -> Result<homing_anchor::evm::Deploye
         max_gas: config.max_gas,
     };
     let account = Account::open(&key(config)?)?;
-    Ok(deploy(url, &account, &terms).await?)
+    Ok(deploy(url, &account, &terms, on_sent).await?)
 }
 
 #[cfg(feature = "evm")]

@@ -195,7 +195,7 @@ impl Worker {
         }
         self.stats.send_replace(Some(lineage.waiting()?));
         if lineage.anchors_updates() {
-            self.report_backlog(now, lineage.unrecorded()?);
+            self.report_backlog(now, lineage.unrecorded(false)?);
         }
         let unread = match recall {
             Recall::Incomplete(why) if now.wall >= self.hold_until => {

@@ -81,7 +81,7 @@ pub(super) fn write_sparsely(file: &File, bytes: &[u8], offset: u64) -> io::Resu
 }
 
 /// Hashes a file from its current position.
-pub(super) fn hash(file: &File) -> io::Result<ContentId> {
+pub fn hash(file: &File) -> io::Result<ContentId> {
     let mut hasher = blake3::Hasher::new();
     hasher.update_reader(file)?;
     Ok(ContentId(*hasher.finalize().as_bytes()))

@@ -32,6 +32,7 @@ pub mod tree;
 mod upkeep;
 pub mod wire;
 
+pub use self::copy::hash as id_of_file;
 pub use self::download::{FetchSpec, FetchSummary, Purpose};
 pub use self::meter::Meter;
 pub use self::role::{Content, Settings};

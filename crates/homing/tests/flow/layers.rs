@@ -1,15 +1,19 @@
 //! All layers as one system: an agent on spot hosts moves eleven times in sixty days, with only its
-//! key, and saves a checkpoint on each host.
+//! key, and saves a checkpoint on each host. It does so with a chain node of its own, and behind a
+//! hosted provider.
 
+use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;
 
-use homing_testing::anvil::{self, Anvil, KEY};
+use homing_testing::anvil::{self, Anvil, KEY, number};
 use homing_testing::clock::{Clock, wake};
 use homing_testing::swtpm::Swtpm;
 use homing_testing::{ReservedPort, skip, until};
+use serde_json::{Value, json};
 
 use super::fleet::{invite, text, until_confirmed};
 use super::kubo::Kubo;
+use super::provider::{self, FIRST_BLOCK};
 use crate::support::Home;
 
 const TEST: &str = "the layered system";
@@ -17,12 +21,17 @@ const MOVES: i64 = 11;
 const DAYS: i64 = 60;
 /// The host during whose life the relay is away.
 const OUTAGE: i64 = 6;
+/// The host during whose life the account is empty, and the one that makes an early export.
+const UNFUNDED: i64 = 4;
+const EXPORTED: i64 = 2;
 const LOOPBACK: [&str; 2] = ["--listen", "127.0.0.1:0"];
 
 /// What outlives the trainer's hosts.
 struct System {
     clock: Clock,
     chain: Anvil,
+    /// Where the agents and the outsider reach the chain.
+    rpc: String,
     contract: String,
     tpm: Swtpm,
     relay: Home,
@@ -52,9 +61,15 @@ fn start_relay(relay: &mut Home, port: &ReservedPort) -> String {
 }
 
 impl System {
-    fn start() -> Option<Self> {
+    fn start(is_hosted: bool) -> Option<Self> {
         let clock = Clock::new().inspect_err(|reason| skip(TEST, reason)).ok()?;
-        let (chain, tpm) = (Anvil::start(&anvil::binary(TEST)?), Swtpm::start()?);
+        let first = (u64::from(is_hosted) * FIRST_BLOCK).to_string();
+        let chain = Anvil::start_with(
+            &anvil::binary(TEST)?,
+            &["--number", &first, "--slots-in-an-epoch", "1"],
+        );
+        let tpm = Swtpm::start()?;
+        let rpc = if is_hosted { provider::start(chain.port()) } else { chain.url() };
         let (mut relay, relay_port) = (home(&clock), ReservedPort::any());
         let url = start_relay(&mut relay, &relay_port);
         let mut hub = home(&clock);
@@ -78,7 +93,7 @@ impl System {
         let account = hub.path("account.key");
         std::fs::write(&account, KEY).unwrap();
         std::fs::set_permissions(&account, std::fs::Permissions::from_mode(0o600)).unwrap();
-        let (rpc, account) = (chain.url(), account.display().to_string());
+        let account = account.display().to_string();
         let deployer = Home::new();
         let settings = [("kind", "evm"), ("mode", "update"), ("chain_id", "31337")];
         for (key, value) in settings.into_iter().chain([("url", &*rpc), ("key_file", &*account)]) {
@@ -97,6 +112,7 @@ impl System {
         let system = Self {
             clock,
             chain,
+            rpc,
             contract,
             tpm,
             relay,
@@ -122,8 +138,55 @@ impl System {
 
     fn step_to(&mut self, day: i64) {
         self.clock.step_to(day);
+        let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() as i64 + day * 86_400;
+        self.chain.ask("evm_setTime", json!([now]));
+        self.chain.mine(1);
         let registries = self.registries.iter().map(|(home, _)| home);
         registries.chain([&self.relay, &self.hub, &self.stranger]).for_each(|it| wake(it.dir()));
+    }
+
+    fn set_balance(&self, wei: u128) {
+        let account = self.chain.ask("eth_accounts", json!([]))[0].clone();
+        self.chain.ask("anvil_setBalance", json!([account, format!("{wei:#x}")]));
+    }
+
+    /// Waits until all that a host has logged is final.
+    fn settle(&self, host: &Home) {
+        let mut last = Value::Null;
+        // Each run may send one transaction, so it takes as many as there are logs to catch up on.
+        for _ in 0..10 * MOVES {
+            let status = host.json(&["audit", "anchor", "now"]);
+            self.chain.mine(3);
+            if status == last && status["waiting"] == 0 && status["held"].is_null() {
+                return;
+            }
+            last = status;
+        }
+        panic!("still waiting: {last}");
+    }
+
+    fn export(&self, host: &Home, name: &str) -> String {
+        self.settle(host);
+        let bundle = self.tpm.path(name).display().to_string();
+        host.json(&["audit", "history", "--bundle", &bundle]);
+        bundle
+    }
+
+    /// Checks that no anchor cost over twice the chain's fee, and counts the origins of checkpoints.
+    fn check_events(&self) -> usize {
+        let filter = json!([{ "address": self.contract, "fromBlock": "earliest" }]);
+        let tip = number(&self.chain.ask("eth_maxPriorityFeePerGas", json!([])));
+        let mut origins = BTreeSet::new();
+        for event in self.chain.ask("eth_getLogs", filter).as_array().unwrap() {
+            let receipt =
+                self.chain.ask("eth_getTransactionReceipt", json!([event["transactionHash"]]));
+            let block =
+                self.chain.ask("eth_getBlockByNumber", json!([event["blockNumber"], false]));
+            let asked = number(&block["baseFeePerGas"]) + tip;
+            assert!(number(&receipt["effectiveGasPrice"]) <= 2 * asked, "{receipt}");
+            origins.extend(event["topics"][3].is_null().then(|| text(&event["topics"][2])));
+        }
+        origins.len()
     }
 
     /// Checks that the caller with evidence is served, and that no attempt of the other one is.
@@ -152,17 +215,27 @@ fn save(host: &Home, step: &str) -> String {
 
 #[test]
 fn an_outsider_verifies_every_version_after_sixty_days_and_eleven_moves() {
+    story(false);
+}
+
+#[test]
+fn so_does_one_behind_a_hosted_provider_and_on_a_shared_account() {
+    story(true);
+}
+
+fn story(is_hosted: bool) {
     if !Kubo::is_ready_for(TEST) {
         return;
     }
-    let Some(mut system) = System::start() else { return };
+    let Some(mut system) = System::start(is_hosted) else { return };
     let mut host = system.boot(None);
     let address = text(&host.json(&["info"])["address"]);
     until_confirmed(&host);
-    let mut saved = Vec::new();
+    let (mut saved, mut early) = (Vec::new(), String::new());
     for moves in 0..=MOVES {
         println!("host {moves}");
         system.call_vault();
+        system.set_balance(if moves == UNFUNDED { 1_000 } else { 10_u128.pow(18) });
         // The second one waits for the default interval, so it is still unsent when the host ends.
         saved.push(save(&host, &format!("{moves}.1")));
         if moves == OUTAGE {
@@ -173,6 +246,9 @@ fn an_outsider_verifies_every_version_after_sixty_days_and_eleven_moves() {
             host.until_json(&["audit", "history"], |it| it["problems"][0].is_null());
         }
         saved.push(save(&host, &format!("{moves}.2")));
+        if moves == EXPORTED {
+            early = system.export(&host, "early.json");
+        }
         if moves == MOVES {
             break;
         }
@@ -184,23 +260,36 @@ fn an_outsider_verifies_every_version_after_sixty_days_and_eleven_moves() {
         host = system.boot(Some(&host));
     }
 
-    let bundle = system.tpm.path("history.json").display().to_string();
-    until("every version is final", || {
-        let status = host.json(&["audit", "anchor", "now"]);
-        system.chain.mine(64);
-        if status["waiting"] == 0 && status["held"].is_null() { Ok(()) } else { Err(status) }
-    });
-    host.json(&["audit", "history", "--bundle", &bundle]);
-    drop(host);
+    // Another agent on the account starts from the last model, and trains on.
+    let mut tuner = home(&system.clock);
+    tuner.configure(&system.settings).unwrap();
+    tuner.start(&LOOPBACK);
+    for value in [saved.last().unwrap().as_str(), "/tuned"] {
+        tuner.json(&["publish", "model", value]);
+    }
+    system.settle(&tuner);
+    drop(tuner);
 
-    let chain = ["--rpc", &system.chain.url(), "--contract", &system.contract];
-    let verified =
-        Home::new().json(&[&["verify", &bundle, "--agent", &address], &chain[..]].concat());
+    let bundle = system.export(&host, "history.json");
+    let model = host.path("state").display().to_string();
+    let (outsider, chain) = (Home::new(), ["--rpc", &system.rpc, "--contract", &system.contract]);
+    let verified = outsider
+        .json(&[&["verify", &bundle, "--agent", &address, "--file", &model], &chain[..]].concat());
+    drop(host);
+    let outdated = outsider.run(&[&["verify", &early], &chain[..]].concat());
+    assert!(outdated.code == 9 && outdated.stderr.contains("a later version"), "{outdated:?}");
+    // Every host's log has a checkpoint, and so has the other agent's; and each agent has a list.
+    assert_eq!(system.check_events() as i64, MOVES + 1 + 3);
     let (reference, places) = (&verified["references"][0], &verified["places"]);
     let versions = reference["versions"].as_array().unwrap();
     assert_eq!(versions.iter().map(|it| text(&it["value"])).collect::<Vec<_>>(), saved);
     assert!(versions.is_sorted_by_key(|it| it["block"].as_u64().unwrap()), "{verified}");
     assert!(verified["warnings"][0].is_null() && verified["gaps"][0].is_null(), "{verified}");
+    assert!(
+        reference["label"] == "model" && verified["file"] == *saved.last().unwrap(),
+        "{verified}"
+    );
+    assert!(versions.iter().all(|it| it["block_time"].is_string()), "{verified}");
     assert_eq!(places.as_array().unwrap().len() as i64, MOVES + 1);
 
     let (name, latest) = (text(&reference["name"]), saved.last().unwrap());

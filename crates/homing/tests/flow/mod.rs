@@ -51,6 +51,7 @@ mod owners;
 mod paused_readers;
 mod process;
 mod program_paths;
+mod provider;
 mod proxies;
 mod python;
 mod references;

@@ -254,7 +254,7 @@ impl Context<'_, ReferenceState> {
                 ReferencesOutput::Reply { request, answer } => self.finish(request, answer),
                 ReferencesOutput::Notify(event) => {
                     if let ReferenceEvent::Updated { version, reference, .. } = &event {
-                        self.audit_reference(version, &reference.record);
+                        self.audit_reference(version, reference);
                     }
                     self.notify(Event::Reference(event));
                 }

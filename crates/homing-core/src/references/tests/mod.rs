@@ -488,6 +488,7 @@ fn whatever_can_be_published_can_be_logged() {
         timestamp: version.at,
         signature: record.signature().to_vec(),
         record: Hash::digest(record.bytes()),
+        label: Some("n".repeat(64)),
     };
     let fact = Fact::Reference(update);
     assert_eq!(fact.check(), Ok(()));

@@ -197,6 +197,11 @@ fn classify(error: &AnchorError) -> (Code, &'static str, &'static str) {
         AnchorError::Refused { .. } | AnchorError::Reverted { .. } => {
             (Code::AgentFailed, NOT_ANCHORED, "fix the cause above and retry; nothing was lost")
         }
+        AnchorError::Unconfirmed { .. } => (
+            Code::Timeout,
+            "the deployment is not confirmed yet",
+            "look the transaction up; if it succeeds, set audit.anchor.contract to that address",
+        ),
         AnchorError::Unfunded { .. } => {
             (Code::AgentFailed, NOT_ANCHORED, "fund that account, then run the command again")
         }
@@ -234,6 +239,9 @@ struct StatusView {
     removed: u64,
     reverted: u64,
     duplicates: u64,
+    /// The most that a transaction may offer for a unit of gas.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    max_fee_gwei: Option<u64>,
     /// The reason why `now` did not send pending entries.
     #[serde(skip_serializing_if = "Option::is_none")]
     held: Option<String>,
@@ -259,6 +267,7 @@ impl StatusView {
             removed: waiting.removed,
             reverted: waiting.reverted,
             duplicates: waiting.duplicates,
+            max_fee_gwei: (config.kind == AnchorKind::Evm).then_some(config.max_fee_gwei),
             held,
         })
     }
@@ -267,8 +276,10 @@ impl StatusView {
         let what = if self.mode == "update" { "update" } else { "entry" };
         let held = self.held.as_ref().map(|why| format!("; held: {why}")).unwrap_or_default();
         let since = self.waiting_since.map(|since| format!(", since {since}")).unwrap_or_default();
+        let limit =
+            self.max_fee_gwei.map(|it| format!(", at most {it} gwei for gas")).unwrap_or_default();
         fields(&[
-            ("anchor", format!("{}, {} mode", self.kind, self.mode)),
+            ("anchor", format!("{}, {} mode{limit}", self.kind, self.mode)),
             ("anchored", words::count(self.anchored, what)),
             ("waiting", format!("{}{since}{held}", words::count(self.waiting, what))),
             ("anchors", format!("{} confirmed, {} sent", self.confirmed, self.sent)),

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use homing_anchor::{AnchorError, ChainRecord, Evidence, Point, VerifiedAnchor};
+use homing_anchor::{AnchorError, Evidence, Point, VerifiedAnchor};
 use homing_api::{ApiError, Code, Stamp};
 use homing_base::{Wall, with_causes};
 use homing_core::audit::bundle::{Anchor, Verified};
@@ -11,7 +11,7 @@ use homing_core::audit::history::ProvenVersions;
 use homing_core::audit::{Checkpoint, Fact, ProofBundle};
 use homing_node::audit_error::broken;
 use homing_node::config;
-use homing_proof::anchoring::{self, update_of};
+use homing_proof::anchoring::{self, ChainView, update_of};
 use serde::Serialize;
 
 use super::anchor::failed;
@@ -25,7 +25,7 @@ pub(super) struct AuditorArgs {
     /// The expected address of the anchor contract
     #[arg(long, value_name = "ADDRESS", value_parser = config::contract)]
     contract: Option<[u8; 20]>,
-    /// Search the chain for a history's versions from this block on [default: 0]
+    /// Search the chain for a history's versions from this block on [default: when it began]
     #[arg(long, value_name = "NUMBER", requires = "rpc")]
     from_block: Option<u64>,
     /// Trusted certificates of time-stamp authorities or their issuers (PEM or DER)
@@ -71,9 +71,9 @@ impl AuditorArgs {
     pub(super) async fn records(
         &self,
         logs: &[ProvenVersions],
-    ) -> Result<Option<Vec<ChainRecord>>, ApiError> {
+    ) -> Result<Option<ChainView>, ApiError> {
         let (Some(rpc), Some(contract)) = (&self.rpc, self.contract) else { return Ok(None) };
-        search(rpc, contract, self.from_block.unwrap_or(0), logs).await.map(Some).map_err(unchecked)
+        search(rpc, contract, self.from_block, logs).await.map(Some).map_err(unchecked)
     }
 }
 
@@ -222,10 +222,10 @@ fn unchecked(error: AnchorError) -> ApiError {
             .hint("check --contract and --rpc; if both are right, do not rely on this proof"),
         other => {
             let why = with_causes(&other);
-            ApiError::new(failed(&other.into()).code, "the chain could not be asked").why(why).hint(
-                "check --rpc; for a history, --from-block with the contract's block shortens the \
-                 search",
-            )
+            let error = ApiError::new(failed(&other.into()).code, "the chain could not be asked");
+            error
+                .why(why)
+                .hint("check --rpc; for a history, the node needs the events since the agent began")
         }
     }
 }
@@ -245,15 +245,30 @@ async fn query_chain(
 async fn search(
     rpc: &str,
     contract: [u8; 20],
-    from: u64,
+    from: Option<u64>,
     logs: &[ProvenVersions],
-) -> Result<Vec<ChainRecord>, AnchorError> {
-    let search = homing_anchor::evm::Search::begin(rpc, contract, from).await?;
-    let origins: Vec<_> = logs.iter().map(|log| homing_anchor::origin_hash(&log.origin)).collect();
-    match &anchoring::accounts(logs, &search.of_logs(&origins).await?)[..] {
-        [] => Ok(Vec::new()),
-        accounts => search.of_accounts(accounts).await,
+) -> Result<ChainView, AnchorError> {
+    use std::io::IsTerminal;
+    use std::time::Duration;
+
+    use crate::output;
+    use homing_system::clock;
+
+    let is_watched = std::io::stderr().is_terminal();
+    let pause = Duration::from_secs(if is_watched { 1 } else { 10 });
+    let mut shown = clock::instant();
+    let on_progress = |done: u64, all: u64| {
+        if shown.elapsed() >= pause {
+            shown = clock::instant();
+            let text = format!("searching the chain: {done} of {all} blocks");
+            if is_watched { output::show_progress(&text) } else { output::inform(&text) }
+        }
+    };
+    let found = anchoring::search(rpc, contract, from, logs, on_progress).await;
+    if is_watched {
+        output::show_progress("");
     }
+    found
 }
 
 #[cfg(not(feature = "evm"))]
@@ -265,8 +280,8 @@ async fn query_chain(_: &str, _: [u8; 20], _: &VerifiedAnchor) -> Result<String,
 async fn search(
     _: &str,
     _: [u8; 20],
-    _: u64,
+    _: Option<u64>,
     _: &[ProvenVersions],
-) -> Result<Vec<ChainRecord>, AnchorError> {
+) -> Result<ChainView, AnchorError> {
     Err(AnchorError::Setting(homing_anchor::EvidenceError::NotBuilt.to_string()))
 }

@@ -36,7 +36,13 @@ async fn deployed(_: &Session, _: &AnchorConfig) -> Outcome {
 
 #[cfg(feature = "evm")]
 async fn deployed(session: &Session, config: &AnchorConfig) -> Outcome {
-    let done = homing_node::anchoring::deploy(config).await;
+    let on_sent = |contract: [u8; 20]| {
+        crate::output::inform(&format!(
+            "sent; waiting for the block with contract {}",
+            hex(&contract)
+        ));
+    };
+    let done = homing_proof::anchoring::deploy_telling(config, on_sent).await;
     let done = done.map_err(|error| super::anchor::failed(&error))?;
     let (contract, account) = (hex(&done.contract), hex(&done.account));
     let (transaction, block) = (hex(&done.transaction), done.block);
@@ -52,9 +58,6 @@ async fn deployed(session: &Session, config: &AnchorConfig) -> Outcome {
         ("gas", done.gas.to_string()),
     ]);
     session.out.result(&result, || vec![contract.clone()], || text);
-    crate::output::inform(&format!(
-        "next: {HOMING} config set audit.anchor.contract {contract}, \
-         and {HOMING} config set audit.anchor.start_block {block}"
-    ));
+    crate::output::inform(&format!("next: {HOMING} config set audit.anchor.contract {contract}"));
     Ok(crate::commands::OK)
 }

@@ -7,7 +7,7 @@ use homing_api::calls::CallProof;
 use homing_api::{ApiError, Code, Described};
 use homing_base::{Address, NodeId};
 use homing_core::audit::note::KeyType;
-use homing_core::audit::{Cosignature, NoteKey, ProofBundle, TlogProof};
+use homing_core::audit::{Cosignature, Fact, NoteKey, ProofBundle, TlogProof};
 use homing_node::audit_error::broken;
 use homing_node::call_proof;
 
@@ -29,6 +29,9 @@ pub(crate) struct VerifyArgs {
     /// Require a cosignature by this witness key; may be repeated
     #[arg(long, value_name = "VKEY")]
     witness: Vec<NoteKey>,
+    /// Require this file to be a version that the proof or history has
+    #[arg(long, value_name = "PATH")]
+    file: Option<PathBuf>,
     #[command(flatten)]
     anchors: auditor::AuditorArgs,
     #[command(flatten)]
@@ -79,6 +82,13 @@ pub(crate) async fn verify(session: &Session, args: &VerifyArgs) -> Outcome {
     let json = input::text(&args.bundle)?;
     if args.attestation.applies_to(&json) {
         args.anchors.refuse_for_attestation()?;
+        if args.file.is_some() {
+            return Err(ApiError::new(
+                Code::Usage,
+                "--file cannot be used with an attestation bundle",
+            )
+            .hint("omit --file"));
+        }
         return args.attestation.verify(session, &json, &args.witness, &args.expected);
     }
     let what = args.bundle.display();
@@ -91,14 +101,29 @@ pub(crate) async fn verify(session: &Session, args: &VerifyArgs) -> Outcome {
         args.anchors.refuse_for_history(&args.witness)?;
         let (history, logs) = versions::verify(&json).map_err(invalid)?;
         args.expected.check_owner(history.owner).map_err(invalid)?;
-        let records = args.anchors.records(&logs).await?;
-        return versions::judge(session, &history, &logs, records.as_deref(), args.expected.strict);
+        let proven = homing_proof::anchoring::versions(&logs).into_iter().map(|(_, _, it)| it);
+        let file =
+            args.file.as_deref().map(|file| versions::find_file(file, proven)).transpose()?;
+        let chain = args.anchors.records(&logs).await?;
+        return versions::judge(
+            session,
+            &history,
+            &logs,
+            chain.as_ref(),
+            file,
+            args.expected.strict,
+        );
     }
     let (bundle, of_call) = read_bundle(&json).map_err(|error| invalid(error.to_string()))?;
     let verified = bundle.verify().map_err(|error| invalid(error.to_string()))?;
     args.expected.check_owner(verified.owner).map_err(invalid)?;
     let call = of_call.map(|proof| call_proof::verify(&proof, &verified.entry.fact));
     let call = call.transpose().map_err(|error| invalid(error.to_string()))?;
+    if let Some(file) = &args.file {
+        let update = if let Fact::Reference(it) = &verified.entry.fact { Some(it) } else { None };
+        versions::find_file(file, update.into_iter())?;
+        session.out.advise(&format!("{} is the version in this proof", file.display()));
+    }
     let anchors = auditor::check(&args.anchors, &bundle, &verified).await?;
     let witnessed = args.witness.iter().map(|key| cosignature(&bundle, key));
     let witnessed = witnessed.collect::<Result<Vec<_>, _>>()?;

@@ -1,16 +1,23 @@
 //! The versions of references in a history bundle: adds them, verifies them and shows them.
 
 use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::Duration;
 
-use homing_anchor::ChainRecord;
 use homing_api::{ApiError, Code, HOMING, Stamp};
 use homing_audit::{Copies, Quota, Reader};
 use homing_base::{Address, with_causes};
+use homing_core::audit::entry::ReferenceUpdate;
 use homing_core::audit::history::{GapKind, History, HistoryBundle, LogVersions, ProvenVersions};
 use homing_core::audit::limits::{HISTORY_BYTES_MAX, HISTORY_VERSIONS_MAX};
 use homing_node::audit_error::broken;
-use homing_proof::anchoring::{AnchoringError, Comparison, anchored_size, compare, versions};
+use homing_proof::anchoring::{
+    AnchoringError, ChainView, Comparison, anchored_size, compare, versions,
+};
+use homing_system::clock;
+use homing_transfer::content::id_of_file;
 use serde::Serialize;
+use std::fs::File;
 
 use super::places::{self, HistoryView, to_the_second};
 use crate::commands::{Outcome, key};
@@ -20,6 +27,8 @@ use crate::session::Session;
 
 /// The gaps that an error lists.
 const GAPS_SHOWN_MAX: usize = 10;
+/// A node whose newest block is older has stalled, or is still syncing.
+const BLOCK_AGE_MAX: Duration = Duration::from_secs(3_600);
 
 /// Adds the versions in this home's logs to a compiled history.
 pub(super) async fn add(session: &Session, json: &str) -> Result<String, ApiError> {
@@ -74,17 +83,44 @@ pub(super) fn verify(json: &str) -> Result<(History, Vec<ProvenVersions>), Strin
     Ok((history, bundle.verify_versions().map_err(|error| error.to_string())?))
 }
 
-/// Shows a verified history. With the chain's `records`, a version that may be missing is an error.
+/// Returns the value of the version that a file is.
+pub(super) fn find_file<'a>(
+    file: &Path,
+    mut versions: impl Iterator<Item = &'a ReferenceUpdate>,
+) -> Result<&'a str, ApiError> {
+    let shown = file.display();
+    let cid = File::open(file).and_then(|file| id_of_file(&file)).map_err(|error| {
+        let hint = "name one file; a folder is checked by fetching it";
+        ApiError::new(Code::Usage, format!("cannot read {shown}")).why(error.to_string()).hint(hint)
+    })?;
+    let value = format!("/ipfs/{cid}");
+    versions.find(|it| it.value == value).map(|it| it.value.as_str()).ok_or_else(|| {
+        ApiError::new(Code::AuditChainBroken, format!("{shown} is not a proven version"))
+            .why(format!("its content is {value}"))
+            .hint("ask its owner for the file again, or for a newer proof")
+    })
+}
+
+/// Shows a verified history. With a `chain`, a version that may be missing is an error.
 pub(super) fn judge(
     session: &Session,
     history: &History,
     logs: &[ProvenVersions],
-    records: Option<&[ChainRecord]>,
+    chain: Option<&ChainView>,
+    file: Option<&str>,
     strict: bool,
 ) -> Outcome {
-    let comparison = compare(logs, records);
+    let mut comparison = compare(logs, chain);
+    let age = chain.map(|chain| clock::wall().since(chain.newest_time));
+    let stalled = age.filter(|age| *age > BLOCK_AGE_MAX).map(|age| {
+        format!(
+            "the node's newest block is {} old, so it may lack later anchors",
+            words::duration(age)
+        )
+    });
+    comparison.doubts.extend(stalled.clone());
     let mut failures = Vec::new();
-    if strict || records.is_some() {
+    if strict || chain.is_some() {
         // The versions' own links and the chain show whether the other kinds have cost one.
         let counts = |kind| strict || !matches!(kind, GapKind::Unlinked | GapKind::MissingEntries);
         let gaps = history.gaps.iter().filter(|gap| counts(gap.kind));
@@ -94,6 +130,7 @@ pub(super) fn judge(
         failures.extend(comparison.warnings.iter().filter(|_| strict).cloned());
     }
     if !failures.is_empty() {
+        failures.splice(0..0, stalled);
         return Err(ApiError::new(Code::AuditChainBroken, "the history is not proven complete")
             .why(output::escape(&words::abridged(failures.into_iter(), GAPS_SHOWN_MAX).join("; ")))
             .hint(
@@ -101,15 +138,19 @@ pub(super) fn judge(
                  if the last one is gone, and to send a new bundle",
             ));
     }
-    if records.is_some_and(<[_]>::is_empty) {
+    if chain.is_some_and(|chain| chain.records.is_empty()) {
         let message = "neither this history nor the chain has a version or an anchor to check";
         return Err(ApiError::new(Code::NotFound, message).hint("check --rpc and --contract"));
     }
     let view = ProvenView {
         history: places::view(history, &[]),
         address: Address::of(&history.owner),
-        references: references(logs, &comparison),
-        on_chain: records.is_some(),
+        references: references(logs, &comparison, chain),
+        on_chain: chain.is_some(),
+        newest_block: chain.map(|it| BlockView { number: it.newest, time: it.newest_time.into() }),
+        age,
+        file,
+        doubts: comparison.doubts,
         warnings: [comparison.gaps, comparison.warnings].concat(),
     };
     let names = || history.places.iter().map(|place| place.log.clone()).collect();
@@ -125,12 +166,29 @@ struct ProvenView<'a> {
     references: Vec<ReferenceView<'a>>,
     /// Whether the versions were compared with a chain.
     on_chain: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    newest_block: Option<BlockView>,
+    #[serde(skip)]
+    age: Option<Duration>,
+    /// The value of the version that `--file` is.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    file: Option<&'a str>,
+    /// What limits the check, and does not fail `--strict`.
+    doubts: Vec<String>,
     warnings: Vec<String>,
+}
+
+#[derive(Debug, Serialize)]
+struct BlockView {
+    number: u64,
+    time: Stamp,
 }
 
 #[derive(Debug, Serialize)]
 struct ReferenceView<'a> {
     name: &'a str,
+    /// The name that its owner has given it.
+    label: Option<&'a str>,
     versions: Vec<VersionView<'a>>,
 }
 
@@ -143,36 +201,66 @@ struct VersionView<'a> {
     previous: Option<&'a str>,
     value: &'a str,
     block: Option<u64>,
+    block_time: Option<Stamp>,
 }
 
-fn references<'a>(logs: &'a [ProvenVersions], comparison: &Comparison) -> Vec<ReferenceView<'a>> {
-    let mut references = BTreeMap::<&str, Vec<_>>::new();
+fn references<'a>(
+    logs: &'a [ProvenVersions],
+    comparison: &Comparison,
+    chain: Option<&ChainView>,
+) -> Vec<ReferenceView<'a>> {
+    let mut references = BTreeMap::new();
     for (log, index, update) in versions(logs) {
-        references.entry(&update.name).or_default().push(VersionView {
+        let name = update.name.as_str();
+        let reference = references.entry(name).or_insert(ReferenceView {
+            name,
+            label: None,
+            versions: Vec::new(),
+        });
+        reference.label = update.label.as_deref().or(reference.label);
+        let block = comparison.anchors.get(&(log.begun, index)).map(|record| record.block);
+        reference.versions.push(VersionView {
             log: &log.origin,
             index,
             time: Stamp::from(update.timestamp),
             previous: update.previous.as_deref(),
             value: &update.value,
-            block: comparison.anchors.get(&(log.begun, index)).map(|record| record.block),
+            block,
+            block_time: block.and_then(|block| chain?.times.get(&block)).map(|it| Stamp::from(*it)),
         });
     }
-    references.into_iter().map(|(name, versions)| ReferenceView { name, versions }).collect()
+    references.into_values().collect()
 }
 
 impl ProvenView<'_> {
     fn text(&self, session: &Session) -> String {
-        let mut text = self.history.text() + &fields(&[("address", self.address.to_string())]);
+        let mut rows = vec![("address", self.address.to_string())];
+        rows.extend(self.newest_block.as_ref().zip(self.age).map(|(block, age)| {
+            (
+                "chain",
+                format!("up to block {}, which is {} old", block.number, words::duration(age)),
+            )
+        }));
+        rows.extend(self.file.map(|value| ("file", format!("is the version {value}"))));
+        let mut text = self.history.text() + &fields(&rows);
         for reference in &self.references {
             let table = Table::of(&reference.versions)
                 .column("PUBLISHED", |version| to_the_second(version.time))
                 .list("BLOCK", |version| version.block)
+                .list("BLOCK TIME", |version| version.block_time.map(to_the_second))
                 .column("VALUE", |it| if it.value.is_empty() { "withdrawn" } else { it.value });
-            text += &format!("\nreference {}\n{}", output::escape(reference.name), table.render());
+            let name = reference.name;
+            let name =
+                reference.label.map_or_else(|| name.to_owned(), |it| format!("{it} ({name})"));
+            text += &format!(
+                "\nreference {}\n{}",
+                output::escape(&name.replace('\n', " ")),
+                table.render()
+            );
         }
         let count: usize = self.references.iter().map(|it| it.versions.len()).sum();
         let versions = words::count(count, "version");
-        text += &match (self.on_chain, self.warnings.is_empty()) {
+        text += &match (self.on_chain, self.warnings.is_empty() && self.doubts.is_empty()) {
             (false, _) if count == 0 => String::new(),
             (false, _) => format!("\n{versions} signed; compare them with a chain with --rpc\n"),
             (true, true) => format!(
@@ -181,7 +269,12 @@ impl ProvenView<'_> {
             ),
             (true, false) => format!("\n! {versions} on the chain, in order\n"),
         };
-        text.extend(self.warnings.iter().map(|it| format!("  warning: {}\n", output::escape(it))));
+        text.extend(
+            self.warnings
+                .iter()
+                .chain(&self.doubts)
+                .map(|it| format!("  warning: {}\n", output::escape(it))),
+        );
         text
     }
 }
