@@ -20,18 +20,15 @@ mod messages;
 mod ports;
 mod references;
 mod replicas;
+mod settings;
 mod trust;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::time::Duration;
 
-use homing_base::fleet::FleetId;
 use homing_base::pointer::PointerKey;
 use homing_base::statement::SignedStatement;
-use homing_base::{
-    Certificate, InstanceId, Name, NodeId, Record, RelayRef, Scope, Seq, Service, Wall,
-};
+use homing_base::{Certificate, InstanceId, Name, NodeId, Record, RelayRef, Scope, Seq, Wall};
 
 use crate::audit::Fact;
 use crate::audit::message::Fork;
@@ -71,6 +68,7 @@ pub use references::{
     ReferenceWrite, StoredReferences, Version,
 };
 pub use replicas::{Availability, Replica, ReplicaHealth};
+pub use settings::{PeerHint, REGISTRY_MARK, Settings};
 pub use trust::{ShareCommand, ShareOffer, ShareRef, TrustState};
 
 /// An event that the shell passes to the agent.
@@ -380,87 +378,6 @@ pub struct Stored {
     pub heads: Vec<StoredCheckpoint>,
     /// Evidence of forked logs.
     pub forks: Vec<Fork>,
-}
-
-/// Settings that are fixed for the duration of a run.
-#[derive(Clone, Debug)]
-pub struct Settings {
-    /// The name to claim.
-    pub name: Option<Name>,
-    /// The front door's endpoint key: the instance of this run.
-    pub instance: InstanceId,
-    /// The main door's endpoint key; equal to `instance` when there is one door only.
-    pub main: InstanceId,
-    /// Relays configured; their nodes become neighbours.
-    pub relays: Vec<RelayRef>,
-    /// The relays in the tokens that this agent has joined with, or is about to.
-    pub token_relays: BTreeMap<FleetId, TokenRelays>,
-    /// The relay that this node serves.
-    pub own_relay: Option<RelayRef>,
-    /// Peers to join through (`--peer`).
-    pub peers: Vec<PeerHint>,
-    /// Whether to answer lookups from untrusted peers and store their records (relay, registry, DHT
-    /// server).
-    pub public: bool,
-    /// Services to advertise.
-    pub services: Vec<Service>,
-    /// The program version shown to peers.
-    pub software: String,
-    /// The lifetime of this agent's record; at most 24 h.
-    pub record_lifetime: Duration,
-    /// Make before break: publish only once [`EndpointFacts::online`], so that peers only switch to
-    /// an instance that is already reachable.
-    pub takeover: bool,
-    /// The DHT settings; `None` disables the DHT.
-    pub dht: Option<DhtSettings>,
-    /// Whether a member shares the DHT and its fellows' records with nodes outside its fleets.
-    pub is_dht_open: bool,
-    /// The gossip settings; `None` disables gossip.
-    pub gossip: Option<GossipSettings>,
-    /// The settings for references.
-    pub references: ReferenceSettings,
-    /// Whether to try port prediction with trusted peers when hole punching fails.
-    pub port_prediction: bool,
-    /// Whether to ask and answer on the local network.
-    pub multicast_dns: bool,
-    /// The relays that have no node, so that their users need pointers. This does not put them in use.
-    pub public_relays: Vec<RelayRef>,
-    /// Whether local programs may be confined to the mesh, so that they need a policy's permission
-    /// for this agent's own services too.
-    pub is_sandboxed: bool,
-    /// Whether the key is older than the store, so that peers may hold grants that it lacks.
-    pub may_have_moved: bool,
-}
-
-/// What a node adds to its software string if it runs a registry that reads [`Output::Registry`].
-pub const REGISTRY_MARK: &str = "+mesh";
-
-/// A peer to join through.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum PeerHint {
-    /// The addresses and possibly stale record from a ticket.
-    Ticket {
-        /// The peer's record at the time, signature verified.
-        record: Box<Record>,
-        /// Its addresses.
-        direct: Vec<SocketAddr>,
-    },
-    /// A peer given as `ADDR@IP:PORT`.
-    At {
-        /// The expected peer; `None` accepts any.
-        peer: Option<PeerRef>,
-        /// Its UDP addresses.
-        direct: Vec<SocketAddr>,
-    },
-    /// The same with a host name, which is resolved at each dial.
-    Named {
-        /// The expected peer; `None` accepts any.
-        peer: Option<PeerRef>,
-        /// The host name.
-        host: String,
-        /// Its UDP port.
-        port: u16,
-    },
 }
 
 /// An event of interest to users; `docs/reference/events.md` lists the stable names.

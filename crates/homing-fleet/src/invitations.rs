@@ -392,7 +392,8 @@ fn is_host(text: &str) -> bool {
 
 fn ticket(text: &str) -> Result<Ticket, ApiError> {
     pasted::parse::<Ticket>(text, spelling::TICKET_PREFIX).map_err(|error| {
-        ApiError::new(Code::Usage, format!("the peer is not a valid ticket: {error}"))
-            .hint("give a member's HOST:PORT, or the ticket from `homing info --ticket` on that member")
+        ApiError::new(Code::Usage, format!("the peer is not a valid ticket: {error}")).hint(
+            "give a member's HOST:PORT, or the ticket from `homing info --ticket` on that member",
+        )
     })
 }

@@ -23,6 +23,7 @@ mod inputs;
 mod instance;
 mod locality;
 mod lookups;
+mod mail_views;
 mod meanings;
 mod naming;
 mod overload;

@@ -67,6 +67,8 @@ fn two_small_clusters_merge_and_a_divided_sibling_forbids_it() {
         "it went first"
     );
     assert_eq!(decide_for(&mut settled(3, 15), small, 300), None, "nobody there told anything");
+    let alone = Census { is_sibling_empty: true, ..small };
+    assert_eq!(decide_for(&mut settled(3, 15), alone, 40), Some(Change::Merge), "nobody is there");
 }
 
 #[test]

@@ -21,6 +21,7 @@ pub mod limits;
 pub mod lookup;
 pub mod message;
 pub mod mode;
+mod offers;
 mod partitions;
 mod proximity;
 pub mod rate;

@@ -19,8 +19,7 @@ use super::limits::{
 use super::message::Body;
 use super::request::Purpose;
 use super::search::Goal;
-use super::store::digest;
-use super::value::{Slot, Value};
+use super::value::Value;
 
 /// The interval between verification pings while joining.
 const VERIFY_JOINING: Duration = Duration::from_millis(50);
@@ -36,8 +35,6 @@ const SKIPPED: Duration = Duration::from_secs(120);
 const SUSPECTS_PER_TICK: usize = 2;
 /// The number of siblings probed per exchange is k divided by this value.
 const SIBLINGS_SHARE: usize = 10;
-/// How many of a value's closest holders offer it to a newcomer.
-const HANDOFF_HOLDERS: usize = 2;
 /// Refreshes right after joining, one per second.
 const FILL_ROUNDS_MAX: u32 = 40;
 /// Minimum number of those refreshes: nodes that start together find an almost empty network.
@@ -481,84 +478,6 @@ impl<P: Locator, V: Value> Dht<P, V> {
     }
 
     // ---- values
-
-    /// Picks a random stored value and syncs with a node close to its key. This also migrates
-    /// copies as the network grows.
-    fn sync(&mut self, now: Now) {
-        if self.values.is_empty() {
-            return;
-        }
-        let nth = self.below(self.values.len());
-        let Some(key) = self.values.iter().nth(nth).map(|(slot, _)| slot.key) else { return };
-        let mut near = self.table.closest(&key, self.config.k, None);
-        if near.is_empty() {
-            return;
-        }
-        let partner = near.swap_remove(self.below(near.len()));
-        let digests = self.offers_for(&partner, false, now.mono);
-        self.offer(&partner, digests, now);
-    }
-
-    /// Returns digests of the values that `contact` should store. With `closest_only`, includes
-    /// only those that this node is responsible for handing over.
-    pub(super) fn offers_for(
-        &self,
-        contact: &Contact<P>,
-        closest_only: bool,
-        now: Mono,
-    ) -> Vec<u64> {
-        let (mut digests, mut last): (Vec<u64>, Option<(Slot, bool)>) = (Vec::new(), None);
-        for (slot, held) in self.values.iter() {
-            let wanted = match last {
-                Some((same, wanted)) if same == *slot => wanted,
-                _ => self.should_offer(slot, contact, closest_only, now),
-            };
-            last = Some((*slot, wanted));
-            if wanted {
-                digests.push(digest(slot, &held.value));
-            }
-            if digests.len() == OFFER_MAX {
-                break;
-            }
-        }
-        digests
-    }
-
-    fn should_offer(
-        &self,
-        slot: &Slot,
-        contact: &Contact<P>,
-        closest_only: bool,
-        now: Mono,
-    ) -> bool {
-        let spare = self.table.entry(&contact.id).is_some_and(|e| !self.is_core(e, now));
-        if spare {
-            return false;
-        }
-        if closest_only && !self.is_close_holder(slot, contact) {
-            return false;
-        }
-        self.core_closer(slot, contact, now) < self.config.k
-    }
-
-    /// Returns whether we are among the [`HANDOFF_HOLDERS`] nodes nearest a slot, ignoring the
-    /// newcomer.
-    fn is_close_holder(&self, slot: &Slot, newcomer: &Contact<P>) -> bool {
-        let ours = Distance::between(&self.me.id, &slot.key);
-        let mut closer = 0;
-        self.table.visit_closest(&slot.key, |e| {
-            let before_us = Distance::between(&e.contact.id, &slot.key) < ours;
-            closer += usize::from(before_us && e.failures == 0 && e.contact.id != newcomer.id);
-            before_us && closer < HANDOFF_HOLDERS
-        });
-        closer < HANDOFF_HOLDERS
-    }
-
-    pub(super) fn offer(&mut self, to: &Contact<P>, digests: Vec<u64>, now: Now) {
-        if !digests.is_empty() {
-            self.ask(to.clone(), Body::Offer { digests }, Purpose::Offer, now);
-        }
-    }
 
     /// Returns the best estimate of the network size.
     pub(super) fn size(&self) -> f64 {

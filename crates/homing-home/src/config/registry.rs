@@ -135,6 +135,14 @@ mod tests {
     use crate::config::{Settings, shown};
 
     #[test]
+    fn an_origin_can_have_an_editors_scheme_but_no_path() {
+        for text in ["*", "vscode-file://vscode-app", "https://app.example.net:8443"] {
+            assert_eq!(origin(text).as_deref(), Ok(text));
+        }
+        assert!(origin("https://app.example.net/page").is_err() && origin("vscode-app").is_err());
+    }
+
+    #[test]
     fn a_password_is_not_shown() {
         let without_password = |url| shown::text("registry.database", url, Reader::Owner);
         let shown = without_password("postgres://planner:secret@db:5432/registry?sslmode=require");
