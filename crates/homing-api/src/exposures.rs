@@ -172,6 +172,11 @@ impl Target {
             return Ok(Self::Directory { path });
         }
         match text.rsplit_once(':') {
+            Some((port, _)) if port.parse::<u16>().is_ok_and(|port| port > 0) => {
+                Err(ApiError::new(Code::Usage, format!("{text:?} is not a valid target"))
+                    .why("peers reach a service by its name, so there is no second port")
+                    .hint("give only the port on which the program listens"))
+            }
             Some((host, number)) if !host.is_empty() => {
                 let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
                 Ok(Self::Tcp { host, port: port(number)? })

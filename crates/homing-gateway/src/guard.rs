@@ -158,7 +158,7 @@ fn refused(why: String) -> ApiError {
 
 fn page(why: String) -> ApiError {
     refused(why)
-        .hint("web pages may not call agents; for a web app: homing forward LOCAL PEER:PORT")
+        .hint("web pages may not call agents; for a web app: homing forward 8080 PEER/SERVICE")
 }
 
 #[cfg(test)]

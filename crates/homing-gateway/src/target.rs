@@ -290,7 +290,7 @@ fn service_of_port(port: u16) -> Service {
 
 fn no_route() -> ApiError {
     ApiError::new(Code::NotFound, "unknown gateway path").hint(format!(
-        "use /@PEER/SERVICE/…, or get the proxy URLs: {HOMING} url PEER SERVICE --json"
+        "use /@PEER/SERVICE/…, or get the proxy URLs: {HOMING} url PEER/SERVICE --json"
     ))
 }
 

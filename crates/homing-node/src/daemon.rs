@@ -1,5 +1,9 @@
 //! Runs a node until a signal or `homing down` stops it.
 
+use std::fs::{File, Metadata};
+use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -19,6 +23,9 @@ const OPEN_FILES_MAX: u64 = 65_536;
 const OPEN_FILES_FALLBACK: u64 = 10_240;
 /// The time that a service manager is asked to allow for a stop, beyond the grace period.
 const STOP_MARGIN: Duration = Duration::from_secs(15);
+
+/// How often a daemon looks whether its home is still there.
+const HOME_CHECK_PERIOD: Duration = Duration::from_secs(10);
 
 /// The reason the daemon stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,6 +82,13 @@ pub async fn run_until_stopped(
         _ = terminate.recv() => info!("stopping: SIGTERM"),
         () = std::future::ready(()), if is_terminated => info!("stopping: SIGTERM"),
         _ = interrupt.recv() => info!("stopping: SIGINT"),
+        () = until_gone(node.shared.home.dir()) => {
+            info!("stopping: the home directory is gone");
+            node.shared.drain.stop(Duration::ZERO).await;
+            // A service manager must not start it again, which would make a new key.
+            node.stopped().await.ok();
+            return Ok(StopCause::Request);
+        }
     }
     let drain = &node.shared.drain;
     let limit_us = (drain.grace + STOP_MARGIN).as_micros();
@@ -86,6 +100,21 @@ pub async fn run_until_stopped(
     };
     tokio::select! { () = drain.stop(drain.grace) => {}, () = second_signal => {} }
     node.stopped().await.map(|()| StopCause::Signal)
+}
+
+/// Waits until a directory has been deleted or replaced. No command could then reach the daemon.
+async fn until_gone(dir: &Path) {
+    // While it is open, no new directory can get its number.
+    let Ok(opened) = File::open(dir) else { return std::future::pending().await };
+    let identity = |it: Metadata| (it.dev(), it.ino());
+    loop {
+        tokio::time::sleep(HOME_CHECK_PERIOD).await;
+        match (dir.metadata().map(identity), opened.metadata().map(identity)) {
+            (Err(error), _) if error.kind() == ErrorKind::NotFound => return,
+            (Ok(found), Ok(own)) if found != own => return,
+            _ => {}
+        }
+    }
 }
 
 /// Sends heartbeats only while the driver responds, so the watchdog fires if it hangs.

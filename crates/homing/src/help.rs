@@ -1,5 +1,7 @@
 //! Argument parsing, help output and usage errors.
 
+mod guesses;
+
 use std::ffi::OsString;
 use std::process::ExitCode;
 
@@ -8,6 +10,7 @@ use clap::{Args, CommandFactory, FromArgMatches};
 use homing_api::shown::{self, Reader};
 use homing_api::{ApiError, Code};
 
+use self::guesses::{guess, is_close};
 use crate::args::{Cli, GROUPS, MAIN_COMMANDS, RARE_COMMANDS};
 use crate::commands::timeout::Scope;
 use crate::options::Invocation;
@@ -19,19 +22,6 @@ const COLUMNS_MAX: usize = 100;
 const HEAD: &str = "{about}\n\nUsage: homing <COMMAND> [OPTIONS]\n\n";
 const TOOL_ARGUMENTS: &str =
     "give the arguments as one JSON object; in a shell: '{\"a\": 2, \"b\": 3}'";
-/// Words that people try as commands, and what they are looking for.
-const GUESSES: [(&str, &str); 10] = [
-    ("join", "homing up --join TOKEN"),
-    ("invite", "homing fleet invite"),
-    ("tools", "homing mcp tools"),
-    ("call", "homing mcp call PEER TOOL"),
-    ("members", "homing fleet members"),
-    ("remove", "homing fleet remove AGENT"),
-    ("backup", "homing key backup ~/keys.json"),
-    ("restore", "homing key restore FILE"),
-    ("http", "homing url PEER SERVICE"),
-    ("version", "homing --version"),
-];
 
 /// Show the main commands, all of them, or the help of one
 #[derive(Debug, Args)]
@@ -104,7 +94,7 @@ fn requested_help(args: &HelpArgs) -> Result<String, ApiError> {
     for word in &args.command {
         found = found.find_subcommand(word).ok_or_else(|| {
             ApiError::new(Code::Usage, format!("unknown command `{}`", args.command.join(" ")))
-                .hint(guess(word, *word == args.command[0]).unwrap_or("homing help --all"))
+                .hint(guess(&args.command, word).unwrap_or("homing help --all"))
         })?;
     }
     Ok(found.clone().render_help().to_string())
@@ -157,16 +147,16 @@ fn wanted_format(args: &[OsString]) -> Format {
 
 fn usage(error: &clap::Error, args: &[OsString]) -> ApiError {
     const EXPOSE_HELP: &str = "homing expose --help";
+    let (mut help, commands) = help_hint(args);
     if error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand {
-        let hint = help_hint(args);
         // `expose` has subcommands, but is usually given a target.
-        let what = match hint.as_str() {
-            EXPOSE_HELP => "TARGET",
-            _ => "a command",
+        return match help.as_str() {
+            EXPOSE_HELP => ApiError::new(Code::Usage, "TARGET is missing").hint(help),
+            _ => ApiError::new(Code::Usage, "a command is missing")
+                .why(format!("choose from: {commands}"))
+                .hint(help),
         };
-        return ApiError::new(Code::Usage, format!("{what} is missing")).hint(hint);
     }
-    let mut help = help_hint(args);
     let message = match (error.kind(), context(error, ContextKind::InvalidArg)) {
         (ErrorKind::UnknownArgument, Some(flag)) if flag.starts_with('-') => {
             format!("unknown flag {flag}")
@@ -188,24 +178,27 @@ fn usage(error: &clap::Error, args: &[OsString]) -> ApiError {
         (ErrorKind::MissingRequiredArgument, Some(what)) => format!("{what} is missing"),
         _ => first_lines(error),
     };
-    let unknown = context(error, ContextKind::InvalidSubcommand).unwrap_or_default();
-    if let Some(meant) = guess(&unknown, help == "homing --help") {
+    let unknown =
+        [ContextKind::InvalidSubcommand, ContextKind::InvalidValue, ContextKind::InvalidArg];
+    let unknown = unknown.into_iter().find_map(|kind| context(error, kind)).unwrap_or_default();
+    let words: Vec<_> = args.iter().skip(1).map(|it| it.to_string_lossy().into_owned()).collect();
+    let is_unknown =
+        matches!(error.kind(), ErrorKind::InvalidSubcommand | ErrorKind::UnknownArgument);
+    if let Some(meant) = guess(&words, if is_unknown { &unknown } else { "" }) {
         return ApiError::new(Code::Usage, message).hint(meant);
     }
     let suggestion = [ContextKind::SuggestedArg, ContextKind::SuggestedSubcommand]
         .into_iter()
         .chain([ContextKind::SuggestedValue])
-        .find_map(|kind| context(error, kind));
-    let hint = suggestion.map(|s| format!("did you mean {s}?")).unwrap_or(help);
-    ApiError::new(Code::Usage, message).hint(hint)
-}
-
-fn guess(unknown: &str, is_first_word: bool) -> Option<&'static str> {
-    // After `trust` or `name`, something other than a member is to be removed.
-    if unknown == "remove" && !is_first_word {
-        return None;
+        .find_map(|kind| context(error, kind).filter(|it| is_close(&unknown, it)));
+    let is_of_group = error.kind() == ErrorKind::InvalidSubcommand && help != "homing --help";
+    match suggestion {
+        Some(meant) => ApiError::new(Code::Usage, message).hint(format!("did you mean {meant}?")),
+        None if is_of_group => {
+            ApiError::new(Code::Usage, message).why(format!("choose from: {commands}")).hint(help)
+        }
+        None => ApiError::new(Code::Usage, message).hint(help),
     }
-    GUESSES.iter().find(|(word, _)| *word == unknown).map(|(_, meant)| *meant)
 }
 
 /// Returns clap's message without the `error: ` prefix and the usage block.
@@ -226,16 +219,18 @@ fn context(error: &clap::Error, kind: ContextKind) -> Option<String> {
     }
 }
 
-/// Builds the `--help` command for the deepest subcommand in `args`.
-fn help_hint(args: &[OsString]) -> String {
-    let mut command = command();
+/// Builds the `--help` command for the deepest subcommand in `args`, and lists its usual commands.
+fn help_hint(args: &[OsString]) -> (String, String) {
+    let mut command = abridged_command();
     let mut path = String::from("homing");
     for word in args.iter().skip(1).filter_map(|a| a.to_str()) {
         let Some(next) = command.find_subcommand(word).cloned() else { continue };
         path = format!("{path} {}", next.get_name());
         command = next;
     }
-    format!("{path} --help")
+    let usual =
+        command.get_subcommands().filter(|it| !it.is_hide_set()).map(clap::Command::get_name);
+    (format!("{path} --help"), usual.collect::<Vec<_>>().join(", "))
 }
 
 #[cfg(test)]
@@ -311,6 +306,26 @@ mod tests {
             words.iter().position(|w| ["|", "||", "<", ">", "&&", "#"].contains(&w.as_str()));
         words.truncate(stop.unwrap_or(words.len()));
         words
+    }
+
+    #[test]
+    fn a_familiar_word_leads_to_its_command_and_a_distant_one_to_none() {
+        for (line, meant) in [
+            ("stop", "homing down"),
+            ("serve 3000", "homing expose"),
+            ("policy", "homing fleet policy"),
+            ("share stop docs", "homing share end"),
+            ("up --authkey k", "--join"),
+            ("fleet call", "homing mcp call"),
+            ("key remove", "homing key --help"),
+            ("stauts", "did you mean status?"),
+            ("tropical", "homing --help"),
+        ] {
+            let args: Vec<OsString> =
+                words(&format!("homing {line}")).into_iter().map(Into::into).collect();
+            let error = usage(&command().try_get_matches_from(&args).unwrap_err(), &args);
+            assert!(error.hint.as_ref().unwrap().contains(meant), "{line}: {error:?}");
+        }
     }
 
     #[test]

@@ -110,7 +110,7 @@ test("a member's services are listed with their state, and its screen says who m
   await sees(page.locator("#card-member-of-research"), /^worker$/);
   await sees(page.locator("#card-identity"), /^homing \d/);
   const services = page.locator("#card-services");
-  await sees(services, "homing connect worker-1.research ssh");
+  await sees(services, "homing connect worker-1.research/ssh");
   await sees(services, /^Denied$/);
   assert.doesNotMatch(await services.innerText(), /http:/);
 });

@@ -38,7 +38,7 @@ pub(crate) fn of_failure(me: NodeId, what: &str, failure: &FleetFailure) -> ApiE
         .hint(match reason {
             Reason::NotOffered => format!("on {what}, see what it offers: homing fleet offer"),
             _ => format!(
-                "{HOMING} explain self {what} {service}; on the machine with the fleet key: homing \
+                "{HOMING} explain {what}/{service}; on the machine with the fleet key: homing \
                  fleet policy edit {fleet}"
             ),
         }),

@@ -160,8 +160,7 @@ fn not_found(what: &str, asked: usize) -> ApiError {
         return crate::problem::fleet::no_such_member(&name);
     }
     let why = match asked {
-        0 => "it is unknown here and in this agent's fleets; no other neighbour is connected, or \
-             the same lookup just failed"
+        0 => "it is unknown here and in this agent's fleets, and no other neighbour was asked"
             .to_owned(),
         1 => "it is unknown to this agent and to the one neighbour queried".to_owned(),
         n => format!("it is unknown to this agent and to the {n} neighbours queried"),
@@ -338,7 +337,7 @@ pub fn of_stream(what: &str, service: &Service, error: &StreamError) -> ApiError
     match error {
         StreamError::Refused(Refusal::ScopeDenied) => {
             of_refusal(what, Refusal::ScopeDenied).hint(format!(
-                "see why: {HOMING} explain self {what} {service}; or request access: {HOMING} \
+                "see why: {HOMING} explain {what}/{service}; or request access: {HOMING} \
                  handshake {what} --allow {service}"
             ))
         }
@@ -381,7 +380,7 @@ pub fn trust_ended(peer: NodeId) -> ApiError {
 pub fn scope_narrowed(peer: NodeId, service: &Service) -> ApiError {
     ApiError::new(Code::ScopeDenied, format!("this peer is no longer allowed to use {service}"))
         .why("its grant or the fleet's policy was narrowed, which closes streams to the removed services")
-        .hint(format!("see why: {HOMING} explain {peer} self {service}"))
+        .hint(format!("see why: {HOMING} explain {peer} self/{service}"))
 }
 
 /// Describes a peer that lacks the evidence that this agent requires.

@@ -101,7 +101,7 @@ fn refused(lender: &str, me: NodeId, refusal: ClaimRefusal) -> ApiError {
         )
         .why("a share is for agents outside the fleet; the line is still unused")
         .hint(format!(
-            "ask for a rule in the policy; see what is open: {HOMING} explain {me} {lender} SERVICE"
+            "ask for a rule in the policy; see what is open: {HOMING} explain {me} {lender}/SERVICE"
         )),
         ClaimRefusal::Conflict => ApiError::new(
             Code::AlreadyExists,

@@ -143,7 +143,7 @@ impl Node {
             return Ok(());
         }
         Err(ApiError::new(Code::NoSuchService, format!("this agent does not expose {service}"))
-            .hint(format!("see its services: {HOMING} expose list")))
+            .hint(format!("expose it first: {HOMING} expose PORT --name {service}; or see: {HOMING} expose list")))
     }
 
     fn is_exposed(&self, service: &Service) -> bool {

@@ -189,7 +189,7 @@ fn table(calls: &[Call]) -> String {
         .column("BYTES", bytes)
         .column("TOOK", took)
         .column("WHY", reason)
-        .optional(&["BYTES", "TOOK", "WHY"])
+        .optional(&["BYTES", "TOOK"])
         .render_or("no calls\n")
 }
 

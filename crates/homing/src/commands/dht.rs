@@ -58,7 +58,7 @@ fn peers_text(peers: &DhtPeers) -> String {
         .list("RTT", |p| p.rtt_ms.map(words::millis))
         .column("SEEN", |p| words::ago(p.heard))
         .column("STATE", state)
-        .optional(&["BUCKET", "SEEN", "RTT", "ENDPOINT"])
+        .optional(&["BUCKET", "SEEN", "RTT"])
         .render_or(&format!("no contacts yet; join a network with `{HOMING} up --peer TICKET`\n"))
 }
 

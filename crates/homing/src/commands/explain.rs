@@ -1,22 +1,24 @@
 //! `homing explain`: says step by step why a call does or does not work.
 
 use clap::Args;
-use homing_api::Code;
 use homing_api::explain::{ExplainRequest, ExplainedStep, Explanation, StepState};
+use homing_api::{ApiError, Code, HOMING};
 
 use super::{OK, Outcome};
 use crate::session::Session;
 
 /// Explain why a call does or does not work
 #[derive(Debug, Args)]
-#[command(after_help = help_text!("explain"))]
+#[command(override_usage = "homing explain [OPTIONS] [FROM] <PEER/SERVICE>", after_help = help_text!("explain"))]
 pub(crate) struct ExplainArgs {
-    /// The caller: a name, address or node ID, or self for this agent
+    /// The caller, unless that is this agent: a name, address or node ID
+    #[arg(value_name = "FROM")]
     from: String,
-    /// The agent that is called, or tag:TAG
-    to: String,
-    /// The service's name or port
-    service: String,
+    /// The agent that is called, or tag:TAG; then its port or service
+    #[arg(value_name = "PEER/SERVICE")]
+    to: Option<String>,
+    /// The service, if it is not given after a slash
+    service: Option<String>,
     /// Check a call of this MCP tool
     #[arg(long, value_name = "NAME")]
     tool: Option<String>,
@@ -32,7 +34,16 @@ pub(crate) struct ExplainArgs {
 }
 
 pub(crate) async fn run(session: &Session, args: ExplainArgs) -> Outcome {
-    let mut request = ExplainRequest::new(&args.from, &args.to, &args.service);
+    let words = [Some(&args.from), args.to.as_ref(), args.service.as_ref()];
+    let words: Vec<_> = words.into_iter().flatten().flat_map(|word| word.split('/')).collect();
+    let mut request = match words[..] {
+        [to, service] => ExplainRequest::new("self", to, service),
+        [from, to, service] => ExplainRequest::new(from, to, service),
+        _ => {
+            let hint = format!("{HOMING} explain PEER/SERVICE");
+            return Err(ApiError::new(Code::Usage, "expected a peer and its service").hint(hint));
+        }
+    };
     (request.tool, request.fleet) = (args.tool, args.fleet);
     (request.method, request.path) = (args.method, args.path);
     let explanation = session.client()?.explain(&request).await?;

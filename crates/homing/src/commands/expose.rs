@@ -17,7 +17,6 @@ use super::attest::view::{self, WithAttestation};
 use super::exposing::{ExposeOutput, ExposingArgs, in_current_dir, warn_if_declared};
 use super::{OK, Outcome, card, header_file, share, start, trial};
 use crate::output;
-use crate::pipes::address::bracketed;
 use crate::render::{Table, words, yes_no};
 use crate::session::Session;
 
@@ -264,12 +263,13 @@ fn site(target: &Target) -> Option<String> {
 /// Returns the commands and the URL with which a peer reaches the service.
 fn usage(me: &str, service: &ServiceView) -> String {
     let name = &service.name;
-    let mut text = format!("  on a peer:  homing connect {me} {name}\n");
+    let mut text = format!("  on a peer:  homing connect {me}/{name}\n");
     if is_known_not_http(service) {
-        text += &format!("  as a port:  homing forward PORT {}:{name}\n", bracketed(me));
+        text += &format!("  as a port:  homing forward PORT {me}/{name}\n");
     } else if protocol(service) != "bytes" {
-        text += &format!("  over HTTP:  homing url {me} {name}\n");
+        text += &format!("  over HTTP:  homing url {me}/{name}\n");
         text += &format!("              (by default http://127.0.0.1:7420/@{me}/{name}/)\n");
+        text += &format!("  a web app:  homing forward 8080 {me}/{name}\n");
     }
     text
 }

@@ -206,9 +206,16 @@ impl<'a> ExposeOutput<'a> {
         self.trial = trial::fetch(session, &self.exposed.service.name, self.exposed.changed).await;
     }
 
+    /// Returns why the target of a service without a trial is down.
+    fn fault(&self) -> Option<&ApiError> {
+        let row =
+            self.all.as_ref()?.services.iter().find(|it| it.name == self.exposed.service.name)?;
+        row.error.as_ref().filter(|it| it.code == Code::TargetDown && self.trial.is_none())
+    }
+
     /// Returns the mark of the first line. A server that is down gets no tick.
     pub(super) fn mark(&self, session: &Session) -> String {
-        let is_down = self.trial.as_ref().and_then(trial::fault).is_some();
+        let is_down = self.trial.as_ref().and_then(trial::fault).or(self.fault()).is_some();
         if is_down && self.exposed.changed {
             "!".to_owned()
         } else {
@@ -242,6 +249,9 @@ impl<'a> ExposeOutput<'a> {
         if !self.exposed.withheld.is_empty() {
             let secrets = self.exposed.withheld.join("; ");
             session.out.advise(&format!("note: these are hidden from peers: {secrets}"));
+        }
+        if let Some(fault) = self.fault() {
+            session.out.advise(&format!("warning: {} is saved, but down: {fault}", service.name));
         }
         warn_of_variables(session, service);
         warn_of_missing_script(session, service);

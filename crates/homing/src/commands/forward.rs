@@ -35,9 +35,9 @@ pub(crate) struct ForwardArgs {
     /// PORT, HOST:PORT, unix:/path or udp:PORT; the default host is 127.0.0.1
     #[arg(value_name = "LOCAL")]
     local: LocalAddress,
-    /// PEER:PORT or PEER:SERVICE; put an agent address in brackets. With tag:TAG as the peer, each
-    /// connection goes to one member with that tag
-    #[arg(value_name = "PEER:SERVICE")]
+    /// A peer and its port or service. With tag:TAG as the peer, each connection goes to one member
+    /// with that tag
+    #[arg(value_name = "PEER/SERVICE")]
     to: PeerService,
     /// Keep connections alive across outages and daemon restarts; the peer must use `homing listen
     /// --resume`

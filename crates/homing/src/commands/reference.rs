@@ -216,7 +216,7 @@ async fn list(session: &Session) -> Outcome {
             .list("SEQUENCE", |r| r.sequence)
             .list("VALUE", |r| &r.value)
             .column("KEPT BY", kept_by)
-            .optional(&["SEQUENCE", "VALUE"])
+            .optional(&["SEQUENCE"])
             .render_or("no references\n")
     };
     session.finish(&list, names, text)

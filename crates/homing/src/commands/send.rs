@@ -68,6 +68,13 @@ pub(crate) async fn send(session: &Session, args: &SendArgs) -> Outcome {
         Some(path) => Some(SharedPath::for_message(session, path).await?),
         None => None,
     };
+    if args
+        .text
+        .as_ref()
+        .is_some_and(|it| it.contains(['/', '.']) && std::path::Path::new(it).is_file())
+    {
+        output::inform("note: this sends the file's name as text; to send the file, use --file");
+    }
     let request = SendRequest {
         peer: args.peer.clone(),
         text: args.text.as_deref().map(body).transpose()?,

@@ -10,8 +10,12 @@ use homing_base::Service;
 use serde::Serialize;
 
 use super::Outcome;
+use crate::render::words::abridged;
 use crate::render::{Table, listed};
 use crate::session::{Session, outdated_daemon};
+
+/// The members that a row names. `services SERVICE` lists them all.
+const MEMBERS_SHOWN_MAX: usize = 2;
 
 /// List the fleet's services with their replicas and health, and the borrowed ones
 #[derive(Debug, Args)]
@@ -96,21 +100,18 @@ fn overview(list: &FleetServices) -> String {
     Table::of(&list.services)
         .column("SERVICE", |row| &row.service)
         .column("FLEET", |row| &row.fleet)
-        .column("TAGS", tags)
+        .list("MEMBERS", members)
+        .column("TAGS", |row| row.tags.join(","))
         .column("READY", |row| format!("{}/{}", row.ready, row.replicas.len()))
         .column("NOT READY", not_ready)
         .optional(&["FLEET"])
         .render_or(&none)
 }
 
-/// Tells rows of the same service apart: by their tags, or else by their only member.
-fn tags(row: &FleetService) -> String {
-    match &row.replicas[..] {
-        [only] if row.tags.is_empty() => {
-            format!("none ({})", only.name.clone().unwrap_or_else(|| only.node_id.fmt_short()))
-        }
-        _ => row.tags.join(","),
-    }
+fn members(row: &FleetService) -> Vec<String> {
+    let names =
+        row.replicas.iter().map(|it| it.name.clone().unwrap_or_else(|| it.node_id.fmt_short()));
+    abridged(names, MEMBERS_SHOWN_MAX)
 }
 
 /// Counts the replicas that take no calls, as in `1 draining, 2 offline`.

@@ -165,7 +165,11 @@ pub(crate) async fn borrow(session: &Session, args: &BorrowArgs) -> Outcome {
         }
     }
     for share in shares.borrowed.iter().filter(|it| it.service.takes_limits()) {
-        session.out.advise(&format!("for its URL: {HOMING} url {} {}", peer(share), share.service));
+        let it = format!("{}/{}", peer(share), share.service);
+        session.out.advise(&format!(
+            "for its URL: {HOMING} url {it}\nfor a browser: {HOMING} forward 8080 {it}\n\
+             for its MCP tools: {HOMING} mcp tools {it}"
+        ));
     }
     Ok(OK)
 }

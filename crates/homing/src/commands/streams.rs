@@ -35,11 +35,11 @@ const UNSERVED_MAX: Duration = Duration::from_secs(30);
 #[derive(Debug, Args)]
 #[command(after_help = help_text!("connect"))]
 pub(crate) struct ConnectArgs {
-    /// Name, address or node ID, or tag:TAG for any member with that tag
+    /// Name, address or node ID, or tag:TAG for any member with that tag; then a port or a service
+    #[arg(value_name = "PEER/SERVICE")]
     peer: String,
-    /// A port or the name of a service
-    #[arg(value_name = "PORT|SERVICE")]
-    service: Service,
+    /// The service, if it is not given after a slash
+    service: Option<Service>,
     /// Keep trying until --timeout, and reconnect while input is still open. Data is not resent;
     /// use --resume for that
     #[arg(long)]
@@ -58,11 +58,12 @@ pub(crate) const SESSIONS: Preamble = Preamble {
 };
 
 pub(crate) async fn connect(session: &Session, args: &ConnectArgs) -> Outcome {
+    let to = &PeerService::of(&args.peer, args.service.as_ref(), None)?;
     let client = session.client()?;
     let mut transfer = pin!(async {
         match args.resume {
-            true => resumable(session, client, args).await,
-            false => plain(session, client, args).await,
+            true => resumable(session, client, to).await,
+            false => plain(session, client, to, args).await,
         }
     });
     tokio::select! {
@@ -74,11 +75,16 @@ pub(crate) async fn connect(session: &Session, args: &ConnectArgs) -> Outcome {
     Ok(outcome.ok().and_then(Result::ok).unwrap_or(Code::Interrupted.exit()))
 }
 
-async fn plain(session: &Session, client: &Client, args: &ConnectArgs) -> Outcome {
+async fn plain(
+    session: &Session,
+    client: &Client,
+    to: &PeerService,
+    args: &ConnectArgs,
+) -> Outcome {
     let (mut stdio, started) = (Stdio::new(), Instant::now());
     let (mut unserved, mut last_message, mut interrupted) = (None, String::new(), false);
     loop {
-        let (carried, result) = match open(session, client, args).await {
+        let (carried, result) = match open(session, client, to).await {
             Ok(stream) => carry(client, stream, &mut stdio, None).await,
             Err(error) => (ByteCounts::default(), Err(error)),
         };
@@ -108,12 +114,11 @@ async fn plain(session: &Session, client: &Client, args: &ConnectArgs) -> Outcom
     }
 }
 
-async fn resumable(session: &Session, client: &Client, args: &ConnectArgs) -> Outcome {
-    let to = PeerService { peer: args.peer.clone(), service: args.service.clone() };
-    let dialler = Dialer { client: client.clone(), to, preamble: Some(SESSIONS) };
+async fn resumable(session: &Session, client: &Client, to: &PeerService) -> Outcome {
+    let dialler = Dialer { client: client.clone(), to: to.clone(), preamble: Some(SESSIONS) };
     let timeout = session.timeout.unwrap_or(limits::DETACHED_MAX);
     let first = dialler.until(Instant::now() + session.answer_timeout(), is_transient).await?;
-    replica::announce(client, &args.peer, first.id).await;
+    replica::announce(client, &to.peer, first.id).await;
     resume::open(dialler, first, End::stdio(), timeout).await.1?;
     Ok(OK)
 }
@@ -121,12 +126,12 @@ async fn resumable(session: &Session, client: &Client, args: &ConnectArgs) -> Ou
 async fn open(
     session: &Session,
     client: &Client,
-    args: &ConnectArgs,
+    to: &PeerService,
 ) -> Result<SocketStream, ApiError> {
     let timeout = session.answer_timeout();
-    let stream = client.connect_socket(&args.peer, args.service.as_str(), timeout).await?;
+    let stream = client.connect_socket(&to.peer, to.service.as_str(), timeout).await?;
     expect_bytes(stream.protocol)?;
-    replica::announce(client, &args.peer, stream.id).await;
+    replica::announce(client, &to.peer, stream.id).await;
     Ok(stream)
 }
 

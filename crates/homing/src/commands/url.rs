@@ -1,5 +1,7 @@
 //! `homing url`: prints the gateway URL of a peer's service.
 
+use std::io::IsTerminal;
+
 use clap::Args;
 use homing_api::agent::ServedGateway;
 use homing_api::streams::Protocol;
@@ -13,6 +15,7 @@ use serde::Serialize;
 
 use super::Outcome;
 use crate::output;
+use crate::pipes::address::PeerService;
 use crate::session::Session;
 
 /// The default service.
@@ -22,11 +25,11 @@ const HTTP: &str = "http";
 #[derive(Debug, Args)]
 #[command(after_help = help_text!("url"))]
 pub(crate) struct UrlArgs {
-    /// Name, address or node ID, or tag:TAG for any member with that tag
+    /// Name, address or node ID, or tag:TAG for any member with that tag; then a port or a service
+    #[arg(value_name = "PEER/SERVICE")]
     peer: String,
-    /// A port or the name of a service
-    #[arg(value_name = "SERVICE", default_value = HTTP)]
-    service: Service,
+    /// The service, if it is not given after a slash [default: http]
+    service: Option<Service>,
 }
 
 /// The JSON output, `homing.url/v1`.
@@ -44,6 +47,7 @@ struct Urls {
 }
 
 pub(crate) async fn run(session: &Session, args: &UrlArgs) -> Outcome {
+    let args = &PeerService::of(&args.peer, args.service.as_ref(), Some(HTTP))?;
     let peer: Peer = spelling::peer(&args.peer).parse()?;
     let target = Target { peer, service: args.service.clone() };
     if args.service.is_reserved() && args.service.as_str() != Service::CARD {
@@ -61,7 +65,7 @@ pub(crate) async fn run(session: &Session, args: &UrlArgs) -> Outcome {
     if let Some((services, _)) = offer
         && !services.contains(&args.service)
     {
-        let UrlArgs { peer, service } = args;
+        let PeerService { peer, service } = args;
         let who = if spelling::is_tag(peer) { "a member of " } else { "" };
         output::inform(&format!(
             "note: {who}{peer} offers no service named {service} to this agent"
@@ -75,6 +79,11 @@ pub(crate) async fn run(session: &Session, args: &UrlArgs) -> Outcome {
         socks_proxy: format!("socks5h://{}", gateway.listen),
         http_proxy: gateway.url,
     };
+    if std::io::stdout().is_terminal() {
+        session.out.advise(&format!(
+            "a browser runs no scripts there; for a web app: {HOMING} forward 8080 {args}"
+        ));
+    }
     let text = || format!("{}\n", urls.url);
     session.finish(&urls, || vec![urls.url.clone()], text)
 }

@@ -4,7 +4,7 @@
 //! 8080 · 192.0.2.1:8080 · [::1]:8080 · localhost:8080      TCP; without a host 127.0.0.1
 //! unix:/run/db.sock                                        a Unix socket
 //! udp:53 · udp:[::1]:53                                    UDP
-//! agent-b:mcp · [fd3a::1]:22 · <node ID>:8080              a service of a peer
+//! agent-b/mcp · fd3a::1/22 · agent-b:mcp · [fd3a::1]:22    a service of a peer
 //! ```
 
 use std::fmt;
@@ -78,7 +78,7 @@ fn unbracketed(host: &str) -> Result<&str, String> {
 }
 
 /// Puts an IPv6 address in brackets, so that a port or service can follow it.
-pub(crate) fn bracketed(host: &str) -> String {
+fn bracketed(host: &str) -> String {
     if host.contains(':') { format!("[{host}]") } else { host.to_owned() }
 }
 
@@ -203,30 +203,50 @@ impl Drop for LocalListener {
     }
 }
 
-/// A parsed `PEER:SERVICE` argument.
+/// A parsed `PEER/SERVICE` argument, or `PEER:SERVICE`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PeerService {
     pub(crate) peer: String,
     pub(crate) service: Service,
 }
 
+impl PeerService {
+    /// Reads `PEER/SERVICE` from one argument, or from two. `default` is for a peer alone.
+    pub(crate) fn of(
+        peer: &str,
+        service: Option<&Service>,
+        default: Option<&str>,
+    ) -> Result<Self, ApiError> {
+        let parsed = match (peer.contains('/'), service.map(Service::as_str).or(default)) {
+            (true, _) if service.is_some() => Err("the service is given twice".to_owned()),
+            (true, _) => peer.parse(),
+            (false, Some(service)) => format!("{peer}/{service}").parse(),
+            (false, None) => Err("the service is missing".to_owned()),
+        };
+        parsed.map_err(|why| {
+            ApiError::new(Code::Usage, why).hint("write PEER/SERVICE, as in agent-b/web")
+        })
+    }
+}
+
 impl FromStr for PeerService {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let (peer, service) =
-            text.rsplit_once(':').ok_or("use PEER:SERVICE, as in agent-b:8080 or [fd3a::1]:mcp")?;
-        let is_bare_tag = is_tag(peer) && !peer.starts_with('[');
-        let peer = if is_bare_tag { peer } else { unbracketed(peer)? }.to_owned();
+        let (peer, service) = match (text.rsplit_once('/'), text.rsplit_once(':')) {
+            (Some((peer, service)), _) if !peer.is_empty() => (peer, service),
+            (None, Some((tag, service))) if is_tag(tag) && !tag.starts_with('[') => (tag, service),
+            (None, Some((peer, service))) => (unbracketed(peer)?, service),
+            _ => return Err("use PEER/SERVICE, as in agent-b/8080".to_owned()),
+        };
         let service = service.parse().map_err(|e| format!("{service:?}: {e}"))?;
-        Ok(Self { peer, service })
+        Ok(Self { peer: peer.to_owned(), service })
     }
 }
 
 impl fmt::Display for PeerService {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let peer = if is_tag(&self.peer) { self.peer.clone() } else { bracketed(&self.peer) };
-        write!(f, "{peer}:{}", self.service)
+        write!(f, "{}/{}", self.peer, self.service)
     }
 }
 
@@ -255,8 +275,13 @@ mod tests {
 
     #[test]
     fn a_service_of_a_peer_reads_back_with_every_kind_of_address() {
-        for text in ["agent-b:8080", "[fd3a::1]:mcp", "planner:ssh", "tag:db.lab:5432"] {
-            assert_eq!(text.parse::<PeerService>().unwrap().to_string(), text);
+        for (released, text) in [
+            ("agent-b:8080", "agent-b/8080"),
+            ("[fd3a::1]:mcp", "fd3a::1/mcp"),
+            ("tag:db.lab:5432", "tag:db.lab/5432"),
+        ] {
+            assert_eq!(released.parse::<PeerService>().unwrap().to_string(), text);
+            assert_eq!(released.parse::<PeerService>(), text.parse());
         }
         for bad in ["agent-b", "agent-b:", ":22", "fd3a::1:22", "a:B_C"] {
             assert!(bad.parse::<PeerService>().is_err(), "{bad}");

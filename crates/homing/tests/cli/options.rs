@@ -184,7 +184,7 @@ fn options_of_a_running_agent_are_honoured_or_refused() {
     for (target, is_web) in [("22", false), ("5432", false), ("8080", true), ("25 --http", true)] {
         let advice = ok(&home, &format!("expose {target}")).stdout;
         assert_eq!(advice.contains("http://"), is_web, "{advice}");
-        assert_eq!(advice.contains("homing forward"), !is_web, "{advice}");
+        assert_eq!(advice.contains("as a port"), !is_web, "{advice}");
     }
 }
 
@@ -247,4 +247,27 @@ fn a_card_does_not_silently_advertise_what_is_not_served() {
         assert!(said.contains(warning) && said.is_empty() == warning.is_empty(), "{said}");
     }
     assert!(ok(&home, "expose rm a2a").stderr.contains("the card advertises"));
+}
+
+#[test]
+fn an_agent_stops_when_its_home_is_gone() {
+    let mut home = Home::offline();
+    home.start(&[]);
+    std::fs::remove_dir_all(home.dir()).unwrap();
+    home.wait_exit().unwrap();
+}
+
+#[test]
+fn a_dead_port_gets_a_warning_and_one_spelling_works_everywhere() {
+    let mut home = Home::offline();
+    home.start(&["--hostname", "box"]);
+    let dead = ok(&home, "expose 1 --name dead");
+    assert!(
+        !dead.stdout.contains('✓') && dead.stderr.contains("dead is saved, but down"),
+        "{dead:?}"
+    );
+    ok(&home, "expose --name hello -- echo hello");
+    assert_eq!(ok(&home, "connect box/hello").stdout, "hello\n");
+    assert_eq!(ok(&home, "url box/dead").stdout, ok(&home, "url box dead").stdout);
+    assert_eq!(ok(&home, "explain box/hello").stdout, ok(&home, "explain self box hello").stdout);
 }

@@ -91,7 +91,7 @@ fn a_missing_service_is_reported_with_those_the_peer_may_see() {
     let grant = ["web", "once", "hidden", "typo"].map(|name| ["--allow", name]).concat();
     b.json(&[&["approve", "agent-a"], &grant[..]].concat());
     let shown = b.run(&["expose", "9", "--name", "web"]).stdout;
-    assert!(shown.contains("homing url agent-b web") && shown.contains("/@agent-b/web/"));
+    assert!(shown.contains("homing url agent-b/web") && shown.contains("/@agent-b/web/"));
     b.json(&["expose", "9", "--name", "hidden", "--unlisted"]);
     b.json(&["expose", "9", "--name", "forbidden"]);
     let _once = listening(&b, &["once"]);

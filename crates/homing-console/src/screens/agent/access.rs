@@ -87,7 +87,7 @@ pub(super) fn services(
             @if let Some(gateway) = visit.info.gateway.as_ref().filter(|_| may_be_http(service)) {
                 (ui::command(&format!("{}/@{name}/{service}/", gateway.url)))
             }
-            (ui::command(&format!("homing connect {name} {service}")))
+            (ui::command(&format!("homing connect {name}/{service}")))
             (verdict(&verdicts.outgoing, &me, name, service))
         } }
     } } };

@@ -63,7 +63,7 @@ pub(super) async fn of_all(
             format!("check the path with {HOMING} ping {peer}, or try another peer with --from")
         }
         Code::PolicyDenied => {
-            format!("see which rule applies: {HOMING} explain self {peer} content")
+            format!("see which rule applies: {HOMING} explain {peer}/content")
         }
         Code::AttestationRejected => format!("see what this host can prove: {HOMING} attest"),
         Code::NotAMember => format!("see who is in the fleet: {HOMING} fleet members"),

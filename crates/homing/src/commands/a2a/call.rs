@@ -18,6 +18,7 @@ use tokio::time::sleep;
 use super::transcript::Transcript;
 use crate::commands::{OK, Outcome, replica};
 use crate::output;
+use crate::pipes::address::PeerService;
 use crate::session::{Session, read_stdin};
 
 /// The largest message read from standard input.
@@ -26,13 +27,14 @@ const TEXT_BYTES_MAX: u64 = 1_024 * 1_024;
 #[derive(Debug, Args)]
 pub(crate) struct CallArgs {
     /// The peer's name, address or node ID, or tag:TAG for any member with that tag
+    #[arg(value_name = "PEER[/SERVICE]")]
     peer: String,
     /// The message to send, or - to read it from standard input
     #[arg(required_unless_present = "task")]
     text: Option<String>,
-    /// The service under which the agent is exposed
-    #[arg(long, default_value = super::SERVICE)]
-    service: Service,
+    /// The service under which the agent is exposed [default: a2a]
+    #[arg(long)]
+    service: Option<Service>,
     /// Print the reply as it arrives; with --json, one event per line
     #[arg(long)]
     stream: bool,
@@ -75,8 +77,8 @@ struct Event<'a> {
 }
 
 pub(super) async fn run(session: &Session, args: &CallArgs) -> Outcome {
-    let tunnel =
-        Tunnel::new(session.client()?, &args.peer, &args.service, session.answer_timeout());
+    let to = PeerService::of(&args.peer, args.service.as_ref(), Some(super::SERVICE))?;
+    let tunnel = Tunnel::new(session.client()?, &to.peer, &to.service, session.answer_timeout());
     let question = Question {
         text: args.text.as_deref().map(text).transpose()?,
         context: args.context.clone(),
@@ -105,7 +107,7 @@ pub(super) async fn run(session: &Session, args: &CallArgs) -> Outcome {
     printer.transcript.finish();
     let ending = ending.map_err(|error| call.with_task(error))?;
     if !ending.is_streamed {
-        print(session, &args.peer, &call, &ending.reply);
+        print(session, &to.peer, &call, &ending.reply);
     }
     if !session.out.format.is_json() {
         explain_state(&call, &ending.reply);

@@ -98,7 +98,7 @@ fn a_call_is_explained_at_both_ends_and_by_the_key_holder() {
     until_steps(&worker, "self db-1 nothing", "+++++x?");
     until_steps(&worker, "self nobody web", "x??????");
     let refusal = until_refused(&worker, "db-1.research", "vault", "policy_denied");
-    assert!(text(&refusal["hint"]).contains("explain self db-1.research vault"), "{refusal}");
+    assert!(text(&refusal["hint"]).contains("explain db-1.research/vault"), "{refusal}");
 
     until_steps(&worker, "self db-1 rare", "++++++~");
     open(&worker, "db-1.research", "rare").unwrap();
