@@ -27,7 +27,7 @@ const LINE_GAP: i32 = 6;
 const COUNTED_MAX: usize = 24;
 const FRAMES: [Frame; 2] = [
     Frame { class: "roomy", width: 900, left: 190, right: 680, label_chars: 21, is_terse: false },
-    Frame { class: "compact", width: 340, left: 104, right: 236, label_chars: 12, is_terse: true },
+    Frame { class: "compact", width: 340, left: 104, right: 236, label_chars: 10, is_terse: true },
 ];
 /// The places along a line at which its count is tried.
 const STOPS: [f64; 9] = [0.5, 0.36, 0.64, 0.24, 0.76, 0.14, 0.86, 0.06, 0.94];

@@ -59,9 +59,10 @@ export class VirtualTable {
     }
   }
 
-  /** Matches the row height in the style sheet. */
+  /** Reads the row height from the style sheet, where it depends on the width of the screen. */
   #rowHeight() {
-    return 3.5 * Number.parseFloat(getComputedStyle(document.documentElement).fontSize);
+    const rem = Number(getComputedStyle(this.box).getPropertyValue("--row-rem"));
+    return rem * Number.parseFloat(getComputedStyle(document.documentElement).fontSize);
   }
 
   #render() {

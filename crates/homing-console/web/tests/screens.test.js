@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { gzipSync } from "node:zlib";
-import { assertAccessible, NARROW, sees, visit } from "./support/browser.js";
+import { assertAccessible, assertFits, NARROW, sees, visit } from "./support/browser.js";
 import { crowdName, startCrowd } from "./support/crowd.js";
 import { browser, cleanUpAfterTests, mesh } from "./support/fixture.js";
 import { eventually } from "./support/mesh.js";
@@ -116,10 +116,11 @@ test("a member's services are listed with their state, and its screen says who m
 });
 
 for (const [name, path] of Object.entries(SCREENS)) {
-  test(`${name} is accessible when wide and light, and when narrow and dark`, async () => {
+  test(`${name} fits, and is accessible when wide and light and when narrow and dark`, async () => {
     const page = await browser.sharedPage(planner);
     assert.equal((await visit(page, path)).status(), 200);
     await assertAccessible(page);
+    await assertFits(page);
     await page.setViewportSize(NARROW);
     await page.emulateMedia({ colorScheme: "dark" });
     await assertAccessible(page, [
@@ -186,6 +187,12 @@ test("a long table scrolls with few rows in the document, and has pages without 
   await page.locator("#agent-table").evaluate((box) => box.scrollTo(0, box.scrollHeight));
   await sees(page.locator('[aria-rowindex="451"]'), crowdName(450));
   assert((await page.locator("tr").count()) < 60);
+  await page.setViewportSize(NARROW);
+  await eventually(async () => {
+    await page.locator("#agent-table").evaluate((box) => box.scrollTo(0, box.scrollHeight));
+    assert(await page.locator("#agent-table").evaluate((box) => box.scrollTop > 440 * 150));
+  });
+  await sees(page.locator('[aria-rowindex="451"]'), crowdName(450));
   await page.keyboard.press("Control+k");
   await page.keyboard.insertText("agent-0033");
   await sees(page.locator('[aria-rowindex="2"]'), crowdName(330));

@@ -85,6 +85,21 @@ export async function visit(page, path) {
   return response;
 }
 
+/** Fails if the page or one of its tables scrolls sideways on a laptop or a phone. */
+export async function assertFits(page) {
+  const before = page.viewportSize();
+  for (const width of [1280, 390]) {
+    await page.setViewportSize({ ...before, width });
+    const cutOff = await page
+      .locator("html, .scroll:visible")
+      .evaluateAll((boxes) =>
+        boxes.filter((box) => box.scrollWidth > box.clientWidth).map((box) => box.ariaLabel ?? "the page"),
+      );
+    assert.deepEqual(cutOff, [], `${page.url()} at ${width} px: ${cutOff}`);
+  }
+  await page.setViewportSize(before);
+}
+
 /** Runs axe-core with all WCAG 2.2 AA rules, or only with the given ones. */
 export async function assertAccessible(page, runOnly = RULES) {
   if (await page.evaluate(() => !window.axe)) await page.evaluate(axe.source);

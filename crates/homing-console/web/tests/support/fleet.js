@@ -46,7 +46,11 @@ export const MISTAKEN = POLICY.replace('["plans"]', '["plnas"]').replace(', "add
 const SIZES = { worker: 4, search: 2, notes: 1, db: 1 };
 const TOOLS = {
   search: ["find_papers=Searches titles and abstracts", "cite=Formats a citation as a <cite> element"],
-  notes: ["read_note=Returns a note", "add_note=Stores a note", "delete_all=Deletes every note"],
+  notes: [
+    `read_note=Returns a note${", and has a description as long as those of real servers".repeat(3)}`,
+    "add_note=Stores a note",
+    "delete_all=Deletes every note",
+  ],
 };
 const TOOL_SERVER = fileURLToPath(new URL("tool-server.js", import.meta.url));
 
