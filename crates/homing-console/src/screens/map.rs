@@ -56,7 +56,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
             (filters(visit, "name, tag, service or tool", outcomes(visit)))
             @if edges.is_empty() { (ui::empty(nothing, "")) } @else { (traffic::draw(&drawn, &context)) }
         }
-        (gaps(visit, &map))
+        (gaps(visit, &map, fleet.is_some()))
         @if !edges.is_empty() { (ui::card("Edges", table(visit, &edges, &why))) }
     };
     let total =
@@ -177,15 +177,16 @@ fn table(visit: &Visit, edges: &[Edge<'_>], why: &dyn Fn(&CallEdge) -> String) -
     }
 }
 
-/// Says which calls the map lacks.
-pub(super) fn gaps(visit: &Visit, map: &CallMap) -> Markup {
+/// Says which calls the map lacks. Without a fleet, it is a map of peers, and has no policy.
+pub(super) fn gaps(visit: &Visit, map: &CallMap, has_fleet: bool) -> Markup {
+    let title = if has_fleet { "Members without a summary" } else { "Peers without a summary" };
     html! {
         @if map.truncated { (ui::callout(Tone::Warn, "There are too many edges, so some are left out", html! {})) }
-        @if !map.missing.is_empty() { (ui::card("Members without a summary", missing(visit, &map.missing))) }
+        @if !map.missing.is_empty() { (ui::card(title, missing(visit, &map.missing, has_fleet))) }
     }
 }
 
-fn missing(visit: &Visit, missing: &[MissingSummary]) -> Markup {
+fn missing(visit: &Visit, missing: &[MissingSummary], has_fleet: bool) -> Markup {
     let mut by_reason = BTreeMap::<&str, Vec<String>>::new();
     for summary in missing {
         by_reason.entry(summary.reason.as_str()).or_default().push(label(&summary.agent));
@@ -196,21 +197,22 @@ fn missing(visit: &Visit, missing: &[MissingSummary]) -> Markup {
     html! {
         p { "Their calls are counted only if the other side reported them." }
         ul.prose { @for (reason, names) in &by_reason { li {
-            b { (cause(reason)) " (" (number(names.len())) "): " }
+            b { (cause(reason, has_fleet)) " (" (number(names.len())) "): " }
             (untrusted(&names[..names.len().min(NAMED_MAX)].join(", ")))
             @if names.len() > NAMED_MAX { ", …" }
         } } }
-        @if by_reason.contains_key("denied") {
+        @if has_fleet && by_reason.contains_key("denied") {
             p { "This rule in the " a href="/policy" { "policy" } " lets this agent ask them:" }
             pre { (format!("[[rule]]\nfrom = \"{}\"\nto = \"*\"\nservices = [\"console-calls\"]", visit.node_id())) }
         }
     }
 }
 
-fn cause(reason: &str) -> &'static str {
+fn cause(reason: &str, has_fleet: bool) -> &'static str {
     match reason {
         "offline" => "Offline",
-        "denied" => "Not allowed by the policy",
+        "denied" if has_fleet => "Not allowed by the policy",
+        "denied" => "Their grant does not include console-calls",
         "too_old" => "Running an older version",
         "not_asked" => "Not asked yet",
         _ => "No answer",

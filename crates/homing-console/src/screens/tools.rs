@@ -78,7 +78,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
             (card("Servers", server_table(visit, &servers, &offers, &search)))
         }
         (card("Offered", offer_table(visit, &offers)))
-        (map::gaps(visit, &calls))
+        (map::gaps(visit, &calls, fleet.is_some()))
     };
     Ok(Screen::new("Tools", &summary, body).source("homing mcp tools", "").source(&command, &path))
 }

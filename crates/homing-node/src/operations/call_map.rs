@@ -15,6 +15,10 @@ use homing_monitoring::call_map::{Member, Plan, permission};
 
 use crate::node::Node;
 
+/// The obstacle of a borrower, a lender, or a peer outside the map's fleet. It is in the plan so
+/// that its calls bear its name, but it owes no summary and no rule could make it give one.
+const OUTSIDER: &str = "outsider";
+
 impl Node {
     /// Gathers who calls whom, from the members of a fleet or else from the trusted peers.
     ///
@@ -33,20 +37,26 @@ impl Node {
             false => None,
         };
         let id = fleet.as_ref().map(|fleet| fleet.ledger.id());
-        self.shared.call_maps.map(id, window, query.quick == Some(true), self.map_plan(fleet)).await
+        let is_quick = query.quick == Some(true);
+        let mut map = self.shared.call_maps.map(id, window, is_quick, self.map_plan(fleet)).await?;
+        map.missing.retain(|missing| missing.reason != OUTSIDER);
+        Ok(map)
     }
 
     /// Lists the agents of a map. Those that would refuse are not dialled.
     async fn map_plan(&self, fleet: Option<FleetView>) -> Result<Plan, ApiError> {
         let (now, me) = (self.now(), self.node_id());
+        let has_fleet = fleet.is_some();
         let peers = self.query(move |agent| {
             let member = |peer: PeerView| {
                 let basis = agent.access(now, peer.node_id).outgoing(&permission()).basis;
                 let is_named =
                     matches!(basis, Basis::Grant(Scope::Only(all)) if all.contains(&permission()));
+                let is_share = peer.trust.ours.as_ref().is_some_and(|ours| ours.is_share());
+                let obstacle = if has_fleet || is_share { OUTSIDER } else { "denied" };
                 let name = peer.alias.or(peer.name).map(|name| name.to_string());
                 let agent = MapAgent { node_id: peer.node_id, name, tags: Vec::new() };
-                (peer.node_id, Member { agent, obstacle: (!is_named).then_some("denied") })
+                (peer.node_id, Member { agent, obstacle: (!is_named).then_some(obstacle) })
             };
             let peers = agent.peers(now).into_iter();
             peers.filter(|peer| peer.trust.relation == Relation::Pairwise).map(member).collect()
