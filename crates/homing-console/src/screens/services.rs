@@ -74,8 +74,9 @@ impl Offers {
         for service in &self.shared {
             let name = format!("{} on {} in {}", service.service, hosts(service), service.fleet);
             let reason = match (replicas_in(visit, service, State::Down), state(visit, service)) {
-                (0, State::Down) => "no replica can take a call".to_owned(),
+                (0, State::Down) => outage(visit, service),
                 (0, _) => continue,
+                _ if service.replicas.len() == 1 => "the target does not answer".to_owned(),
                 (n, _) => format!("the target does not answer at {}", count(n, "replica")),
             };
             faults.push((state(visit, service), name, reason));
@@ -130,6 +131,20 @@ fn hosts(service: &FleetService) -> String {
             only.name.clone().unwrap_or_else(|| only.node_id.fmt_short())
         }
         _ => tagged(&service.tags),
+    }
+}
+
+/// Says why a service is down although none of its targets is known to be.
+fn outage(visit: &Visit, service: &FleetService) -> String {
+    let [only] = &service.replicas[..] else {
+        return format!("none of its {} is available", count(service.replicas.len(), "machine"));
+    };
+    let name = only.name.clone().unwrap_or_else(|| only.node_id.fmt_short());
+    match State::of_replica(visit, only) {
+        State::FailedAttestation => format!("{name} failed attestation"),
+        State::Paused => format!("calls to {name} keep failing"),
+        State::Draining => format!("{name} takes no new calls"),
+        _ => format!("{name} is offline"),
     }
 }
 

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { assertAccessible, NARROW, press, rowOf, sees, visit } from "./support/browser.js";
+import { assertAccessible, assertFits, NARROW, press, rowOf, sees, visit } from "./support/browser.js";
 import { browser, cleanUpAfterTests, mesh } from "./support/fixture.js";
 import { buildFleet, MISTAKEN, POLICY } from "./support/fleet.js";
 import { eventually } from "./support/mesh.js";
@@ -79,6 +79,15 @@ test("these screens are accessible, and a phone shows both sides of the map", as
   }
 });
 
+test("no table of a fleet is cut off on a laptop or a phone", async () => {
+  const page = await browser.sharedPage(planner);
+  const paths = ["/", "/agents", "/services", "/tools", "/calls", "/map", "/policy", "/audit"];
+  for (const path of [...paths, "/fleet/history"]) {
+    await visit(page, path);
+    await assertFits(page);
+  }
+});
+
 test("a preview names an unknown service and the callers that it cuts off", async () => {
   const page = await open("/policy/edit");
   await page.getByLabel("Policy as TOML").fill(MISTAKEN);
@@ -106,4 +115,5 @@ test("tools that the admin may not call are known from the calls of others", asy
 test("the only server of a tag is down although others have its name", async () => {
   await members["notes-1"].stop();
   await sees(rowOf(await open("/"), "Failures", "mcp on tag:notes"), /^Down$/);
+  await sees(rowOf(await open("/"), "Failures", "mcp on tag:notes"), "notes-1 is offline");
 });
