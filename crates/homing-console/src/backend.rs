@@ -98,7 +98,7 @@ impl Backend {
 }
 
 /// Returns whether an operation is beyond `console` and `console-admin`. Neither scope covers who
-/// called what, a server's output, tokens, or any signature for a fleet other than a removal.
+/// called what, a server's output, tokens, shares, or signing for a fleet except a removal.
 fn is_local_only(method: &str, path: &str) -> bool {
     let signing = [
         op::FLEET_ASSIGN,
@@ -109,7 +109,7 @@ fn is_local_only(method: &str, path: &str) -> bool {
         op::FLEET_PREVIEW,
         op::FLEET_REVOKE,
     ];
-    [op::CALLS, op::EXPLAIN, op::SERVICE_OUTPUT, op::TOOLS]
+    [op::CALLS, op::EXPLAIN, op::SERVICE_OUTPUT, op::SHARES, op::TOOLS]
         .iter()
         .any(|prefix| path.starts_with(prefix))
         || (method == "POST" && signing.contains(&path))
@@ -117,7 +117,7 @@ fn is_local_only(method: &str, path: &str) -> bool {
 
 pub(crate) fn local_only() -> ApiError {
     ApiError::new(Code::PermissionDenied, "this is not available from another agent")
-        .why("calls, tools, output, tokens and signing need a console opened on the agent's own machine")
+        .why("calls, tools, output, tokens, shares and signing need a console opened on the agent's own machine")
         .hint("on that machine: homing console")
 }
 
@@ -143,5 +143,6 @@ mod tests {
         for path in [op::FLEET_ASSIGN, op::FLEET_INVITE, op::FLEET_POLICY_SET, op::EXPLAIN] {
             assert!(is_local_only("POST", path), "{path}");
         }
+        assert!(is_local_only("POST", op::SHARE) && is_local_only("POST", op::SHARE_END));
     }
 }

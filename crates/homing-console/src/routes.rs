@@ -45,6 +45,7 @@ const READS: &[&str] = &[
     op::REFERENCES,
     op::REFERENCE_EXPORT,
     op::REFERENCE_HISTORY,
+    op::SHARES,
     op::STATUS,
     op::TRUST,
 ];

@@ -3,6 +3,7 @@
 mod absent;
 mod assignment;
 mod fleet;
+mod shares;
 
 use homing_api::documents::{Opening, Pending, PendingRequest, TrustChange, TrustList};
 use homing_api::trust::TrustFacts;
@@ -33,6 +34,8 @@ pub(crate) async fn perform(backend: &Backend, path: &str, form: &Fields) -> Not
         "/fleet/away" => absent::remove(backend, form).await,
         "/fleet/revoke" => fleet::revoke(backend, form).await,
         "/fleet/remove" | "/remove" => fleet::remove(backend, form).await,
+        "/share" => shares::lend(backend, form).await,
+        "/share/end" => shares::end(backend, form).await,
         _ => change(backend, path, form).await.map(|notice| vec![Ok(notice)]),
     };
     results.unwrap_or_else(|error| vec![Err(error)])

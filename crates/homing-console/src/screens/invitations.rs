@@ -38,8 +38,7 @@ pub(super) async fn render(visit: &Visit, roster: Option<&Roster>, switcher: Mar
 }
 
 pub(super) fn first_steps() -> Markup {
-    let text =
-        "Lend a service to another owner with homing share, or invite your own agents to a fleet:";
+    let text = "Lend a service to another owner under Services, or invite your agents to a fleet:";
     ui::empty(text, "homing fleet create NAME")
 }
 

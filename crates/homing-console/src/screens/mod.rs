@@ -28,6 +28,7 @@ mod requests;
 mod rosters;
 mod services;
 mod settings;
+mod shares;
 mod tools;
 
 use homing_api::{ApiError, Code};

@@ -10,6 +10,7 @@ use homing_api::{ApiError, Code, operations as op};
 use homing_base::Service;
 use maud::{Markup, html};
 
+use super::shares;
 use crate::limits::PAGE_ROWS;
 use crate::ui::format::{NONE, share, tagged, untrusted};
 use crate::ui::peers::{Pill, pills};
@@ -35,13 +36,20 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
     let states = offers.states(visit);
     let [down, degraded] = [State::Down, State::Degraded]
         .map(|wanted| states.iter().filter(|state| **state == wanted).count());
+    let is_local = visit.session.backend.is_local();
+    let exposed: Vec<&Service> = offers.own.iter().map(|(name, _)| name).collect();
+    let lent = if is_local { shares::render(visit, &exposed).await } else { Markup::default() };
     let body = html! {
         @if let Some(error) = &offers.error { (card("In fleets", ui::problem(error))) }
         @if !offers.shared.is_empty() { (card("In fleets", shared(visit, &offers.shared))) }
         (card(&format!("On {}", visit.label()), own(visit, &offers.own)))
+        (lent)
     };
     let summary = format!("{}: {down} down, {degraded} degraded.", count(states.len(), "service"));
-    let screen = Screen::new("Services", &summary, body).source("homing expose list", "");
+    let mut screen = Screen::new("Services", &summary, body).source("homing expose list", "");
+    if is_local {
+        screen = screen.source("homing share list", op::SHARES);
+    }
     if offers.shared.is_empty() {
         return Ok(screen);
     }
