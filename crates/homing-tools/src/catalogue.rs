@@ -54,7 +54,7 @@ impl Catalogue {
             }
             let peer = self.select(&mut hosts, query, demand, is_complete).await?;
             is_complete |= peer.as_ref().is_some_and(|it| !matches!(it, Peer::Tag(_)));
-            let (offers, has_all) = self.ask_all(&client, &hosts, demand).await;
+            let (offers, has_all) = self.ask_all(&client, &hosts, demand, query.offers).await;
             is_complete &= has_all && !hosts.iter().any(|host| host.has_more);
             // A denial is an answer: there is no tool for this agent.
             let mut failures = offers.iter().filter_map(|offer| offer.error.as_ref());
@@ -207,6 +207,7 @@ impl Catalogue {
         client: &'a Sessions,
         hosts: &'a [Host],
         demand: Demand,
+        takes_trial: bool,
     ) -> (Vec<Offer<'a>>, bool) {
         let mut all = Vec::new();
         // An agent may be in several fleets.
@@ -221,7 +222,7 @@ impl Catalogue {
         all.sort_by_key(|(host, service)| !host.runs(service));
         let mut asking = Vec::new();
         for (host, service) in all.iter().copied().take(SERVERS_MAX) {
-            asking.push(self.lists.read(Inquiry { client, host, service, demand }));
+            asking.push(self.lists.read(Inquiry { client, host, service, demand, takes_trial }));
         }
         (join_all(asking).await, all.len() <= SERVERS_MAX)
     }

@@ -54,6 +54,8 @@ pub(crate) struct Inquiry<'a> {
     pub(crate) host: &'a Host,
     pub(crate) service: &'a Service,
     pub(crate) demand: Demand,
+    /// Whether the list from the host's trial may stand in. A search waits for the server instead.
+    pub(crate) takes_trial: bool,
 }
 
 impl Lists {
@@ -83,7 +85,7 @@ impl Lists {
         let key = (host.about.node_id, service.clone());
         let ask_host = async {
             sleep(TRIED_LIST_DELAY).await;
-            if last_good().is_none() {
+            if inquiry.takes_trial && last_good().is_none() {
                 let (dialer, (id, service)) = (self.calls.dialer.clone(), key.clone());
                 let load = async move { trial::fetch(&dialer, id, &service).await.map(Arc::new) };
                 self.tried.read(key.clone(), host.version, inquiry.demand, |_| load.boxed()).await;
@@ -97,12 +99,13 @@ impl Lists {
         };
         let is_withdrawn = error.code.denies_access() || error.code == Code::NoSuchService;
         let tried = || Arc::unwrap_or_clone(self.tried.last_good(&key..=&key, host.version)?);
-        let listing = last_good().or_else(|| tried().filter(|_| error.code == Code::Timeout));
+        let listing = last_good()
+            .or_else(|| tried().filter(|_| inquiry.takes_trial && error.code == Code::Timeout));
         Offer { host, service, listing: listing.filter(|_| !is_withdrawn), error: Some(error) }
     }
 
     async fn current(&self, inquiry: &Inquiry<'_>) -> Loaded<Listing> {
-        let Inquiry { client, host, service, demand } = *inquiry;
+        let Inquiry { client, host, service, demand, .. } = *inquiry;
         let peer = &host.about.peer;
         if host.is_offline {
             return Err(ApiError::new(Code::PeerOffline, format!("{peer} is offline"))
@@ -141,7 +144,7 @@ impl Lists {
     }
 
     async fn of_new_session(&self, inquiry: &Inquiry<'_>) -> Loaded<Listing> {
-        let Inquiry { client, host, service, demand } = *inquiry;
+        let Inquiry { client, host, service, demand, .. } = *inquiry;
         // The news that it is back may not have arrived yet.
         if !host.runs(service) && !demand.refresh {
             let message = format!("the program behind {} is down", inquiry.server());

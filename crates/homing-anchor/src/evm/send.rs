@@ -3,6 +3,8 @@
 //! The journal has every transaction that may have been sent, but only the node knows which it has
 //! accepted. A fee therefore builds on what the node reports, and otherwise on the market alone.
 
+use std::time::Duration;
+
 use alloy_consensus::TxEip1559;
 use alloy_primitives::{B256, Bytes, TxKind, U256};
 
@@ -58,24 +60,28 @@ impl EvmAnchor {
             round.has_more = false;
             return Ok(());
         };
-        let sent = self.sign(journal, subject, nonce, price, before, now_ms).await?;
-        match sent.subject {
-            Subject::Point(point) if self.origin_of(point) != self.chain.origin => {}
-            Subject::Point(_) => journal.start_interval(true, now_ms)?,
-            // A pause after each batch would let a busy publisher outrun the chain for good.
-            Subject::Updates { last, .. } if last + 1 < journal.updates_wanted()? => {}
-            Subject::Updates { .. } => journal.start_interval(false, now_ms)?,
-        }
-        round.sent += 1;
-        match (self.broadcast(journal, &sent).await, sent.subject) {
-            (Err(error), Subject::Updates { first, last })
-                if last > first && is_oversized(&error) =>
-            {
-                (self.batch, round.again) = ((last - first).div_ceil(2), std::time::Duration::ZERO);
-                Ok(())
+        let error = match self.sign(journal, subject, nonce, price, before, now_ms).await {
+            Ok(sent) => {
+                round.sent += 1;
+                let Err(error) = self.broadcast(journal, &sent).await else { return Ok(()) };
+                if let Subject::Updates { first, last } = sent.subject
+                    && last > first
+                    && is_oversized(&error)
+                {
+                    (self.batch, round.again) = ((last - first).div_ceil(2), Duration::ZERO);
+                    return Ok(());
+                }
+                error
             }
-            (result, _) => result,
+            Err(error) => error,
+        };
+        // Another process or agent may have been faster, which fails the estimate or the transaction.
+        let is_refusal = matches!(error, AnchorError::Refused { .. });
+        if is_refusal && self.chain.nonce("pending").await? > nonce {
+            round.held = self.foreign_since_ms.map(|_| DeferralReason::ForeignTransaction);
+            return Ok(());
         }
+        Err(error)
     }
 
     /// Returns the fees of the version that the node has, and whether that is the latest one.
@@ -92,20 +98,19 @@ impl EvmAnchor {
         Ok(None)
     }
 
-    /// Gives a transaction to the node. It is no error if another process was faster.
+    /// Gives a transaction to the node, and begins the pause after it.
     async fn broadcast(
         &self,
         journal: &mut Journal,
         sent: &SentTransaction,
     ) -> Result<(), AnchorError> {
-        match self.chain.send(&sent.raw).await {
-            Err(error @ AnchorError::Refused { .. }) => {
-                if !matches!(self.accepted(Some(sent)).await?, Some((_, true))) {
-                    let is_overtaken = self.chain.nonce("latest").await? > sent.nonce;
-                    return if is_overtaken { Ok(()) } else { Err(error) };
-                }
-            }
-            result => result?,
+        self.chain.send(&sent.raw).await?;
+        match sent.subject {
+            Subject::Point(point) if self.origin_of(point) != self.chain.origin => {}
+            Subject::Point(_) => journal.start_interval(true, sent.sent_ms)?,
+            // A pause after each batch would let a busy publisher outrun the chain for good.
+            Subject::Updates { last, .. } if last + 1 < journal.updates_wanted()? => {}
+            Subject::Updates { .. } => journal.start_interval(false, sent.sent_ms)?,
         }
         Ok(journal.accept(sent.subject)?)
     }
@@ -232,6 +237,6 @@ fn is_oversized(error: &AnchorError) -> bool {
     ["oversized", "size limit", "too large"].iter().any(|it| reason.to_lowercase().contains(it))
 }
 
-fn millis(duration: std::time::Duration) -> u64 {
+fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

@@ -27,7 +27,7 @@ use super::log::{
 const FLUSH_POLL_MIN: Duration = Duration::from_millis(200);
 const FLUSH_POLL_MAX: Duration = Duration::from_secs(30);
 /// How long a flush waits for a block, because another transaction has to follow.
-const BLOCK_WAIT_MAX: Duration = Duration::from_secs(30);
+const BLOCK_WAIT_MAX: Duration = Duration::from_secs(15);
 /// How long a version that was lost for good is reported.
 const GAP_SHOWN: Duration = Duration::from_secs(7 * 86_400);
 /// The updates that are read from a journal at once.

@@ -237,6 +237,9 @@ fn update_mode_anchors_without_a_daemon() {
         let verified = owner.json(&["verify", &proof]);
         assert_eq!(verified["anchors"][0]["type"], "evm", "{verified}");
     }
+    let moves = owner.json(&["audit", "log", "--kind", "record"]);
+    let proof = prove(&owner, moves["entries"][0]["index"].as_u64().unwrap(), "move.json");
+    assert_eq!(owner.json(&["verify", &proof])["anchors"][0]["type"], "evm");
 }
 
 /// Starts an agent that anchors each update, and has begun an interval that outlasts the test.
@@ -254,8 +257,10 @@ fn pausing_publisher(chain: &Anvil, relay: &str, backlog: usize) -> Home {
     owner
 }
 
+/// Counts the events of updates, which have their number as a fourth topic.
 fn events(chain: &Anvil) -> usize {
-    chain.ask("eth_getLogs", json!([{"fromBlock": "0x0"}])).as_array().unwrap().len()
+    let all = chain.ask("eth_getLogs", json!([{"fromBlock": "0x0"}]));
+    all.as_array().unwrap().iter().filter(|event| event["topics"][3].is_string()).count()
 }
 
 #[test]
@@ -392,7 +397,8 @@ fn a_successor_sends_what_a_crash_left_and_an_outsider_notices_what_a_file_lacks
     // The host dies with one transaction pending, and one update unsent.
     chain.ask("evm_setAutomine", json!([false]));
     mover.publish(2);
-    assert_eq!(mover.host.json(&["audit", "anchor", "now"])["sent"], 2);
+    mover.host.json(&["audit", "anchor", "now"]);
+    assert_eq!(chain.ask("txpool_status", json!([]))["pending"], "0x1");
     mover.publish(3);
     let before_the_move = mover.export("old.json");
     mover.crash();

@@ -34,6 +34,10 @@ DIFFERENCES = {
     "entry server-stateless/sep-2575-server-sends-tools-list-changed-on-subscription": (
         "it announces only real changes, and the suite adds the same tool for a third time"
     ),
+    "entry server-stateless/sep-2575-missing-capability-http-400": "it begins its stream at once",
+} | {
+    f"entry http-custom-header-server-validation/sep-2243-server-{check}": "it writes those headers"
+    for check in ("reject-invalid-param-chars", "reject-param-mismatch", "validate-param-match")
 }
 
 assert [name for _, name in socket.if_nameindex()] == ["lo"], "the suite must have no route out"
