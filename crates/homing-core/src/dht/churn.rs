@@ -3,7 +3,8 @@
 //! The session estimate is the maximum likelihood for censored exponential lifetimes, `λ = (1 + D)
 //! / (3600 s + E)`, with D dead contacts and E observed contact-seconds, both halved every 30 min.
 //! The median of this and each living sibling's latest report lowers it, so one liar has no effect.
-//! It does not raise it: under fast churn most siblings are too young to have seen a death.
+//! It does not raise it: under fast churn most siblings are too young to have seen a death. Nor does
+//! a median of an hour or more count, because that is what young nodes report in a calm network.
 //!
 //! The i-th closest of N random IDs is expected at i/N of the ID space. Each lookup and the leafset
 //! provide a size sample, and the median is used.
@@ -70,14 +71,15 @@ impl Estimates {
         Duration::from_secs_f64(mean).clamp(SESSION_MIN, SESSION_MAX)
     }
 
-    /// Returns the local estimate, or the median of all if that is shorter.
+    /// Returns the local estimate, or the median of all if that is shorter and rests on deaths.
     #[must_use]
     pub fn session(&self) -> Duration {
         let own = u32::try_from(self.own_session().as_secs()).unwrap_or(u32::MAX);
         let mut all: Vec<u32> = self.heard_s.iter().map(|(_, session_s)| *session_s).collect();
         all.push(own);
         all.sort_unstable();
-        Duration::from_secs(u64::from(all[all.len() / 2].min(own))).clamp(SESSION_MIN, SESSION_MAX)
+        let median = Some(all[all.len() / 2]).filter(|median| f64::from(*median) < PRIOR_S);
+        Duration::from_secs(u64::from(median.unwrap_or(own).min(own))).clamp(SESSION_MIN, SESSION_MAX)
     }
 
     /// Adds a size sample: the `rank`-th closest node to a key is `share` of the ID space away.

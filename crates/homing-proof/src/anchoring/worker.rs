@@ -185,6 +185,10 @@ impl Worker {
         let (now, recall) = (self.clock.now(), self.recall.borrow().clone());
         lineage.hold_until(if recall == Recall::Complete { Wall(0) } else { self.hold_until })?;
         lineage.feed(now.wall)?;
+        // A first update must not wait for the interval of a checkpoint that is queued before it.
+        if self.unrecorded.0 == 0 && lineage.unrecorded(false)? > 0 {
+            self.schedule = Schedule::new(now.mono);
+        }
         self.schedule.on_backlog(now.mono, lineage.queued()?, self.config.interval);
         if self.schedule.due <= now.mono {
             let round = match lineage.round(now.wall).await {
