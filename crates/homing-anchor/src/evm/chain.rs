@@ -11,6 +11,11 @@ use super::rpc::Rpc;
 use crate::AnchorError;
 use crate::limits::{CLOCK_MARGIN, LAG_BLOCKS_MAX, SINGLE_RECEIPTS_MAX};
 
+/// What nodes answer to a transaction that they have already.
+const KNOWN: [&str; 3] = ["already known", "known transaction", "already imported"];
+/// What they answer if they have one with its nonce, which may be the same.
+pub(crate) const NONCE_TAKEN: [&str; 2] = ["nonce too low", "replacement transaction underpriced"];
+
 /// A chain node plus the contract, account and log to query.
 #[derive(Clone, Debug)]
 pub(crate) struct Chain {
@@ -87,9 +92,12 @@ impl Chain {
         Err(AnchorError::Setting(text))
     }
 
-    /// Fetches a block by hexadecimal number, `latest` or `finalized`.
+    /// Fetches a block by hexadecimal number, `latest` or `finalized`. A pruned one is `None`.
     pub(crate) async fn block(&self, tag: &str) -> Result<Option<Head>, AnchorError> {
-        self.rpc.call("eth_getBlockByNumber", json!([tag, false])).await
+        match self.rpc.call("eth_getBlockByNumber", json!([tag, false])).await {
+            Err(error) if says(&error, &["pruned"]) => Ok(None),
+            block => block,
+        }
     }
 
     pub(crate) async fn head(&self) -> Result<Head, AnchorError> {
@@ -119,16 +127,12 @@ impl Chain {
     ) -> Result<u64, AnchorError> {
         let ahead = now_ms.saturating_sub(head.time_ms()) + CLOCK_MARGIN.as_millis() as u64;
         let begun_ms = begun_ms.saturating_sub(ahead);
-        let time_of = async |number: u64| match self.block(&tag(number)).await {
-            Err(AnchorError::Refused { .. }) => Ok(None),
-            block => block.map(|block| block.map(|it| it.time_ms())),
-        };
         // The log began after `low`, which the node may lack, and before `high`.
         let (mut low, mut high, mut has_low) = (0, head.number.to::<u64>(), true);
         let mut step = LAG_BLOCKS_MAX;
         while high - low > if has_low { LAG_BLOCKS_MAX } else { 1 } {
             let probe = high.saturating_sub(step).max(low.midpoint(high));
-            match time_of(probe).await? {
+            match self.block(&tag(probe)).await?.map(|block| block.time_ms()) {
                 Some(time) if time >= begun_ms => (high, step) = (probe, step.saturating_mul(2)),
                 time => (low, has_low) = (probe, time.is_some()),
             }
@@ -302,11 +306,16 @@ impl Chain {
     pub(crate) async fn send(&self, raw: &[u8]) -> Result<(), AnchorError> {
         let raw = Bytes::copy_from_slice(raw);
         match self.paid_call::<B256>("eth_sendRawTransaction", json!([raw])).await {
-            // That is geth's answer to a repeated request.
-            Err(AnchorError::Refused { reason, .. }) if reason.contains("already known") => Ok(()),
+            Err(error) if says(&error, &KNOWN) => Ok(()),
             result => result.map(drop),
         }
     }
+}
+
+/// Returns whether a node has refused a request with any of these words. Its codes do not tell why.
+pub(crate) fn says(error: &AnchorError, words: &[&str]) -> bool {
+    let AnchorError::Refused { reason, .. } = error else { return false };
+    words.iter().any(|it| reason.to_lowercase().contains(it))
 }
 
 /// Formats a block number for JSON-RPC.

@@ -7,7 +7,7 @@ use alloy_primitives::{Address, B256, TxKind, U64, U256};
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
-use super::chain::Chain;
+use super::chain::{Chain, NONCE_TAKEN, says};
 use super::rpc::{Caller, Rpc};
 use super::{Account, contract};
 use crate::AnchorError;
@@ -66,6 +66,7 @@ pub async fn deploy(
     // After any other error, and after a repeated request, the node may have it all the same.
     if let Err(error @ (AnchorError::Refused { .. } | AnchorError::Unfunded { .. })) =
         chain.send(&raw).await
+        && !says(&error, &NONCE_TAKEN)
         && matches!(chain.fees_of(hash).await, Ok(None))
     {
         return Err(error);

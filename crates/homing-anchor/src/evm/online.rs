@@ -7,7 +7,7 @@ use super::chain::{Chain, Head, tag};
 use super::contract;
 use super::rpc::{Caller, Rpc};
 use crate::limits::{LOG_CALLS_PER_ROUND_MAX, RECORDS_MAX};
-use crate::{AnchorError, ChainRecord, EvidenceError, VerifiedAnchor};
+use crate::{AnchorError, ChainRecord, EvidenceError, Subject, VerifiedAnchor};
 
 /// The status of an anchor's block, according to one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,6 +103,36 @@ impl Search {
     /// [`AnchorError`].
     pub async fn block_before(&self, begun_ms: u64, latest_ms: u64) -> Result<u64, AnchorError> {
         self.chain.block_before(begun_ms, latest_ms, &self.head).await
+    }
+
+    /// Returns whether `records` have the latest checkpoint that the contract stores for `origin`.
+    /// A node that is behind leaves events out without an error, but cannot answer for the head.
+    ///
+    /// # Errors
+    /// [`AnchorError`].
+    pub async fn has_latest(
+        &self,
+        records: &[ChainRecord],
+        account: [u8; 20],
+        origin: [u8; 32],
+    ) -> Result<bool, AnchorError> {
+        let chain = Chain { owner: account.into(), ..self.chain.clone() };
+        let size = match chain.tip(origin.into(), self.head.number.to()).await {
+            // The search took so long that this state is gone, and no node is behind it any more.
+            Err(AnchorError::Refused { .. }) => return Ok(true),
+            tip => tip?.0,
+        };
+        let mut own = records.iter().filter(|it| (it.account, it.origin) == (account, origin));
+        Ok(size == 0
+            || own.any(|it| matches!(it.subject, Subject::Point(point) if point.size == size)))
+    }
+
+    /// Returns the error for a node whose events stay incomplete.
+    #[must_use]
+    pub fn lacks_events(&self) -> AnchorError {
+        let why = "an anchor that the contract reports is missing; the node is behind, or has \
+                   pruned it, or the search began after it";
+        self.chain.rpc.away("eth_getLogs", why)
     }
 
     /// Returns the time of a block in Unix milliseconds, if the node has it.

@@ -18,18 +18,21 @@ use crate::limits::{COMMAND_PATIENCE, ROUND_PATIENCE, RPC_ANSWER_BYTES_MAX};
 use crate::{AnchorError, http};
 
 const PAUSES: Backoff = Backoff::from_millis(250, 8_000);
-/// What nodes and providers say under any status while they are busy, starting or behind. Their
+/// What nodes and providers say under any status while they are busy or starting. Their
 /// codes do not tell: Infura has one for a rate limit and for a range with too many events.
 const PASSING: [&str; 8] = [
     "rate limit",
     "too many requests",
     "per second",
+    "credits limited",
     "try again",
     "temporarily",
     "internal error",
     "indexing is in progress",
-    "header not found",
 ];
+const TIMEOUTS: [&str; 2] = ["timed out", "timeout"];
+/// What one of them says to a block that another has reported.
+const BEHIND: [&str; 3] = ["header not found", "beyond current head", "block is out of range"];
 
 #[derive(Clone, Debug)]
 pub(crate) struct Rpc {
@@ -116,12 +119,14 @@ impl Rpc {
             _ => format!("HTTP {status}"),
         };
         let (text, least) = (message.to_lowercase(), Some(retry_after.unwrap_or_default()));
-        // "Try again with a smaller range" is a refusal.
+        let has = |words: &[&str]| words.iter().any(|it| text.contains(it));
+        // "Try again with a smaller range" is a refusal, and so is a search that takes too long.
+        let is_too_much = has(&["range"]) || (method == "eth_getLogs" && has(&TIMEOUTS));
+        let is_passing = has(&BEHIND)
+            || (!is_too_much && (status.is_server_error() || has(&PASSING) || has(&TIMEOUTS)));
         Err(if status == StatusCode::TOO_MANY_REQUESTS {
             Failure(self.away(method, &format!("rate limit or quota exceeded: {message}")), least)
-        } else if !text.contains("range")
-            && (status.is_server_error() || PASSING.iter().any(|words| text.contains(words)))
-        {
+        } else if is_passing {
             Failure(self.away(method, &message), least)
         } else {
             let reason = http::brief(&format!("{method}: {message}"));

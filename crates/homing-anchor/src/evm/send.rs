@@ -1,19 +1,22 @@
 //! Prices, signs and resends transactions.
 //!
-//! The journal has every transaction that may have been sent, but only the node knows which it has
-//! accepted. A fee therefore builds on what the node reports, and otherwise on the market alone.
+//! The journal has every transaction that may have been sent, also those that no node took. A fee
+//! builds only on one that a node shows or has taken, and otherwise on the market alone.
 
 use std::time::Duration;
 
 use alloy_consensus::TxEip1559;
 use alloy_primitives::{B256, Bytes, TxKind, U256};
 
-use super::chain::{Head, Price};
+use super::chain::{Head, NONCE_TAKEN, Price, says};
 use super::choice::Choice;
 use super::{EvmAnchor, contract};
 use crate::journal::{SentTransaction, Subject};
 use crate::limits::FEE_FACTOR_MAX;
 use crate::{AnchorError, DeferralReason, Journal, Round};
+
+/// Geth's "oversized data", and what other nodes and proxies say for it.
+const OVERSIZED: [&str; 3] = ["oversized", "size limit", "too large"];
 
 impl EvmAnchor {
     /// Sends the next anchor with `nonce`, unless it is pending, not due or too expensive.
@@ -41,13 +44,14 @@ impl EvmAnchor {
         };
         let late = millis(self.config.replace_after);
         let is_late = |since: u64| now_ms.saturating_sub(since) >= late;
-        let accepted = self.accepted(before.as_ref()).await?;
-        if let Some((sent, (_, true))) = before.as_ref().zip(accepted) {
-            journal.accept(sent.subject)?;
-            if sent.covers(subject) && !is_late(sent.sent_ms) {
-                return Ok(());
-            }
-        }
+        let shown = self.shown(before.as_ref()).await?;
+        // The sequencer of a rollup shows no pending transaction, and any node may have dropped one.
+        let taken = journal.taken(nonce)?.map(|(fee, priority)| Price { fee, priority });
+        let accepted = shown.or(taken.filter(|_| before.is_some()));
+        let latest = before
+            .clone()
+            .filter(|it| accepted == Some(Price { fee: it.fee, priority: it.priority }));
+        let is_kept = latest.as_ref().is_some_and(|it| it.covers(subject) && !is_late(it.sent_ms));
         if accepted.is_none() && self.chain.nonce("pending").await? > nonce {
             if !is_late(*self.foreign_since_ms.get_or_insert(now_ms)) {
                 round.held = Some(DeferralReason::ForeignTransaction);
@@ -56,17 +60,23 @@ impl EvmAnchor {
         } else {
             self.foreign_since_ms = None;
         }
-        let Some(price) = self.price(head, accepted.map(|it| it.0), round).await? else {
-            round.has_more = false;
-            return Ok(());
+        let price = if is_kept { None } else { self.price(head, accepted, round).await? };
+        let signed = match (price, latest) {
+            (Some(price), _) => self.sign(journal, subject, nonce, price, before, now_ms).await,
+            (None, Some(latest)) if shown.is_none() => Ok(latest),
+            (None, Some(latest)) => return Ok(journal.accept(&latest)?),
+            (None, None) => {
+                round.has_more = false;
+                return Ok(());
+            }
         };
-        let error = match self.sign(journal, subject, nonce, price, before, now_ms).await {
+        let error = match signed {
             Ok(sent) => {
                 round.sent += 1;
                 let Err(error) = self.broadcast(journal, &sent).await else { return Ok(()) };
                 if let Subject::Updates { first, last } = sent.subject
                     && last > first
-                    && is_oversized(&error)
+                    && says(&error, &OVERSIZED)
                 {
                     (self.batch, round.again) = ((last - first).div_ceil(2), Duration::ZERO);
                     return Ok(());
@@ -77,22 +87,19 @@ impl EvmAnchor {
         };
         // Another process or agent may have been faster, which fails the estimate or the transaction.
         let is_refusal = matches!(error, AnchorError::Refused { .. });
-        if is_refusal && self.chain.nonce("pending").await? > nonce {
-            round.held = self.foreign_since_ms.map(|_| DeferralReason::ForeignTransaction);
+        if says(&error, &NONCE_TAKEN) || (is_refusal && self.chain.nonce("pending").await? > nonce)
+        {
+            round.held = accepted.is_none().then_some(DeferralReason::ForeignTransaction);
             return Ok(());
         }
         Err(error)
     }
 
-    /// Returns the fees of the version that the node has, and whether that is the latest one.
-    async fn accepted(
-        &self,
-        sent: Option<&SentTransaction>,
-    ) -> Result<Option<(Price, bool)>, AnchorError> {
-        let hashes = sent.map_or(&[][..], |sent| &sent.hashes);
-        for (age, hash) in hashes.iter().rev().enumerate() {
+    /// Returns the fees of the latest version that the node shows.
+    async fn shown(&self, sent: Option<&SentTransaction>) -> Result<Option<Price>, AnchorError> {
+        for hash in sent.map_or(&[][..], |sent| &sent.hashes).iter().rev() {
             if let Some(price) = self.chain.fees_of(B256::from(*hash)).await? {
-                return Ok(Some((price, age == 0)));
+                return Ok(Some(price));
             }
         }
         Ok(None)
@@ -112,7 +119,7 @@ impl EvmAnchor {
             Subject::Updates { last, .. } if last + 1 < journal.updates_wanted()? => {}
             Subject::Updates { .. } => journal.start_interval(false, sent.sent_ms)?,
         }
-        Ok(journal.accept(sent.subject)?)
+        Ok(journal.accept(sent)?)
     }
 
     /// Returns the current fees, raised over the `accepted` ones, or `None` if that is too much.
@@ -229,12 +236,6 @@ impl SentTransaction {
             (mine, wanted) => mine == wanted,
         }
     }
-}
-
-/// Reads geth's "oversized data", and what other nodes and proxies say for it.
-fn is_oversized(error: &AnchorError) -> bool {
-    let AnchorError::Refused { reason, .. } = error else { return false };
-    ["oversized", "size limit", "too large"].iter().any(|it| reason.to_lowercase().contains(it))
 }
 
 fn millis(duration: Duration) -> u64 {

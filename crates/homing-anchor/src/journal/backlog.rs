@@ -7,6 +7,9 @@ use crate::{Point, Update};
 
 /// Journal key: a chain node has accepted transactions for this many updates.
 const ACCEPTED: &str = "accepted";
+/// Journal keys: one more than the nonce of the last transaction that a node took, and its two fees.
+#[cfg(feature = "evm")]
+const TAKEN: [&str; 3] = ["taken", "taken_fee", "taken_priority"];
 /// Journal key: the time until which earlier logs are awaited, in Unix milliseconds.
 const HELD_UNTIL: &str = "held_until_ms";
 
@@ -43,13 +46,25 @@ impl Journal {
         Ok(self.updates_wanted()?.saturating_sub(sent))
     }
 
-    /// Notes that a chain node has the transaction for `subject`.
+    /// Notes that a chain node has taken a transaction.
     #[cfg(feature = "evm")]
-    pub(crate) fn accept(&mut self, subject: super::Subject) -> Result<(), JournalError> {
-        match subject {
+    pub(crate) fn accept(&mut self, sent: &super::SentTransaction) -> Result<(), JournalError> {
+        let [fee, priority] =
+            [sent.fee, sent.priority].map(|it| u64::try_from(it).unwrap_or(u64::MAX));
+        self.set_number(TAKEN[1], fee)?;
+        self.set_number(TAKEN[2], priority)?;
+        self.set_number(TAKEN[0], sent.nonce + 1)?;
+        match sent.subject {
             super::Subject::Updates { last, .. } => self.set_number(ACCEPTED, last + 1),
             super::Subject::Point(_) => Ok(()),
         }
+    }
+
+    /// Returns the maximum and the priority fee of the last transaction with `nonce` that a node took.
+    #[cfg(feature = "evm")]
+    pub(crate) fn taken(&self, nonce: u64) -> Result<Option<(u128, u128)>, JournalError> {
+        let fees = (self.number(TAKEN[1])?.into(), self.number(TAKEN[2])?.into());
+        Ok((self.number(TAKEN[0])? == nonce + 1).then_some(fees))
     }
 
     /// Tells everyone who uses this journal until when to wait for the logs of earlier hosts.

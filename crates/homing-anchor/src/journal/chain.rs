@@ -59,7 +59,7 @@ impl Journal {
             let sql = format!(
                 "DELETE FROM flights;
                  DELETE FROM marks WHERE final = 0;
-                 DELETE FROM meta WHERE key IN ('read', 'accounted', 'rescan', 'start', 'listed');
+                 DELETE FROM meta WHERE key IN ('read', 'accounted', 'rescan', 'start', 'listed', 'taken');
                  INSERT OR REPLACE INTO meta SELECT '{ARCHIVED}', coalesce(max(id), 0) FROM marks;"
             );
             transaction.execute_batch(&sql).map_err(failed)?;

@@ -57,7 +57,9 @@ async fn anchors_lost_in_a_reorg_are_sent_again() {
         // One block each: sent in one round, seen in the next.
         for i in 0..10 {
             worker.journal.enqueue_updates(i, &updates(i, 1), worker.now_ms).unwrap();
-            worker.journal.enqueue_point(point(i + 1), "", worker.now_ms).unwrap();
+            if mode == Mode::Checkpoint {
+                worker.journal.enqueue_point(point(i + 1), "", worker.now_ms).unwrap();
+            }
             while worker.round().await.unwrap().sent == 0 {}
         }
         worker.round().await.unwrap();

@@ -172,3 +172,22 @@ async fn no_fee_builds_on_a_transaction_that_the_node_has_not_accepted() {
     }
     assert_eq!(fees, [fees[0]; 20]);
 }
+
+#[tokio::test]
+async fn a_stuck_transaction_is_replaced_although_the_node_does_not_show_it() {
+    let Some(fixture) = Fixture::start(&[]).await else { return };
+    fixture.chain.ask("evm_setAutomine", json!([false]));
+    let private = |method: &str, _: &Value| {
+        (method == "eth_getTransactionByHash").then(|| json!({ "result": null }))
+    };
+    let mut worker = fixture.worker("a.db", 1, Arc::new(private)).await;
+    let mut tips = Vec::new();
+    for _ in 0..2 {
+        worker.round().await.unwrap();
+        tips.push(worker.journal.sent(1).unwrap().unwrap().priority);
+        worker.now_ms += 240_000;
+    }
+    assert!(tips[1] > tips[0] * 11 / 10, "{tips:?}");
+    worker.finish(&fixture.chain, false).await;
+    assert_numbers(&fixture.chain, fixture.config.contract, 1).await;
+}

@@ -288,7 +288,8 @@ impl Lineage {
     /// Returns the backlog and counters of all logs.
     pub(super) fn waiting(&self) -> Result<JournalStats, AnchoringError> {
         let mut total = self.settled;
-        total.entries += unlogged(&self.home, self.anchors_updates());
+        // The log holds these back after a start, so no journal has them yet.
+        total.entries += pending_updates(&self.home.audit());
         for log in self.logs() {
             add_stats(&mut total, log.anchoring.waiting()?);
         }
@@ -405,11 +406,6 @@ fn trusted_earlier_logs(home: &Home) -> Vec<PathBuf> {
     earlier_logs(&home.audit()).into_iter().rev().filter(|dir| epoch(dir) == own).collect()
 }
 
-/// Counts the updates that the log holds back after a start, and that no journal has yet.
-fn unlogged(home: &Home, anchors_updates: bool) -> u64 {
-    if anchors_updates { pending_updates(&home.audit()) } else { 0 }
-}
-
 /// Passes each log in `home` that has a journal to `visit`.
 fn each_journal(
     home: &Home,
@@ -433,7 +429,7 @@ fn each_journal(
 /// # Errors
 /// [`AnchoringError`].
 pub fn backlog(config: &AnchorConfig, home: &Home) -> Result<JournalStats, AnchoringError> {
-    let entries = unlogged(home, anchors_updates(config));
+    let entries = pending_updates(&home.audit());
     let mut total = JournalStats { entries, ..JournalStats::default() };
     each_journal(home, config.kind, |_, journal| {
         add_stats(&mut total, journal.waiting(!anchors_updates(config))?);

@@ -3,11 +3,16 @@
 use std::collections::BTreeSet;
 
 use homing_anchor::evm::Search;
+use homing_anchor::limits::LAG_BLOCKS_MAX;
 use homing_anchor::{AnchorError, LogListing, origin_hash};
 use homing_base::Wall;
 use homing_core::audit::history::ProvenVersions;
 
 use super::comparison::{ChainView, accounts, compare, unknown_logs, versions};
+use super::log::POLL;
+
+/// How often the newest blocks are read again, because a node that is behind may have answered.
+const REREADS_MAX: usize = 4;
 
 /// Searches from block `from`, or else from when the first log began. `on_progress` gets the
 /// numbers of blocks that have been read and that there are to read.
@@ -34,7 +39,29 @@ pub async fn search(
     origins.extend(logs.first().and_then(|log| LogListing::of(&log.origin)).map(|it| it.list));
     let mut report = |block: u64| on_progress(block - from, newest - from);
     let mut records = search.of_origins(&origins, from, &mut report).await?;
-    let accounts = accounts(logs, &records);
+    let mut rereads = 0;
+    let accounts = loop {
+        let accounts = accounts(logs, &records);
+        let mut is_whole = true;
+        // The last two origins are those of the last log and of the list.
+        for (account, origin) in accounts
+            .iter()
+            .flat_map(|it| origins.iter().rev().take(2).map(move |origin| (it, origin)))
+        {
+            is_whole &= search.has_latest(&records, *account, *origin).await?;
+        }
+        if is_whole {
+            break accounts;
+        }
+        if rereads == REREADS_MAX {
+            return Err(search.lacks_events());
+        }
+        rereads += 1;
+        tokio::time::sleep(POLL).await;
+        let tail = newest.saturating_sub(LAG_BLOCKS_MAX).max(from);
+        records.retain(|record| record.block < tail);
+        records.extend(search.of_origins(&origins, tail, drop).await?);
+    };
     records.retain(|record| accounts.contains(&record.account));
     // A later log is a gap whatever it holds. An earlier one may have been lost with its host.
     let mut lost = unknown_logs(logs, &records);

@@ -2,9 +2,9 @@
 //!
 //! | limit | source |
 //! |---|---|
-//! | 10 blocks for one `eth_getLogs`, refused with status 400 | Alchemy, "eth_getLogs", free tier |
-//! | 25 requests a second, then 429 with `Retry-After` | Alchemy, "Throughput" and "Pricing plans" |
-//! | old blocks: error 4444, "pruned history unavailable" | geth, `core/history`; EIP-4444 |
+//! | 10 blocks for one `eth_getLogs`, refused with status 400 | the message of Alchemy's free tier |
+//! | 25 requests a second, then 429 with `Retry-After` | Alchemy, "Throughput": 500 units, here at 20 each |
+//! | old blocks: "pruned history unavailable" | geth, `core/history/historymode.go`; EIP-4444 |
 //! | the state of only the last 128 blocks | geth, "Sync modes" |
 //! | "transaction indexing is in progress" | geth, `internal/ethapi/errors.go` |
 
