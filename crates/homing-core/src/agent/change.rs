@@ -187,6 +187,8 @@ pub(crate) enum Change {
     ContactAdded(NodeId),
     /// A member that is not trusted pairwise lost its admission, and its streams have been closed.
     ContactDropped(NodeId),
+    /// A fleet has removed a member.
+    MemberRemoved(NodeId),
     /// A grant or policy permitted a stream.
     StreamPermitted { peer: NodeId, service: Service },
     /// A peer met a requirement that it had not met before.

@@ -79,7 +79,8 @@ impl Estimates {
         all.push(own);
         all.sort_unstable();
         let median = Some(all[all.len() / 2]).filter(|median| f64::from(*median) < PRIOR_S);
-        Duration::from_secs(u64::from(median.unwrap_or(own).min(own))).clamp(SESSION_MIN, SESSION_MAX)
+        Duration::from_secs(u64::from(median.unwrap_or(own).min(own)))
+            .clamp(SESSION_MIN, SESSION_MAX)
     }
 
     /// Adds a size sample: the `rank`-th closest node to a key is `share` of the ID space away.

@@ -28,6 +28,11 @@ pub enum DhtInput<P, V: Value> {
         /// The unreachable peer.
         peer: NodeId,
     },
+    /// A peer may no longer take part.
+    Excluded {
+        /// The peer to forget.
+        peer: NodeId,
+    },
     /// Messages to a peer are waiting for a connection.
     Dialling {
         /// The peer being dialled.

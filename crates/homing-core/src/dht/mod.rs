@@ -163,6 +163,10 @@ impl<P: Locator, V: Value> Dht<P, V> {
             }
             DhtInput::Message { from, message } => self.on_request(from, message, now),
             DhtInput::PeerGone { peer } => self.on_peer_gone(&peer, now),
+            DhtInput::Excluded { peer } => {
+                self.table.evict(&peer);
+                self.on_peer_gone(&peer, now);
+            }
             DhtInput::Dialling { peer } => self.requests.hold(&peer, now.mono),
             DhtInput::Connected { peer } => self.requests.release(&peer, now.mono),
             DhtInput::Moved { contact } => self.table.relocate(&contact),

@@ -31,6 +31,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         needs_binary: true,
         run: closed_port,
     },
+    Scenario { name: "a_removed_member_is_no_contact_any_more", needs_binary: true, run: removed },
 ];
 
 const MEMBERS: usize = 60;
@@ -249,4 +250,26 @@ fn closed_port(_: &mut Notes) -> Result<()> {
     ensure!(closed.role()? == "client", "a machine that nobody can dial serves the DHT");
     ensure!(seed.contacts()? == [open.place()], "the seed has {:?}", seed.contacts()?);
     Ok(())
+}
+
+fn removed(_: &mut Notes) -> Result<()> {
+    let clouds = Clouds::new()?;
+    let mut founder = clouds.rent(0, "founder", Some(PORT))?;
+    founder.start(&["--set", &format!("public_address={}", founder.place())])?;
+    founder.agent().json(&["fleet", "create", "lab"])?;
+    let token = invite(founder.agent(), "worker")?;
+    let stays = clouds.start(1, "stays", &["--join", &token])?;
+    let goes = clouds.start(2, "goes", &["--join", &token])?;
+    for member in [&founder, &stays] {
+        wait("it is a contact", || {
+            ensure!(member.contacts()?.contains(&goes.place()));
+            Ok(())
+        })?;
+    }
+    founder.agent().json(&["fleet", "remove", "goes", "--yes"])?;
+    ensure!(founder.contacts()? == [stays.place()], "a newcomer would be led to it");
+    wait("the other member has forgotten it", || {
+        ensure!(stays.contacts()? == [founder.place()]);
+        Ok(())
+    })
 }

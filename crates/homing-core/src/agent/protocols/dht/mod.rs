@@ -217,6 +217,10 @@ impl Part for Context<'_, DhtState> {
                     self.meet_server(link, *peer);
                 }
             }
+            // As a contact it would be dialled from each new address, and passed on to newcomers.
+            Change::MemberRemoved(peer) if !privacy::may_learn_all(self, *peer) => {
+                self.with_node(|node| node.enqueue(DhtInput::Excluded { peer: *peer }));
+            }
             Change::EndpointChanged { .. } => self.review_role(),
             Change::OwnRecordPublished => self.with_node(|node| node.put_soon(now)),
             Change::DhtDialFailed(peer) => self.on_dial_failed(*peer),

@@ -3,6 +3,7 @@
 use homing_base::NodeId;
 
 use super::FleetState;
+use crate::agent::change::Change;
 use crate::agent::context::Context;
 use crate::agent::protocols::gossip;
 use crate::audit::entry::{Fact, FleetFact};
@@ -53,6 +54,9 @@ impl Context<'_, FleetState> {
         }
         if joined || matches!(change, FleetChange::Policy { .. }) {
             self.review_grants();
+        }
+        if let FleetChange::Removed { member } = change {
+            self.emit(Change::MemberRemoved(*member));
         }
         self.notify(Event::Fleet(event));
     }
