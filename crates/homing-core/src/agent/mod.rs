@@ -23,7 +23,6 @@ mod inputs;
 mod instance;
 mod locality;
 mod lookups;
-mod mail_views;
 mod meanings;
 mod naming;
 mod overload;
@@ -44,9 +43,12 @@ pub mod writes;
 
 use std::time::Duration;
 
-use homing_base::{IdentityKey, InstanceId, Mono, NodeId, Now};
+use homing_base::{IdentityKey, InstanceId, MessageId, Mono, NodeId, Now};
 
-use crate::io::{DialId, Input, Output, ServiceRequirements, Settings, Stored};
+use crate::io::{
+    DialId, Incoming, Input, Obstacle, Outgoing, OutgoingState, Output, ServiceRequirements,
+    Settings, Stored, Stranded, Subscription,
+};
 use crate::limits::{CHANGES_MAX, CLOCK_JUMP_MAX, LAG_MEMORY, LATE_MAX, STALL_MIN};
 use crate::restrictions::{Losses, StartRestrictions};
 use crate::rng::SeededRng;
@@ -175,6 +177,58 @@ impl Agent {
         self.state.dialer.peer_of(dial).is_some_and(|peer| {
             self.state.fleets.is_contact(peer) && self.state.statements.trust.pair(peer).is_none()
         })
+    }
+
+    /// Returns unread messages, oldest first, including files not yet fetched.
+    pub fn inbox(&self) -> impl Iterator<Item = &Incoming> {
+        self.state.mail.machine.inbox()
+    }
+
+    /// Returns undelivered messages, ordered by peer and age.
+    pub fn outbox(&self) -> impl Iterator<Item = (&Outgoing, OutgoingState)> {
+        self.state.mail.machine.outbox()
+    }
+
+    /// Lists the outbox, and the delivered messages that may have to be sent again.
+    pub fn sendable(&self) -> impl Iterator<Item = &Outgoing> {
+        self.state.mail.machine.sendable()
+    }
+
+    /// Looks up an undelivered message.
+    #[must_use]
+    pub fn outgoing(&self, id: MessageId) -> Option<(&Outgoing, OutgoingState)> {
+        self.state.mail.machine.outgoing(id)
+    }
+
+    /// Iterates over the undelivered messages that the next run will send.
+    pub fn saved_outbox(&self) -> impl Iterator<Item = &Outgoing> {
+        self.state.mail.machine.saved_outbox()
+    }
+
+    /// Returns what this agent knows to be in the way of an undelivered message.
+    #[must_use]
+    pub fn obstacle(&self, now: Now, message: &Outgoing) -> Option<Obstacle> {
+        protocols::mail::obstacle(&self.state, now, message)
+    }
+
+    /// Lists the messages that should go to another member, or returns `None` if the outbox has no
+    /// message for a tag.
+    #[must_use]
+    pub fn stranded_messages(&self, now: Now) -> Option<Vec<Stranded>> {
+        let all = self.state.mail.machine.stranded(now)?.into_iter();
+        Some(all.filter_map(|it| meanings::within_fleet(&self.state, it)).collect())
+    }
+
+    /// Returns this agent's subscriptions.
+    #[must_use]
+    pub fn subscriptions(&self) -> Vec<Subscription> {
+        self.state.mail.machine.subscriptions()
+    }
+
+    /// Returns the peers' subscriptions to this agent's topics.
+    #[must_use]
+    pub fn subscribers(&self) -> Vec<(NodeId, Subscription)> {
+        self.state.mail.machine.subscribers()
     }
 
     fn part<P>(&mut self) -> Context<'_, P> {
