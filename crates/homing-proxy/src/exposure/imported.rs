@@ -1,7 +1,7 @@
 //! Divides an imported service between its assistant's file and its owner.
 //!
 //! The file states the target, its variables and its headers. All else is the owner's, and so are
-//! the variables and files that the owner has added. The daemon joins the two, because it shows the
+//! the variables, files and folder that the owner has added. The daemon joins the two, because it shows the
 //! value of a variable to nobody.
 
 use std::path::{Path, PathBuf};
@@ -10,6 +10,7 @@ use homing_api::documents::{ExposeRequest, ServiceOptions};
 use homing_api::exposures::Target;
 
 use super::Exposures;
+use crate::import::OWN_FOLDER;
 
 impl Exposures {
     /// Completes a request that changes an imported service.
@@ -19,12 +20,23 @@ impl Exposures {
         let Some(old) = old.filter(|it| it.options.imported_from.is_some()) else { return request };
         let is_same_server = is_same_server(&request.target, &old.target);
         let is_command = |target: &Target| matches!(target, Target::Command { .. });
-        if request.options.imported_from.is_none() && is_same_server {
+        let had_own_folder = old.options.added_to_import.iter().any(|it| it == OWN_FOLDER);
+        let is_by_owner = request.options.imported_from.is_none();
+        if is_by_owner && is_same_server {
             note_additions(&mut request.options, &old.options);
         } else if request.options.imported_from == old.options.imported_from
             && is_command(&request.target) == is_command(&old.target)
         {
             request.options = keep_additions(request.options, old.options, is_same_server);
+            request.protocol = request.protocol.filter(|_| !request.options.unlisted);
+        } else {
+            return request;
+        }
+        if let (Target::Command { cwd, .. }, Target::Command { cwd: earlier, .. }) =
+            (&request.target, &old.target)
+            && (had_own_folder || (is_by_owner && cwd != earlier))
+        {
+            request.options.added_to_import.push(OWN_FOLDER.to_owned());
         }
         request
     }

@@ -5,3 +5,6 @@ pub mod restrictions;
 pub mod server;
 pub mod source;
 pub mod withheld;
+
+/// Says among a service's additions that its owner has chosen the command's folder.
+pub const OWN_FOLDER: &str = "--cwd";

@@ -6,7 +6,7 @@
 
 use std::path::{Path, PathBuf};
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::source::{self, Entry, Source, URL_KEYS};
 
@@ -24,6 +24,9 @@ const DENIED_TOOLS: [&str; 3] = ["excludeTools", "disabledTools", "disabled_tool
 const SIGN_IN: [&str; 4] = ["oauth", "auth", "authProviderType", "headersHelper"];
 /// What the key of a list of denials contains.
 const DENIALS: [&str; 5] = ["deny", "denied", "disable", "exclude", "block"];
+/// Parts of settings whose denials are about files, commands or variables.
+const UNRELATED: [&str; 5] =
+    ["projects", "sandbox", "shell_environment_policy", "claudeMdExcludes", "edit_predictions"];
 /// The lists outside which Gemini CLI and Claude Code use no server.
 const ALLOW_LISTS: [&str; 2] = ["/mcp/allowed", "/allowedMcpServers"];
 
@@ -31,8 +34,8 @@ const ALLOW_LISTS: [&str; 2] = ["/mcp/allowed", "/allowedMcpServers"];
 pub struct Settings {
     /// Its path.
     pub file: PathBuf,
-    /// Whether it belongs to a project, and so outranks the user's own files.
-    pub is_of_project: bool,
+    /// The project that it belongs to. An inner one outranks an outer, and both the user's files.
+    pub project: Option<PathBuf>,
     /// `None` if it exists but cannot be read.
     pub document: Option<Value>,
 }
@@ -48,8 +51,11 @@ pub fn reservations(source: &Source, entry: &Entry, others: &[Settings]) -> Vec<
     }
     let fields = entry.fields.as_object().into_iter().flatten();
     found.extend(fields.filter_map(|(key, value)| of_key(key, value)));
-    if found.is_empty() && restricts(source, &source.document, &entry.name) {
-        found.push("the file disables it or denies some of its tools".to_owned());
+    if found.is_empty() {
+        found.extend(
+            restriction(source, &source.document, &entry.name)
+                .map(|it| format!("the file restricts it with {it:?}")),
+        );
     }
     found.extend(others.iter().filter_map(|settings| of_settings(source, entry, settings)));
     found.dedup();
@@ -67,7 +73,7 @@ fn of_key(key: &str, value: &Value) -> Option<String> {
         (!is_unset).then(|| "its assistant signs in to it, and peers would not be signed in".into())
     } else if key.starts_with("sandbox") {
         (!is_unset).then(|| "its assistant runs it in a sandbox, and Homing does not".to_owned())
-    } else if key == "settings" && value.as_object().is_some_and(|it| it.is_empty()) {
+    } else if (key == "settings" && *value == json!({})) || (key == "remote" && is_unset) {
         None
     } else {
         Some(format!("Homing does not know what its setting {key:?} does"))
@@ -93,60 +99,92 @@ fn of_settings(source: &Source, entry: &Entry, settings: &Settings) -> Option<St
         return Some(format!("{file} cannot be read, and may restrict it"));
     };
     // Claude Code prefers the user's entry for a project to the project's own.
-    let rank = |entry: &Entry, is_of_project| (entry.project.is_some(), is_of_project);
+    let rank = |entry: &Entry, project: &Option<PathBuf>| {
+        (entry.project.is_some(), project.as_ref().map(|it| it.components().count()))
+    };
     let counts = |other: &Entry| {
-        let is_stronger =
-            rank(other, settings.is_of_project) > rank(entry, source.project.is_some());
+        let is_stronger = rank(other, &settings.project) > rank(entry, &source.project);
         other.name == entry.name
             && other.fields != entry.fields
-            && other.project.as_ref().is_none_or(|it| source.is_current(it))
-            && (is_stronger || source.is_merged())
+            && other
+                .project
+                .as_ref()
+                .is_none_or(|it| source.is_current(it) || other.project == source.project)
+            && (is_stronger || source.is_merged() || is_off(&other.fields))
     };
-    if source::entries(document, &source.folders).iter().any(counts) {
+    let folders: Vec<_> = source.folders.iter().chain(&source.project).cloned().collect();
+    if source::entries(document, &folders).iter().any(counts) {
         return Some(format!("in this folder, its assistant uses the entry in {file}"));
     }
-    restricts(source, document, &entry.name)
-        .then(|| format!("{file} disables it or denies some of its tools"))
+    restriction(source, document, &entry.name).map(|it| format!("{file} restricts it with {it:?}"))
 }
 
-fn restricts(source: &Source, document: &Value, server: &str) -> bool {
+/// Returns the setting or pattern that may restrict a server.
+fn restriction<'a>(source: &Source, document: &'a Value, server: &str) -> Option<&'a str> {
     let project = |folder: &Path| document["projects"].get(folder.to_str()?);
     let projects = source.folders.iter().chain(&source.project).filter_map(|it| project(it));
     let is_unlisted = |pointer: &&str| {
         let list = document.pointer(pointer).and_then(Value::as_array);
         list.is_some_and(|all| all.iter().all(|it| it != server && it["serverName"] != server))
     };
-    ALLOW_LISTS.iter().any(is_unlisted)
-        || projects.chain([document]).any(|settings| denies(settings, server, false))
+    let profile = document["agent"]["default_profile"].as_str().unwrap_or_default();
+    let sandbox = &document["tools"]["sandbox"];
+    // Gemini CLI also takes a tool's name without its server's.
+    let excluded = [&document["tools"]["exclude"], &document["excludeTools"]];
+    let mut excluded =
+        excluded.into_iter().filter_map(Value::as_array).flatten().filter_map(Value::as_str);
+    let is_built_in =
+        |tool: &str| ["shell", "web_", "__"].iter().any(|it| tool.to_lowercase().contains(it));
+    if document["agent"]["profiles"][profile]["enable_all_context_servers"] == false {
+        return Some("enable_all_context_servers");
+    }
+    if *sandbox == true || sandbox.is_string() {
+        return Some("sandbox");
+    }
+    (ALLOW_LISTS.into_iter().find(is_unlisted))
+        .or_else(|| excluded.find(|tool| !is_built_in(tool)))
+        .or_else(|| projects.chain([document]).find_map(|settings| denial(settings, server, false)))
 }
 
 /// Searches settings for a denial that may mean the server. `is_denial` says that they are in one.
-fn denies(settings: &Value, server: &str, is_denial: bool) -> bool {
+fn denial<'a>(settings: &'a Value, server: &str, is_denial: bool) -> Option<&'a str> {
     let members = match settings {
-        Value::String(pattern) => return is_denial && means(pattern, server),
-        Value::Array(items) => return items.iter().any(|it| denies(it, server, is_denial)),
-        Value::Object(members) => members,
-        _ => return false,
+        Value::String(pattern) => return (is_denial && means(pattern, server)).then_some(pattern),
+        Value::Array(items) => return items.iter().find_map(|it| denial(it, server, is_denial)),
+        other => other.as_object()?,
     };
-    // A rule of Gemini CLI's policies states its effect beside its subject.
-    let is_denial = is_denial || settings["decision"] == "deny";
-    members.iter().filter(|(key, _)| *key != "projects").any(|(key, value)| match key.as_str() {
-        _ if key == server && switches_off(value) => true,
+    let mut related = members.iter().filter(|(key, _)| !UNRELATED.contains(&key.as_str()));
+    related.find_map(|(key, value)| match key.as_str() {
+        key if key.eq_ignore_ascii_case(server) && switches_off(value) => Some(key),
         // What another server's entry denies are its own tools.
-        _ if source::is_server(value) && value["type"] != "command" => false,
+        _ if source::is_server(value) && value["type"] != "command" => None,
         // Claude Code also denies servers by what they run.
-        "serverCommand" | "serverUrl" if is_denial => true,
-        // A hook for MCP tools can block their calls.
-        "PreToolUse" => value.as_array().into_iter().flatten().any(|hook| {
-            let matchers = hook["matcher"].as_str().unwrap_or_default().split('|');
-            matchers.filter(|it| it.starts_with("mcp__")).any(|it| means(it, server))
-        }),
-        "tools" | "permission" if denied_keys(value).any(|it| means(it, server)) => true,
-        _ => {
+        key @ ("serverCommand" | "serverUrl") if is_denial => Some(key),
+        // A rule of Gemini CLI's policies states its effect beside its subject.
+        "mcpName" | "toolName" => denial(value, server, settings["decision"] == "deny"),
+        "PreToolUse" | "BeforeTool" => {
+            let mut matchers = value.as_array()?.iter().filter_map(|hook| hook["matcher"].as_str());
+            matchers.find(|matcher| may_block(matcher, server))
+        }
+        key @ "permission" if value == "deny" => Some(key),
+        key => {
+            let is_table = key == "tools" || key == "permission";
             let key = key.to_ascii_lowercase();
-            denies(value, server, is_denial || DENIALS.iter().any(|word| key.contains(word)))
+            let is_denial = is_denial || DENIALS.iter().any(|word| key.contains(word));
+            let mut patterns = denied_keys(value).filter(|_| is_table);
+            patterns
+                .find(|it| it.starts_with('*') || means(it, server))
+                .or_else(|| denial(value, server, is_denial))
         }
     })
+}
+
+/// Returns whether a hook's regular expression is for MCP tools, and may be for this server's.
+fn may_block(matcher: &str, server: &str) -> bool {
+    let mut branches = matcher.split('|').map(|it| it.trim_start_matches(['^', '(']));
+    matcher.contains("mcp_")
+        && (matcher.contains(server)
+            || branches.any(|it| it.starts_with("mcp_") && means(it, server)))
 }
 
 /// Lists the patterns that opencode's tables switch off.
@@ -174,6 +212,8 @@ fn switches_off(fields: &Value) -> bool {
 fn means(pattern: &str, server: &str) -> bool {
     let plain = |text: &str| text.replace(|c: char| !c.is_ascii_alphanumeric() && c != '-', "_");
     let (start, is_open) = match pattern.split_once('*') {
+        // That is a pattern for files.
+        Some(("", rest)) if !rest.is_empty() => return false,
         Some((start, _)) => (plain(start.trim_end_matches('.')), true),
         None => (plain(pattern), false),
     };

@@ -69,7 +69,8 @@ impl Server {
         // These are names, which an error repeats, so no key may take their place.
         let literal = Scope { dialect: Dialect::Literal, ..*scope };
         for (name, variable) in table(fields, &["env_http_headers"], &literal)? {
-            headers.insert(name, scope.variable(&variable)?);
+            // Codex leaves out the header of a variable that is not set.
+            headers.extend(scope.variable(&variable).ok().map(|value| (name, value)));
         }
         if let Some(variable) = fields["bearer_token_env_var"].as_str() {
             headers.insert("Authorization".into(), format!("Bearer {}", scope.variable(variable)?));

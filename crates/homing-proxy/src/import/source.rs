@@ -94,7 +94,7 @@ impl Source {
 }
 
 /// Returns `here`, and the root of its repository if that is another folder.
-pub fn project_folders(here: &Path) -> Vec<PathBuf> {
+fn project_folders(here: &Path) -> Vec<PathBuf> {
     let root = here.ancestors().find(|folder| folder.join(".git").exists());
     [here].into_iter().chain(root.filter(|root| *root != here)).map(Path::to_owned).collect()
 }

@@ -21,7 +21,8 @@ pub fn selectors(shell: &Variables, given: &Variables) -> Vec<String> {
         (is_of_tool || name.split('_').any(has_ending) || is_secret_name(name))
             && !has(OF_SESSION, name)
             && !["PWD", "OLDPWD"].contains(&name.as_str())
-            && !name.starts_with("HOMING_")
+            && !name.ends_with("_CA_BUNDLE")
+            && !["HOMING_", "CLAUDE_", "CODEX_", "PYENV_"].iter().any(|it| name.starts_with(it))
     };
     shell.keys().filter(selects).filter(|name| !given.contains_key(*name)).cloned().collect()
 }

@@ -188,10 +188,11 @@ fn what_the_owner_adds_to_an_import_outlasts_the_next() {
     let row = || host.json(&["expose", "list"])["services"][0].take();
     assert_eq!(row()["env"], json!({"ITS_KEY": "…", "NEW": "…"}));
 
-    let own = "mcp expose --name vars --replace --sticky --env OWN=1 -- env";
+    let own = "mcp expose --name vars --replace --sticky --unlisted --cwd / --env OWN=1 -- env";
     succeed(&host, &[], &own.split(' ').collect::<Vec<_>>());
     assert_eq!(import(&host, &servers, &["--yes"]), ["replace"]);
     assert_eq!(import(&host, &servers, &[]), ["keep"]);
+    assert_eq!(row()["target"]["cwd"], "/");
     assert!(
         row()["sticky"] == true && row()["env"] == json!({"NEW": "…", "OWN": "…"}),
         "{}",

@@ -111,7 +111,12 @@ impl Program {
             Program::Codex => &[".codex/config.toml"],
             Program::Cursor => &[".cursor/mcp.json", ".cursor/cli.json"],
             Program::Gemini => &[".gemini/settings.json"],
-            Program::Opencode => &["opencode.json", "opencode.jsonc", ".opencode/opencode.json"],
+            Program::Opencode => &[
+                "opencode.json",
+                "opencode.jsonc",
+                ".opencode/opencode.json",
+                ".opencode/opencode.jsonc",
+            ],
             Program::Vscode => &[".vscode/mcp.json"],
             Program::Zed => &[".zed/settings.json"],
             Program::ClaudeDesktop | Program::Windsurf | Program::Generic => &[],

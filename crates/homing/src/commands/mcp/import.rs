@@ -175,10 +175,10 @@ impl Import {
         }
         let withheld: BTreeSet<_> =
             self.servers.iter().flat_map(|it| &it.withheld).cloned().collect();
-        if let Some(first) = withheld.first() {
+        if !withheld.is_empty() {
             notes.push(format!(
                 "your assistant would pass these variables on. Without them, a command may act on \
-                 another account or target: {}\n      to pass one: --env {first}",
+                 another account or target: {}\n      to pass one: --env NAME",
                 Vec::from_iter(withheld.iter().map(String::as_str)).join(", ")
             ));
         }

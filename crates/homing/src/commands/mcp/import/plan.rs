@@ -12,12 +12,13 @@ use homing_api::{ApiError, Code};
 use homing_base::Service;
 use homing_home::home::Home;
 use homing_proxy::exposure::secret::check_headers;
+use homing_proxy::import::OWN_FOLDER;
 use homing_proxy::import::expansion::Scope;
 use homing_proxy::import::restrictions::{Settings, reservations};
 use homing_proxy::import::server::{Server, invalid, is_homing};
 use homing_proxy::import::source::{Entry, Source, is_server};
 use homing_proxy::import::withheld::selectors;
-use homing_system::env_file::{self, Variables};
+use homing_system::env_file::Variables;
 use serde::Serialize;
 
 use super::ImportArgs;
@@ -89,14 +90,14 @@ pub(super) async fn steps(
             .hint(format!("choose from: {}", all.join(", "))));
     }
     let gateway_port = session.client()?.info().await?.gateway.map(|it| it.listen.port());
-    let (here, shell): (_, Variables) =
-        (in_current_dir(|dir| Ok(dir.to_owned()))?, env_file::of_process().collect());
+    let here = in_current_dir(|dir| Ok(dir.to_owned()))?;
+    let settings = assistant::settings(source, &here);
+    let shell = assistant::variables(source, &settings, &here);
     if !args.env.iter().all(|name| shell.contains_key(name)) {
         // After `--env $KEY`, the text is the secret itself.
         return Err(ApiError::new(Code::Usage, "--env needs the names of exported variables")
             .hint("for example: --env KUBECONFIG,AWS_PROFILE"));
     }
-    let settings = assistant::settings(source, &here);
     let planner = Planner { session, args, source, present, settings, here, shell, gateway_port };
     let mut steps = Vec::new();
     for pair @ (entry, service) in &named {
@@ -238,6 +239,13 @@ impl Planner<'_> {
             key_folder: self.source.file.parent().filter(|_| self.source.is_of_opencode()),
         };
         let mut server = Server::read(&entry.fields, &scope)?;
+        if let (Some(it), Target::Command { cwd, .. }) = (present, &mut server.request.target)
+            && let Target::Command { cwd: own, .. } = &it.target
+            && it.options.imported_from == origin
+            && it.options.added_to_import.iter().any(|it| it == OWN_FOLDER)
+        {
+            cwd.clone_from(own);
+        }
         server.request.name = Some(name.clone());
         server.request.replace = present.is_some();
         let options = &mut server.request.options;

@@ -144,7 +144,7 @@ fn any_name_becomes_a_service_of_its_own() {
 fn a_denial_in_any_of_the_assistants_settings_holds_a_server_back() {
     let source = source(".mcp.json", r#"{"mcpServers":{"db":{"command":"x"}}}"#);
     let holds_back = |document: Option<Value>| {
-        let settings = Settings { file: "/settings".into(), is_of_project: false, document };
+        let settings = Settings { file: "/settings".into(), project: None, document };
         !reservations(&source, &source.entries[0], &[settings]).is_empty()
     };
     assert!(holds_back(None), "settings that cannot be read may say anything");
@@ -162,13 +162,19 @@ fn a_denial_in_any_of_the_assistants_settings_holds_a_server_back() {
         json!({"tools": {"db_*": false}}),
         json!({"permission": {"*": "deny"}}),
         json!({"mcp_servers": {"db": {"disabled_tools": ["drop"]}}}),
-        json!({"db": {"enabled": false}}),
+        json!({"DB": {"enabled": false}}),
+        json!({"hooks": {"PreToolUse": [{"matcher": "^mcp__(db|notion)__.*"}]}}),
+        json!({"permission": "deny"}),
+        json!({"tools": {"exclude": ["drop_table"]}}),
         json!({"rule": [{"mcpName": "db", "decision": "deny"}]}),
     ] {
         assert!(holds_back(Some(denial.clone())), "{denial}");
     }
     for other in [
         json!({"permissions": {"allow": ["mcp__db"], "deny": ["mcp__db_admin__drop", "Bash(rm:*)"]}}),
+        json!({"shell_environment_policy": {"exclude": ["*"]}, "other": {"exclude": ["**/.env"]}}),
+        json!({"sandbox": {"excludedCommands": ["db"]}}),
+        json!({"rule": [{"toolName": "run_shell_command", "commandPrefix": "db", "decision": "deny"}]}),
         json!({"projects": {"/other": {"disabledMcpServers": ["db"]}}}),
         json!({"mcpServers": {"db": {"command": "y"}, "b": {"url": "u", "excludeTools": ["*"]}}}),
         json!({"tools": {"write": false}, "permission": {"*": "ask"}}),
