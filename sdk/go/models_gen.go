@@ -3347,6 +3347,8 @@ type ToolHost struct {
 	Fleet string `json:"fleet,omitzero"`
 	// Its tags in that fleet.
 	Tags []string `json:"tags"`
+	// Whether this agent had a connection to it when the search began.
+	Connected bool `json:"connected"`
 }
 
 // ToolList is the MCP servers that this agent may use, with the tools that it may call.

@@ -162,13 +162,16 @@ pub struct ToolHost {
     pub fleet: Option<Name>,
     /// Its tags in that fleet.
     pub tags: Vec<String>,
+    /// Whether this agent had a connection to it when the search began.
+    #[serde(default)]
+    pub connected: bool,
 }
 
 impl ToolHost {
     /// Creates a host outside any fleet.
     #[must_use]
     pub fn new(node_id: NodeId, peer: String) -> Self {
-        Self { node_id, peer, fleet: None, tags: Vec::new() }
+        Self { node_id, peer, fleet: None, tags: Vec::new(), connected: false }
     }
 }
 

@@ -116,7 +116,7 @@ pub async fn tried_list(
     list.tools.retain(|name, _| {
         permit.decide(&Ask { http: Some(("POST", "/")), mcp: Some(McpAsk::Tool(name)) }).allows
     });
-    Some(list).filter(|list| !list.tools.is_empty())
+    Some(list).filter(|list| list.down || !list.tools.is_empty())
 }
 
 /// Returns `None` if `peer` may not use the service, so that it learns nothing about it.

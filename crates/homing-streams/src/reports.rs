@@ -39,6 +39,8 @@ pub struct TriedList {
     pub instructions: Option<String>,
     /// Whether its replicas can answer for it.
     pub interchangeable: bool,
+    /// Whether it is down, and so has no list.
+    pub down: bool,
 }
 
 /// What a peer has answered.

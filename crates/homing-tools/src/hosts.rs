@@ -46,8 +46,6 @@ pub(crate) struct Host {
     pub(crate) has_more: bool,
     pub(crate) is_offline: bool,
     pub(crate) is_own: bool,
-    /// Whether this agent has a connection to it, so that a silent server may be starting.
-    pub(crate) is_linked: bool,
     /// The services whose program it has reported as down.
     pub(crate) down: Vec<Service>,
     /// Changes with its record, and with the rules that this agent has there.
@@ -215,12 +213,13 @@ impl Host {
 
     fn new(
         agent: &Agent,
-        about: ToolHost,
+        mut about: ToolHost,
         view: &PeerView,
         record: Option<&Record>,
         rules: impl Hash,
     ) -> Self {
         let is_own = view.node_id == agent.node_id();
+        about.connected = is_own || !view.links.is_empty();
         let grant = view.trust.theirs.as_ref().map(SignedStatement::bytes);
         Self {
             about,
@@ -228,7 +227,6 @@ impl Host {
             has_more: record.is_none_or(|record| record.services.len() >= SERVICES_MAX),
             is_offline: false,
             is_own,
-            is_linked: is_own || !view.links.is_empty(),
             down: Vec::new(),
             version: Version {
                 source: digest(record.map(Record::bytes)),

@@ -77,7 +77,7 @@ impl Lists {
 
     /// Returns the server's list, or why it has given none, with its last good one.
     pub(crate) async fn read<'a>(&self, inquiry: Inquiry<'a>) -> Offer<'a> {
-        let Inquiry { host, service, .. } = inquiry;
+        let Inquiry { host, service, demand, .. } = inquiry;
         let last_good = || {
             let of = |keys| self.listings.last_good(keys, host.version);
             of(inquiry.own_keys()).or_else(|| of(inquiry.all_keys()))
@@ -88,7 +88,11 @@ impl Lists {
             if inquiry.takes_trial && last_good().is_none() {
                 let (dialer, (id, service)) = (self.calls.dialer.clone(), key.clone());
                 let load = async move { trial::fetch(&dialer, id, &service).await.map(Arc::new) };
-                self.tried.read(key.clone(), host.version, inquiry.demand, |_| load.boxed()).await;
+                let read = self.tried.read(key.clone(), host.version, demand, |_| load.boxed());
+                // Otherwise a host says that only of the services that fit into its record.
+                if read.await.and_then(Result::err).is_some_and(|it| it.code == Code::TargetDown) {
+                    return Err(inquiry.down());
+                }
             }
             std::future::pending().await
         };
@@ -147,8 +151,7 @@ impl Lists {
         let Inquiry { client, host, service, demand, .. } = *inquiry;
         // The news that it is back may not have arrived yet.
         if !host.runs(service) && !demand.refresh {
-            let message = format!("the program behind {} is down", inquiry.server());
-            return Err(ApiError::new(Code::TargetDown, message).hint(log_hint(service)));
+            return Err(inquiry.down());
         }
         let key = inquiry.key();
         if !client.is_shared() {
@@ -157,7 +160,7 @@ impl Lists {
         let waited = self.listings.loading_for(&key, host.version);
         let load = |unchanged| self.load(inquiry, unchanged);
         let Some(loaded) = self.listings.read(key, host.version, demand, load).await else {
-            let patience = if host.is_linked { START_WAIT } else { ANSWER_WAIT };
+            let patience = if host.about.connected { START_WAIT } else { ANSWER_WAIT };
             let error = pending(&inquiry.server());
             return Err(if waited < patience { error } else { overdue(error) });
         };
@@ -261,6 +264,11 @@ impl Inquiry<'_> {
 
     fn server(&self) -> String {
         names::of(&self.host.about.peer, self.service)
+    }
+
+    fn down(&self) -> ApiError {
+        ApiError::new(Code::TargetDown, format!("the program behind {} is down", self.server()))
+            .hint(log_hint(self.service))
     }
 
     /// Returns `None` if the session is over, or is busy and has given no list before.

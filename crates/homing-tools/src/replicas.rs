@@ -117,7 +117,6 @@ mod tests {
             is_offline: false,
             down: Vec::new(),
             is_own: false,
-            is_linked: true,
             version: Version { source: traits & 8, rules: traits & 16 },
         }
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use homing_api::ApiError;
+use homing_api::{ApiError, Code};
 use homing_base::{NodeId, Service};
 use homing_control::agent::AgentHandle;
 use homing_streams::dialer::Dialer;
@@ -34,7 +34,12 @@ pub fn list_own(
             Some((name.to_owned(), raw(tool)))
         });
         let instructions = instructions(session.greeting()["instructions"].as_str());
-        Ok(Ok(TriedList { tools: tools.collect(), instructions, interchangeable: false }))
+        Ok(Ok(TriedList {
+            tools: tools.collect(),
+            instructions,
+            interchangeable: false,
+            down: false,
+        }))
     })
 }
 
@@ -48,6 +53,9 @@ pub(crate) async fn fetch(
     let Reply::Report(list) = reports::fetch::<TriedList>(stream, &path).await? else {
         return Ok(None);
     };
+    if list.down {
+        return Err(ApiError::new(Code::TargetDown, "its host says that it is down"));
+    }
     let tools = list.tools.values().filter_map(|tool| serde_json::from_str(tool.get()).ok());
     let mut listing = Listing::new(tools.collect());
     listing.about.instructions = instructions(list.instructions.as_deref());

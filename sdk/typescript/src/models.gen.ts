@@ -3395,6 +3395,8 @@ export interface ToolHost {
   fleet: string | null;
   /** Its tags in that fleet. */
   tags: Array<string>;
+  /** Whether this agent had a connection to it when the search began. */
+  connected: boolean;
 }
 
 /** The MCP servers that this agent may use, with the tools that it may call. */

@@ -5,7 +5,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use homing_api::tools::{ToolList, ToolQuery};
+use homing_api::tools::{ToolList, ToolQuery, ToolServer};
 use homing_api::{ApiError, Code};
 use homing_system::clock;
 use serde_json::{Value, json};
@@ -18,7 +18,7 @@ use super::limits::{
 use super::state::Entry;
 use super::values::notification;
 use crate::client::session::{RawObject, raw};
-use crate::lists::is_starting;
+use crate::lists::{is_starting, is_worth_waiting};
 
 pub(super) const CALL_READ_ONLY: &str = "call_read_only_tool";
 const OWN_TOOLS: &str = include_str!("tools.json");
@@ -88,9 +88,14 @@ impl Entry {
             Ok(list) => (list?, false),
             Err(_) => (ask(Some(Duration::ZERO)).await?, true),
         };
-        // Some assistants never ask again, and others not before their first turn.
+        // Some assistants never ask again, and others not before their first turn. The query that
+        // follows a cut one knows which hosts have been reached; the others may be dead.
+        let is_awaited =
+            |it: &ToolServer| is_starting(it) && it.hosts.iter().any(|it| it.connected);
         while is_first
-            && (list.servers.iter().any(is_starting) || (is_cut && !list.is_pending()))
+            && (list.servers.iter().any(is_awaited)
+                || is_worth_waiting(&list)
+                || (is_cut && !list.is_pending()))
             && began.elapsed() < FIRST_LIST_WAIT
         {
             sleep(LIST_WAIT / 5).await;

@@ -116,9 +116,12 @@ mod conformance {
         compare("2025-11-25");
     }
 
-    #[test]
-    fn a_stateless_server_passes_by_url_and_through_the_entry() {
-        compare("2026-07-28");
+    /// The suite allows a new client's first call 600 ms.
+    mod timed {
+        #[test]
+        fn a_stateless_server_passes_by_url_and_through_the_entry() {
+            super::compare("2026-07-28");
+        }
     }
 
     fn compare(revision: &str) {

@@ -15,7 +15,7 @@ from pathlib import Path
 
 from assistants import PACKAGES, Assistant, ClaudeCode, Codex, Gemini
 from fleet import Agent, Caller
-from processes import WAIT_LIMIT_SECONDS, kill_all, output, script
+from processes import WAIT_LIMIT_SECONDS, attempts, kill_all, output, script
 from scripted_model import Step
 
 FILESYSTEM = f"{os.environ['HOMING_SERVER_TOOLS']}/node_modules/.bin/mcp-server-filesystem"
@@ -129,6 +129,9 @@ async def imported() -> None:
         await asyncio.gather(host.run("restart"), caller.run("restart"))
         await caller.until_ok("ping", "box")
         await caller.until_ready(1)
+        async for _ in attempts("the host has tried its server"):
+            if "listed its tools" in await host.run("logs", "--service", "cluster"):
+                break
         model = await assistant.converse(context)
         print(assistant.client, *model.results, sep="\n  ")
         assert "staging" in model.results[0]

@@ -3547,6 +3547,8 @@ class ToolHost(Model):
     """The fleet that it shares with this agent."""
     tags: list[str]
     """Its tags in that fleet."""
+    connected: bool
+    """Whether this agent had a connection to it when the search began."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)

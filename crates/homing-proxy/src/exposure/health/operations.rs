@@ -49,12 +49,15 @@ impl Exposures {
         Ok(ServiceTrial { schema: Schema::new(), name, tools, error, output: report.output })
     }
 
-    /// Returns what a command has listed in its trial. A web server answers as quickly itself.
+    /// Returns what a server has listed in its trial. Behind a port, rules may differ by its path.
     pub(crate) fn tried_list(&self, name: &Service) -> Option<TriedList> {
         let (host, monitor) = self.servers(name).ok()?.pop()?;
+        if monitor.fault().is_some() {
+            return Some(TriedList { down: true, ..TriedList::default() });
+        }
         let list = monitor.state.borrow().report.as_ref()?.tools.clone().ok()?;
         let interchangeable = host.entry.options.interchangeable;
-        (matches!(host.entry.target, Target::Command { .. }) && monitor.fault().is_none())
+        matches!(host.entry.target, Target::Command { .. } | Target::Url { .. })
             .then(|| TriedList { interchangeable, ..TriedList::clone(&list) })
     }
 
