@@ -72,7 +72,8 @@ impl EvmAnchor {
         };
         let error = match signed {
             Ok(sent) => {
-                round.sent += 1;
+                // A repetition is no news, and must not keep the worker from slowing down.
+                round.sent += usize::from(price.is_some());
                 let Err(error) = self.broadcast(journal, &sent).await else { return Ok(()) };
                 if let Subject::Updates { first, last } = sent.subject
                     && last > first

@@ -188,7 +188,6 @@ async fn a_stuck_transaction_is_replaced_although_the_node_does_not_show_it() {
         worker.now_ms += 240_000;
     }
     assert!(tips[1] > tips[0] * 11 / 10, "{tips:?}");
-    fixture.chain.mine(1);
     worker.finish(&fixture.chain, false).await;
     assert_numbers(&fixture.chain, fixture.config.contract, 1).await;
 }
