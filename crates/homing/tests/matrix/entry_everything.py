@@ -158,9 +158,10 @@ async def run() -> None:
     await host.start("--hostname", "host", "--join", caller.token)
     await host.run("mcp", "expose", "--", SERVER)
     await caller.until_ok("mcp", "tools", "host")
+    installed = await caller.until_ok("mcp", "install")
     # This length leaves the server's names whole, so that the lists can be compared.
-    installed = await caller.until_ok("mcp", "install", "--max-name-length", "64")
-    addresses = [[installed["entry"]["command"], *installed["entry"]["args"]], installed["url"]]
+    command = [installed["entry"]["command"], *installed["entry"]["args"], "--max-name-length=64"]
+    addresses = [command, f"{installed['url']}&max-name-length=64"]
 
     direct = await RawClient([SERVER]).connect()
     expected = await use_everything(direct)
