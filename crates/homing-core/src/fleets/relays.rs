@@ -134,7 +134,13 @@ impl Fleets {
         theirs.zip(self.ledger(id)).is_some_and(|(digest, ledger)| *digest == ledger.digest())
     }
 
-    /// Counts the connected peers that have confirmed that, and all that follow the fleet.
+    /// Returns whether a peer follows none of this node's fleets, and one of them has no follower.
+    pub(crate) fn is_stranded_with(&self, peer: NodeId) -> bool {
+        let follows = |id| self.peers.get(&peer).is_some_and(|it| it.follows.contains_key(&id));
+        !self.ids(None).any(follows) && self.ids(None).any(|id| self.followers(id).next().is_none())
+    }
+
+    /// Counts the connected peers that are in sync, and all that follow the fleet.
     #[must_use]
     pub fn spread(&self, id: FleetId) -> (usize, usize) {
         let digest = self.ledger(id).map(Ledger::digest);

@@ -2,7 +2,7 @@
 
 use homing_base::NodeId;
 
-use super::{SeedTarget, leads};
+use super::{Seed, SeedTarget, leads};
 use crate::agent::protocols::fleets;
 use crate::agent::state::State;
 use crate::agent::{naming, routes};
@@ -20,9 +20,21 @@ pub(in crate::agent) fn is_reached(state: &State, goal: Goal) -> bool {
             !link.liveness.is_suspected() && !is_ours_to_replace
         }),
         Goal::Dht(_) | Goal::Inquiry => true,
-        Goal::Seed(id) => (state.dialer.seed(id).and_then(|seed| seed.peer))
-            .is_some_and(|peer| peer == state.me || connections.links.carries(peer)),
+        Goal::Seed(id) => state.dialer.seed(id).is_some_and(|seed| {
+            let is_linked = |peer| connections.links.carries(peer) && !is_astray(state, seed, peer);
+            seed.peer.is_some_and(|peer| peer == state.me || is_linked(peer))
+        }),
     }
+}
+
+/// Returns whether a host name has led to an outsider, while a fleet of this agent is out of reach.
+///
+/// Clouds reuse addresses, so a token's name can point at somebody else's agent until its owner
+/// corrects it. Such a seed is dialled again, and each dial resolves the name anew.
+fn is_astray(state: &State, seed: &Seed, peer: NodeId) -> bool {
+    matches!(seed.target, SeedTarget::Hint(PeerHint::Named { peer: None, .. }))
+        && !seed.is_public
+        && state.fleets.machine.is_stranded_with(peer)
 }
 
 /// Returns whether the peer that answered a dial is the one that was meant.
@@ -42,7 +54,10 @@ pub(in crate::agent) fn is_expected(state: &State, dial: DialId, peer: NodeId) -
         SeedTarget::Hint(PeerHint::Ticket { record, .. }) => return record.node_id() == peer,
         SeedTarget::Hint(PeerHint::At { peer, .. } | PeerHint::Named { peer, .. }) => peer,
     };
-    let Some(named) = named else { return true };
+    let Some(named) = named else {
+        let is_linked = seed.peer == Some(peer) && state.connections.links.carries(peer);
+        return !(is_linked && is_astray(state, seed, peer));
+    };
     match (named, naming::resolve(state, state.now, named, 0)) {
         (PeerRef::NodeId(id), _) => *id == peer,
         (PeerRef::Address(address), _) => address.matches(&peer),

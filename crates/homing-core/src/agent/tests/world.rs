@@ -43,6 +43,8 @@ pub(super) struct World {
     pub replies: BTreeMap<u64, Result<Answer, Failure>>,
     /// Dials to these nodes hang for 10 s and fail; their links are silent.
     pub dark: BTreeSet<u8>,
+    /// The node to which every host name resolves.
+    pub named: Option<u8>,
     /// Links that drop everything sent over them.
     pub stuck: BTreeSet<LinkId>,
     /// What every message takes on top of the usual delay.
@@ -126,6 +128,7 @@ impl World {
             log: Vec::new(),
             replies: BTreeMap::new(),
             dark: BTreeSet::new(),
+            named: None,
             stuck: BTreeSet::new(),
             lag: Duration::ZERO,
             crash_after: None,
@@ -337,7 +340,7 @@ impl World {
                     (*endpoint == s.instance).then_some(Door::Front)
                 }
                 DialTarget::Sockets { direct } => direct.contains(&addr(*m)).then_some(Door::Main),
-                DialTarget::Host { .. } => None,
+                DialTarget::Host { .. } => (self.named == Some(*m)).then_some(Door::Main),
                 DialTarget::Relay(url) => (*url == relay(*m)).then_some(Door::Front),
             };
             door.map(|door| (*m, door))

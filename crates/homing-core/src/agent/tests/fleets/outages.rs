@@ -425,3 +425,33 @@ fn a_member_that_reaches_no_stand_in_tries_ever_more_rarely() {
     fleet.world.run_for(STAND_IN_IDLE.max);
     assert!((1..=4 * STAND_INS_MIN).contains(&fleet.dials_by(|n| n == 13)));
 }
+
+#[test]
+fn a_joiner_leaves_a_stranger_once_the_host_name_is_corrected() {
+    const STRANGER: u8 = 20;
+    const JOINER: u8 = 21;
+    let mut fleet = Fleet::unacquainted(10..11);
+    fleet.world.start(ADMIN, member(ADMIN, 90));
+    let token = fleet.invite("worker", lasting);
+    fleet.world.run_for(secs(5));
+    fleet.world.start(STRANGER, settings(STRANGER, 91));
+    fleet.world.named = Some(STRANGER);
+    let peers = vec![PeerHint::Named { peer: None, host: "fleet.example".into(), port: 1 }];
+    fleet.world.start(JOINER, Settings { peers, ..settings(JOINER, 92) });
+    fleet.join(JOINER, &token).unwrap();
+    fleet.world.log.clear();
+    fleet.world.run_for(secs(300));
+    assert!(fleet.world.agent(JOINER).state.connections.links.is_connected(id(STRANGER)));
+    assert_eq!(fleet.view(JOINER).peers, 0);
+    let dials = fleet.dials_by(|n| n == JOINER);
+    assert!((5..30).contains(&dials), "{dials} dials");
+
+    fleet.world.named = Some(DB);
+    fleet.world.run_for(secs(45));
+    assert_ne!(fleet.view(JOINER).peers, 0);
+    fleet.world.log.clear();
+    fleet.world.run_for(secs(120));
+    let is_by_name =
+        |it: &Output| matches!(it, Output::Dial { target: DialTarget::Host { .. }, .. });
+    assert!(!fleet.world.log.iter().any(|(_, output)| is_by_name(output)));
+}
