@@ -364,6 +364,12 @@ pub fn is_worth_waiting(list: &ToolList) -> bool {
     list.tools.is_empty() && list.servers.iter().any(is_starting)
 }
 
+/// Returns whether that is so, or a server is starting on a connected host. Any other may be dead.
+pub(crate) fn is_about_to_grow(list: &ToolList) -> bool {
+    let is_near = |it: &ToolServer| is_starting(it) && it.hosts.iter().any(|host| host.connected);
+    is_worth_waiting(list) || list.servers.iter().any(is_near)
+}
+
 /// Returns whether a server has given no list yet, and is not overdue.
 pub(crate) fn is_starting(server: &ToolServer) -> bool {
     let error = server.error.as_ref().filter(|_| server.tool_count == 0);

@@ -5,7 +5,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use homing_api::tools::{ToolList, ToolQuery, ToolServer};
+use homing_api::tools::{ToolList, ToolQuery};
 use homing_api::{ApiError, Code};
 use homing_system::clock;
 use serde_json::{Value, json};
@@ -18,7 +18,7 @@ use super::limits::{
 use super::state::Entry;
 use super::values::notification;
 use crate::client::session::{RawObject, raw};
-use crate::lists::{is_starting, is_worth_waiting};
+use crate::lists::is_about_to_grow;
 
 pub(super) const CALL_READ_ONLY: &str = "call_read_only_tool";
 const OWN_TOOLS: &str = include_str!("tools.json");
@@ -89,13 +89,9 @@ impl Entry {
             Err(_) => (ask(Some(Duration::ZERO)).await?, true),
         };
         // Some assistants never ask again, and others not before their first turn. The query that
-        // follows a cut one knows which hosts have been reached; the others may be dead.
-        let is_awaited =
-            |it: &ToolServer| is_starting(it) && it.hosts.iter().any(|it| it.connected);
+        // follows a cut one knows which hosts have been reached.
         while is_first
-            && (list.servers.iter().any(is_awaited)
-                || is_worth_waiting(&list)
-                || (is_cut && !list.is_pending()))
+            && (is_about_to_grow(&list) || (is_cut && !list.is_pending()))
             && began.elapsed() < FIRST_LIST_WAIT
         {
             sleep(LIST_WAIT / 5).await;
