@@ -72,7 +72,7 @@ impl EvmAnchor {
         };
         let error = match signed {
             Ok(sent) => {
-                // A repetition is no news, and must not keep the worker from slowing down.
+                // Sending it again is not progress, so the worker may still slow down.
                 round.sent += usize::from(price.is_some());
                 let Err(error) = self.broadcast(journal, &sent).await else { return Ok(()) };
                 if let Subject::Updates { first, last } = sent.subject

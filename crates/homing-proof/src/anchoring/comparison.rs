@@ -48,7 +48,7 @@ pub struct Comparison {
     pub gaps: Vec<String>,
     /// What can be neither shown nor ruled out.
     pub warnings: Vec<String>,
-    /// What limits the check, and is no fault of the history.
+    /// What limits the check, although the history itself may be sound.
     pub doubts: Vec<String>,
 }
 

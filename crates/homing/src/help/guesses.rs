@@ -1,6 +1,6 @@
 //! What people mean who type the words of Tailscale, Docker, ngrok or Pilot Protocol.
 
-/// Words that are no command of ours in any group.
+/// Words that users try, and that no group has as a command.
 const ANYWHERE: [(&str, &str); 9] = [
     ("join login", "homing up --join TOKEN"),
     ("invite", "homing fleet invite"),
