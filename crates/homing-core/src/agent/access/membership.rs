@@ -105,6 +105,12 @@ impl Access<'_> {
         self.pair?.lent(self.now).filter(|_| !self.is_under_policy())
     }
 
+    /// Returns whether the two trust each other only because one has lent a service to the other.
+    #[must_use]
+    pub fn is_by_share(&self) -> bool {
+        self.ours().is_some_and(SignedStatement::is_share)
+    }
+
     /// Returns how a new consent defers to the policy, unless the user chooses to go beyond it.
     ///
     /// A membership can be unknown here, or have lapsed while the peer was away. So a consent also

@@ -28,10 +28,10 @@ impl Node {
             // Only the outgoing verdict says why a peer is no longer a member.
             let outgoing = access.outgoing(&service);
             let decision = if is_caller { outgoing.clone() } else { access.incoming(&service) };
-            (decision, outgoing.verdict, access.shared_fleets())
+            (decision, outgoing.verdict, access.shared_fleets(), access.is_by_share())
         });
-        let (Decision { relation, basis, permit, replaces_policy, .. }, outgoing, fleets) =
-            read.await?;
+        let (decision, outgoing, fleets, is_by_share) = read.await?;
+        let Decision { relation, basis, permit, replaces_policy, .. } = decision;
         let is_local = peer == self.node_id();
         let rule = match &outgoing {
             Verdict::Deny(failure @ (Failure::Myself | Failure::OwnService { .. })) => {
@@ -41,6 +41,9 @@ impl Node {
         };
         let membership = match (relation, outgoing) {
             _ if is_local => Finding::ok("an agent needs none to call itself"),
+            (Relation::Pairwise, _) if fleets.is_empty() && is_by_share => {
+                Finding::ok("a share connects them")
+            }
             (Relation::Pairwise, _) if fleets.is_empty() => {
                 Finding::ok("they trust each other by a handshake")
             }

@@ -71,6 +71,7 @@ fn only_the_lent_service_is_open_through_a_renewal_and_the_moves_of_both_hosts()
     assert!(said(&guest.host, &["borrow", &line]).contains("borrowed llm from worker (7d left)"));
     assert_lent(&lender, &guest, &["llm"]);
     assert_eq!(guest.host.json(&["services"])["borrowed"][0]["service"], "llm");
+    assert!(said(&guest.host, &["explain", "worker/llm"]).contains("a share connects them"));
 
     lender.move_with_only_the_key();
     assert_lent(&lender, &guest, &["llm"]);
