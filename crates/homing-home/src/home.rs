@@ -38,7 +38,7 @@
 //! removed only under the lock. A directory named `.homing` is restricted to mode 0700. Others keep
 //! their mode, but private files are always 0600.
 
-use std::fs::{DirBuilder, File, OpenOptions, Permissions};
+use std::fs::{DirBuilder, File, Metadata, OpenOptions, Permissions};
 use std::io::{self, Read, Seek, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
@@ -272,7 +272,7 @@ impl Home {
         match locked {
             Ok(mut file) => {
                 write_pid(&mut file).map_err(failed)?;
-                Ok(HomeLock { _file: file, running: self.dir.join("daemon.running") })
+                Ok(HomeLock { _file: file, running: self.dir.join("daemon.running"), mark: None })
             }
             Err((file, nix::errno::Errno::EWOULDBLOCK)) => {
                 Err(HomeError::Running { dir: self.dir.clone(), pid: read_pid(file) })
@@ -323,6 +323,8 @@ pub struct HomeLock {
     _file: Flock<File>,
     /// The file that outlasts a crash. The process ID cannot serve, because it outlasts any stop.
     running: PathBuf,
+    /// That file, kept open so that no other can get its number.
+    mark: Option<File>,
 }
 
 impl HomeLock {
@@ -335,13 +337,24 @@ impl HomeLock {
                 "the previous run ended without a clean stop: it crashed, was killed or lost power"
             );
         }
-        self
+        Self { mark: File::open(&self.running).ok(), ..self }
     }
 
     /// Removes the mark, and releases the lock.
     #[doc(hidden)]
     pub fn end_run(self) {
-        let _ = std::fs::remove_file(&self.running);
+        if let Some(Ok(own)) = self.mark.as_ref().map(File::metadata) {
+            remove_own(&self.running, &own);
+        }
+    }
+}
+
+/// Removes a file, unless another has taken its place. After a home was deleted or moved, its paths
+/// may belong to a new daemon by the time that the old one stops.
+#[doc(hidden)]
+pub fn remove_own(path: &Path, own: &Metadata) {
+    if path.symlink_metadata().is_ok_and(|it| (it.dev(), it.ino()) == (own.dev(), own.ino())) {
+        let _ = std::fs::remove_file(path);
     }
 }
 

@@ -25,6 +25,7 @@ mod tools;
 mod unused;
 mod upgrade;
 
+use std::fs::Metadata;
 use std::io;
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::{Path, PathBuf};
@@ -45,6 +46,7 @@ const DRAIN_MAX: Duration = Duration::from_millis(300);
 pub(crate) struct ApiSocket {
     listener: UnixListener,
     path: PathBuf,
+    file: Metadata,
 }
 
 impl ApiSocket {
@@ -54,7 +56,7 @@ impl ApiSocket {
         let bound = remove_stale(path).and_then(|()| {
             let listener = UnixListener::bind(path)?;
             std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o600))?;
-            Ok(Self { listener, path: path.to_owned() })
+            Ok(Self { listener, path: path.to_owned(), file: path.symlink_metadata()? })
         });
         bound.map_err(|source| StartError::Socket { path: path.to_owned(), source })
     }
@@ -76,17 +78,18 @@ fn remove_stale(path: &Path) -> io::Result<()> {
 pub(crate) struct ApiServer {
     task: JoinHandle<()>,
     path: PathBuf,
+    file: Metadata,
 }
 
 /// Serves `node` until it stops.
 pub(crate) fn serve(node: Node, socket: ApiSocket) -> ApiServer {
-    let ApiSocket { listener, path } = socket;
+    let ApiSocket { listener, path, file } = socket;
     let router = router::router(node.clone());
     let task = task::spawn(async move {
         let until_end = node.shared.agent.ended();
         serve::serve(listener, router, until_end).await;
     });
-    ApiServer { task, path }
+    ApiServer { task, path, file }
 }
 
 impl ApiServer {
@@ -95,6 +98,6 @@ impl ApiServer {
         if tokio::time::timeout(DRAIN_MAX, &mut self.task).await.is_err() {
             self.task.abort();
         }
-        let _ = std::fs::remove_file(&self.path);
+        homing_home::home::remove_own(&self.path, &self.file);
     }
 }

@@ -120,9 +120,10 @@ impl OwnerFlags {
         Ok(File::open(home.dir().join(MARK)).ok().filter(|mark| mark.lock_shared().is_ok()))
     }
 
-    /// Deletes a temporary home, unless a restart needs it.
+    /// Deletes a temporary home, unless a restart needs it or a new daemon runs at its path.
     fn delete(self, dir: &Path) {
-        if self.temporary && File::open(dir.join(MARK)).is_ok_and(|mark| mark.try_lock().is_ok()) {
+        let is_unused = self.temporary && Home::at(dir).holder().is_none();
+        if is_unused && File::open(dir.join(MARK)).is_ok_and(|mark| mark.try_lock().is_ok()) {
             // Moving it aside first keeps another start from finding half a home.
             let aside = dir.with_added_extension(format!("deleted-{}", std::process::id()));
             let _ = fs::remove_dir_all(fs::rename(dir, &aside).map_or(dir, |()| &aside));

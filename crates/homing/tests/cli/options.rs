@@ -258,6 +258,20 @@ fn an_agent_stops_when_its_home_is_gone() {
 }
 
 #[test]
+fn an_agent_whose_home_is_gone_leaves_the_next_one_alone() {
+    let mut home = Home::offline();
+    home.start(&[]);
+    std::fs::remove_dir_all(home.dir()).unwrap();
+    std::fs::create_dir(home.dir()).unwrap();
+    ok(&home, "up --hostname next");
+    home.wait_exit().unwrap();
+    let is_marked = home.path("daemon.running").exists();
+    let info = home.run(&["info"]);
+    ok(&home, "down");
+    assert!(is_marked && info.stdout.contains("next"), "{info:?}");
+}
+
+#[test]
 fn a_dead_port_gets_a_warning_and_one_spelling_works_everywhere() {
     let mut home = Home::offline();
     home.start(&["--hostname", "box"]);
