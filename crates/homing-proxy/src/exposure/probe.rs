@@ -118,7 +118,7 @@ impl Upstream {
                 if &**host == "localhost" {
                     inode(Ipv4Addr::LOCALHOST.into()).or_else(|| inode(Ipv6Addr::LOCALHOST.into()))
                 } else {
-                    host.parse().ok().filter(IpAddr::is_loopback).and_then(inode)
+                    loopback(host).and_then(inode)
                 }
             }
             // Each run makes a new file, which may get the inode of the one before.
@@ -139,7 +139,7 @@ impl Upstream {
                     let is_on_v4 = listens(Ipv4Addr::LOCALHOST.into())?;
                     return Some(is_on_v4 || listens(Ipv6Addr::LOCALHOST.into())?);
                 }
-                listens(host.parse().ok().filter(IpAddr::is_loopback)?)
+                listens(loopback(host)?)
             }
             TargetAddress::Unix { path } => homing_api::unix_socket::is_bound(path),
             TargetAddress::Program(_) => None,
@@ -199,6 +199,15 @@ impl Upstream {
             can_see = is_listening == Some(true) || self.is_listening() == Some(true);
         }
         std::future::pending().await
+    }
+}
+
+/// Returns the loopback address that a connection to `host` reaches, as one to `0.0.0.0` does.
+fn loopback(host: &str) -> Option<IpAddr> {
+    match host.parse().ok()? {
+        IpAddr::V4(Ipv4Addr::UNSPECIFIED) => Some(Ipv4Addr::LOCALHOST.into()),
+        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => Some(Ipv6Addr::LOCALHOST.into()),
+        ip => ip.is_loopback().then_some(ip),
     }
 }
 

@@ -280,6 +280,7 @@ fn a_dead_port_gets_a_warning_and_one_spelling_works_everywhere() {
         !dead.stdout.contains('✓') && dead.stderr.contains("dead is saved, but down"),
         "{dead:?}"
     );
+    assert!(ok(&home, "expose 0.0.0.0:1 --name any").stderr.contains("any is saved, but down"));
     ok(&home, "expose --name hello -- echo hello");
     assert_eq!(ok(&home, "connect box/hello").stdout, "hello\n");
     assert_eq!(ok(&home, "url box/dead").stdout, ok(&home, "url box dead").stdout);
