@@ -23,6 +23,8 @@ use crate::streams::Stream;
 const MARK: &str = "homing-report";
 /// The time allowed for reaching a peer, and again for its report.
 const TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a diagnosis waits for a peer.
+pub const LIMIT: CallLimit = CallLimit { timeout: TIMEOUT, extensible: false };
 /// Enough for the largest summary of calls.
 const RESPONSE_BYTES_MAX: u64 = 2 * 1_024 * 1_024;
 
@@ -66,8 +68,7 @@ impl Dialer {
     #[boxed]
     pub async fn open_card(&self, peer: NodeId) -> Result<Stream, ApiError> {
         let card = Service::CARD.parse().expect("a valid service name");
-        let limit = CallLimit { timeout: TIMEOUT, extensible: false };
-        self.try_connect(peer, &card, limit).await
+        self.try_connect(peer, &card, LIMIT).await
     }
 }
 

@@ -41,6 +41,12 @@ pub async fn fetch(relay: &RelayRef) -> Result<NodeId, String> {
     }
 }
 
+/// Checks that a relay accepts connections. It need not have a node.
+#[boxed]
+pub async fn knock(relay: &RelayRef) -> Result<(), String> {
+    https::connect(&server(relay, None)?, Segments::Smallest).await.map(drop)
+}
+
 /// Posts CBOR to a relay, which may be this node's `own`, and reads at most `bytes_max` in return.
 #[boxed]
 pub async fn post(

@@ -67,7 +67,14 @@ impl Node {
         }
         let Shared { agent, dialer, streams, exposures, .. } = &*self.shared;
         let card = dialer.open_card(peer).await;
-        let failure = card.as_ref().err().cloned();
+        let mut failure = card.as_ref().err().cloned();
+        // A caller need not open anything in return, and a borrower does not. That is known here,
+        // so only a ping tries the path, and its refusal is an answer too.
+        let is_closed = |error: &ApiError| error.code == Code::ScopeDenied;
+        if !is_caller && fleets.is_empty() && failure.as_ref().is_some_and(is_closed) {
+            let pinged = dialer.ping(&peer.to_string(), reports::LIMIT).await;
+            failure = pinged.err().filter(|error| !is_closed(error));
+        }
         if let Some(error) = failure {
             steps.set(step_of(&error), self.failed_path(peer, error).await?.naming(other));
         } else {

@@ -1,11 +1,12 @@
 //! Describes the path of a call, and says when the fault is on this side.
 
+use futures_util::future::join_all;
 use homing_api::{ApiError, Code, words};
-use homing_base::NodeId;
+use homing_base::{NodeId, RelayRef};
 use homing_control::network_health::RELAY_FAULTS;
 use homing_control::problem;
 use homing_home::health::advice;
-use homing_transport::paths;
+use homing_transport::{paths, relay_node};
 
 use super::steps::{End, Finding};
 use crate::node::Node;
@@ -45,6 +46,10 @@ impl Node {
     ) -> Result<Finding, ApiError> {
         let now = self.now();
         let view = self.query(move |agent| agent.peer(now, peer)).await?;
+        let error = match &view.record {
+            Some(record) if is_silence(&error) => with_dead_relays(error, &record.relays).await,
+            _ => error,
+        };
         let error = match view.name.as_ref().zip(view.trusted_namesake) {
             Some((name, namesake)) => problem::with_namesake(error, name, namesake),
             None => error,
@@ -54,9 +59,8 @@ impl Node {
 
     /// Describes an error. An agent that is cut off cannot know that a peer is offline or unknown.
     pub(super) async fn finding_of(&self, error: &ApiError) -> Result<Finding, ApiError> {
-        use Code::{NoRoute, NotFound, PeerOffline, Timeout};
         let transport = &self.shared.transport;
-        if !matches!(error.code, NoRoute | NotFound | PeerOffline | Timeout) {
+        if !is_silence(error) {
             return Ok(Finding::of_error(error));
         }
         let peers = self.views().await?;
@@ -82,5 +86,24 @@ impl Node {
             Some(fault) => finding.noting(&fault.title).hint(advice(&fault.code)),
             None => finding,
         }
+    }
+}
+
+fn is_silence(error: &ApiError) -> bool {
+    matches!(error.code, Code::NoRoute | Code::NotFound | Code::PeerOffline | Code::Timeout)
+}
+
+/// Blames a peer's relays if none of them answers. This agent may not use them, as a borrower does
+/// not, and then knows nothing of their health.
+async fn with_dead_relays(error: ApiError, relays: &[RelayRef]) -> ApiError {
+    let fault = async |relay: &RelayRef| {
+        let why = relay_node::knock(relay).await.err()?;
+        Some(format!("{} ({why})", relay.authority()))
+    };
+    match join_all(relays.iter().map(fault)).await.into_iter().collect::<Option<Vec<_>>>() {
+        Some(dead) if !dead.is_empty() => error
+            .why(format!("none of its relays answers: {}", dead.join(", ")))
+            .hint("the peer may be running; ask whoever runs its relay"),
+        _ => error,
     }
 }

@@ -72,6 +72,8 @@ fn only_the_lent_service_is_open_through_a_renewal_and_the_moves_of_both_hosts()
     assert_lent(&lender, &guest, &["llm"]);
     assert_eq!(guest.host.json(&["services"])["borrowed"][0]["service"], "llm");
     assert!(said(&guest.host, &["explain", "worker/llm"]).contains("a share connects them"));
+    let told = said(&lender.host, &["explain", &guest.host.node_id(), "worker/llm"]);
+    assert!(told.contains("a share connects them") && !told.contains("fails at"), "{told}");
 
     lender.move_with_only_the_key();
     assert_lent(&lender, &guest, &["llm"]);
@@ -110,6 +112,23 @@ fn a_borrower_is_told_that_the_lenders_name_still_means_its_lost_key() {
     assert!(second.contains(&format!("name alias worker {id}")), "{second}");
     guest.host.json(&["name", "alias", "worker", &id]);
     until_open(&guest.host, "worker", "llm");
+}
+
+#[test]
+fn a_borrower_is_told_when_the_lenders_relay_is_down() {
+    let (mut lender, guest) = (Owner::new("worker"), Owner::new("guest"));
+    guest.host.json(&["borrow", &share(&lender.host, &["llm"])]);
+    until_open(&guest.host, "worker", "llm");
+    let explained = || {
+        let shown = guest.host.run(&["explain", "worker/llm"]).stdout;
+        shown.split_whitespace().collect::<Vec<_>>().join(" ")
+    };
+    lender.host.kill();
+    let told = explained();
+    assert!(told.contains("fails at: path") && !told.contains("none of its relays"), "{told}");
+    lender.fleet.relay.kill();
+    let told = explained();
+    assert!(told.contains("none of its relays answers: 127.0.0.1:"), "{told}");
 }
 
 #[test]
