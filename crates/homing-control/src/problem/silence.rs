@@ -63,8 +63,9 @@ impl Addresses {
         self.are_private().then(|| {
             format!(
                 "note: this {what} holds only private addresses, so it works on this network only. \
-                 Other networks take a relay: run `{HOMING} {command}`, and make a new {what}. On a \
-                 cloud machine, setting public_address will do."
+                 Other networks take a relay: run `{HOMING} {command}`, and make a new {what}. To \
+                 run your own instead, see `{HOMING} relay serve --help`. On a cloud machine, setting \
+                 public_address will do."
             )
         })
     }

@@ -16,7 +16,7 @@ use super::daemon_run::{self, RunArgs};
 use super::drain::{self, Grace};
 use super::service::lifecycle;
 use super::start::{self, DaemonState, StartArgs};
-use super::{OK, Outcome, info, logs, restart};
+use super::{OK, Outcome, info, logs, restart, role};
 use crate::session::Session;
 
 /// Gives a daemon that has drained time to notify its peers.
@@ -116,6 +116,9 @@ pub(crate) async fn stop(session: &Session, grace: Grace) -> Outcome {
     });
     drain::warn_if_undelivered(&status);
     unsent.warn();
+    if let Some(advice) = role::running_beside(session) {
+        session.out.advise(&format!("note: {advice}"));
+    }
     outcome
 }
 

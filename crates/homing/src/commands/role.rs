@@ -144,14 +144,16 @@ fn is_used(home: &Home) -> bool {
 
 /// Adds to the error about a missing daemon that a relay or registry runs beside the default home.
 pub(crate) fn running_instead(session: &Session, error: &ApiError) -> Option<ApiError> {
-    if error.code != Code::DaemonNotRunning || session.names_home() {
-        return None;
-    }
+    let usual = error.hint.as_ref().filter(|_| error.code == Code::DaemonNotRunning)?;
+    Some(error.clone().hint(format!("{usual}; {}", running_beside(session)?)))
+}
+
+/// Says how to reach a relay or registry that runs beside the default home.
+pub(super) fn running_beside(session: &Session) -> Option<String> {
     let homes = ROLES.map(|role| (role, home_of(session, role)));
-    let (role, home) = homes.iter().find(|(_, home)| home.holder().is_some())?;
-    let usual = error.hint.as_ref()?;
-    let dir = shell_path(home.dir());
-    Some(error.clone().hint(format!("{usual}; for the {role} that runs here, add --home {dir}")))
+    let (role, home) =
+        homes.iter().find(|(_, home)| !session.names_home() && home.holder().is_some())?;
+    Some(format!("for the {role} that runs here, add --home {}", shell_path(home.dir())))
 }
 
 /// Returns the role's home, which is separate from the agent's by default.

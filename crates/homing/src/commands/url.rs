@@ -81,7 +81,7 @@ pub(crate) async fn run(session: &Session, args: &UrlArgs) -> Outcome {
     };
     if std::io::stdout().is_terminal() {
         session.out.advise(&format!(
-            "a browser runs no scripts there; for a web app: {HOMING} forward 8080 {args}"
+            "a browser gets no scripts, styles or images there; for a web page: {HOMING} forward 8080 {args}"
         ));
     }
     let text = || format!("{}\n", urls.url);

@@ -1,5 +1,8 @@
 //! What people mean who type the words of Tailscale, Docker, ngrok or Pilot Protocol.
 
+/// No command deletes keys, because an address ends with them.
+const UNINSTALL: &str = "homing down, and then delete ~/.homing; see: homing down --help";
+
 /// Words that users try, and that no group has as a command.
 const ANYWHERE: [(&str, &str); 9] = [
     ("join login", "homing up --join TOKEN"),
@@ -13,9 +16,10 @@ const ANYWHERE: [(&str, &str); 9] = [
     ("version", "homing --version"),
 ];
 /// Words in place of the first command.
-const FIRST: [(&str, &str); 15] = [
+const FIRST: [(&str, &str); 16] = [
     ("start init register", "homing up"),
-    ("stop kill shutdown exit quit", "homing down"),
+    ("stop kill shutdown exit quit", "homing down; for one service: homing expose rm SERVICE"),
+    ("uninstall purge wipe", UNINSTALL),
     ("serve http tcp tunnel", "homing expose PORT --name SERVICE"),
     ("funnel lend", "homing share SERVICE"),
     ("unexpose", "homing expose rm SERVICE"),
@@ -31,14 +35,15 @@ const FIRST: [(&str, &str); 15] = [
     ("bugreport", "homing support-bundle"),
 ];
 /// A command, the words that are tried after it, and what they are looking for.
-const SECOND: [(&str, &str, &str); 4] = [
+const SECOND: [(&str, &str, &str); 5] = [
     ("share", "stop remove delete revoke cancel", "homing share end SERVICE"),
     ("expose", "stop remove delete off", "homing expose rm SERVICE"),
     ("mcp", "remove rm stop", "homing expose rm SERVICE, or: homing mcp install --remove"),
-    ("fleet", "delete destroy", "homing fleet leave"),
+    ("fleet", "delete destroy", "homing fleet leave, on every member"),
+    ("relay", "stop down", "homing down --home ~/.homing-relay"),
 ];
 /// A command, its flags elsewhere, and what to do here.
-const FLAGS: [(&str, &str, &str); 7] = [
+const FLAGS: [(&str, &str, &str); 9] = [
     ("up", "--authkey --auth-key --authtoken --token", "use --join TOKEN"),
     ("up", "--login-server --server --beacon", "use --relay URL"),
     ("up", "--advertise-tags", "tags come with the token: homing fleet invite --tag TAG"),
@@ -49,6 +54,8 @@ const FLAGS: [(&str, &str, &str); 7] = [
         "use --expose NAME=PORT, or --listen HOST:PORT for the agent itself",
     ),
     ("expose", "--bg -d --detach", "omit it; a service stays until: homing expose rm SERVICE"),
+    ("expose", "off", "homing expose rm SERVICE"),
+    ("down", "--purge --volumes", UNINSTALL),
     ("expose", "--domain --subdomain --url", "use --name SERVICE; peers call it as PEER/SERVICE"),
 ];
 

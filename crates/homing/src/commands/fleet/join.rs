@@ -1,6 +1,7 @@
 //! `homing fleet join` and `homing fleet leave`.
 
 use homing_api::fleets::LeaveFleet;
+use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code, HOMING};
 use homing_node::fleet::expect_fleet;
 
@@ -41,7 +42,18 @@ pub(super) async fn run(context: &Context<'_>, join: JoinFlags) -> Outcome {
 
 pub(super) async fn leave(context: &Context<'_>) -> Outcome {
     let session = context.session;
-    let done = session.client()?.leave_fleet(&LeaveFleet { fleet: context.fleet.clone() }).await?;
+    let client = session.client()?;
+    let ledger = context.admin.ledger(context.fleet.as_deref()).await;
+    let done = client.leave_fleet(&LeaveFleet { fleet: context.fleet.clone() }).await?;
     let what = if done.changed { "left the fleet" } else { "this agent is not a member" };
-    session.finish(&done, Vec::new, || format!("{} {what}\n", session.out.mark(done.changed)))
+    session.out.result(&done, Vec::new, || format!("{} {what}\n", session.out.mark(done.changed)));
+    let key = ledger.ok().map(|ledger| context.admin.keyring().key_file(ledger.name()));
+    if let Some(folder) = key.as_ref().filter(|key| key.exists()).and_then(|key| key.parent()) {
+        context.advise(&format!(
+            "note: the fleet goes on, and this machine still has its key. To end it, let the other \
+             members leave, and then delete {}",
+            shell_path(folder)
+        ));
+    }
+    Ok(OK)
 }

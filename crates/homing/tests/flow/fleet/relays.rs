@@ -91,7 +91,7 @@ fn a_removed_relay_is_kept_only_for_peers_outside_the_fleet() {
 
     admin.json(&["trust", "revoke", "friend", "--yes"]);
     admin.until_json(&["info"], |info| each(info, "relay") == json!([new]));
-    admin.json(&["fleet", "leave"]);
+    assert!(super::said(&admin, &["fleet", "leave"]).contains("still has its key"));
     admin.until_json(&["info"], |info| {
         each(info, "relay").as_array().unwrap().contains(&json!(old))
     });
