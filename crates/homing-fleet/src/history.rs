@@ -132,12 +132,20 @@ fn describe(ledger: &Ledger, names: &Names, notice: &Notice) -> Option<SignedCha
     Some(change)
 }
 
+fn was_root(ledger: &Ledger, key: PublicKey) -> bool {
+    ledger.authority().any(|it| matches!(it.body(), Body::Rotation { .. }) && it.signer() == key)
+}
+
+/// Returns whether `key` is `own`, or a fleet key that has been rotated into it.
+pub(crate) fn is_own(ledger: &Ledger, own: Option<PublicKey>, key: PublicKey) -> bool {
+    own == Some(key) || (own == Some(ledger.root()) && was_root(ledger, key))
+}
+
 /// Names the holder of a key, for display.
 pub(crate) fn signer(ledger: &Ledger, key: PublicKey) -> String {
-    let was_root = |it: &Notice| matches!(it.body(), Body::Rotation { .. }) && it.signer() == key;
     match keyring::delegate_name(ledger, key) {
         _ if key == ledger.root() => "fleet key".to_owned(),
-        _ if ledger.authority().any(was_root) => "earlier fleet key".to_owned(),
+        _ if was_root(ledger, key) => "earlier fleet key".to_owned(),
         Some(name) if ledger.delegates().any(|(other, _)| *other == key) => name.to_string(),
         Some(name) => format!("{name} (revoked)"),
         None => format!("key {}", short_key(&key)),

@@ -3,12 +3,13 @@
 use homing_api::documents::{FleetMember, FleetPolicy, PolicyRule, PolicyVerdict, TestPolicy};
 use homing_api::fleets::{FleetChange, SetPolicy};
 use homing_api::{ApiError, Code, HOMING, Schema};
-use homing_base::fleet::{Action, Ledger, Notice, Policy, Rule, Selector};
+use homing_base::fleet::{Action, Ledger, Policy, Rule, Selector};
 use homing_base::permit::ExampleRequest;
 use homing_base::{Name, NodeId, Service};
 use homing_system::boxed;
 
 use crate::admin::Admin;
+use crate::history::is_own;
 use crate::invitations::tag;
 use crate::keyring::{self, POLICY};
 use crate::losses::is_dismissed;
@@ -55,7 +56,7 @@ impl Admin<'_> {
         let seen = seen.iter().rev().filter_map(|it| Some(it.policy()?.1));
         let mut since = seen.take_while(|it| Some(*it) != own.as_ref()).chain(&own);
         // With the same key, it may be one administrator who has restored a backup.
-        let is_other_key = self.keyring.public_key(ledger) != Some(notice.signer());
+        let is_other_key = !is_own(ledger, self.keyring.public_key(ledger), notice.signer());
         let is_undone = since.any(|earlier| {
             brings_back(draft, earlier, current)
                 || (is_other_key && ignores(draft, earlier, current))
@@ -67,7 +68,10 @@ impl Admin<'_> {
     fn has_foreign_policy(&self, ledger: &Ledger) -> bool {
         match self.written(ledger.name()) {
             Some((_, own)) => ledger.policy().is_some_and(|(_, current)| *current != own),
-            None => ledger.policy_notice().map(Notice::signer) != self.keyring.public_key(ledger),
+            None => {
+                let own = self.keyring.public_key(ledger);
+                ledger.policy_notice().map_or(own.is_some(), |it| !is_own(ledger, own, it.signer()))
+            }
         }
     }
 

@@ -4,6 +4,7 @@ use homing_api::words;
 use homing_base::PublicKey;
 use homing_base::fleet::{Ledger, Notice, Policy, short_key};
 
+use crate::history::is_own;
 use crate::losses::is_dismissed;
 
 /// The most differences that one message spells out.
@@ -66,8 +67,8 @@ pub(crate) fn revival(
 ) -> Option<String> {
     let new = missing(draft, ledger.policy()?.1);
     let pairs = history.iter().zip(history.iter().skip(1));
-    let foreign =
-        pairs.filter(|(_, it)| Some(it.signer()) != own && !is_dismissed(ledger, it.signer()));
+    let foreign = pairs
+        .filter(|(_, it)| !is_own(ledger, own, it.signer()) && !is_dismissed(ledger, it.signer()));
     foreign.rev().find_map(|(earlier, later)| {
         let mut parts = revived(draft, earlier.policy()?.1, later.policy()?.1);
         parts.retain(|part| new.contains(part));

@@ -223,6 +223,15 @@ fn commands_say_which_rules_a_free_name_carries() {
 }
 
 #[test]
+fn a_rotation_does_not_turn_its_administrator_into_another_one() {
+    let Fleet { admin, .. } = &Fleet::new();
+    set_policy(admin, &rules(&["tag:admin", "tag:intern"]));
+    set_policy(admin, &rules(&["tag:admin"]));
+    admin.json(&["fleet", "rotate", "--yes"]);
+    assert_eq!(set_policy(admin, &rules(&["tag:admin", "tag:intern"]))["changed"], true);
+}
+
+#[test]
 fn an_administrator_does_not_undo_another_ones_policy_unasked() {
     let Fleet { admin, .. } = &Fleet::new();
     let (second, key) = (Home::new(), admin.path("second.key").display().to_string());
