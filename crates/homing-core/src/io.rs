@@ -220,6 +220,8 @@ pub enum Output {
         /// The message.
         message: Box<crate::audit::history::wire::KeeperMessage>,
     },
+    /// One of several links to a peer has closed, and may have taken a request or reply with it.
+    LinkReplaced(NodeId),
     /// Delivers a message from another registry.
     Registry {
         /// The authenticated sender, which may be a stranger.

@@ -410,6 +410,7 @@ impl Driver {
             }
             Output::AuditLog(request) => self.on_log(self.audit.perform(request)),
             Output::Keeper { link, peer, message } => self.keepers.on_message(link, peer, *message),
+            Output::LinkReplaced(peer) => self.keepers.on_link(peer),
             Output::Audit { time, fact } => {
                 if let Some((time, oldest)) = self.writes.add_fact(time, *fact) {
                     drop(self.audit.enqueue(time, oldest));

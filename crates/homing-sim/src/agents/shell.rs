@@ -113,7 +113,7 @@ impl Mesh {
             Output::PermitsChanged { peer } => self.refresh_permits(run, peer),
             Output::Audit { time, fact } => self.log_fact(run, time, &fact),
             Output::AuditLog(order) => self.order_log(run, order),
-            Output::Keeper { .. } | Output::Registry { .. } => {}
+            Output::Keeper { .. } | Output::LinkReplaced(_) | Output::Registry { .. } => {}
             // Port prediction is not simulated.
             Output::Ports(_) => {}
         }
@@ -413,7 +413,9 @@ impl Mesh {
             Output::Notify(_) => (40, Vec::new()),
             Output::Heard { record, .. } => (41, record.bytes().to_vec()),
             Output::Audit { fact, .. } => (42, homing_base::cbor::encode(fact)),
-            Output::AuditLog(_) | Output::Keeper { .. } => (43, Vec::new()),
+            Output::AuditLog(_) | Output::Keeper { .. } | Output::LinkReplaced(_) => {
+                (43, Vec::new())
+            }
             Output::Ports(_) => (44, Vec::new()),
         };
         self.trace(run, kind, &bytes, || format!("-> {}", shortened(output)));

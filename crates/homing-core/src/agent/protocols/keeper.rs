@@ -22,7 +22,11 @@ impl KeeperState {
 }
 
 impl Part for Context<'_, KeeperState> {
-    fn on_change(&mut self, _: &Change) {}
+    fn on_change(&mut self, change: &Change) {
+        if let Change::LinkDown { peer, was_last: false, .. } = change {
+            self.output(Output::LinkReplaced(*peer));
+        }
+    }
 
     fn tick(&mut self) {}
 

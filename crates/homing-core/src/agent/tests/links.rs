@@ -12,6 +12,10 @@ fn crossing_dials_end_in_one_link_on_both_sides() {
     let mut world = World::pair();
     world.run_for(secs(1));
     assert_eq!((world.links(1, 2), world.links(2, 1)), (1, 1));
+    for (n, other) in [(1, 2), (2, 1)] {
+        let is_told = |it: &Output| matches!(it, Output::LinkReplaced(peer) if *peer == id(other));
+        assert!(world.log.iter().any(|(who, output)| *who == n && is_told(output)));
+    }
     world.run_for(secs(60));
     assert_eq!((world.links(1, 2), world.links(2, 1)), (1, 1));
 }

@@ -296,7 +296,7 @@ impl World {
             }
             Output::Close { link, .. } => self.cut(link),
             Output::Heard { .. } | Output::Audit { .. } | Output::AuditLog(_) => {}
-            Output::Keeper { .. } | Output::Registry { .. } => {}
+            Output::Keeper { .. } | Output::LinkReplaced(_) | Output::Registry { .. } => {}
             Output::ReplicasChanged | Output::PermitsChanged { .. } => {}
             Output::Ports(_)
             | Output::Attestation(_)

@@ -43,7 +43,8 @@ impl Exchange {
         (Self { agent, next_number, waiting, requests, links }, queue)
     }
 
-    /// Notes a new link, whose peer may be a keeper that has been restored.
+    /// Notes a new link, or one that is left of two. Its peer may be a keeper that has been
+    /// restored, or that has missed a request.
     pub fn on_link(&self, peer: NodeId) {
         let _ = self.links.send(peer);
     }
@@ -63,6 +64,9 @@ impl Exchange {
     }
 
     /// Sends a request to a linked peer and waits for the reply.
+    ///
+    /// An agent that starts often dials twice, and its first request may take the link that is then
+    /// closed as a duplicate. Any request can be repeated, so it follows to the other link.
     pub(super) async fn ask(
         &self,
         peer: NodeId,
@@ -73,12 +77,20 @@ impl Exchange {
             (self.next_number.fetch_add(1, Ordering::Relaxed), oneshot::channel());
         self.waiting.lock().retain(|_, asker| !asker.is_closed());
         self.waiting.lock().insert((peer, number), asker);
-        if !self.send(peer, None, KeeperMessage::Request(number, request)).await {
-            return Err("the link to it is down, or its version is too old to keep logs".into());
-        }
-        match tokio::time::timeout(timeout, reply).await {
-            Ok(Ok(reply)) => Ok(reply),
-            _ => Err("it does not answer".into()),
+        let mut links = self.links.subscribe();
+        let sending = async {
+            while self.send(peer, None, KeeperMessage::Request(number, request.clone())).await {
+                while links.recv().await != Ok(peer) {}
+            }
+        };
+        tokio::select! {
+            biased;
+            reply = tokio::time::timeout(timeout, reply) => {
+                reply.ok().and_then(Result::ok).ok_or_else(|| "it does not answer".into())
+            }
+            () = sending => {
+                Err("the link to it is down, or its version is too old to keep logs".into())
+            }
         }
     }
 
