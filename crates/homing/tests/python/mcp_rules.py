@@ -14,9 +14,14 @@ import sys
 from contextlib import nullcontext
 from pathlib import Path
 
+import mcp.client.session
 import uvicorn
 from mcp import Client, MCPError, StdioServerParameters
 from mcp.server.mcpserver import MCPServer
+
+# After 10 s the client takes a server for an old one, and Python can take longer to start it on a
+# busy machine. Here the limit only detects a hang.
+mcp.client.session.DISCOVER_TIMEOUT_SECONDS = 120.0
 
 
 def serve(log: str, port_file: str = "", kind: str = "") -> None:
