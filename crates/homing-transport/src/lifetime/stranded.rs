@@ -33,7 +33,7 @@ const PATIENCE_WITHOUT_PATH: Duration = Duration::from_millis(500);
 /// Runs beside a handshake with `endpoint` at the addresses `direct`. It returns only if connections
 /// were in its way and have closed, so that the handshake is worth starting again.
 pub(crate) async fn make_way(shared: &Shared, endpoint: InstanceId, direct: &[SocketAddr]) {
-    let suspects = Suspects::of(shared, endpoint);
+    let mut suspects = Suspects::of(shared, endpoint);
     if suspects.probe_silent().is_empty() {
         return pending().await;
     }
@@ -42,7 +42,7 @@ pub(crate) async fn make_way(shared: &Shared, endpoint: InstanceId, direct: &[So
         return pending().await;
     }
     tokio::select! {
-        () = until_a_link_answers(shared, endpoint) => {}
+        () = until_a_link_answers(shared, endpoint) => suspects.spare_relayed(),
         () = until_another_address_answers(shared, endpoint, direct) => {}
     }
     shared.detours.search();
@@ -53,12 +53,18 @@ pub(crate) async fn make_way(shared: &Shared, endpoint: InstanceId, direct: &[So
     }
 }
 
-/// Waits until either of the peer's doors answers on a link, and no connection has a relayed path.
+fn has_relayed_path(connection: &Connection) -> bool {
+    connection.paths().iter().any(|path| Path::is_relay(&path))
+}
+
+/// Waits until either of the peer's doors answers on a link, unless every connection has a relayed
+/// path. One that has none holds up the others too, since iroh selects one path for all.
 async fn until_a_link_answers(shared: &Shared, endpoint: InstanceId) {
-    let has_relayed_path = |it: &Connection| it.paths().iter().any(|path| Path::is_relay(&path));
     loop {
         let mut links = Vec::new();
-        if !shared.streams.connections_with(endpoint).iter().any(has_relayed_path) {
+        let open = shared.streams.connections_with(endpoint);
+        let is_stranded = open.is_empty() || !open.into_iter().all(|it| has_relayed_path(&it));
+        if is_stranded {
             links = shared.links_with_either_door(endpoint);
         }
         let count = || links.iter().map(acknowledgements).sum::<u64>();
@@ -100,6 +106,14 @@ impl<'a> Suspects<'a> {
         let open = shared.streams.connections_with(endpoint);
         let signs = open.iter().map(|it| (it.stable_id(), signs_of_life(it))).collect();
         Self { shared, endpoint, signs }
+    }
+
+    /// Leaves out those that could answer through a relay, as the link has.
+    fn spare_relayed(&mut self) {
+        let open = self.shared.streams.connections_with(self.endpoint);
+        for connection in open.iter().filter(|it| has_relayed_path(it)) {
+            self.signs.remove(&connection.stable_id());
+        }
     }
 
     /// Probes those that are still open and silent, and returns them.
