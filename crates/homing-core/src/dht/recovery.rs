@@ -485,10 +485,18 @@ impl<P: Locator, V: Value> Dht<P, V> {
         self.estimates.size().unwrap_or(known).max(known)
     }
 
+    /// Returns that, or more if a full leafset says so. The estimate is a median, which a calm
+    /// network's rare exchanges would take many minutes to move after a sudden growth.
+    fn latest_size(&self) -> f64 {
+        let edge = self.table.siblings().nth(self.config.k.saturating_sub(1));
+        let share = edge.map(|edge| Distance::between(&self.me.id, &edge.contact.id).share());
+        self.size().max(share.map_or(0.0, |share| (self.config.k as f64 - 1.0) / share))
+    }
+
     /// Republishes after fourfold growth, because other nodes are now closest to the key and values
     /// are only handed over between siblings.
     fn follow_growth(&mut self, now: Now) {
-        if !self.own.is_empty() && self.size() >= GROWTH * self.size_at_publish {
+        if !self.own.is_empty() && self.latest_size() >= GROWTH * self.size_at_publish {
             self.timers.set(Timer::Republish, now.mono);
         }
     }
@@ -496,7 +504,7 @@ impl<P: Locator, V: Value> Dht<P, V> {
     /// Republishes this node's values. Also republishes a replica if this node is the closest to it
     /// and it has not been refreshed for a whole interval.
     fn republish(&mut self, now: Now) {
-        self.size_at_publish = self.size();
+        self.size_at_publish = self.latest_size();
         for (slot, value) in self.own.clone() {
             self.put(None, slot, value, Class::Maintenance, now);
         }
