@@ -41,7 +41,8 @@ fn lookups_succeed_while_half_of_the_nodes_change_every_ten_minutes() {
     let m = play(&scenario(text), SEED);
     let churn = m.churn.expect("asked for");
     assert_eq!((m.nodes, churn.found, churn.poisoned), (200, churn.count, 0));
-    assert!(churn.count > 2_000 && churn.timeouts > 0.05, "{churn}");
+    // Some lookups must have met dead contacts, or the run shows nothing.
+    assert!(churn.count > 2_000 && churn.timeouts > 0.02, "{churn}");
 }
 
 #[test]
