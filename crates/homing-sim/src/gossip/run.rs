@@ -124,7 +124,10 @@ fn idle(network: &mut Network, s: &Scenario) -> Idle {
     network.advance(Duration::from_secs(60));
     network.world.take_traffic();
     network.advance(seconds(s.idle_seconds));
-    let bytes_per_node_second = network.world.take_traffic().bytes_per_node_second();
+    // Gossip uses the links that exist anyway, so only its messages count.
+    let traffic = network.world.take_traffic();
+    let bytes_per_node_second =
+        traffic.per_node_second(traffic.maintenance_bytes + traffic.command_bytes);
     let peers = ratio(2 * network.links_up().count(), network.nodes.len());
     Idle { bytes_per_node_second, bytes_per_peer_30s: bytes_per_node_second * 30.0 / peers }
 }
