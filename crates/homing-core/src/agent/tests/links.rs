@@ -12,10 +12,6 @@ fn crossing_dials_end_in_one_link_on_both_sides() {
     let mut world = World::pair();
     world.run_for(secs(1));
     assert_eq!((world.links(1, 2), world.links(2, 1)), (1, 1));
-    for (n, other) in [(1, 2), (2, 1)] {
-        let is_told = |it: &Output| matches!(it, Output::LinkReplaced(peer) if *peer == id(other));
-        assert!(world.log.iter().any(|(who, output)| *who == n && is_told(output)));
-    }
     world.run_for(secs(60));
     assert_eq!((world.links(1, 2), world.links(2, 1)), (1, 1));
 }
@@ -30,6 +26,10 @@ fn friends_behind_relays_end_up_with_one_link_between_their_main_doors() {
     assert_eq!(view.links[0].door, Door::Main);
     assert_eq!(view.links[0].endpoint, world.nodes[&2].settings.main);
     assert!(view.network.is_some());
+    for (n, other) in [(1, 2), (2, 1)] {
+        let is_told = |it: &Output| matches!(it, Output::LinkReplaced(peer) if *peer == id(other));
+        assert!(world.log.iter().any(|(who, output)| *who == n && is_told(output)));
+    }
     let dials = world.agent(1).counters().dials + world.agent(2).counters().dials;
     world.run_for(secs(120));
     assert_eq!(world.agent(1).counters().dials + world.agent(2).counters().dials, dials);
