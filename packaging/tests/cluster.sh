@@ -24,7 +24,7 @@ relay() { kubectl --namespace homing exec "homing-relay-$1" -c homing -- homing 
 relay_urls() { for index in 0 1; do relay "$index" info --json | jq -er .serving_relay.relay; done; }
 pod_ip() { kubectl --namespace "$1" get pod "$2" -o 'jsonpath={.status.podIP}'; }
 upgrade() { helm upgrade homing "$chart" --namespace homing --wait --reset-then-reuse-values "$@"; }
-has_ready_workers() { prints "^web +research +worker +$1/$1 " planner services; }
+has_ready_workers() { prints "^web +research +.* worker +$1/$1 " planner services; }
 
 # The application answers with its pod's name. It dies at once on SIGTERM, which is the hardest case.
 build_images() {
