@@ -9,8 +9,15 @@ use homing_base::Service;
 
 #[test]
 fn crossing_dials_end_in_one_link_on_both_sides() {
-    let mut world = World::pair();
+    let mut world = World::new();
+    let hint = |n| PeerHint::At { peer: Some(PeerRef::NodeId(id(n))), direct: vec![addr(n)] };
+    world.start_offline(1, Settings { peers: vec![hint(2)], ..settings(1, 1) });
+    world.start_offline(2, Settings { peers: vec![hint(1)], ..settings(2, 1) });
+    world.go_online(1);
+    world.go_online(2);
     world.run_for(secs(1));
+    assert_eq!((world.agent(1).counters().dials, world.agent(2).counters().dials), (1, 1));
+    assert!(world.log.iter().any(|(_, output)| matches!(output, Output::LinkReplaced(_))));
     assert_eq!((world.links(1, 2), world.links(2, 1)), (1, 1));
     world.run_for(secs(60));
     assert_eq!((world.links(1, 2), world.links(2, 1)), (1, 1));

@@ -146,14 +146,24 @@ impl World {
 
     /// Starts node `n` from its stored state.
     pub(super) fn start(&mut self, n: u8, settings: Settings) {
+        self.start_offline(n, settings);
+        self.go_online(n);
+    }
+
+    /// Starts a node that others can dial, but that does not know its own addresses yet.
+    pub(super) fn start_offline(&mut self, n: u8, settings: Settings) {
         self.next += 1;
         let stored = self.disks.entry(n).or_default().clone();
         let mut seed = [n; 32];
         seed[1..9].copy_from_slice(&self.next.to_be_bytes());
         let key = self.keys.get(&n).cloned().unwrap_or_else(|| key(n));
         let agent = Agent::new(settings.clone(), key, stored, seed, self.clock(n));
+        self.nodes.insert(n, Node { agent, settings, run: self.next });
+    }
+
+    pub(super) fn go_online(&mut self, n: u8) {
+        let settings = self.nodes[&n].settings.clone();
         let has_relay = !settings.relays.is_empty();
-        self.nodes.insert(n, Node { agent, settings: settings.clone(), run: self.next });
         let facts = EndpointFacts {
             relays: settings.relays,
             direct: vec![addr(n)],
