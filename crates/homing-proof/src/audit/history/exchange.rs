@@ -121,3 +121,41 @@ pub(super) fn objection(reply: &Reply) -> String {
         _ => "it gave an unexpected answer".into(),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use homing_control::agent::Request as ToDriver;
+    use homing_system::clock::Clock;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_request_that_was_lost_with_a_duplicate_link_follows_to_the_other() {
+        let (agent, mut driver, _status) = AgentHandle::new(NodeId([1; 32]), Clock::start());
+        let (exchange, _) = Exchange::new(agent);
+        let keeper = NodeId([2; 32]);
+        let mut sent = async || {
+            let Some(ToDriver::Command(Command::Keeper { message, .. }, done)) =
+                driver.recv().await
+            else {
+                panic!("it only sends")
+            };
+            done.send(Ok(Answer::Done { changed: true })).unwrap();
+            let KeeperMessage::Request(number, _) = *message else { panic!("it only asks") };
+            number
+        };
+        let answering = async {
+            let lost = sent().await;
+            exchange.on_link(keeper);
+            assert_eq!(sent().await, lost);
+            exchange.on_message(LinkId(2), keeper, KeeperMessage::Reply(lost, Reply::Stored(7)));
+            std::future::pending().await
+        };
+        tokio::select! {
+            reply = exchange.ask(keeper, Request::List, Duration::from_secs(10)) => {
+                assert_eq!(reply, Ok(Reply::Stored(7)));
+            }
+            () = answering => {}
+        }
+    }
+}
