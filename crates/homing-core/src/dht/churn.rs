@@ -83,12 +83,16 @@ impl Estimates {
             .clamp(SESSION_MIN, SESSION_MAX)
     }
 
-    /// Adds a size sample: the `rank`-th closest node to a key is `share` of the ID space away.
+    /// Returns the network size that follows if the `rank`-th closest node to a key is `share` of
+    /// the ID space away.
+    #[must_use]
+    pub fn size_at(rank: usize, share: f64) -> Option<f64> {
+        (rank >= 2 && share > 0.0).then(|| (rank as f64 - 1.0) / share)
+    }
+
+    /// Adds [`Self::size_at`] as a sample.
     pub fn sample_size(&mut self, rank: usize, share: f64) {
-        if rank < 2 || share <= 0.0 {
-            return;
-        }
-        let sample = ((rank as f64 - 1.0) / share) as f32;
+        let Some(sample) = Self::size_at(rank, share).map(|size| size as f32) else { return };
         if self.sizes.len() < SAMPLES {
             self.sizes.push(sample);
         } else {

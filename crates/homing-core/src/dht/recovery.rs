@@ -11,6 +11,7 @@ use homing_base::{Mono, NodeId, Now};
 use rand_core::Rng;
 
 use super::Dht;
+use super::churn::Estimates;
 use super::contact::{Contact, Distance, Locator, flip_bit, id_prefix};
 use super::io::{Class, CommandId, DhtOutput, Outcome, Report};
 use super::limits::{
@@ -490,7 +491,8 @@ impl<P: Locator, V: Value> Dht<P, V> {
     fn latest_size(&self) -> f64 {
         let edge = self.table.siblings().nth(self.config.k.saturating_sub(1));
         let share = edge.map(|edge| Distance::between(&self.me.id, &edge.contact.id).share());
-        self.size().max(share.map_or(0.0, |share| (self.config.k as f64 - 1.0) / share))
+        let size = share.and_then(|share| Estimates::size_at(self.config.k, share));
+        self.size().max(size.unwrap_or(0.0))
     }
 
     /// Republishes after fourfold growth, because other nodes are now closest to the key and values
