@@ -30,7 +30,7 @@ pub(in crate::agent) fn is_reached(state: &State, goal: Goal) -> bool {
 /// Returns whether a host name has led to an outsider, while a fleet of this agent is out of reach.
 ///
 /// Clouds reuse addresses, so a token's name can point at somebody else's agent until its owner
-/// corrects it. Such a seed is dialled again, and each dial resolves the name anew.
+/// corrects it. Such a seed is dialled again, and each dial looks up the name.
 fn is_astray(state: &State, seed: &Seed, peer: NodeId) -> bool {
     matches!(seed.target, SeedTarget::Hint(PeerHint::Named { peer: None, .. }))
         && !seed.is_public
