@@ -61,6 +61,14 @@ impl Clouds {
         Ok(Self { lab, gateways, named: Cell::new(Ipv4Addr::UNSPECIFIED) })
     }
 
+    /// Starts a member that knows its public address, and founds a fleet there.
+    fn founder(&self) -> Result<Member> {
+        let mut founder = self.rent(0, "founder", Some(PORT))?;
+        founder.start(&["--set", &format!("public_address={}", founder.place())])?;
+        founder.agent().json(&["fleet", "create", "lab"])?;
+        Ok(founder)
+    }
+
     /// Prepares a machine in one of the clouds. Its security group admits `port`.
     fn rent(&self, cloud: usize, name: &str, port: Option<u16>) -> Result<Member> {
         let gateway = &self.gateways[cloud % self.gateways.len()];
@@ -202,9 +210,7 @@ fn outsiders_learn_nothing(clouds: &Clouds, known: &Member, sought: &Member) -> 
 
 fn founder_off(_: &mut Notes) -> Result<()> {
     let clouds = Clouds::new()?;
-    let mut founder = clouds.rent(0, "founder", Some(PORT))?;
-    founder.start(&["--set", &format!("public_address={}", founder.place())])?;
-    founder.agent().json(&["fleet", "create", "lab"])?;
+    let mut founder = clouds.founder()?;
     let first = invite(founder.agent(), "client")?;
     let one = clouds.start(1, "one", &["--join", &first])?;
     let two = clouds.start(2, "two", &["--join", &first])?;
@@ -254,9 +260,7 @@ fn closed_port(_: &mut Notes) -> Result<()> {
 
 fn removed(_: &mut Notes) -> Result<()> {
     let clouds = Clouds::new()?;
-    let mut founder = clouds.rent(0, "founder", Some(PORT))?;
-    founder.start(&["--set", &format!("public_address={}", founder.place())])?;
-    founder.agent().json(&["fleet", "create", "lab"])?;
+    let founder = clouds.founder()?;
     let token = invite(founder.agent(), "worker")?;
     let stays = clouds.start(1, "stays", &["--join", &token])?;
     let goes = clouds.start(2, "goes", &["--join", &token])?;
