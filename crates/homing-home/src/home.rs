@@ -38,11 +38,12 @@
 //! removed only under the lock. A directory named `.homing` is restricted to mode 0700. Others keep
 //! their mode, but private files are always 0600.
 
-use std::fs::{DirBuilder, File, Metadata, OpenOptions, Permissions};
+use std::fs::{DirBuilder, File, OpenOptions, Permissions};
 use std::io::{self, Read, Seek, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+use homing_system::own_file::OwnFile;
 use nix::fcntl::{Flock, FlockArg};
 
 /// The size of `sun_path`, minus the terminating NUL.
@@ -323,8 +324,8 @@ pub struct HomeLock {
     _file: Flock<File>,
     /// The file that outlasts a crash. The process ID cannot serve, because it outlasts any stop.
     running: PathBuf,
-    /// That file, kept open so that no other can get its number.
-    mark: Option<File>,
+    /// That file, once the run has begun.
+    mark: Option<OwnFile>,
 }
 
 impl HomeLock {
@@ -337,24 +338,15 @@ impl HomeLock {
                 "the previous run ended without a clean stop: it crashed, was killed or lost power"
             );
         }
-        Self { mark: File::open(&self.running).ok(), ..self }
+        Self { mark: OwnFile::at(&self.running).ok(), ..self }
     }
 
     /// Removes the mark, and releases the lock.
     #[doc(hidden)]
     pub fn end_run(self) {
-        if let Some(Ok(own)) = self.mark.as_ref().map(File::metadata) {
-            remove_own(&self.running, &own);
+        if let Some(mark) = &self.mark {
+            mark.remove();
         }
-    }
-}
-
-/// Removes a file, unless another has taken its place. After a home was deleted or moved, its paths
-/// may belong to a new daemon by the time that the old one stops.
-#[doc(hidden)]
-pub fn remove_own(path: &Path, own: &Metadata) {
-    if path.symlink_metadata().is_ok_and(|it| (it.dev(), it.ino()) == (own.dev(), own.ino())) {
-        let _ = std::fs::remove_file(path);
     }
 }
 

@@ -1,14 +1,12 @@
 //! Runs a node until a signal or `homing down` stops it.
 
-use std::fs::{File, Metadata};
-use std::io::ErrorKind;
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::pin::pin;
 use std::time::Duration;
 
 use homing_api::agent::Info;
 use homing_api::{ApiError, Code};
+use homing_system::own_file::OwnFile;
 use homing_system::systemd;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -104,16 +102,9 @@ pub async fn run_until_stopped(
 
 /// Waits until a directory has been deleted or replaced. No command could then reach the daemon.
 async fn until_gone(dir: &Path) {
-    // While it is open, no new directory can get its number.
-    let Ok(opened) = File::open(dir) else { return std::future::pending().await };
-    let identity = |it: Metadata| (it.dev(), it.ino());
-    loop {
+    let Ok(dir) = OwnFile::at(dir) else { return std::future::pending().await };
+    while !dir.is_gone() {
         tokio::time::sleep(HOME_CHECK_PERIOD).await;
-        match (dir.metadata().map(identity), opened.metadata().map(identity)) {
-            (Err(error), _) if error.kind() == ErrorKind::NotFound => return,
-            (Ok(found), Ok(own)) if found != own => return,
-            _ => {}
-        }
     }
 }
 

@@ -12,6 +12,7 @@ pub mod jsonc;
 pub mod linger;
 pub mod logs;
 pub mod opaque;
+pub mod own_file;
 pub mod pasted;
 pub mod printable;
 pub mod random;

@@ -25,12 +25,12 @@ mod tools;
 mod unused;
 mod upgrade;
 
-use std::fs::Metadata;
 use std::io;
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
+use homing_system::own_file::OwnFile;
 use homing_system::task;
 use tokio::net::UnixListener;
 use tokio::task::JoinHandle;
@@ -45,8 +45,7 @@ const DRAIN_MAX: Duration = Duration::from_millis(300);
 #[derive(Debug)]
 pub(crate) struct ApiSocket {
     listener: UnixListener,
-    path: PathBuf,
-    file: Metadata,
+    file: OwnFile,
 }
 
 impl ApiSocket {
@@ -56,7 +55,7 @@ impl ApiSocket {
         let bound = remove_stale(path).and_then(|()| {
             let listener = UnixListener::bind(path)?;
             std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o600))?;
-            Ok(Self { listener, path: path.to_owned(), file: path.symlink_metadata()? })
+            Ok(Self { listener, file: OwnFile::at(path)? })
         });
         bound.map_err(|source| StartError::Socket { path: path.to_owned(), source })
     }
@@ -77,19 +76,18 @@ fn remove_stale(path: &Path) -> io::Result<()> {
 #[derive(Debug)]
 pub(crate) struct ApiServer {
     task: JoinHandle<()>,
-    path: PathBuf,
-    file: Metadata,
+    file: OwnFile,
 }
 
 /// Serves `node` until it stops.
 pub(crate) fn serve(node: Node, socket: ApiSocket) -> ApiServer {
-    let ApiSocket { listener, path, file } = socket;
+    let ApiSocket { listener, file } = socket;
     let router = router::router(node.clone());
     let task = task::spawn(async move {
         let until_end = node.shared.agent.ended();
         serve::serve(listener, router, until_end).await;
     });
-    ApiServer { task, path, file }
+    ApiServer { task, file }
 }
 
 impl ApiServer {
@@ -98,6 +96,6 @@ impl ApiServer {
         if tokio::time::timeout(DRAIN_MAX, &mut self.task).await.is_err() {
             self.task.abort();
         }
-        homing_home::home::remove_own(&self.path, &self.file);
+        self.file.remove();
     }
 }

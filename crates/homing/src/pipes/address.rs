@@ -9,6 +9,7 @@
 
 use std::fmt;
 use std::io;
+use std::net::Ipv6Addr;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
@@ -17,6 +18,7 @@ use std::str::FromStr;
 use homing_api::{ApiError, Code, unix_socket};
 use homing_base::Service;
 use homing_node::spelling::is_tag;
+use homing_system::own_file::OwnFile;
 use tokio::net::{UdpSocket, UnixListener};
 
 use super::socket::Socket;
@@ -72,7 +74,12 @@ fn unbracketed(host: &str) -> Result<&str, String> {
     match inner {
         Some(inner) => Ok(inner),
         None if host.is_empty() => Err("a host is missing before the colon".into()),
-        None if host.contains(':') => Err(format!("an IPv6 address needs brackets: [{host}]:PORT")),
+        None if host.contains("::") || host.parse::<Ipv6Addr>().is_ok() => {
+            Err(format!("an IPv6 address needs brackets: [{host}]:PORT"))
+        }
+        None if host.contains(':') => {
+            Err(format!("{host:?} is not a host; write PEER/SERVICE as an argument of its own"))
+        }
         None => Ok(host),
     }
 }
@@ -128,7 +135,7 @@ pub(crate) struct LocalListener {
     pub(crate) socket: OwnedFd,
     /// The bound address, including an automatically chosen port.
     pub(crate) place: String,
-    file: Option<PathBuf>,
+    file: Option<OwnFile>,
 }
 
 impl LocalAddress {
@@ -148,7 +155,8 @@ impl LocalAddress {
                 let bound = UnixListener::bind(path);
                 nix::sys::stat::umask(mask);
                 let socket = bound.and_then(UnixListener::into_std).map_err(cannot)?.into();
-                Ok(LocalListener { socket, place: self.to_string(), file: Some(path.clone()) })
+                let file = Some(OwnFile::at(path).map_err(cannot)?);
+                Ok(LocalListener { socket, place: self.to_string(), file })
             }
             LocalAddress::Udp(_) => {
                 Err(ApiError::new(Code::Usage, format!("{self} does not accept connections")))
@@ -195,8 +203,8 @@ fn cannot_bind(place: &str, error: &io::Error) -> ApiError {
 impl Drop for LocalListener {
     /// Frees the address at once, although the daemon may still have a copy of the socket.
     fn drop(&mut self) {
-        if let Some(path) = &self.file {
-            let _ = std::fs::remove_file(path);
+        if let Some(file) = &self.file {
+            file.remove();
         } else {
             let _ = rustix::net::shutdown(&self.socket, rustix::net::Shutdown::Read);
         }
