@@ -77,7 +77,8 @@ impl Addresses {
         addresses.private_note(what, "restart --relay public")
     }
 
-    fn are_private(&self) -> bool {
+    /// Returns whether none of them can be reached from another network.
+    pub fn are_private(&self) -> bool {
         self.0.iter().all(|text| text.parse::<SocketAddr>().is_ok_and(|it| !is_public(it.ip())))
     }
 }

@@ -11,6 +11,7 @@ use homing_api::agent::{ConfigView, Info, ServedRelay};
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::fleet::FleetId;
 use homing_base::{Address, NodeId, RelayRef};
+use homing_control::problem::silence::Addresses;
 use serde::Serialize;
 
 use super::Outcome;
@@ -149,6 +150,10 @@ fn print(out: Output, info: &Info, config: &ConfigView) -> Result<(), ApiError> 
     };
     if is_set("relay.public_url") {
         output::inform(&forwarding(&ready, is_set("relay.plain_http")));
+    }
+    let is_guessed = !is_set("relay.hostname") && !is_set("relay.public_url");
+    if is_guessed && Addresses::new([ready.relay.authority()]).is_some_and(|it| it.are_private()) {
+        output::inform("warning: other networks cannot reach this URL; for them, add --hostname");
     }
     output::inform(
         "\nif it replaces a fleet's relay, on the machine with the fleet key: homing fleet relay \

@@ -1,5 +1,8 @@
 //! Starting and stopping one real daemon.
 
+use std::io::{BufRead, BufReader};
+use std::process::Stdio;
+
 use homing_testing::until;
 
 use crate::support::{Home, Running, converse_with};
@@ -115,6 +118,20 @@ fn up_reports_settings_that_need_a_restart() {
     assert!(
         setup.code == 0 && setup.stderr.contains("nothing is listening on 127.0.0.1:55399 yet")
     );
+}
+
+#[test]
+fn a_relay_warns_if_it_has_found_only_a_private_address() {
+    for (host, warns) in [(&[][..], true), (&["--hostname", "127.0.0.1"], false)] {
+        let home = Home::new();
+        let place = ["relay", "serve", "--listen", "127.0.0.1:0", "--quic-port", "0"];
+        let mut command = home.command(&[&place, host].concat());
+        let mut relay =
+            Running(command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap());
+        let lines = BufReader::new(relay.0.stderr.take().unwrap()).lines().map_while(Result::ok);
+        let said: Vec<_> = lines.take_while(|line| !line.contains("agents use it with")).collect();
+        assert_eq!(said.iter().any(|line| line.contains("add --hostname")), warns, "{said:?}");
+    }
 }
 
 #[test]
