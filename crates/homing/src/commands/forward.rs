@@ -5,6 +5,7 @@
 
 mod connections;
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -97,6 +98,10 @@ async fn forward(
 }
 
 fn announce(out: Output, local: &str, to: &PeerService) {
+    let address = local.trim_start_matches("udp:").parse::<SocketAddr>();
+    if address.is_ok_and(|it| !it.ip().is_loopback()) {
+        out.advise(&format!("warning: anyone who can reach {local} can call {to} as this agent"));
+    }
     let PeerService { peer, service } = to;
     if out.format.is_json() {
         out.line(&Ready { schema: "homing.forward_ready/v1", local, peer, service });

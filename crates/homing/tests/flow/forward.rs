@@ -529,6 +529,22 @@ fn psql_through_forward() {
 }
 
 #[test]
+fn a_forward_that_other_machines_can_reach_says_so() {
+    let (a, _b, _relay, _) = pair();
+    for (local, warns) in [("0.0.0.0:0", true), ("udp:0.0.0.0:0", true), ("0", false)] {
+        let mut command = a.command(&["forward", local, "agent-b/x"]);
+        let mut forward =
+            Running(command.stderr(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap());
+        let (mut ready, mut said) = (String::new(), String::new());
+        BufReader::new(forward.0.stdout.take().unwrap()).read_line(&mut ready).unwrap();
+        let mut stderr = forward.0.stderr.take().unwrap();
+        drop(forward);
+        stderr.read_to_string(&mut said).unwrap();
+        assert_eq!(said.contains("can call agent-b/x as this agent"), warns, "{local}: {said}");
+    }
+}
+
+#[test]
 fn misspelt_and_untrusted_peers_are_explained() {
     let (a, _b, relay, _) = pair();
     let netcheck = a.until_ok(&["netcheck", &relay.node_id()]);
