@@ -50,7 +50,7 @@ impl fmt::Display for Opening {
         }
         let list = |all: &[Service]| (!all.is_empty()).then(|| words::scope(Some(all)));
         let later = if has(&self.later, "all") {
-            Some("whatever is exposed later".to_owned())
+            Some("any service that you expose later".to_owned())
         } else {
             list(&self.later).map(|names| format!("{names} if exposed later"))
         };

@@ -20,7 +20,7 @@ fn a_handshake_and_its_approval_name_what_they_open() {
     assert_says(
         &asker,
         &["handshake", "owner"],
-        "opens to owner: notes; whatever is exposed later",
+        "opens to owner: notes; any service that you expose later",
     );
     let one_way = asker.json(&["handshake", "owner", "--allow", "llm", "--offer", "none"]);
     assert_eq!(one_way["opens"], json!([]));
