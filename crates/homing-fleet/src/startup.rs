@@ -5,7 +5,7 @@ use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::{Path, PathBuf};
 
 use homing_api::documents::parse_offer;
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 use homing_base::fleet::{FleetId, Notice, Token};
 use homing_base::{IdentityKey, Now, PublicKey, RelayRef, Scope, Service};
 use homing_control::agent::{AgentHandle, Reply};
@@ -16,7 +16,7 @@ use homing_core::{Answer, Command};
 use homing_home::config::{Settings, peer_hint};
 use homing_home::home::Home;
 use homing_home::machine;
-use homing_system::{boxed, pasted, text_file};
+use homing_system::{boxed, pasted, spelling, text_file};
 use tracing::{info, warn};
 use zeroize::Zeroizing;
 
@@ -67,6 +67,10 @@ pub fn read_token(source: &str) -> Result<Token, ApiError> {
 
 /// Works like [`read_token`], and also accepts a join code.
 pub fn read_credential(source: &str) -> Result<Credential, ApiError> {
+    if spelling::share_ticket(source).is_ok() {
+        return Err(ApiError::new(Code::Usage, "this is the line of a share, not a fleet's token")
+            .hint(format!("use it with: {HOMING} borrow LINE")));
+    }
     let Some(path) = token_file(source) else {
         return Credential::parse(source).map(Credential::with_environment);
     };

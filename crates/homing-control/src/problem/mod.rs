@@ -82,7 +82,10 @@ pub fn of_failure(me: NodeId, what: &str, failure: &Failure, now: Wall) -> ApiEr
             let allowed = Some(scope.to_string()).filter(|it| !it.is_empty());
             ApiError::new(Code::ScopeDenied, format!("{what} does not allow {service}"))
                 .why(format!("it allows: {}", allowed.as_deref().unwrap_or("nothing")))
-                .hint(format!("request access: {HOMING} handshake {what} --allow {service}"))
+                .hint(format!(
+                    "ask its owner to share it, or request access: {HOMING} handshake {what} \
+                     --allow {service}"
+                ))
         }
         Failure::RequestChanged { what } => ApiError::new(
             Code::StaleSequence,
@@ -273,8 +276,8 @@ fn not_trusted(what: &str, state: TrustState) -> ApiError {
             format!("ask its owner for a new share, or ask for trust: {handshake}"),
         ),
         TrustState::RejectedByUs | TrustState::RevokedByUs => (
-            format!("you have rejected or revoked trust in {what}"),
-            format!("to change that: {handshake}"),
+            format!("you have rejected or revoked trust in {what}, or ended its share"),
+            format!("to lend it one service: {HOMING} share SERVICE; to trust it: {handshake}"),
         ),
         _ => (format!("{what} is not a trusted peer"), handshake),
     };

@@ -99,7 +99,7 @@ fn refused(lender: &str, me: NodeId, refusal: ClaimRefusal) -> ApiError {
             Code::PolicyDenied,
             format!("a fleet's policy decides what you may use at {lender}"),
         )
-        .why("a share is for agents outside the fleet; the line is still unused")
+        .why("a share is for agents outside the fleet; this attempt has not used up the line")
         .hint(format!(
             "ask for a rule in the policy; see what is open: {HOMING} explain {me} {lender}/SERVICE"
         )),

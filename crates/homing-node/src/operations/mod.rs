@@ -175,7 +175,11 @@ fn reason_if_asked(shared: &Shared, peer: &PeerView, now: Now, idle: bool) -> Op
                 let (why, hint) = problem::namesake_advice(name, namesake);
                 (reason.text, reason.hint) = (format!("{}; {why}", reason.text), Some(hint));
             } else if shared.transport.relays().is_empty() {
-                reason.hint = Some(problem::reintroduce(reason.hint.as_deref()));
+                let has_relay = peer.record.as_ref().is_some_and(|it| !it.relays.is_empty());
+                reason.hint = Some(match has_relay {
+                    true => format!("see if its relay is down: {HOMING} explain {label}/SERVICE"),
+                    false => problem::reintroduce(reason.hint.as_deref()),
+                });
             }
             Some(reason)
         }

@@ -131,10 +131,14 @@ impl Node {
             }
         }
         found.retain(|(_, share)| service.is_none_or(|it| *it == share.service));
-        if found.is_empty() {
-            return Err(unknown_share());
+        if !found.is_empty() {
+            return Ok(found);
         }
-        Ok(found)
+        let lender = self.list_shares().await?.borrowed.into_iter().find_map(|share| {
+            let is_named = is_own(&share);
+            share.peer.filter(|lender| is_named || is_meant(lender, &text))
+        });
+        Err(lender.map_or_else(unknown_share, |lender| only_borrowed(&lender.label())))
     }
 
     /// Keeps a mistyped name from opening whatever is exposed under it later.
@@ -142,8 +146,12 @@ impl Node {
         if self.is_exposed(service) || !service.takes_limits() {
             return Ok(());
         }
+        let is_port = service.as_str().parse::<u16>().is_ok();
+        let target = if is_port { service.to_string() } else { format!("PORT --name {service}") };
         Err(ApiError::new(Code::NoSuchService, format!("this agent does not expose {service}"))
-            .hint(format!("expose it first: {HOMING} expose PORT --name {service}; or see: {HOMING} expose list")))
+            .hint(format!(
+                "expose it first: {HOMING} expose {target}; or see: {HOMING} expose list"
+            )))
     }
 
     fn is_exposed(&self, service: &Service) -> bool {
@@ -184,12 +192,14 @@ fn is_meant(peer: &PeerSummary, text: &str) -> bool {
         || (text.len() >= ID_CHARS && peer.node_id.to_string().starts_with(text))
 }
 
+fn only_borrowed(lender: &str) -> ApiError {
+    ApiError::new(Code::NotFound, format!("only {lender} can change a share that it lends"))
+        .hint(format!("to give up all that it lends to this agent: {HOMING} untrust {lender}"))
+}
+
 fn unknown_share() -> ApiError {
     ApiError::new(Code::NotFound, "no such share is known here")
-        .why(
-            "only the lender can change a share, and after a move with only its key it learns of \
-             one when the borrower connects",
-        )
+        .why("after a move with only its key, a lender learns of one when the borrower connects")
         .hint(format!(
             "see what is lent: {HOMING} share list; to shut out a borrower that is away: \
              {HOMING} untrust NODE_ID"

@@ -37,6 +37,7 @@ impl Node {
             Verdict::Deny(failure @ (Failure::Myself | Failure::OwnService { .. })) => {
                 Finding::of_error(&self.shared.agent.explain(&other.label, failure).await)
             }
+            _ if is_by_share && fleets.is_empty() => case.rule_of_share(&permit, &basis),
             _ => case.rule(&permit, &basis),
         };
         let membership = match (relation, outgoing) {

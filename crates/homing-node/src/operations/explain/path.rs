@@ -44,6 +44,9 @@ impl Node {
         peer: NodeId,
         error: ApiError,
     ) -> Result<Finding, ApiError> {
+        if let Some(own_fault) = self.own_fault(&error).await? {
+            return Ok(own_fault);
+        }
         let now = self.now();
         let view = self.query(move |agent| agent.peer(now, peer)).await?;
         let error = match &view.record {
@@ -54,14 +57,19 @@ impl Node {
             Some((name, namesake)) => problem::with_namesake(error, name, namesake),
             None => error,
         };
-        self.finding_of(&error).await
+        Ok(Finding::of_error(&error))
     }
 
-    /// Describes an error. An agent that is cut off cannot know that a peer is offline or unknown.
+    /// Describes an error.
     pub(super) async fn finding_of(&self, error: &ApiError) -> Result<Finding, ApiError> {
+        Ok(self.own_fault(error).await?.unwrap_or_else(|| Finding::of_error(error)))
+    }
+
+    /// Says if this agent is cut off. It then cannot know that a peer is offline or unknown.
+    async fn own_fault(&self, error: &ApiError) -> Result<Option<Finding>, ApiError> {
         let transport = &self.shared.transport;
         if !is_silence(error) {
-            return Ok(Finding::of_error(error));
+            return Ok(None);
         }
         let peers = self.views().await?;
         let cause = if !transport.facts().online {
@@ -69,7 +77,7 @@ impl Node {
         } else if self.lacks_relay_link(&peers) {
             NO_RELAY_LINK.to_owned()
         } else {
-            return Ok(Finding::of_error(error));
+            return Ok(None);
         };
         let has_links = peers.iter().any(|peer| peer.relay.is_none() && !peer.links.is_empty());
         let state = if has_links { "may not reach every peer" } else { "is cut off" };
@@ -77,7 +85,7 @@ impl Node {
         let finding = finding.hint(problem::check_relays());
         // IPv4 makes up for broken IPv6, so that is not what has cut this agent off.
         let has_cause = self.conditions(&RELAY_FAULTS).iter().any(|it| it.code != "ipv6_broken");
-        Ok(if has_cause { self.with_network_fault(finding) } else { finding })
+        Ok(Some(if has_cause { self.with_network_fault(finding) } else { finding }))
     }
 
     /// Adds the worst fault on the way to a relay. Those of UDP are in the reason for a path.
@@ -103,7 +111,7 @@ async fn with_dead_relays(error: ApiError, relays: &[RelayRef]) -> ApiError {
     match join_all(relays.iter().map(fault)).await.into_iter().collect::<Option<Vec<_>>>() {
         Some(dead) if !dead.is_empty() => error
             .why(format!("none of its relays answers: {}", dead.join(", ")))
-            .hint("the peer may be running; ask whoever runs its relay"),
+            .hint("the peer may be running; ask its owner to start the relay"),
         _ => error,
     }
 }

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use homing_api::explain::{ExplainedStep, Explanation, StepState};
 use homing_api::hint::shell_quote;
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Code, HOMING};
 use homing_base::attestation::printable;
 use homing_base::fleet::Reason;
 use homing_base::permit::{Clause, Permit, plain_path};
-use homing_base::{NodeId, Service};
+use homing_base::{NodeId, Scope, Service};
 use homing_core::access::Basis;
 use homing_proxy::readiness::{Ruling, SpentRate};
 
@@ -174,6 +174,7 @@ impl Case {
         let is_stream_rule = clause == permit.for_stream();
         let why = match basis {
             Basis::Policy { reason, .. } if is_stream_rule => format!(" ({reason})"),
+            Basis::Grant(Scope::Only(all)) if all.is_empty() => " (it covers nothing)".to_owned(),
             Basis::Grant(scope) if is_stream_rule => format!(" (the grant covers: {scope})"),
             Basis::Own => " (no rule limits this agent's calls to itself)".to_owned(),
             _ => String::new(),
@@ -206,6 +207,26 @@ impl Case {
                 .hint("to check one, add --tool, or --method and --path");
         }
         Finding::ok(format!("{what} is {detail}"))
+    }
+
+    /// Does the same between a lender and its borrower, where a share takes the place of a grant.
+    pub(super) fn rule_of_share(&self, permit: &Permit, basis: &Basis) -> Finding {
+        let finding = self.rule(permit, basis);
+        if finding.state != StepState::Failed {
+            return finding;
+        }
+        let (from, to, service) = (&self.from.label, &self.to.label, &self.service);
+        finding.hint(match basis {
+            Basis::Grant(Scope::Only(lent)) if lent.is_empty() => {
+                format!("for a call by the borrower: {HOMING} explain {to} {from}/{service}")
+            }
+            // A new line replaces all terms, so a bare `share` would also lift the end.
+            Basis::Grant(scope) if scope.admits(service) => format!(
+                "ask for a line with wider limits and the same end; on {to}, see both: homing \
+                 share list"
+            ),
+            _ => format!("on {to}, lend it too: homing share {service} --expires 7d"),
+        })
     }
 
     fn what(&self) -> String {
