@@ -10,6 +10,7 @@ use clap::{Args, CommandFactory, FromArgMatches};
 use homing_api::shown::{self, Reader};
 use homing_api::{ApiError, Code};
 
+pub(crate) use self::guesses::with_guess;
 use self::guesses::{guess, is_close};
 use crate::args::{Cli, GROUPS, MAIN_COMMANDS, RARE_COMMANDS};
 use crate::commands::timeout::Scope;
@@ -157,7 +158,12 @@ fn usage(error: &clap::Error, args: &[OsString]) -> ApiError {
                 .hint(help),
         };
     }
-    let message = match (error.kind(), context(error, ContextKind::InvalidArg)) {
+    // clap takes a word after the argument of `share` or `expose` for a subcommand in conflict.
+    let (kind, argument) = match (error.kind(), context(error, ContextKind::InvalidSubcommand)) {
+        (ErrorKind::ArgumentConflict, Some(word)) => (ErrorKind::UnknownArgument, Some(word)),
+        (kind, _) => (kind, context(error, ContextKind::InvalidArg)),
+    };
+    let message = match (kind, argument) {
         (ErrorKind::UnknownArgument, Some(flag)) if flag.starts_with('-') => {
             format!("unknown flag {flag}")
         }
@@ -182,10 +188,14 @@ fn usage(error: &clap::Error, args: &[OsString]) -> ApiError {
         [ContextKind::InvalidSubcommand, ContextKind::InvalidValue, ContextKind::InvalidArg];
     let unknown = unknown.into_iter().find_map(|kind| context(error, kind)).unwrap_or_default();
     let words: Vec<_> = args.iter().skip(1).map(|it| it.to_string_lossy().into_owned()).collect();
-    let is_unknown =
-        matches!(error.kind(), ErrorKind::InvalidSubcommand | ErrorKind::UnknownArgument);
+    let is_unknown = matches!(kind, ErrorKind::InvalidSubcommand | ErrorKind::UnknownArgument);
     if let Some(meant) = guess(&words, if is_unknown { &unknown } else { "" }) {
         return ApiError::new(Code::Usage, message).hint(meant);
+    }
+    if let Some((_, service)) =
+        unknown.split_once('/').filter(|_| message.contains("a service may"))
+    {
+        return ApiError::new(Code::Usage, message).hint(format!("give only the name: {service}"));
     }
     let suggestion = [ContextKind::SuggestedArg, ContextKind::SuggestedSubcommand]
         .into_iter()
@@ -316,6 +326,11 @@ mod tests {
             ("policy", "homing fleet policy"),
             ("share stop docs", "homing share end"),
             ("up --authkey k", "--join"),
+            ("up --name alice", "--hostname"),
+            ("find --service worker/web", "only the name: web"),
+            ("logs --tail 5", "-n"),
+            ("share web off", "homing share end"),
+            ("share web --with bob", "the printed line"),
             ("fleet call", "homing mcp call"),
             ("key remove", "homing key --help"),
             ("stauts", "did you mean status?"),

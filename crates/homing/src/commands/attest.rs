@@ -13,7 +13,6 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use homing_api::attestation::{AttestPeerRequest, PublishEvidenceRequest, VerdictState};
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::Service;
 use homing_home::config::AttestSettings;
 use homing_home::flags::RequireArgs;
 use homing_node::clock;
@@ -21,6 +20,7 @@ use homing_proof::attestation::measure_machine;
 use serde_json::json;
 
 use super::card::save;
+use super::own_service::OwnService;
 use super::{Outcome, config};
 use crate::output;
 use crate::session::Session;
@@ -62,7 +62,7 @@ enum AttestCommand {
     #[command(after_help = help_text!("attest-service"))]
     Service {
         /// Service name, or ping, message, topic, content or tun
-        service: Service,
+        service: OwnService,
         #[command(flatten)]
         require: RequireArgs,
     },
@@ -88,7 +88,7 @@ pub(crate) async fn run(session: &Session, mut args: AttestArgs) -> Outcome {
     match args.command.take() {
         Some(AttestCommand::Status) => status(session).await,
         Some(AttestCommand::Service { service, require }) => {
-            require::run(session, service, &require).await
+            require::run(session, service.name(session).await?, &require).await
         }
         Some(AttestCommand::Sign(args)) => software::sign(session, &args).await,
         Some(AttestCommand::Verify(args)) => evidence::verify(session, &args),

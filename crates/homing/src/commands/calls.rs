@@ -9,10 +9,11 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use homing_api::calls::{Call, CallList, CallOutcome, CallQuery, Direction, one_row_each};
 use homing_api::hint::shell_path;
-use homing_api::{Code, HOMING, Stamp};
+use homing_api::{ApiError, Code, HOMING, Stamp};
 use homing_node::call_query::Filter;
 use serde_json::json;
 
+use super::own_service::is_own;
 use super::{OK, Outcome};
 use crate::output::{self, Format};
 use crate::render::wrap::{columns, cut};
@@ -82,7 +83,13 @@ pub(crate) async fn run(session: &Session, args: CallsArgs) -> Outcome {
         None => {}
     }
     let mut query = CallQuery::default();
-    (query.peer, query.service, query.tool) = (args.peer, args.service, args.tool);
+    (query.peer, query.service, query.tool) = (args.peer, args.service.clone(), args.tool);
+    if let Some((host, service)) = args.service.as_ref().and_then(|it| it.split_once('/')) {
+        query.service = Some(service.to_owned());
+        if !is_own(session, host).await? && query.peer.replace(host.to_owned()).is_some() {
+            return Err(ApiError::new(Code::Usage, "the peer is given twice").hint("omit --peer"));
+        }
+    }
     (query.denied, query.since, query.before) = (args.denied, args.since, args.before);
     query.failed = args.failed;
     query.limit = args.limit.or(Some(if args.follow { LIMIT_FOLLOW } else { LIMIT_DEFAULT }));

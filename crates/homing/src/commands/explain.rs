@@ -37,6 +37,10 @@ pub(crate) async fn run(session: &Session, args: ExplainArgs) -> Outcome {
     let words = [Some(&args.from), args.to.as_ref(), args.service.as_ref()];
     let words: Vec<_> = words.into_iter().flatten().flat_map(|word| word.split('/')).collect();
     let mut request = match words[..] {
+        [to, service, tool] if args.from.contains('/') => {
+            return Err(ApiError::new(Code::Usage, format!("unexpected argument {tool}"))
+                .hint(format!("for a tool: {HOMING} explain {to}/{service} --tool {tool}")));
+        }
         [to, service] => ExplainRequest::new("self", to, service),
         [from, to, service] => ExplainRequest::new(from, to, service),
         _ => {

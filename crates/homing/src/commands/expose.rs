@@ -15,7 +15,9 @@ use serde::Serialize;
 
 use super::attest::view::{self, WithAttestation};
 use super::exposing::{ExposeOutput, ExposingArgs, in_current_dir, warn_if_declared};
+use super::own_service::OwnService;
 use super::{OK, Outcome, card, header_file, share, start, trial};
+use crate::help::with_guess;
 use crate::output;
 use crate::render::{Table, words, yes_no};
 use crate::session::Session;
@@ -57,13 +59,13 @@ enum ExposeCommand {
     #[command(after_help = help_text!("expose-restart"))]
     Restart {
         /// Service name, as shown by `homing expose list`
-        name: Service,
+        name: OwnService,
     },
     /// Remove a service, end its shares and close its streams
     #[command(after_help = help_text!("expose-rm"))]
     Rm {
         /// Service name, as shown by `homing expose list`
-        name: Service,
+        name: OwnService,
     },
 }
 
@@ -127,8 +129,11 @@ pub(crate) async fn run(session: &Session, args: ExposeArgs) -> Outcome {
             let all = WithAttestation { output: &list, attestation: required };
             session.out.result(&all, names, || table(&list.services, &attestation));
         }
-        Some(ExposeCommand::Restart { name }) => return trial::restart(session, name).await,
+        Some(ExposeCommand::Restart { name }) => {
+            return trial::restart(session, &name.name(session).await?).await;
+        }
         Some(ExposeCommand::Rm { name }) => {
+            let name = &name.name(session).await?;
             let request = UnexposeRequest { name: name.clone() };
             let before = session.client()?.list_services().await?;
             let done = session.client()?.unexpose(&request).await?;
@@ -150,7 +155,9 @@ pub(crate) async fn run(session: &Session, args: ExposeArgs) -> Outcome {
 
 fn target(args: &ExposeArgs) -> Result<Target, ApiError> {
     match &args.target {
-        Some(text) => in_current_dir(|base| Target::parse(text, base)).map(tidy),
+        Some(text) => in_current_dir(|base| Target::parse(text, base))
+            .map(tidy)
+            .map_err(|error| with_guess(error, "expose", text)),
         None if args.process.is_empty() => Err(ApiError::new(Code::Usage, "no target was given")
             .hint(format!("{HOMING} expose PORT, or: {HOMING} expose -- CMD ARGS"))),
         None => Ok(Target::Command { argv: args.process.clone(), cwd: None }),

@@ -208,9 +208,7 @@ impl<'a> ExposeOutput<'a> {
 
     /// Returns why the target of a service without a trial is down.
     fn fault(&self) -> Option<&ApiError> {
-        let row =
-            self.all.as_ref()?.services.iter().find(|it| it.name == self.exposed.service.name)?;
-        row.error.as_ref().filter(|it| it.code == Code::TargetDown && self.trial.is_none())
+        fault_of(self.all.as_ref()?, &self.exposed.service.name).filter(|_| self.trial.is_none())
     }
 
     /// Returns the mark of the first line. A server that is down gets no tick.
@@ -273,6 +271,12 @@ impl<'a> ExposeOutput<'a> {
             }
         }
     }
+}
+
+/// Returns why the target of a service is down, if it is.
+pub(super) fn fault_of<'a>(all: &'a Services, name: &Service) -> Option<&'a ApiError> {
+    let row = all.services.iter().find(|it| it.name == *name)?;
+    row.error.as_ref().filter(|it| it.code == Code::TargetDown)
 }
 
 /// Points out keys that other users or a command's callers may be able to read.

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use clap::Args;
 use homing_api::{ApiError, Code, HOMING, Stamp};
-use homing_base::Service;
 use serde_json::{Value, json};
 
+use super::own_service::OwnService;
 use super::{OK, Outcome, process};
 use crate::output;
 use crate::session::Session;
@@ -26,7 +26,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 pub(crate) struct LogsArgs {
     /// Show the output of this exposed service instead
     #[arg(long, value_name = "NAME", conflicts_with = "level")]
-    service: Option<Service>,
+    service: Option<OwnService>,
     /// Keep printing new lines
     #[arg(long, short)]
     follow: bool,
@@ -45,7 +45,7 @@ pub(crate) async fn run(session: &Session, args: &LogsArgs) -> Outcome {
     let lines = args.lines.unwrap_or(args.since.map_or(LINES_DEFAULT, |_| usize::MAX));
     let filter = Filter { since: args.since, level: args.level, lines };
     if let Some(name) = &args.service {
-        return service::print(session, name, filter, args.follow).await;
+        return service::print(session, &name.name(session).await?, filter, args.follow).await;
     }
     print(session, filter, args.follow, |line| match session.out.format.is_json() {
         true => session.out.line(&object(line)),

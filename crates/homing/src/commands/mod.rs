@@ -39,6 +39,7 @@ pub(crate) mod logs;
 pub(crate) mod mcp;
 pub(crate) mod name;
 pub(crate) mod netcheck;
+mod own_service;
 mod owners;
 pub(crate) mod ping;
 mod preflight;
@@ -165,19 +166,27 @@ async fn dispatch(session: &Session, command: Command) -> Outcome {
 }
 
 /// Returns whether the daemon takes `peer` for this agent, which is not among its own peers.
-async fn is_this_agent(client: &homing_api::Client, peer: &str) -> bool {
+async fn is_this_agent(client: &homing_api::Client, peer: &str) -> Result<bool, ApiError> {
     /// Only a search for another agent takes this long.
     const PATIENCE: std::time::Duration = std::time::Duration::from_secs(1);
-    let Ok(found) = client.resolve_agent(peer, PATIENCE).await else { return false };
-    client.info().await.is_ok_and(|info| info.node_id == found.peer.node_id)
+    let me = client.info().await?.node_id;
+    Ok(client.resolve_agent(peer, PATIENCE).await.is_ok_and(|found| found.peer.node_id == me))
 }
 
 /// Warns about an unknown peer. This is not an error, because the peer may appear later.
 pub(crate) async fn warn_if_unknown(session: &Session, peer: &str) {
     let Ok(client) = session.client() else { return };
     let Err(error) = client.peer_status(Some(peer)).await else { return };
-    if error.code == Code::NotFound && !is_this_agent(client, peer).await {
-        let hint = error.hint.map(|hint| format!("; {hint}")).unwrap_or_default();
+    if error.code == Code::NotFound && !is_this_agent(client, peer).await.unwrap_or(false) {
+        let hint = as_service(client, peer).await.or(error.hint);
+        let hint = hint.map(|hint| format!("; {hint}")).unwrap_or_default();
         output::inform(&format!("warning: {peer} is not known here{hint}"));
     }
+}
+
+/// Says what to write, if a borrowed service was given in place of a peer.
+async fn as_service(client: &homing_api::Client, name: &str) -> Option<String> {
+    let borrowed = client.list_shares().await.ok()?.borrowed;
+    let share = borrowed.into_iter().find(|it| it.service.as_str() == name)?;
+    Some(format!("did you mean {}/{name}?", share.peer?.label()))
 }

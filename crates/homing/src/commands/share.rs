@@ -8,19 +8,22 @@ use homing_api::documents::{
 };
 use homing_api::peers::PeerSummary;
 use homing_api::trust::ServiceLimits;
-use homing_api::{ApiError, HOMING};
-use homing_base::Service;
+use homing_api::{ApiError, Code, HOMING};
 use homing_base::permit::describe_limits;
+use homing_base::{Service, ServiceProtocol};
 use homing_control::problem::silence::Addresses;
 use homing_home::flags::RequireArgs;
 use homing_system::spelling;
 
+use super::own_service::{OwnService, is_own};
 use super::start::StartArgs;
 use super::trust::limits::CallLimitArgs;
 use super::trust::warn_about;
-use super::{OK, Outcome, expose_flags, launch};
+use super::{OK, Outcome, expose_flags, exposing, launch};
+use crate::help::with_guess;
 use crate::options::whole_seconds;
 use crate::output;
+use crate::pipes::address::PeerService;
 use crate::render::{Table, listed, words};
 use crate::session::Session;
 
@@ -36,7 +39,7 @@ pub(crate) struct ShareArgs {
     command: Option<ShareCommand>,
     /// The service to lend
     #[arg(required = true)]
-    service: Option<Service>,
+    service: Option<OwnService>,
     /// End the share this long from now: 12h, 7d [default: until it is ended]
     #[arg(long, value_name = "DURATION", value_parser = whole_seconds)]
     expires: Option<Duration>,
@@ -73,6 +76,22 @@ struct Selection {
     service: Option<Service>,
 }
 
+impl Selection {
+    /// Reads `AGENT/SERVICE`, in which the agent is this one or the borrower.
+    async fn apart(self, session: &Session) -> Result<Self, ApiError> {
+        if !self.share.contains('/') {
+            return Ok(self);
+        }
+        let PeerService { peer, service } =
+            PeerService::of(&self.share, self.service.as_ref(), None)?;
+        Ok(if is_own(session, &peer).await? {
+            Self { share: service.to_string(), service: None }
+        } else {
+            Self { share: peer, service: Some(service) }
+        })
+    }
+}
+
 /// Use a service that another owner shares, without opening any of your own
 #[derive(Debug, Args)]
 #[command(after_help = help_text!("borrow"))]
@@ -84,12 +103,14 @@ pub(crate) struct BorrowArgs {
 
 pub(crate) async fn run(session: &Session, mut args: ShareArgs) -> Outcome {
     match (args.command.take(), args.service.take()) {
-        (None, Some(service)) => lend(session, service, &args).await,
+        (None, Some(service)) => lend(session, service.name(session).await?, &args).await,
         (None | Some(ShareCommand::List), _) => list(session).await,
-        (Some(ShareCommand::Extend { which: Selection { share, service }, expires }), _) => {
+        (Some(ShareCommand::Extend { which, expires }), _) => {
+            let Selection { share, service } = which.apart(session).await?;
             extend(session, &ExtendShare { share, service, lifetime_s: expires.as_secs() }).await
         }
-        (Some(ShareCommand::End(Selection { share, service })), _) => {
+        (Some(ShareCommand::End(which)), _) => {
+            let Selection { share, service } = which.apart(session).await?;
             let ended = session.client()?.end_share(&EndShare { share, service }).await?;
             let mut all = listed(ended.lent.iter().map(title));
             if ended.lent.is_empty() {
@@ -111,7 +132,10 @@ async fn lend(session: &Session, service: Service, args: &ShareArgs) -> Outcome 
         lifetime_s: args.expires.map(|it| it.as_secs()),
         require: args.require.for_request()?,
     };
-    let new = session.client()?.create_share(&request).await?;
+    let new = session.client()?.create_share(&request).await.map_err(|error| match error.code {
+        Code::NoSuchService => with_guess(error, "share", request.service.as_str()),
+        _ => error,
+    })?;
     session.out.advise(&format!(
         "send this line privately; the first agent to run it can use {} ({}), and nothing else:",
         new.share.service,
@@ -121,6 +145,18 @@ async fn lend(session: &Session, service: Service, args: &ShareArgs) -> Outcome 
     if let Some(note) = Addresses::ticket_note("line", &spelling::share_ticket(&new.line)?.ticket) {
         session.out.advise(&note);
     }
+    let (Ok(all), name) = (session.client()?.list_services().await, &request.service) else {
+        return Ok(OK);
+    };
+    if let Some(fault) = exposing::fault_of(&all, name) {
+        session.out.advise(&format!("warning: {name} is down: {fault}"));
+    }
+    let is_mcp = |it: &ServiceView| it.name == *name && it.speaks == Some(ServiceProtocol::Mcp);
+    if args.limits.names_tools() && !all.services.iter().any(is_mcp) {
+        session.out.advise(&format!(
+            "warning: {name} is not known to be an MCP server, and --tool refuses other requests"
+        ));
+    }
     Ok(OK)
 }
 
@@ -129,7 +165,8 @@ async fn extend(session: &Session, request: &ExtendShare) -> Outcome {
     let all = listed(changed.lent.iter().map(|it| format!("{} ({})", title(it), terms(it))));
     if changed.lent.iter().any(|it| matches!(it.state.as_str(), "expired" | "inactive")) {
         output::inform(&format!(
-            "warning: the borrower's own consent has ended, so it needs a new line: {HOMING} share SERVICE"
+            "warning: the borrower's own consent has ended, so it needs a new line: \
+             {HOMING} share SERVICE"
         ));
         return session.finish(&changed, || names(&changed.lent), String::new);
     }
@@ -148,12 +185,14 @@ async fn list(session: &Session) -> Outcome {
     let lent = table(&shares.lent, "LENT TO")
         .column("STATE", |it| &it.state)
         .list("LINE", |it| &it.id)
-        .render_or(&none);
+        .render_or(if shares.borrowed.is_empty() { &none } else { "" });
     session.finish(&shares, || names(&shares.lent), || with_borrowed(lent, &shares.borrowed))
 }
 
 pub(crate) async fn borrow(session: &Session, args: &BorrowArgs) -> Outcome {
-    let line = spelling::share_ticket(&args.line.join(" "))?.to_string();
+    let line = spelling::share_ticket(&args.line.join(" "))
+        .map_err(|error| with_guess(error, "borrow", &args.line[0]))?
+        .to_string();
     start_if_new(session).await?;
     let timeout_ms = session.timeout.and_then(|it| u64::try_from(it.as_millis()).ok());
     let shares = session.client()?.borrow_service(&BorrowRequest { line, timeout_ms }).await?;
@@ -167,8 +206,8 @@ pub(crate) async fn borrow(session: &Session, args: &BorrowArgs) -> Outcome {
     for share in shares.borrowed.iter().filter(|it| it.service.takes_limits()) {
         let it = format!("{}/{}", peer(share), share.service);
         session.out.advise(&format!(
-            "for its URL: {HOMING} url {it}\nfor a browser: {HOMING} forward 8080 {it}\n\
-             for its MCP tools: {HOMING} mcp tools {it}"
+            "for its URL: {HOMING} url {it}\nif it is a web app: {HOMING} forward 8080 {it}\n\
+             if it is an MCP server: {HOMING} mcp tools {it}"
         ));
     }
     Ok(OK)
@@ -259,7 +298,8 @@ fn peer(share: &Share) -> String {
 }
 
 fn title(share: &Share) -> String {
-    format!("{} for {}", share.service, peer(share))
+    let line = share.id.as_ref().filter(|_| share.peer.is_none()).map(|id| format!(" ({id})"));
+    format!("{} for {}{}", share.service, peer(share), line.unwrap_or_default())
 }
 
 fn terms(share: &Share) -> String {

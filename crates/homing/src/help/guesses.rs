@@ -1,5 +1,7 @@
 //! What people mean who type the words of Tailscale, Docker, ngrok or Pilot Protocol.
 
+use homing_api::ApiError;
+
 /// No command deletes keys, because an address ends with them.
 const UNINSTALL: &str = "homing down, and then delete ~/.homing; see: homing down --help";
 
@@ -35,15 +37,24 @@ const FIRST: [(&str, &str); 16] = [
     ("bugreport", "homing support-bundle"),
 ];
 /// A command, the words that are tried after it, and what they are looking for.
-const SECOND: [(&str, &str, &str); 5] = [
-    ("share", "stop remove delete revoke cancel", "homing share end SERVICE"),
-    ("expose", "stop remove delete off", "homing expose rm SERVICE"),
+const SECOND: [(&str, &str, &str); 11] = [
+    ("borrow", "list ls status", "homing share list"),
+    ("borrow", "rm remove end stop", "to give up all that an agent lends: homing untrust PEER"),
+    ("mcp", "list ls", "homing mcp tools, or: homing expose list"),
+    ("mcp", "add", "homing mcp expose -- CMD ARGS; for an assistant: homing mcp install --help"),
+    ("share", "stop remove delete revoke cancel off reset", "homing share end SERVICE"),
+    ("share", "status show ps", "homing share list"),
+    ("expose", "stop remove delete off reset", "homing expose rm SERVICE"),
+    ("expose", "status show ps", "homing expose list"),
     ("mcp", "remove rm stop", "homing expose rm SERVICE, or: homing mcp install --remove"),
     ("fleet", "delete destroy", "homing fleet leave, on every member"),
     ("relay", "stop down", "homing down --home ~/.homing-relay"),
 ];
 /// A command, its flags elsewhere, and what to do here.
-const FLAGS: [(&str, &str, &str); 9] = [
+const FLAGS: [(&str, &str, &str); 14] = [
+    ("logs", "--tail", "use -n N"),
+    ("share", "--ttl --expiry --for", "use --expires DURATION"),
+    ("up", "--name", "use --hostname NAME"),
     ("up", "--authkey --auth-key --authtoken --token", "use --join TOKEN"),
     ("up", "--login-server --server --beacon", "use --relay URL"),
     ("up", "--advertise-tags", "tags come with the token: homing fleet invite --tag TAG"),
@@ -55,6 +66,8 @@ const FLAGS: [(&str, &str, &str); 9] = [
     ),
     ("expose", "--bg -d --detach", "omit it; a service stays until: homing expose rm SERVICE"),
     ("expose", "off", "homing expose rm SERVICE"),
+    ("share", "off stop end rm", "homing share end SERVICE"),
+    ("share", "--to --with --email", "omit it; the first agent to run the printed line borrows"),
     ("down", "--purge --volumes", UNINSTALL),
     ("expose", "--domain --subdomain --url", "use --name SERVICE; peers call it as PEER/SERVICE"),
 ];
@@ -72,6 +85,14 @@ pub(super) fn guess(words: &[String], unknown: &str) -> Option<&'static str> {
         .all(|it| super::command().find_subcommand(it).is_none());
     let mut all = ANYWHERE.iter().chain(FIRST.iter().filter(|_| is_first));
     second.or(flag).map(|it| it.2).or_else(|| Some(all.find(|it| has(it.0, unknown))?.1))
+}
+
+/// Corrects the hint if the argument that `command` has refused was meant as a verb.
+pub(crate) fn with_guess(error: ApiError, command: &str, argument: &str) -> ApiError {
+    match guess(&[command.to_owned(), argument.to_owned()], "") {
+        Some(meant) => error.hint(meant),
+        None => error,
+    }
 }
 
 /// Returns whether a word could be a slip for another, or its beginning.

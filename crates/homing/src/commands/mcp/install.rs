@@ -164,7 +164,7 @@ fn explain(session: &Session, entry: &Value) {
 async fn is_offered(session: &Session, Target { peer, service }: &Target) -> Option<bool> {
     let client = session.client().ok()?;
     if let Err(error) = client.peer_status(Some(peer)).await
-        && !crate::commands::is_this_agent(client, peer).await
+        && !crate::commands::is_this_agent(client, peer).await.unwrap_or(false)
     {
         return (error.code == Code::NotFound).then_some(false);
     }

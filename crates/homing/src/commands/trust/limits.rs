@@ -38,6 +38,10 @@ pub(crate) struct CallLimitArgs {
 }
 
 impl CallLimitArgs {
+    pub(crate) fn names_tools(&self) -> bool {
+        !self.tool.is_empty()
+    }
+
     pub(crate) fn limits(&self) -> CallLimits {
         let methods = self.method.iter().map(|it| it.to_ascii_uppercase()).collect();
         CallLimits::new(Filter::new(self.tool.clone(), methods, self.path.clone()), self.rate)

@@ -115,6 +115,88 @@ fn a_borrower_is_told_that_the_lenders_name_still_means_its_lost_key() {
 }
 
 #[test]
+fn the_hints_of_lender_and_borrower_lead_to_a_share() {
+    let (lender, guest) = (Owner::new("worker"), Owner::new("guest"));
+    let (lender, guest) = (&lender.host, &guest.host);
+    for (args, meant) in [
+        (["share", "3000"], "homing expose 3000;"),
+        (["share", "off"], "homing share end"),
+        (["share", "status"], "homing share list"),
+        (["expose", "off"], "homing expose rm"),
+        (["borrow", "list"], "homing share list"),
+    ] {
+        assert!(text(&lender.failure(&args)["hint"]).contains(meant), "{args:?}");
+    }
+    lender.json(&["expose", "1", "--name", "dead"]);
+    assert!(said(lender, &["share", "dead"]).contains("warning: dead is down"));
+    assert!(!said(lender, &["share", "llm"]).contains("warning"));
+
+    assert!(said(lender, &["share", "llm", "--tool", "add"]).contains("not known to be an MCP"));
+
+    let line = share(lender, &["llm", "--method", "GET"]);
+    assert_eq!(guest.failure(&["fleet", "join", &line])["hint"], "use it with: homing borrow LINE");
+    guest.json(&["borrow", &line]);
+    let explained = |home: &Home, args: &[&str]| {
+        let shown = home.run(&[&["explain"], args].concat());
+        (shown.stdout + &shown.stderr).split_whitespace().collect::<Vec<_>>().join(" ")
+    };
+    for (home, args, meant) in [
+        (guest, &["worker/notes"][..], "homing share notes --expires"),
+        (guest, &["worker/llm", "--method", "PUT"], "wider limits and the same end"),
+        (guest, &["worker/llm", "add"], "explain worker/llm --tool add"),
+        (lender, &["guest", "llm"], "explain guest worker/llm"),
+    ] {
+        let told = explained(home, args);
+        assert!(told.contains(meant), "{told}");
+    }
+    assert!(said(guest, &["url", "llm"]).contains("did you mean worker/llm?"));
+    for what in ["worker/llm", "worker", "llm"] {
+        assert!(text(&guest.failure(&["share", "end", what])["hint"]).ends_with("untrust worker"));
+    }
+    lender.json(&["share", "end", "llm"]);
+    let told = lender.run(&["explain", &guest.node_id(), "worker/llm"]).stdout;
+    assert!(told.contains("homing share SERVICE"), "{told}");
+}
+
+#[test]
+fn a_host_takes_its_own_service_as_it_printed_it() {
+    let (lender, guest) = (Owner::new("worker"), Owner::new("guest"));
+    for service in SERVICES {
+        guest.host.json(&["borrow", &share(&lender.host, &[&format!("worker/{service}")])]);
+    }
+    assert_lent(&lender, &guest, &SERVICES);
+    for home in [&lender.host, &guest.host] {
+        let calls = until("a call is logged", || {
+            let calls = home.json(&["calls", "--service", "worker/llm"])["calls"].clone();
+            calls.as_array().filter(|all| !all.is_empty()).cloned().ok_or("there is none")
+        });
+        assert!(calls.iter().all(|call| call["service"] == "llm"), "{calls:?}");
+    }
+    lender.host.json(&["share", "end", "guest/notes"]);
+    until_refused(&guest.host, "worker", "notes", "scope_denied");
+    until_open(&guest.host, "worker", "llm");
+    lender.host.json(&["share", "end", "worker/llm"]);
+    until_refused(&guest.host, "worker", "llm", "peer_not_trusted");
+
+    assert_eq!(lender.host.failure(&["expose", "rm", "guest/llm"])["code"], "usage");
+    said(&lender.host, &["expose", "restart", "worker/llm"]);
+    said(&lender.host, &["logs", "--service", "self/llm"]);
+    assert!(said(&lender.host, &["expose", "rm", "worker/llm"]).contains("llm is no longer"));
+}
+
+#[test]
+fn a_borrower_without_a_relay_is_led_to_that_of_its_lender() {
+    let (mut lender, guest) = (Owner::new("worker"), Home::new());
+    guest.json(&["borrow", &share(&lender.host, &["llm"])]);
+    lender.host.json(&["down"]);
+    lender.fleet.relay.kill();
+    until("the lender is offline", || {
+        let told = said(&guest, &["status"]);
+        told.contains("see if its relay is down: homing explain worker/").then_some(()).ok_or(told)
+    });
+}
+
+#[test]
 fn a_borrower_is_told_when_the_lenders_relay_is_down() {
     let (mut lender, guest) = (Owner::new("worker"), Owner::new("guest"));
     guest.host.json(&["borrow", &share(&lender.host, &["llm"])]);
