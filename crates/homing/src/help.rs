@@ -2,6 +2,7 @@
 
 mod guesses;
 
+use std::error::Error as _;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
@@ -9,6 +10,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Args, CommandFactory, FromArgMatches};
 use homing_api::shown::{self, Reader};
 use homing_api::{ApiError, Code};
+use homing_base::name::LabelError;
 
 pub(crate) use self::guesses::with_guess;
 use self::guesses::{guess, is_close};
@@ -192,8 +194,9 @@ fn usage(error: &clap::Error, args: &[OsString]) -> ApiError {
     if let Some(meant) = guess(&words, if is_unknown { &unknown } else { "" }) {
         return ApiError::new(Code::Usage, message).hint(meant);
     }
-    if let Some((_, service)) =
-        unknown.split_once('/').filter(|_| message.contains("a service may"))
+    let cause = error.source().and_then(|cause| cause.downcast_ref());
+    if let Some(LabelError::Character { what: "service", .. }) = cause
+        && let Some((_, service)) = unknown.split_once('/')
     {
         return ApiError::new(Code::Usage, message).hint(format!("give only the name: {service}"));
     }
