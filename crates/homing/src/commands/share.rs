@@ -11,6 +11,7 @@ use homing_api::trust::ServiceLimits;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::permit::describe_limits;
 use homing_base::{Service, ServiceProtocol};
+use homing_control::problem;
 use homing_control::problem::silence::Addresses;
 use homing_home::flags::RequireArgs;
 use homing_system::spelling;
@@ -145,19 +146,26 @@ async fn lend(session: &Session, service: Service, args: &ShareArgs) -> Outcome 
     if let Some(note) = Addresses::ticket_note("line", &spelling::share_ticket(&new.line)?.ticket) {
         session.out.advise(&note);
     }
-    let (Ok(all), name) = (session.client()?.list_services().await, &request.service) else {
-        return Ok(OK);
-    };
+    warn_of_obstacles(session, &request.service, &args.limits).await;
+    Ok(OK)
+}
+
+/// Says what would keep a borrower from using a service now. The line stays valid in any case.
+async fn warn_of_obstacles(session: &Session, name: &Service, limits: &CallLimitArgs) {
+    let Ok(client) = session.client() else { return };
+    if client.info().await.is_ok_and(|info| !info.online) {
+        session.out.advise(&format!("warning: no relay answers; {}", problem::check_relays()));
+    }
+    let Ok(all) = client.list_services().await else { return };
     if let Some(fault) = exposing::fault_of(&all, name) {
         session.out.advise(&format!("warning: {name} is down: {fault}"));
     }
     let is_mcp = |it: &ServiceView| it.name == *name && it.speaks == Some(ServiceProtocol::Mcp);
-    if args.limits.names_tools() && !all.services.iter().any(is_mcp) {
+    if limits.names_tools() && !all.services.iter().any(is_mcp) {
         session.out.advise(&format!(
             "warning: {name} is not known to be an MCP server, and --tool refuses other requests"
         ));
     }
-    Ok(OK)
 }
 
 async fn extend(session: &Session, request: &ExtendShare) -> Outcome {

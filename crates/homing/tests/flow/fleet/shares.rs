@@ -197,6 +197,16 @@ fn a_borrower_without_a_relay_is_led_to_that_of_its_lender() {
 }
 
 #[test]
+fn a_lender_is_told_when_its_own_relay_is_down() {
+    let mut lender = Owner::new("worker");
+    lender.fleet.relay.kill();
+    until("it notices", || {
+        let told = said(&lender.host, &["share", "llm"]);
+        told.contains("warning: no relay answers").then_some(()).ok_or(told)
+    });
+}
+
+#[test]
 fn a_borrower_is_told_when_the_lenders_relay_is_down() {
     let (mut lender, guest) = (Owner::new("worker"), Owner::new("guest"));
     guest.host.json(&["borrow", &share(&lender.host, &["llm"])]);
