@@ -29,12 +29,14 @@ type CallQuery struct {
 	Limit int
 	// Selects the calls that failed. With Denied, it selects both kinds.
 	Failed bool
+	// Selects the calls that this agent received, or those that it made.
+	Direction Direction
 }
 
 func (q CallQuery) on(path string) string {
 	parameters := query{
 		"peer": q.Peer, "service": q.Service, "tool": q.Tool, "denied": q.Denied,
-		"failed": q.Failed, "before": q.Before, "limit": q.Limit,
+		"failed": q.Failed, "direction": q.Direction, "before": q.Before, "limit": q.Limit,
 	}
 	if !q.Since.IsZero() {
 		parameters["since"] = q.Since.UTC().Format(time.RFC3339Nano)

@@ -254,6 +254,9 @@ pub struct CallQuery {
     pub peer: Option<String>,
     /// Selects a service.
     pub service: Option<String>,
+    /// Selects the calls that this agent received, or those that it made.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub direction: Option<Direction>,
     /// Selects a tool.
     pub tool: Option<String>,
     /// Selects the calls that were denied or limited.

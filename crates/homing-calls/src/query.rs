@@ -59,6 +59,7 @@ impl Filter {
             None => vec![member("tool", tool)],
         }));
         groups.extend(query.service.iter().map(|service| vec![member("service", service)]));
+        groups.extend(query.direction.map(|side| vec![member("direction", side.label())]));
         if let Some(peer) = query.peer.as_deref().map(|peer| peer.trim().to_ascii_lowercase()) {
             match peer.strip_prefix("tag:") {
                 // The records do not say in which fleet a peer had a tag.

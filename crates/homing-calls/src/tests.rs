@@ -33,6 +33,7 @@ fn filters_select_exactly_the_calls_that_they_name() {
     let mut forged = call("web");
     forged.path = Some(r#"/","outcome":"denied","tool":"delete"#.into());
     forged.outcome = CallOutcome::Failed;
+    forged.direction = Direction::Out;
     append(&mut store, [call("web"), other, forged]);
     let address = homing_base::Address::of(&NodeId([0xab; 32])).to_string();
     for (query, expected) in [
@@ -44,6 +45,8 @@ fn filters_select_exactly_the_calls_that_they_name() {
         (json!({"denied": true, "failed": true}), vec![2, 3]),
         (json!({"tool": "delete"}), vec![2]),
         (json!({"service": "web"}), vec![1, 3]),
+        (json!({"service": "web", "direction": "in"}), vec![1]),
+        (json!({"direction": "out"}), vec![3]),
         (json!({"service": "we"}), vec![]),
         (json!({"service": "web", "denied": true}), vec![]),
         (json!({"peer": "tag:worker"}), vec![1, 3]),

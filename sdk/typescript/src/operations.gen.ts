@@ -331,6 +331,8 @@ export interface Operations {
       peer?: string;
       /** The service's name or port. */
       service?: string;
+      /** Selects calls that were received, or made. */
+      direction?: string;
       /** The name of an MCP tool. */
       tool?: string;
       /** Selects calls that were denied or limited. */
@@ -832,6 +834,8 @@ export interface Feeds {
       peer?: string;
       /** The service's name or port. */
       service?: string;
+      /** Selects calls that were received, or made. */
+      direction?: string;
       /** The name of an MCP tool. */
       tool?: string;
       /** Selects calls that were denied or limited. */

@@ -38,6 +38,7 @@ fn meaning(path: &str, name: &str) -> (Value, &'static str) {
         "before" => (number, "Selects calls with a lower ID."),
         "cause" => (text, "The name of a reset code (`spec/19-stream-errors.md`)."),
         "denied" => (json!({"type": "boolean"}), "Selects calls that were denied or limited."),
+        "direction" => (one_of(&["in", "out"]), "Selects calls that were received, or made."),
         "failed" => (json!({"type": "boolean"}), "Selects failed calls; with `denied`, both."),
         "drain_ms" => (number, "How long open streams may outlast the hold, at most 600,000 ms."),
         "filter" => (text, "The name of a property of `AgentCounts`, or `online`."),

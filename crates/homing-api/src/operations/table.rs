@@ -270,10 +270,12 @@ operations! {
 
     // Calls
     /// List the latest calls that this agent made or received
-    CALLS = GET "/v1/calls" ?[peer] ?[service] ?[tool] ?[denied] ?[failed] ?[since] ?[before] ?[limit] -> CallList
+    CALLS = GET "/v1/calls" ?[peer] ?[service] ?[direction] ?[tool] ?[denied] ?[failed] ?[since]
+        ?[before] ?[limit] -> CallList
         fn calls(request: &CallQuery) { node.calls(&request).await }
     /// Stream calls as they end
-    CALL_EVENTS = GET "/v1/calls/events" ?[peer] ?[service] ?[tool] ?[denied] ?[failed] ?[since] -> EventStream<Call>
+    CALL_EVENTS = GET "/v1/calls/events" ?[peer] ?[service] ?[direction] ?[tool] ?[denied] ?[failed]
+        ?[since] -> EventStream<Call>
         { "ready": FollowReady, "call": Call, "lagged": Event }
         fn follow_calls(request: &CallQuery);
     /// Create a proof of one call that reveals no other

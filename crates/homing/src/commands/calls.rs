@@ -86,7 +86,10 @@ pub(crate) async fn run(session: &Session, args: CallsArgs) -> Outcome {
     (query.peer, query.service, query.tool) = (args.peer, args.service.clone(), args.tool);
     if let Some((host, service)) = args.service.as_ref().and_then(|it| it.split_once('/')) {
         query.service = Some(service.to_owned());
-        if !is_own(session, host).await? && query.peer.replace(host.to_owned()).is_some() {
+        let is_own = is_own(session, host).await?;
+        // Both sides may have a service of this name.
+        query.direction = Some(if is_own { Direction::In } else { Direction::Out });
+        if !is_own && query.peer.replace(host.to_owned()).is_some() {
             return Err(ApiError::new(Code::Usage, "the peer is given twice").hint("omit --peer"));
         }
     }

@@ -165,12 +165,19 @@ fn a_host_takes_its_own_service_as_it_printed_it() {
         guest.host.json(&["borrow", &share(&lender.host, &[&format!("worker/{service}")])]);
     }
     assert_lent(&lender, &guest, &SERVICES);
-    for home in [&lender.host, &guest.host] {
+    // The lender's refused calls of `guest/llm` are in the same log.
+    for (home, service, direction) in [
+        (&lender.host, "worker/llm", "in"),
+        (&lender.host, "guest/llm", "out"),
+        (&guest.host, "worker/llm", "out"),
+    ] {
         let calls = until("a call is logged", || {
-            let calls = home.json(&["calls", "--service", "worker/llm"])["calls"].clone();
+            let calls = home.json(&["calls", "--service", service])["calls"].clone();
             calls.as_array().filter(|all| !all.is_empty()).cloned().ok_or("there is none")
         });
-        assert!(calls.iter().all(|call| call["service"] == "llm"), "{calls:?}");
+        for call in calls {
+            assert!(call["service"] == "llm" && call["direction"] == direction, "{call}");
+        }
     }
     lender.host.json(&["share", "end", "guest/notes"]);
     until_refused(&guest.host, "worker", "notes", "scope_denied");

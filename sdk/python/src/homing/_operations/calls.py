@@ -30,6 +30,7 @@ class CallOperations(Operations):
         before: int | None = None,
         limit: int | None = None,
         failed: bool = False,
+        direction: models.Direction | None = None,
     ) -> models.CallList:
         """Lists the latest calls that this agent made or received, oldest first.
 
@@ -37,7 +38,7 @@ class CallOperations(Operations):
         kinds are listed. For the previous page, pass the first call's `id` as `before`.
         """
         query = _selection(peer, service, tool, denied, failed, since)
-        request = get("/v1/calls", **query, before=before, limit=limit)
+        request = get("/v1/calls", **query, direction=direction, before=before, limit=limit)
         return await self._call(models.CallList, request)
 
     def follow_calls(
@@ -49,13 +50,14 @@ class CallOperations(Operations):
         denied: bool = False,
         since: datetime | None = None,
         failed: bool = False,
+        direction: models.Direction | None = None,
     ) -> Subscription[models.Call]:
         """Follows the calls that end from now on, with the filters of `calls`.
 
         What it misses during a restart or by reading slowly, it takes from the call log.
         """
         query = _selection(peer, service, tool, denied, failed, since)
-        request = get("/v1/calls/events", **query)
+        request = get("/v1/calls/events", **query, direction=direction)
         page = functools.partial(
             self.calls,
             peer=peer,
@@ -64,6 +66,7 @@ class CallOperations(Operations):
             denied=denied,
             failed=failed,
             since=since,
+            direction=direction,
         )
 
         async def start(put: Sink[models.Call]) -> asyncio.Task[None]:
