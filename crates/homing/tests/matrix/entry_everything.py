@@ -161,7 +161,7 @@ async def run() -> None:
     installed = await caller.until_ok("mcp", "install")
     # This length leaves the server's names whole, so that the lists can be compared.
     command = [installed["entry"]["command"], *installed["entry"]["args"], "--max-name-length=64"]
-    addresses = [command, f"{installed['url']}&max-name-length=64"]
+    addresses: list[str | list[str]] = [command, f"{installed['url']}&max-name-length=64"]
 
     direct = await RawClient([SERVER]).connect()
     expected = await use_everything(direct)
