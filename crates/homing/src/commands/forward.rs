@@ -94,7 +94,7 @@ async fn forward(
         out: session.out,
         next_id: AtomicU64::new(1),
     });
-    Ok(forwarding.serve(&listener).await)
+    forwarding.serve(&listener).await
 }
 
 fn announce(out: Output, local: &str, to: &PeerService) {
