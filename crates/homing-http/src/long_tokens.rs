@@ -1,6 +1,6 @@
 //! Ends a QUIC connection whose peer has sent a token that fills an Initial packet.
 //!
-//! A client repeats the server's token in each Initial packet (RFC 9000 §8.1). noq 1.6 does not check
+//! A client repeats the server's token in each Initial packet (RFC 9000 §8.1). noq 1.7 does not check
 //! that anything else fits, and panics when it adds an acknowledgement (RUSTSEC-2026-0524 for quinn).
 //! Any address that an agent dials could so end its process.
 //!

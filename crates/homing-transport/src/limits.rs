@@ -220,7 +220,7 @@ pub const MTU_V4_MIN: u32 = 1_228;
 /// 1,452 bytes, so the search tries 1,452 first, and 1,325 if that is lost.
 pub(crate) const MTU_STEP_BYTES: u16 = 127;
 /// The front door's packet size, which any relay carries. It leaves room behind a padded first packet.
-/// Without that, noq 1.6 cannot finish closing a half-open connection on an endpoint that has no UDP
+/// Without that, noq 1.7 cannot finish closing a half-open connection on an endpoint that has no UDP
 /// socket, and repeats the close without a pause for up to a minute.
 pub(crate) const FRONT_PACKET_BYTES: u16 = 1_452;
 /// How long a predicted path is advertised to iroh, which probes new paths for 4 s.

@@ -18,7 +18,7 @@ use homing_http::Stream;
 use hyper::{HeaderMap, StatusCode, header};
 use iroh::{EndpointId, SecretKey};
 use iroh_relay::KeyCache;
-use iroh_relay::http::{CLIENT_AUTH_HEADER, RELAY_PATH};
+use iroh_relay::http::CLIENT_AUTH_HEADER;
 use iroh_relay::protos::common::FrameType;
 use iroh_relay::protos::relay::{
     ClientToRelayMsg, Datagrams, MAX_PACKET_SIZE, RelayToClientMsg, Status,
@@ -29,6 +29,7 @@ use super::causes;
 use crate::https::{self, Http};
 use crate::relay_server::{RelayServer, Socket, TcpHandle, is_about_certificate};
 
+const RELAY_PATH: &str = "/relay";
 /// The version whose signed challenge covers the relay's URL. Nothing else differs from version 2.
 const V3: &str = "iroh-relay-v3";
 const PROTOCOLS: [&str; 3] = [V3, "iroh-relay-v2", "iroh-relay-v1"];

@@ -1,6 +1,6 @@
 //! Keeps acknowledgements from before an outage out of the packets that follow it.
 //!
-//! noq 1.6 repeats the last acknowledgement of a path that has been left. If the first copy was
+//! noq 1.7 repeats the last acknowledgement of a path that has been left. If the first copy was
 //! lost, the peer takes the whole outage for a round trip, and waits three times as long before it
 //! sends that path's lost data again. Neither noq nor iroh has a setting for this, so [`keys`] turns
 //! such a frame into padding before the packet is encrypted. To QUIC it is simply lost again.
