@@ -17,11 +17,11 @@ use homing_system::task::SpawnBoxed;
 use hyper::body::Incoming;
 use hyper::http::request::Parts;
 use hyper::service::service_fn;
-use hyper::{Method, Request};
+use hyper::{Method, Request, StatusCode};
 use hyper_util::rt::TokioIo;
 use iroh_relay::KeyCache;
-use iroh_relay::http::{CLIENT_AUTH_HEADER, ProtocolVersion};
-use iroh_relay::protos::handshake::{self, Mechanism};
+use iroh_relay::http::CLIENT_AUTH_HEADER;
+use iroh_relay::protos::handshake::{self, Mechanism, RelayUrls};
 use iroh_relay::protos::relay::PER_CLIENT_SEND_QUEUE_DEPTH;
 use iroh_relay::server::client::Config;
 use iroh_relay::server::clients::Clients;
@@ -38,7 +38,7 @@ use crate::access::Gate;
 use crate::fleet_desk;
 use crate::join_desk::JoinDesk;
 use crate::load::Load;
-use crate::routes;
+use crate::routes::{self, PROTOCOL};
 use crate::socket::ClientSocket;
 use crate::throttle::Throttle;
 
@@ -85,8 +85,11 @@ impl Limits {
 #[derive(Clone)]
 pub(crate) struct Acceptor {
     pub(crate) tls: Option<TlsAcceptor>,
-    /// Whether a client must sign its TLS session. Another relay can pass on a signed challenge,
-    /// and a client that checks this relay's pin never needs one.
+    /// The URL that a client signs along with a challenge, so that another relay cannot pass the
+    /// challenge on and pose as that client. A client that signs its TLS session may use any URL.
+    pub(crate) urls: RelayUrls,
+    /// Whether a client must sign its TLS session. A signed URL does not include the pin, so it would
+    /// also be valid from a relay that has this one's address and another certificate.
     pub(crate) refuses_challenges: bool,
     pub(crate) well_known: watch::Receiver<Vec<u8>>,
     /// Bytes per second that one client may send.
@@ -103,7 +106,7 @@ pub(crate) struct Acceptor {
 
 impl Acceptor {
     /// Returns an acceptor for the relay's own node. Only the access rule applies to it.
-    pub(crate) fn for_own_node(&self) -> Self {
+    pub(crate) fn for_own_node(&self, urls: RelayUrls) -> Self {
         let limits = Limits {
             write_timeout: OWN_WRITE_TIMEOUT,
             queue_packets: OWN_QUEUE_PACKETS,
@@ -112,6 +115,7 @@ impl Acceptor {
         let gate = self.gate.unlimited();
         Self {
             tls: None,
+            urls,
             refuses_challenges: false,
             rate: None,
             load: None,
@@ -181,10 +185,10 @@ impl Acceptor {
             {
                 return fleet_desk::announce(agent, fleet).map(Ok).boxed();
             }
-            let (response, protocol) = routes::respond(&request, &self.well_known);
-            if let Some(protocol) = protocol {
+            let response = routes::respond(&request, &self.well_known);
+            if response.status() == StatusCode::SWITCHING_PROTOCOLS {
                 // An upgrade is the last request of a connection, so there is room for it.
-                upgrades.try_send((upgrade, request, protocol)).ok();
+                upgrades.try_send((upgrade, request)).ok();
             }
             std::future::ready(Ok::<_, Infallible>(response)).boxed()
         });
@@ -193,39 +197,34 @@ impl Acceptor {
             .serve_connection(TokioIo::new(stream), service)
             .with_upgrades();
         http.await.map_err(io::Error::other)?;
-        let Ok((upgrade, request, protocol)) = upgraded.try_recv() else { return Ok(()) };
+        let Ok((upgrade, request)) = upgraded.try_recv() else { return Ok(()) };
         let parts = upgrade.await.map_err(io::Error::other)?.downcast::<TokioIo<MaybeTlsStream>>();
         let parts = parts.expect("the connection has the type that it was served with");
         if !parts.read_buf.is_empty() {
             return Err(io::Error::other("the client sent data before the upgrade was confirmed"));
         }
-        self.admit(parts.io.into_inner(), request, protocol).await.map_err(io::Error::other)
+        self.admit(parts.io.into_inner(), request).await.map_err(io::Error::other)
     }
 
     /// Authenticates a client, applies the access rule and starts forwarding.
-    async fn admit(
-        &self,
-        stream: MaybeTlsStream,
-        request: Parts,
-        protocol: ProtocolVersion,
-    ) -> Result<(), handshake::Error> {
+    async fn admit(&self, stream: MaybeTlsStream, request: Parts) -> Result<(), handshake::Error> {
         let stream = Throttle::new(stream, self.rate, self.metrics.clone());
         let mut socket = ClientSocket::new(stream, self.limits.write_timeout);
+
         let proof = request.headers.get(CLIENT_AUTH_HEADER).cloned();
-        let client = handshake::serverside(&mut socket, proof).await?;
+        let client = socket.authenticate(proof, &self.urls).await?;
         if self.refuses_challenges && client.mechanism == Mechanism::SignedChallenge {
             let denial = Access::Deny { reason: Some(TLS_ENDED.to_owned()) };
             return client.authorize_if(denial, &mut socket).await.map(drop);
         }
-        let request = ClientRequest::new(client.client_key, protocol, request);
+
+        let request = ClientRequest::new(client.client_key, PROTOCOL, request);
         let access: Arc<dyn DynAccessControl> = Arc::new(self.gate.clone());
         let admission = client.authorize_with(&request, &access, &mut socket).await?;
-        // The first version of the protocol has no status frame.
-        if protocol != ProtocolVersion::V1 {
-            socket.report_throttling();
-        }
+
+        socket.report_throttling();
         let frames = RelayedStream::new(socket, self.keys.clone());
-        let mut config = Config::new(admission, frames, protocol);
+        let mut config = Config::new(admission, frames, PROTOCOL);
         config.write_timeout = self.limits.write_timeout;
         config.channel_capacity = self.limits.queue_packets;
         self.clients.register(config, self.metrics.clone());

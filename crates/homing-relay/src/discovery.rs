@@ -1,6 +1,6 @@
 //! QUIC address discovery: tells each client which address its packets come from.
 //!
-//! iroh-relay 1.4.1 has such a server, but it buffers datagrams from strangers that nobody reads.
+//! iroh-relay has such a server, but it cannot hold back handshakes while the relay is overloaded.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};

@@ -20,6 +20,7 @@ mod discovery;
 pub mod fleet_access;
 mod fleet_desk;
 mod former_members;
+mod front;
 mod join_desk;
 mod load;
 mod problem;
@@ -32,7 +33,7 @@ mod throttle;
 pub mod validity;
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -41,6 +42,7 @@ use homing_base::RelayRef;
 use homing_system::boxed;
 use homing_system::task::SpawnBoxed;
 use iroh_relay::KeyCache;
+use iroh_relay::protos::handshake::RelayUrls;
 use iroh_relay::server::clients::Clients;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::watch;
@@ -50,6 +52,7 @@ use accept::{Acceptor, Limits};
 use access::Gate;
 use certificate::Certificate;
 use discovery::Discovery;
+use front::{Front, Listener};
 use load::Load;
 
 pub use access::RelayAccess;
@@ -78,16 +81,6 @@ pub struct RelayConfig {
     pub rate_limit_bytes_per_second: Option<NonZeroU32>,
     /// The body of `/.well-known/homing`. An empty body gives a 404.
     pub well_known: watch::Receiver<Vec<u8>>,
-}
-
-/// Where the clients' TLS ends.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum TlsEnd {
-    Relay,
-    /// A proxy may end it, and connect to the relay with TLS of its own.
-    Unknown,
-    /// The relay serves plain HTTP, and only address discovery uses the certificate.
-    Proxy,
 }
 
 /// The reason a relay failed to start.
@@ -119,6 +112,12 @@ pub enum RelayError {
     /// The public URL pins another certificate than the relay has.
     #[error("the pin in the public URL is not that of the relay's certificate")]
     Pin,
+    /// The relay's host name does not make a URL.
+    #[error("{url} is not a valid URL")]
+    Url {
+        /// The URL that clients would have to dial.
+        url: String,
+    },
 }
 
 /// The relay's traffic counters.
@@ -138,8 +137,9 @@ pub struct RelayCounts {
 
 /// A running relay that stops when dropped. [`RelayServer::stop`] shuts it down gracefully.
 pub struct RelayServer {
-    addr: SocketAddr,
-    pin: Option<[u8; 32]>,
+    listener: Listener,
+    /// The value that clients pass to `--relay`.
+    reference: RelayRef,
     acceptor: Acceptor,
     load: Arc<Load>,
     tasks: JoinSet<()>,
@@ -153,32 +153,39 @@ impl RelayServer {
     /// See [`RelayError`]; nothing is left bound.
     #[boxed]
     pub async fn start(config: RelayConfig) -> Result<Self, RelayError> {
-        Self::open(config, TlsEnd::Relay)
+        Self::open(config, &Front::default())
     }
 
-    fn open(config: RelayConfig, tls_end: TlsEnd) -> Result<Self, RelayError> {
-        let mut server = Self::start_with(config, tls_end, Limits::DEFAULT)?;
+    fn open(config: RelayConfig, front: &Front) -> Result<Self, RelayError> {
+        let mut server = Self::start_with(config, front, Limits::DEFAULT)?;
         server.tasks.spawn_boxed(server.load.clone().measure());
         Ok(server)
     }
 
-    fn start_with(
-        config: RelayConfig,
-        tls_end: TlsEnd,
-        limits: Limits,
-    ) -> Result<Self, RelayError> {
-        let (certificate, load) = (Certificate::load(&config.tls)?, Arc::new(Load::new()));
-        let (listener, addr) = listen(config.listen).map_err(|e| bind_error(config.listen, &e))?;
+    fn start_with(config: RelayConfig, front: &Front, limits: Limits) -> Result<Self, RelayError> {
+        let certificate = Certificate::load(&config.tls)?;
+        let load = Arc::new(Load::new());
+        let (socket, addr) = listen(config.listen).map_err(|e| bind_error(config.listen, &e))?;
         let discovery = match &certificate {
             Some(tls) => Discovery::start(addr.ip(), config.quic_port, &tls.config, &load)
                 .map_err(|e| bind_error(SocketAddr::new(addr.ip(), config.quic_port), &e))?,
             None => Discovery::default(),
         };
-        let certificate = certificate.filter(|_| tls_end != TlsEnd::Proxy);
-        let pin = certificate.as_ref().and_then(|c| c.pin);
+
+        // Behind a proxy that ends TLS, the certificate serves only address discovery.
+        let certificate = if front.is_plain_http { None } else { certificate };
+        let listener = Listener {
+            addr,
+            has_tls: certificate.is_some(),
+            pin: certificate.as_ref().and_then(|certificate| certificate.pin),
+            quic_port: discovery.port(),
+        };
+        let reference = front.reference(listener);
+
         let acceptor = Acceptor {
-            tls: certificate.as_ref().map(|c| c.config.clone().into()),
-            refuses_challenges: pin.is_some() && tls_end == TlsEnd::Relay,
+            tls: certificate.map(|certificate| certificate.config.into()),
+            urls: signed_urls(&reference)?,
+            refuses_challenges: listener.pin.is_some() && !front.may_end_tls(),
             well_known: config.well_known,
             rate: config.rate_limit_bytes_per_second,
             gate: Gate::new(config.access, limits.clients),
@@ -190,8 +197,8 @@ impl RelayServer {
             join_desk: Arc::default(),
         };
         let mut tasks = JoinSet::new();
-        tasks.spawn_boxed(acceptor.clone().run(listener));
-        Ok(Self { addr, pin, acceptor, load, tasks, discovery })
+        tasks.spawn_boxed(acceptor.clone().run(socket));
+        Ok(Self { listener, reference, acceptor, load, tasks, discovery })
     }
 
     /// Opens a listener on loopback for this process's own node, and returns its URL.
@@ -201,26 +208,22 @@ impl RelayServer {
     fn listen_locally(&mut self) -> io::Result<RelayRef> {
         let (listener, addr) = listen((Ipv4Addr::LOCALHOST, 0).into())
             .or_else(|_| listen((Ipv6Addr::LOCALHOST, 0).into()))?;
-        self.tasks.spawn_boxed(self.acceptor.for_own_node().run(listener));
-        Ok(RelayRef { url: format!("http://{addr}/"), pin: None, quic_port: None })
+        let local = RelayRef { url: format!("http://{addr}/"), pin: None, quic_port: None };
+        let urls = signed_urls(&local).map_err(io::Error::other)?;
+        self.tasks.spawn_boxed(self.acceptor.for_own_node(urls).run(listener));
+        Ok(local)
     }
 
     /// Returns the relay's TCP listen address.
     #[must_use]
     pub fn addr(&self) -> SocketAddr {
-        self.addr
+        self.listener.addr
     }
 
     /// Returns the relay URL and pin for clients that reach it as `host`.
     #[must_use]
     pub fn relay_ref(&self, host: &str) -> RelayRef {
-        let scheme = if self.acceptor.tls.is_some() { "https" } else { "http" };
-        let host = match host.parse::<IpAddr>() {
-            Ok(IpAddr::V6(ip)) => format!("[{ip}]"),
-            _ => host.to_ascii_lowercase(),
-        };
-        let url = format!("{scheme}://{host}:{}/", self.addr.port());
-        RelayRef { url, pin: self.pin, quic_port: self.discovery.port() }
+        self.listener.reference(host)
     }
 
     /// Replaces the access rule. Clients that are no longer allowed are disconnected.
@@ -263,6 +266,13 @@ impl RelayServer {
         self.acceptor.clients.shutdown().await;
         std::mem::take(&mut self.discovery).stop().await;
     }
+}
+
+/// Returns what a client's answer to a challenge must cover, if it has dialled `reference`.
+fn signed_urls(reference: &RelayRef) -> Result<RelayUrls, RelayError> {
+    let invalid = || RelayError::Url { url: reference.url.clone() };
+    let url = reference.url.parse().map_err(|_| invalid())?;
+    RelayUrls::new([url]).map_err(|_| invalid())
 }
 
 /// Returns a listener and the address that it was given.

@@ -19,6 +19,8 @@ impl From<&RelayError> for ApiError {
                  --plain-http; to have the relay pin a new self-signed certificate instead, remove \
                  sha256=… from --public-url (relay.public_url)",
             ),
+            RelayError::Url { .. } => ApiError::new(Code::ConfigInvalid, error.to_string())
+                .hint("check --hostname (relay.hostname) and --public-url (relay.public_url)"),
             _ => ApiError::new(Code::ConfigInvalid, error.to_string())
                 .hint(format!("check relay.cert and relay.key: {HOMING} config list")),
         }

@@ -1,7 +1,7 @@
 //! Runs a [`RelayServer`] inside the daemon and publishes its URL and its operator's record.
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::net::SocketAddr;
 use std::num::NonZeroU32;
 
 use homing_api::agent::ServedRelay;
@@ -16,9 +16,10 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::fleet_access::FleetAccess;
+use crate::front::Front;
 use crate::load::LoadReport;
 use crate::{
-    RelayAccess, RelayConfig, RelayCounts, RelayError, RelayServer, RelayTls, TlsEnd, certificate,
+    RelayAccess, RelayConfig, RelayCounts, RelayError, RelayServer, RelayTls, certificate,
 };
 
 /// A relay that this daemon serves.
@@ -53,19 +54,9 @@ impl RelayRole {
             rate_limit_bytes_per_second: NonZeroU32::new(settings.rate_limit_bytes_per_second),
             well_known: document,
         };
-        let mut server = RelayServer::open(config, tls_end(settings))?;
+        let mut server = RelayServer::open(config, &Front::of(settings))?;
         let (listen, discovery_port) = (server.addr(), server.discovery.port());
-        let reference = match &settings.public_url {
-            Some(url) => RelayRef {
-                url: url.url.clone(),
-                pin: url.pin.or(server.pin),
-                quic_port: url.quic_port.or(discovery_port),
-            },
-            None => {
-                let guess = || own_host(listen).to_string();
-                server.relay_ref(&settings.hostname.clone().unwrap_or_else(guess))
-            }
-        };
+        let reference = server.reference.clone();
         let local = server.listen_locally().unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot listen on loopback, so the node uses the relay's URL");
             reference.clone()
@@ -166,34 +157,9 @@ fn tls(settings: &RelaySettings, home: &Home) -> RelayTls {
     }
 }
 
-fn tls_end(settings: &RelaySettings) -> TlsEnd {
-    match &settings.public_url {
-        _ if settings.plain_http => TlsEnd::Proxy,
-        Some(url) if url.pin.is_none() => TlsEnd::Unknown,
-        _ => TlsEnd::Relay,
-    }
-}
-
 fn access(settings: &RelaySettings, allowed: &[NodeId]) -> RelayAccess {
     match settings.access {
         Access::Open => RelayAccess::Open,
         Access::Allow => RelayAccess::AllowList(allowed.iter().copied().collect::<BTreeSet<_>>()),
     }
-}
-
-/// Guesses the public address from the listen address or the default route, without sending
-/// anything.
-fn own_host(listen: SocketAddr) -> IpAddr {
-    if !listen.ip().is_unspecified() {
-        return listen.ip();
-    }
-    let leaving = |bind: &str, to: &str| {
-        let socket = UdpSocket::bind(bind).ok()?;
-        // Documentation addresses (RFC 5737, RFC 3849): connecting a UDP socket only picks a route.
-        socket.connect(to).ok()?;
-        Some(socket.local_addr().ok()?.ip())
-    };
-    leaving("0.0.0.0:0", "192.0.2.1:9")
-        .or_else(|| leaving("[::]:0", "[2001:db8::1]:9"))
-        .unwrap_or(IpAddr::from([127, 0, 0, 1]))
 }

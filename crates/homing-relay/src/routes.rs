@@ -13,36 +13,18 @@ use iroh_relay::http::ProtocolVersion;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use tokio::sync::watch;
 
-/// The versions of iroh's relay protocol that the relay speaks, best first. Later ones have
-/// another handshake, so a newer library must not add to this list by itself.
-const PROTOCOLS: [ProtocolVersion; 2] = [ProtocolVersion::V2, ProtocolVersion::V1];
+/// The version of iroh's relay protocol. In earlier ones, a relay could pose as its client at another.
+pub(crate) const PROTOCOL: ProtocolVersion = ProtocolVersion::V3;
 /// RFC 6455 §4.1.
 const WEBSOCKET_VERSION: &str = "13";
 /// RFC 6455 §1.3.
 const WEBSOCKET_GUID: &str = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 
-/// Returns the response, and the protocol that follows it if the connection is upgraded.
-pub(crate) fn respond(
-    request: &Parts,
-    well_known: &watch::Receiver<Vec<u8>>,
-) -> (Response<Body>, Option<ProtocolVersion>) {
+/// Answers a request. After a `101 Switching Protocols`, the connection speaks [`PROTOCOL`].
+pub(crate) fn respond(request: &Parts, well_known: &watch::Receiver<Vec<u8>>) -> Response<Body> {
     let status = |status| Response::builder().status(status);
-    let mut protocol = None;
     let response = match (&request.method, request.uri.path()) {
-        (&Method::GET, "/relay") => match negotiate(request) {
-            Ok((version, accept)) => {
-                protocol = Some(version);
-                status(StatusCode::SWITCHING_PROTOCOLS)
-                    .header(CONNECTION, "upgrade")
-                    .header(UPGRADE, "websocket")
-                    .header(SEC_WEBSOCKET_ACCEPT, accept)
-                    .header(SEC_WEBSOCKET_PROTOCOL, version.to_str())
-                    .body(Body::empty())
-            }
-            Err(reason) => status(StatusCode::BAD_REQUEST)
-                .header(SEC_WEBSOCKET_VERSION, WEBSOCKET_VERSION)
-                .body(reason.into()),
-        },
+        (&Method::GET, "/relay") => upgrade(request),
         (&Method::GET, "/ping") => status(StatusCode::OK).body(Body::empty()),
         (&Method::GET, "/generate_204") => status(StatusCode::NO_CONTENT).body(Body::empty()),
         (&Method::GET, WELL_KNOWN_PATH) => {
@@ -56,24 +38,44 @@ pub(crate) fn respond(
     if let Some(padding) = request.headers.get(PADDING_HEADER) {
         response.headers_mut().insert(PADDING_HEADER, padding.clone());
     }
-    (response, protocol)
+    response
 }
 
-/// Checks an upgrade request, and returns the protocol and the value of `Sec-WebSocket-Accept`.
-fn negotiate(request: &Parts) -> Result<(ProtocolVersion, String), &'static str> {
+/// Accepts a request for a WebSocket, or says what is wrong with it.
+fn upgrade(request: &Parts) -> hyper::http::Result<Response<Body>> {
     let header = |name: HeaderName| request.headers.get(name)?.to_str().ok();
+    let malformed = |reason: &'static str| {
+        Response::builder()
+            .status(StatusCode::BAD_REQUEST)
+            .header(SEC_WEBSOCKET_VERSION, WEBSOCKET_VERSION)
+            .body(reason.into())
+    };
     if !header(UPGRADE).is_some_and(|upgrade| upgrade.eq_ignore_ascii_case("websocket")) {
-        return Err("the request has no `Upgrade: websocket` header; a proxy may have removed it");
+        return malformed(
+            "the request has no `Upgrade: websocket` header; a proxy may have removed it",
+        );
     }
     if header(SEC_WEBSOCKET_VERSION) != Some(WEBSOCKET_VERSION) {
-        return Err("the relay supports only WebSocket version 13");
+        return malformed("the relay supports only WebSocket version 13");
     }
-    let key = header(SEC_WEBSOCKET_KEY).ok_or("the request has no `Sec-WebSocket-Key` header")?;
-    let offered = header(SEC_WEBSOCKET_PROTOCOL).unwrap_or_default();
-    let is_offered =
-        |version: &ProtocolVersion| offered.split(',').any(|name| name.trim() == version.to_str());
-    let version = PROTOCOLS.into_iter().find(is_offered);
-    let version = version.ok_or("the relay supports only iroh-relay-v2 and iroh-relay-v1")?;
+    let Some(key) = header(SEC_WEBSOCKET_KEY) else {
+        return malformed("the request has no `Sec-WebSocket-Key` header");
+    };
+
+    // Both answers name the protocol. From 426, Homing's and iroh's clients learn that they are too old.
+    let response = Response::builder()
+        .header(CONNECTION, "upgrade")
+        .header(UPGRADE, "websocket")
+        .header(SEC_WEBSOCKET_PROTOCOL, PROTOCOL.to_str());
+    let mut offered = header(SEC_WEBSOCKET_PROTOCOL).unwrap_or_default().split(',');
+    if !offered.any(|name| name.trim() == PROTOCOL.to_str()) {
+        let reason = format!("the relay requires {}; upgrade the client", PROTOCOL.to_str());
+        return response.status(StatusCode::UPGRADE_REQUIRED).body(reason.into());
+    }
+
     let hash = digest(&SHA1_FOR_LEGACY_USE_ONLY, format!("{key}{WEBSOCKET_GUID}").as_bytes());
-    Ok((version, BASE64.encode(hash.as_ref())))
+    response
+        .status(StatusCode::SWITCHING_PROTOCOLS)
+        .header(SEC_WEBSOCKET_ACCEPT, BASE64.encode(hash.as_ref()))
+        .body(Body::empty())
 }

@@ -1,8 +1,7 @@
 //! One client's WebSocket, with the limits that keep it from harming the relay or other clients.
 //!
-//! iroh-relay 1.4.1 disconnects the *recipient* of an empty or oversized datagram, queues a pong
-//! for every WebSocket ping without limit, and flushes without a timeout. None of that input gets
-//! past this socket.
+//! `tokio-websockets` queues a pong for every ping without limit. iroh-relay guards against that,
+//! and refuses text, only in a wrapper that its embedders cannot construct.
 
 use std::io;
 use std::pin::Pin;
@@ -11,13 +10,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{FutureExt, Sink, SinkExt, Stream, StreamExt};
-use iroh::EndpointId;
+use hyper::header::HeaderValue;
 use iroh_relay::ExportKeyingMaterial;
 use iroh_relay::protos::common::FrameType;
+use iroh_relay::protos::handshake::{self, RelayUrls, SuccessfulAuthentication};
 use iroh_relay::protos::relay::MAX_PACKET_SIZE;
 use iroh_relay::protos::streams::StreamError;
-use noq::VarInt;
-use noq_proto::coding::Decodable;
 use tokio::time::{Sleep, sleep};
 use tokio_websockets::{Limits, Message, ServerBuilder, WebSocketStream};
 
@@ -25,10 +23,16 @@ use crate::throttle::Throttle;
 
 /// The frame that tells a client that it is being throttled: `Status(RateLimited)`.
 const RATE_LIMITED: [u8; 2] = [FrameType::Status as u8, 2];
+/// The reason for denying a client whose signature does not cover the relay's URL.
+const OTHER_URL: &str = "the relay has another URL; use the one that `homing relay serve` prints, \
+    or give it this one as --public-url";
+// A longer reason would need a second byte for its length.
+const _: () = assert!(OTHER_URL.len() < 128);
 
 /// A stream and sink of relay protocol frames.
 pub(crate) struct ClientSocket {
     socket: WebSocketStream<Throttle>,
+    is_authenticating: bool,
     /// Whether the client has yet to be told if it exceeds its rate.
     reports_throttling: bool,
     /// Whether a pong or a status waits to be written. Nothing is read until it is.
@@ -45,11 +49,24 @@ impl ClientSocket {
         let limits = Limits::default().max_payload_len(Some(MAX_PACKET_SIZE));
         Self {
             socket: ServerBuilder::new().limits(limits).serve(io),
+            is_authenticating: false,
             reports_throttling: false,
             owes_reply: false,
             write_timeout,
             write_deadline: None,
         }
+    }
+
+    /// Has the client prove its key, with `proof` of its TLS session or by signing one of `urls`.
+    pub(crate) async fn authenticate(
+        &mut self,
+        proof: Option<HeaderValue>,
+        urls: &RelayUrls,
+    ) -> Result<SuccessfulAuthentication, handshake::Error> {
+        self.is_authenticating = true;
+        let client = handshake::serverside_url_bound(self, proof, urls).await;
+        self.is_authenticating = false;
+        client
     }
 
     /// Tells the client once when it exceeds its rate. Call this after the handshake.
@@ -98,7 +115,7 @@ impl Stream for ClientSocket {
             }
             // The WebSocket library has queued the pong.
             self.owes_reply |= message.is_ping();
-            if message.is_binary() && !is_empty_datagram(message.as_payload()) {
+            if message.is_binary() {
                 return Poll::Ready(Some(Ok(message.into_payload().into())));
             }
         }
@@ -113,7 +130,13 @@ impl Sink<Bytes> for ClientSocket {
         self.with_deadline(cx, write)
     }
 
-    fn start_send(mut self: Pin<&mut Self>, frame: Bytes) -> Result<(), StreamError> {
+    fn start_send(mut self: Pin<&mut Self>, mut frame: Bytes) -> Result<(), StreamError> {
+        // iroh says only "signature invalid", which an honest client gets for dialling another URL.
+        const DENIAL: u8 = FrameType::ServerDeniesAuth as u8;
+        if self.is_authenticating && frame.first() == Some(&DENIAL) {
+            frame = [&[DENIAL, OTHER_URL.len() as u8], OTHER_URL.as_bytes()].concat().into();
+        }
+
         self.socket.start_send_unpin(Message::binary(frame)).map_err(StreamError::from_std)
     }
 
@@ -136,18 +159,5 @@ impl ExportKeyingMaterial for ClientSocket {
         context: Option<&[u8]>,
     ) -> Option<T> {
         self.socket.get_ref().stream.export_keying_material(output, label, context)
-    }
-}
-
-/// Returns whether a frame is a datagram, or a batch of datagrams, without a payload.
-fn is_empty_datagram(mut frame: &[u8]) -> bool {
-    const SINGLE: u64 = FrameType::ClientToRelayDatagram as u64;
-    const BATCH: u64 = FrameType::ClientToRelayDatagramBatch as u64;
-    // The recipient and the ECN byte; a batch adds its segment size.
-    const HEADER: usize = EndpointId::LENGTH + 1;
-    match VarInt::decode(&mut frame).map(VarInt::into_inner) {
-        Ok(SINGLE) => frame.len() == HEADER,
-        Ok(BATCH) => frame.len() == HEADER + 2,
-        _ => false,
     }
 }

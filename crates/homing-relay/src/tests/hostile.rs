@@ -1,5 +1,7 @@
 //! Tests that one client cannot disconnect another, pose as it, or fill the relay's memory.
 
+use std::path::Path;
+
 use futures_util::FutureExt;
 use homing_transport::SELF_MADE_NAME;
 use iroh_relay::protos::relay::MAX_PACKET_SIZE;
@@ -12,18 +14,28 @@ use super::*;
 
 type WebSocket = tokio_websockets::WebSocketStream<TcpStream>;
 
-/// Lets iroh's client authenticate through a proxy, then takes over its connection.
+/// Lets iroh's client authenticate through an HTTP proxy, then takes over its connection.
 async fn hostile_client(relay: &RelayServer) -> WebSocket {
     let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}/", proxy.local_addr().unwrap());
     let mut socket = TcpStream::connect(relay.addr()).await.unwrap();
-    let copying = async {
+    let proxy_url = format!("http://{}/", proxy.local_addr().unwrap()).parse().unwrap();
+    let url: url::Url = relay.reference.url.parse().unwrap();
+    let client = ClientBuilder::new(url, SecretKey::generate(), DnsResolver::new())
+        .tls_client_config(trusting(None))
+        .proxy_url(proxy_url);
+
+    let tunnel = async {
         let (mut near, _) = proxy.accept().await.unwrap();
+        let mut head = Vec::new();
+        while !head.ends_with(b"\r\n\r\n") {
+            head.push(near.read_u8().await.unwrap());
+        }
+        near.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
         tokio::io::copy_bidirectional(&mut near, &mut socket).await
     };
     tokio::select! {
-        client = connect_as(SecretKey::generate(), &url, None) => drop(client.unwrap()),
-        ended = copying => panic!("the handshake ended: {ended:?}"),
+        client = client.connect() => drop(client.unwrap()),
+        ended = tunnel => panic!("the handshake ended: {ended:?}"),
     }
     tokio_websockets::ClientBuilder::new().take_over(socket)
 }
@@ -34,7 +46,7 @@ fn frame(kind: &[u8], to: EndpointId, rest: &[u8]) -> Message {
 }
 
 #[tokio::test]
-async fn empty_datagrams_are_dropped_and_their_recipient_stays_connected() {
+async fn the_recipient_of_an_empty_datagram_stays_connected() {
     let relay = start(RelayTls::None, Limits::DEFAULT).await;
     let ((mut victim, id), mut sender) = (client(&relay).await, hostile_client(&relay).await);
     // One datagram and a batch with its segment size, each with both encodings of the type.
@@ -43,6 +55,7 @@ async fn empty_datagrams_are_dropped_and_their_recipient_stays_connected() {
     for (kind, rest) in empty {
         sender.send(frame(kind, id, rest)).await.unwrap();
         sender.send(frame(kind, id, &[rest, b"x"].concat())).await.unwrap();
+        assert_eq!(next_datagram(&mut victim).await, b"");
         assert_eq!(next_datagram(&mut victim).await, b"x");
     }
 }
@@ -122,24 +135,57 @@ async fn address_discovery_takes_neither_datagrams_nor_streams() {
     }
 }
 
+/// Connects to `relay` through `middle`, which ends TLS and passes the challenge on.
+async fn connect_through(
+    middle: TcpListener,
+    relay: &RelayServer,
+    dir: &Path,
+) -> Result<Client, String> {
+    let far = TcpStream::connect(relay.addr()).await.unwrap();
+    let mut far: Box<dyn homing_http::Stream> = if relay.listener.has_tls {
+        let pem = std::fs::read(dir.join(certificate::CERTIFICATE_FILE)).unwrap();
+        let tls = Arc::new(trusting(Some(CertificateDer::from_pem_slice(&pem).unwrap())));
+        Box::new(homing_http::tls::connect(tls, SELF_MADE_NAME, far).await.unwrap())
+    } else {
+        Box::new(far)
+    };
+
+    let url = format!("http://{}/", middle.local_addr().unwrap());
+    tokio::spawn(async move {
+        let (mut near, _) = middle.accept().await.unwrap();
+        tokio::io::copy_bidirectional(&mut near, &mut far).await.ok();
+    });
+    connect_as(SecretKey::generate(), &url, None).await
+}
+
 #[tokio::test]
-async fn a_challenge_that_was_passed_on_is_refused_unless_a_proxy_is_expected() {
-    for (tls_end, is_refused) in [(TlsEnd::Relay, true), (TlsEnd::Unknown, false)] {
+async fn only_the_proxy_at_the_public_url_can_pass_a_challenge_on() {
+    for is_plain_http in [false, true] {
+        let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let public_url = format!("http://{}/", proxy.local_addr().unwrap()).parse().ok();
+        let front = Front { public_url, is_plain_http, ..Front::default() };
         let dir = tempfile::tempdir().unwrap();
         let config = config(RelayTls::SelfMade { dir: dir.path().to_owned() });
-        let relay = RelayServer::start_with(config, tls_end, Limits::DEFAULT).unwrap();
-        let pem = std::fs::read(dir.path().join(certificate::CERTIFICATE_FILE)).unwrap();
-        let tls = Arc::new(trusting(Some(CertificateDer::from_pem_slice(&pem).unwrap())));
-        let far = TcpStream::connect(relay.addr()).await.unwrap();
-        let mut far = homing_http::tls::connect(tls, SELF_MADE_NAME, far).await.unwrap();
-        let other = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url = format!("http://{}/", other.local_addr().unwrap());
-        tokio::spawn(async move {
-            let (mut near, _) = other.accept().await.unwrap();
-            tokio::io::copy_bidirectional(&mut near, &mut far).await.ok();
-        });
-        let error = connect_as(SecretKey::generate(), &url, None).await.err();
-        assert_eq!(error.is_some(), is_refused, "{error:?}");
-        assert!(error.is_none_or(|error| error.contains("has not signed this TLS session")));
+        let relay = RelayServer::start_with(config, &front, Limits::DEFAULT).unwrap();
+
+        connect_through(proxy, &relay, dir.path()).await.unwrap();
+
+        let other_relay = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let error = connect_through(other_relay, &relay, dir.path()).await.unwrap_err();
+        assert!(error.contains("the relay has another URL"), "{error}");
     }
+}
+
+#[tokio::test]
+async fn a_relay_whose_url_has_its_pin_accepts_no_challenge() {
+    let impostor = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}/", impostor.local_addr().unwrap());
+    let public_url = Some(RelayRef { url, pin: Some([0; 32]), quic_port: None });
+    let front = Front { public_url, ..Front::default() };
+    let dir = tempfile::tempdir().unwrap();
+    let config = config(RelayTls::SelfMade { dir: dir.path().to_owned() });
+    let relay = RelayServer::start_with(config, &front, Limits::DEFAULT).unwrap();
+
+    let error = connect_through(impostor, &relay, dir.path()).await.unwrap_err();
+    assert!(error.contains("has not signed this TLS session"), "{error}");
 }

@@ -37,7 +37,7 @@ async fn an_upgraded_connection_that_never_authenticates_is_closed() {
     let mut socket = TcpStream::connect(relay.addr()).await.unwrap();
     let request = "GET /relay HTTP/1.1\r\nHost: x\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\
         Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\nSec-WebSocket-Version: 13\r\n\
-        Sec-WebSocket-Protocol: iroh-relay-v1, iroh-relay-v2\r\n\r\n";
+        Sec-WebSocket-Protocol: iroh-relay-v3\r\n\r\n";
     socket.write_all(request.as_bytes()).await.unwrap();
     let mut response = Vec::new();
     timeout(WAIT_LIMIT, socket.read_to_end(&mut response)).await.unwrap().unwrap();
@@ -90,12 +90,12 @@ async fn an_upgrade_is_answered_as_in_the_websocket_standard_or_refused_with_the
     // The key and its answer are the example of RFC 6455 §1.3.
     let valid = "GET /relay HTTP/1.1\r\nHost: x\r\nConnection: upgrade\r\nUpgrade: WebSocket\r\n\
         Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Version: 13\r\n\
-        Sec-WebSocket-Protocol: iroh-relay-v3, iroh-relay-v1, iroh-relay-v2\r\n\r\n";
+        Sec-WebSocket-Protocol: iroh-relay-v1, iroh-relay-v2, iroh-relay-v3\r\n\r\n";
     for (old, new, status, text) in [
         ("", "", "101", "sec-websocket-accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo="),
-        ("", "", "101", "sec-websocket-protocol: iroh-relay-v2"),
-        (", iroh-relay-v2", "", "101", "sec-websocket-protocol: iroh-relay-v1"),
-        (", iroh-relay-v1, iroh-relay-v2", "", "400", "supports only iroh-relay-v2"),
+        ("", "", "101", "sec-websocket-protocol: iroh-relay-v3"),
+        (", iroh-relay-v3", "", "426", "sec-websocket-protocol: iroh-relay-v3"),
+        (", iroh-relay-v3", "", "426", "upgrade the client"),
         ("Upgrade: WebSocket\r\n", "", "400", "a proxy may have removed it"),
         ("Version: 13", "Version: 8", "400", "sec-websocket-version: 13"),
         ("Sec-WebSocket-Key", "Key", "400", "no `Sec-WebSocket-Key`"),
@@ -124,7 +124,7 @@ fn config(tls: RelayTls) -> RelayConfig {
 }
 
 async fn start(tls: RelayTls, limits: Limits) -> RelayServer {
-    RelayServer::start_with(config(tls), TlsEnd::Relay, limits).unwrap()
+    RelayServer::start_with(config(tls), &Front::default(), limits).unwrap()
 }
 
 async fn until_connected(relay: &RelayServer, clients: usize) {
