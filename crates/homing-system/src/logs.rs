@@ -50,8 +50,7 @@ pub fn init(target: &LogTarget, level: &str) -> io::Result<()> {
         LogTarget::File(path) => BoxMakeWriter::new(LogFile::open(path)?),
         LogTarget::Stderr => BoxMakeWriter::new(io::stderr),
     };
-    let writer = Printable(writer)
-        .with_filter(|event| !is_closing_noise(event) && !may_show_password(event));
+    let writer = Printable(writer).with_filter(|event| !is_closing_noise(event));
     format.with_writer(writer).try_init().map_err(io::Error::other)
 }
 
@@ -96,11 +95,6 @@ fn is_closing_noise(event: &tracing::Metadata<'_>) -> bool {
     ENDPOINTS_CLOSING.load(Ordering::Relaxed)
         && *event.level() == tracing::Level::ERROR
         && ["iroh::socket", "noq::endpoint"].iter().any(|name| event.target().starts_with(name))
-}
-
-/// iroh logs its proxy's URL and request, which hold the password of the daemon's loopback port.
-fn may_show_password(event: &tracing::Metadata<'_>) -> bool {
-    *event.level() >= tracing::Level::DEBUG && event.target() == "iroh_relay::client::tls"
 }
 
 /// A log file with size-based rotation.

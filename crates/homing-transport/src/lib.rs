@@ -194,7 +194,6 @@ impl Transport {
         tasks.spawn(discovery::run(shared.clone(), changes));
         if config.public {
             tasks.spawn(keep_alive::run(shared.clone()));
-            tasks.spawn(relays::reservations::run(shared.clone()));
         }
         Ok((Self { shared, tasks, carriers }, receiver))
     }
@@ -453,6 +452,18 @@ impl Transport {
     #[must_use]
     pub fn relays(&self) -> Vec<health::RelayHealth> {
         self.shared.relays.health()
+    }
+
+    /// Counts the packets that iroh has dropped, because its queue towards the relays was full.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn relay_queue_drops(&self) -> u64 {
+        let Some(pair) = self.shared.doors.pair() else { return 0 };
+        let drops = |door: &iroh::Endpoint| door.metrics().socket.send_relay_queue_full.get();
+        if self.shared.doors.single() {
+            return drops(&pair.main);
+        }
+        drops(&pair.main) + drops(&pair.front)
     }
 
     /// Returns the round-trip time to each relay that has been measured.

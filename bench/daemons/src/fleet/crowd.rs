@@ -88,6 +88,7 @@ fn report(
         ("core_percent", figure(100.0 * used.cpu_seconds / used.seconds)),
         ("kb_per_client", figure(used.wire_kb() / size as f64)),
         ("relay_refused", json!(metrics.sum("relay_refused_total") as u64)),
+        ("queue_drops", json!(metrics.sum("relay_queue_drops_total") as u64)),
         ("failed_connects", json!(tally.failed_connects)),
         ("lost_links", json!(tally.lost_links)),
     ];

@@ -313,6 +313,9 @@ impl Node {
         let up = relays.iter().filter(|relay| relay.error.is_none()).count();
         text.gauge("relays", "Relays configured.", relays.len());
         text.gauge("relays_up", "Reachable relays.", up);
+        let about = "Outgoing packets dropped at the queue towards the relays.";
+        text.counter("relay_queue_drops_total", about, self.shared.transport.relay_queue_drops());
+
         let Some(role) = &self.shared.relay else { return };
         let counts = role.counts();
         text.gauge("relay_clients", "Clients of the relay served here.", counts.clients);

@@ -196,7 +196,7 @@ fn connect_target(head: &str) -> Option<(&str, u16)> {
 
 /// Speaks the relay protocol with a door's endpoint, until it closes or connects again.
 async fn carry(client: TcpStream, switch: &Switch) -> Result<(), StreamError> {
-    let protocol = HeaderValue::from_static(ProtocolVersion::V2.to_str());
+    let protocol = HeaderValue::from_static(ProtocolVersion::V3.to_str());
     let server = ServerBuilder::new().config(Config::default().flush_threshold(usize::MAX));
     let server =
         server.add_header(SEC_WEBSOCKET_PROTOCOL, protocol).map_err(StreamError::from_std)?;
@@ -219,7 +219,6 @@ async fn carry(client: TcpStream, switch: &Switch) -> Result<(), StreamError> {
                 ClientToRelayMsg::Datagrams { dst_endpoint_id, .. }
                     if dst_endpoint_id == switch.key.nobody => {}
                 ClientToRelayMsg::Datagrams { dst_endpoint_id, datagrams } => {
-                    switch.tally.note(dst_endpoint_id, &datagrams);
                     switch.send(dst_endpoint_id, datagrams);
                     tokio::task::consume_budget().await;
                 }
@@ -233,10 +232,6 @@ async fn carry(client: TcpStream, switch: &Switch) -> Result<(), StreamError> {
     let inbound = async {
         let (mut queue, mut batch) = (switch.to_iroh.lock().await, Vec::new());
         while queue.recv_many(&mut batch, limits::UPLINK_BATCH_MAX).await > 0 {
-            // The protocol cannot carry an empty packet, and would end the connection over one.
-            batch.retain(|frame| {
-                !matches!(frame, RelayToClientMsg::Datagrams { datagrams, .. } if datagrams.contents.is_empty())
-            });
             let mut frames = futures_util::stream::iter(batch.drain(..).map(Ok));
             if sink.send_all(&mut frames).await.is_err() {
                 return;

@@ -22,11 +22,9 @@ mod node;
 pub(crate) mod pending;
 mod recovery;
 pub(crate) mod report;
-pub(crate) mod reservations;
 mod routes;
 mod survey;
 mod switch;
-mod tally;
 mod uplink;
 
 use std::collections::BTreeMap;

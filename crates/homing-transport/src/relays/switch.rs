@@ -12,7 +12,6 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 
 use super::routes::{Arrival, Routes, Way};
-use super::tally::Tally;
 use super::uplink::{Uplink, may_join};
 use crate::detour::wire::{Frame, Signal};
 use crate::door_key::DoorKey;
@@ -41,7 +40,6 @@ pub(super) struct Switch {
     /// Counts iroh's connections.
     pub(super) attached: watch::Sender<u64>,
     pub(super) taker: OnceLock<PacketTaker>,
-    pub(super) tally: Tally,
     /// The relay that this node serves.
     own: Option<RelayRef>,
     uplinks: Mutex<Vec<Arc<Uplink>>>,
@@ -63,7 +61,6 @@ impl Switch {
             to_iroh: to_iroh.into(),
             attached: watch::Sender::default(),
             taker: OnceLock::new(),
-            tally: Tally::default(),
             own,
             uplinks: Mutex::default(),
             routes: Mutex::default(),
