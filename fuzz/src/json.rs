@@ -229,7 +229,7 @@ pub fn mcp_sieve(data: &[u8]) {
     for framing in [Framing::Lines, Framing::Events] {
         let unit = sift(framing, &framed(framing, data), usize::MAX);
         let lines = unit.split(|byte| *byte == b'\n');
-        let json: Vec<_> = lines.map(|line| line.strip_prefix(b"data:").unwrap_or(line)).collect();
+        let json: Vec<_> = lines.map(|line| line.trim_prefix(b"data:")).collect();
         assert_eq!(parse(&json.concat()).as_ref(), Some(&passed));
     }
 }

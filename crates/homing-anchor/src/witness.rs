@@ -52,7 +52,7 @@ impl WitnessClient {
         let request = request.header("homing-delegation", BASE64.encode(delegation)).body(proof);
         let http::Reply { status, body, .. } =
             http::exchange(&self.url, request, WITNESS_ANSWER_BYTES_MAX).await?;
-        let body = String::from_utf8_lossy(&body).into_owned();
+        let body = String::from_utf8_lossy_owned(body);
         let reason = match (status.as_u16(), body.trim().parse()) {
             (200, _) => return Ok(WitnessReply::Cosigned(body)),
             (409, Ok(size)) => return Ok(WitnessReply::Conflict(size)),

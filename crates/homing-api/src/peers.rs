@@ -34,7 +34,7 @@ impl PeerSummary {
     /// name is empty.
     #[must_use]
     pub fn environment(&self, service: &Service) -> [(&'static str, String); 4] {
-        let name = self.name.as_ref().map(Name::to_string).unwrap_or_default();
+        let name = self.name.as_ref().map_or_default(Name::to_string);
         [
             ("HOMING_PEER_NODE_ID", self.node_id.to_string()),
             ("HOMING_PEER_ADDRESS", self.address.to_string()),

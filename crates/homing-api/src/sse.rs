@@ -142,7 +142,7 @@ impl SseDecoder {
             overflow(Some(&data));
             overflow(None);
         } else if !data.is_empty() {
-            let data = String::from_utf8_lossy(&data).into_owned();
+            let data = String::from_utf8_lossy_owned(data);
             self.ready.push_back(SseEvent { event: name, data });
         }
     }

@@ -61,7 +61,7 @@ pub(crate) fn verify(bytes: &[u8], context: &Context<'_>) -> Result<Claims, Veri
 
 /// Returns the payload and the signature.
 fn open_envelope(bytes: &[u8]) -> Result<(&[u8], &[u8]), Error> {
-    let bytes = bytes.strip_prefix(&[COSE_SIGN1_TAG]).unwrap_or(bytes);
+    let bytes = bytes.trim_prefix(&[COSE_SIGN1_TAG]);
     let mut decoder = Decoder::new(bytes);
     if decoder.array()? != Some(4) || decoder.bytes()? != ES384_HEADER || decoder.map()? != Some(0)
     {

@@ -92,7 +92,7 @@ impl LogCopy {
         let Some(bytes) = read(&path)? else {
             return Ok(Self { dir, note: String::new(), size: 0 });
         };
-        let note = String::from_utf8_lossy(&bytes).into_owned();
+        let note = String::from_utf8_lossy_owned(bytes);
         let size = size_of_note(&note).ok_or_else(|| damaged(&path, "not a checkpoint"))?;
         Ok(Self { dir, note, size })
     }
@@ -189,7 +189,7 @@ impl LogCopy {
 
     pub(crate) fn conflict(&self) -> Result<Option<String>, ReadError> {
         let conflict = read(&self.dir.join("conflict"))?;
-        Ok(conflict.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
+        Ok(conflict.map(String::from_utf8_lossy_owned))
     }
 
     fn delegation(&self) -> Result<Option<Vec<u8>>, ReadError> {

@@ -85,5 +85,5 @@ impl KeptVersions {
 }
 
 fn epoch_of(entry: &SignedEntry) -> Generation {
-    entry.certificate().map(Certificate::epoch).unwrap_or_default()
+    entry.certificate().map_or_default(Certificate::epoch)
 }

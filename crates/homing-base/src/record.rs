@@ -452,14 +452,14 @@ impl Record {
     #[doc(hidden)]
     #[must_use]
     pub fn restriction_marks(&self) -> Vec<u8> {
-        self.service_fields().marks.map(Vec::from).unwrap_or_default()
+        self.service_fields().marks.map_or_default(Vec::from)
     }
 
     /// Returns the field that says whom the trust floor concerns, which only its agent reads.
     #[doc(hidden)]
     #[must_use]
     pub fn named_floors(&self) -> Vec<u8> {
-        self.service_fields().floors.map(Vec::from).unwrap_or_default()
+        self.service_fields().floors.map_or_default(Vec::from)
     }
 
     pub(crate) fn service_fields(&self) -> ServiceFields {

@@ -32,7 +32,7 @@ pub fn is_utf_16(head: &[u8]) -> bool {
 
 fn utf_8(bytes: &[u8]) -> Result<&str, EncodingError> {
     match std::str::from_utf8(bytes) {
-        Ok(text) => Ok(text.strip_prefix(MARK).unwrap_or(text)),
+        Ok(text) => Ok(text.trim_prefix(MARK)),
         Err(error) => {
             let (before, rest) = bytes.split_at(error.valid_up_to());
             let line = 1 + before.iter().filter(|b| **b == b'\n').count();

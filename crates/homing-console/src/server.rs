@@ -1,6 +1,5 @@
 //! Serves one connection and finds the session of each request.
 
-use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Instant;
@@ -90,7 +89,7 @@ async fn serve_requests(connection: Box<dyn Connection>, entrance: Entrance) {
         let answered = Box::pin(answer(entrance, request.map(Body::new))).await;
         let mut response = answered.unwrap_or_else(|error| routes::failure(&error, wants_json));
         guard::protect(response.headers_mut());
-        Ok::<_, Infallible>(response)
+        Ok::<_, !>(response)
     });
     // A stream carries one request, so that each is authorised against the current grant.
     let in_tunnel = matches!(entrance, Entrance::Tunnel(_));

@@ -357,7 +357,7 @@ impl AgentHandle {
 /// Parses a peer reference typed by a user. Callers that accept a tag check for one first.
 pub fn peer_ref(text: &str) -> Result<PeerRef, ApiError> {
     if let Some(tag) = tag_ref(text)? {
-        let fleet = tag.fleet.as_ref().map(|fleet| format!(" {fleet}")).unwrap_or_default();
+        let fleet = tag.fleet.as_ref().map_or_default(|fleet| format!(" {fleet}"));
         return Err(ApiError::new(
             Code::Usage,
             format!("this needs one agent, but {tag} is a tag"),

@@ -347,7 +347,7 @@ impl<'a> Admin<'a> {
                 ApiError::new(Code::NotFound, format!("fleet {fleet} has no known member {text}"));
             let names = members.iter().filter_map(|m| m.membership.name.as_ref());
             let similar = nearest(text, names.map(Name::as_str));
-            let similar = similar.map(|name| format!("did you mean {name}? ")).unwrap_or_default();
+            let similar = similar.map_or_default(|name| format!("did you mean {name}? "));
             let is_heard = self.hearings.lock().values().any(|it| !it.desks.is_empty());
             if self.daemon.is_none() && !is_heard {
                 return error

@@ -70,7 +70,7 @@ impl Admin<'_> {
             removals: removals.collect(),
             ledger: Some(usage(ledger)),
         };
-        Ok((details, roster.map(|roster| roster.members).unwrap_or_default()))
+        Ok((details, roster.map_or_default(|roster| roster.members)))
     }
 }
 

@@ -82,7 +82,7 @@ impl Admin<'_> {
 
     /// Returns the relays that have answered during this command, without asking any.
     pub(crate) fn desks(&self, fleet: FleetId) -> Vec<Desk> {
-        self.hearings.lock().get(&fleet).map(|it| it.desks.clone()).unwrap_or_default()
+        self.hearings.lock().get(&fleet).map_or_default(|it| it.desks.clone())
     }
 
     /// Returns the ledger of the running daemon, if that follows the fleet.

@@ -33,7 +33,7 @@ impl Admin<'_> {
         notices.extend(ledger.notices().cloned());
         notices.sort_by_key(Notice::signed);
         // The names only make the list easier to read, so it does not depend on them.
-        let members = self.roster(&ledger).await.map(|it| it.members).unwrap_or_default();
+        let members = self.roster(&ledger).await.map_or_default(|it| it.members);
         let names: Names = members
             .iter()
             .filter_map(|it| Some((it.node_id, it.membership.name.clone()?)))

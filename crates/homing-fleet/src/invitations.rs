@@ -382,7 +382,7 @@ pub(crate) fn tags(texts: &[String]) -> Result<Vec<Name>, ApiError> {
 
 /// Parses a tag, with or without the `tag:` prefix that policies use.
 pub(crate) fn tag(text: &str) -> Result<Name, ApiError> {
-    spelling::name(text.strip_prefix("tag:").unwrap_or(text))
+    spelling::name(text.trim_prefix("tag:"))
         .map_err(|why| ApiError::new(Code::Usage, format!("{text:?} is not a valid tag")).why(why))
 }
 

@@ -97,7 +97,7 @@ fn run(
     let callers = known.subjects(policy, &test.from)?;
     let targets = known.subjects(policy, &test.to)?;
     let request = test.request().map_err(Fault::Fails)?;
-    let on = request.as_ref().map(|request| format!("{request} of ")).unwrap_or_default();
+    let on = request.as_ref().map_or_default(|request| format!("{request} of "));
     for (entries, expected) in [(&test.allow, true), (&test.deny, false)] {
         for service in entries.iter().flat_map(|entry| policy.samples(entry)) {
             *budget = budget.checked_sub(callers.len() * targets.len()).ok_or_else(|| {

@@ -42,7 +42,7 @@ impl Admin<'_> {
         let mut relays = self.relays_of(&ledger).await?;
         relays.retain(|listed| relay.is_none_or(|text| is_named(listed, text.trim())));
         if relays.is_empty() {
-            let which = relay.map(|text| format!(" {text:.128}")).unwrap_or_default();
+            let which = relay.map_or_default(|text| format!(" {text:.128}"));
             let message = format!("fleet {} has no relay{which}", ledger.name());
             return Err(ApiError::new(Code::NotFound, message)
                 .hint(format!("add it first: {HOMING} fleet relay add URL")));

@@ -135,7 +135,7 @@ impl Connection {
 fn prepare_http1(request: &mut Request<Outgoing>, form: Form) -> Option<Expectation> {
     if form == Form::Origin {
         let path = request.uri().path_and_query().cloned();
-        *request.uri_mut() = path.map(Uri::from).unwrap_or_default();
+        *request.uri_mut() = path.map_or_default(Uri::from);
     }
     if request.body().is_end_stream() {
         return None;

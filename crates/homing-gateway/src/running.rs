@@ -1,6 +1,5 @@
 //! Tells the mesh which requests are running, so that an agent that stops can wait for them.
 
-use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -25,7 +24,7 @@ pub(crate) struct CountedBody<B> {
 pub(crate) async fn answer(
     gateway: Arc<Gateway>,
     request: Box<Request<Incoming>>,
-) -> Result<Response<CountedBody<crate::problem::Body>>, Infallible> {
+) -> Result<Response<CountedBody<crate::problem::Body>>, !> {
     let running = gateway.mesh.begin_request();
     let is_get = request.method() == Method::GET;
     let response = http::answer(&gateway, request).await;

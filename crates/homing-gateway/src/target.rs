@@ -62,7 +62,7 @@ impl FromStr for Peer {
         if let Some(tag) = homing_system::spelling::tag_ref(text)? {
             return Ok(Peer::Tag(tag));
         }
-        let bare = text.strip_prefix('[').and_then(|t| t.strip_suffix(']')).unwrap_or(text);
+        let bare = text.strip_circumfix('[', ']').unwrap_or(text);
         if let Ok(id) = bare.parse() {
             return Ok(Peer::NodeId(id));
         }
@@ -190,7 +190,7 @@ impl Destination {
 
     /// Classifies a host, which may be in brackets.
     pub(crate) fn of(host: &str, port: u16) -> Result<Self, ApiError> {
-        let bare = host.strip_prefix('[').and_then(|h| h.strip_suffix(']')).unwrap_or(host);
+        let bare = host.strip_circumfix('[', ']').unwrap_or(host);
         let host = bare.trim_end_matches('.').to_ascii_lowercase();
         if let Ok(address) = host.parse() {
             let service = service_of_port(port);

@@ -109,7 +109,7 @@ impl Backup {
     #[must_use]
     pub fn encode_in_full(&self) -> Zeroizing<String> {
         let key = self.main_identity();
-        let head = Zeroizing::new(key.as_ref().map(identity::to_json).unwrap_or_default());
+        let head = Zeroizing::new(key.as_ref().map_or_default(identity::to_json));
         let mut files = Map::new();
         for (path, bytes) in self.files() {
             let path = percent_encode(path.as_bytes(), ESCAPED).to_string();

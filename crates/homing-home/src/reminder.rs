@@ -29,7 +29,7 @@ pub fn home_of(agent: &Home, role: &str) -> Home {
 /// Returns how to name the key at `path` in the home of `role`, or `None` if it is not a key.
 #[must_use]
 pub fn label(role: &str, path: &str) -> Option<String> {
-    let fleet = path.strip_prefix("fleets/").and_then(|it| it.strip_suffix("/key.json"));
+    let fleet = path.strip_circumfix("fleets/", "/key.json");
     match (path, fleet) {
         (IDENTITY, _) => Some(format!("the {role}'s key")),
         (CERTIFICATE, _) => Some("the relay's certificate".to_owned()),

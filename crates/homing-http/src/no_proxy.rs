@@ -56,7 +56,7 @@ fn entry(text: &str) -> Option<(Hosts, Option<u16>)> {
     };
     let hosts = match address(host) {
         Some(ip) => Hosts::Range(ip.into()),
-        None => Hosts::Domain(domain(host.strip_prefix("*.").unwrap_or(host))),
+        None => Hosts::Domain(domain(host.trim_prefix("*."))),
     };
     (hosts != Hosts::Domain(String::new())).then_some((hosts, port))
 }

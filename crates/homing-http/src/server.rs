@@ -1,6 +1,5 @@
 //! Accepts connections within a limit, and sets up HTTP/1.1 for them.
 
-use std::convert::Infallible;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -51,11 +50,7 @@ impl Acceptor {
     }
 
     /// Handles each connection in a task of its own. Dropping the future closes them all.
-    pub async fn serve<F>(
-        self,
-        listener: TcpListener,
-        handle: impl Fn(TcpStream) -> F,
-    ) -> Infallible
+    pub async fn serve<F>(self, listener: TcpListener, handle: impl Fn(TcpStream) -> F) -> !
     where
         F: Future + Send + 'static,
     {

@@ -47,7 +47,7 @@ pub fn joined(messages: &[impl AsRef<str>], is_array: bool) -> String {
 /// Adds responses to those in a JSON body.
 pub fn merged(body: &str, mut responses: Vec<String>) -> String {
     let body = body.trim();
-    let theirs = body.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(body);
+    let theirs = body.strip_circumfix('[', ']').unwrap_or(body);
     if !theirs.trim().is_empty() {
         responses.insert(0, theirs.to_owned());
     }

@@ -10,7 +10,6 @@
 //! URL if the digest still matches, and otherwise uses the tunnel path. A stored card that an
 //! earlier key has signed is signed again. The card's content is not examined here.
 
-use std::convert::Infallible;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -239,7 +238,7 @@ async fn serve(sources: (Cards, Arc<Streams>, OwnSummary), stream: Stream) {
                 let protocol = cards.exposures.protocol_of(&wanted);
                 return Ok(homing_streams::service_list::response(list, &wanted, protocol));
             }
-            Ok::<_, Infallible>(answer(&cards, &request).await)
+            Ok::<_, !>(answer(&cards, &request).await)
         }
     });
     let mut server = homing_http::server::http1(REQUEST_TIMEOUT);

@@ -119,7 +119,7 @@ async fn send_heartbeats(node: Node, interval: Duration) {
 }
 
 fn status_line(info: &Info) -> String {
-    let name = info.name.as_ref().map(|name| format!("{name} ")).unwrap_or_default();
+    let name = info.name.as_ref().map_or_default(|name| format!("{name} "));
     let mut parts = vec![format!("running as {name}{}", info.address)];
     parts.extend(info.serving_relay.iter().map(|served| format!("relay {}", served.relay)));
     parts.extend(info.serving_registry.iter().map(|served| format!("registry {}", served.url)));

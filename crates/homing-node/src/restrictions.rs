@@ -11,7 +11,7 @@ use homing_home::health::Health;
 /// Lists the restricting settings that are given, and whether each differs from its default.
 pub(crate) fn given_settings(all: &[Setting]) -> Vec<(&'static str, bool)> {
     let defaults = Layers::default().settings();
-    let text = |it: &Setting| it.value.as_ref().map(ToString::to_string).unwrap_or_default();
+    let text = |it: &Setting| it.value.as_ref().map_or_default(ToString::to_string);
     let is_default =
         |given: &Setting| defaults.iter().any(|it| it.key == given.key && text(it) == text(given));
     let known = all.iter().filter(|it| SETTINGS.iter().any(|(key, _)| *key == it.key));

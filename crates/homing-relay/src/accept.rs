@@ -3,7 +3,6 @@
 //! A connection counts as a handshake until it has authenticated, and as a client from then on.
 //! No limit depends on the source address, which all clients of a proxy or a NAT share.
 
-use std::convert::Infallible;
 use std::io;
 use std::num::NonZeroU32;
 use std::sync::Arc;
@@ -190,7 +189,7 @@ impl Acceptor {
                 // An upgrade is the last request of a connection, so there is room for it.
                 upgrades.try_send((upgrade, request)).ok();
             }
-            std::future::ready(Ok::<_, Infallible>(response)).boxed()
+            std::future::ready(Ok::<_, !>(response)).boxed()
         });
         let http = server::http1(head_timeout)
             .max_buf_size(HEADER_BYTES_MAX)

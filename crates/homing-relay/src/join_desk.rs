@@ -4,6 +4,7 @@
 //! relay can read neither message. See `spec/25-oidc.md`.
 
 use std::collections::BTreeMap;
+use std::mem::DropGuard;
 use std::sync::OnceLock;
 
 use axum::body::Body;
@@ -60,15 +61,6 @@ struct Waiting {
     decision: oneshot::Sender<ByteVec>,
 }
 
-/// Runs a function when a request ends, even if its client has gone.
-struct Finally<F: FnMut()>(F);
-
-impl<F: FnMut()> Drop for Finally<F> {
-    fn drop(&mut self) {
-        (self.0)();
-    }
-}
-
 impl JoinDesk {
     pub(crate) async fn respond(&self, body: Incoming) -> Response<Body> {
         let body = Limited::new(body, REQUEST_BYTES_MAX).collect().await.ok();
@@ -120,7 +112,9 @@ impl JoinDesk {
             }
             waiting.push(Waiting { id, to, sealed: Some(sealed), decision });
         }
-        let _withdrawal = Finally(|| self.waiting.lock().retain(|other| other.id != id));
+        // A request is dropped when its client has gone.
+        let _withdrawal =
+            DropGuard::new((), |()| self.waiting.lock().retain(|other| other.id != id));
         self.arrivals.send_replace(());
         let decision = timeout(DECISION_TIMEOUT, decided).await.ok().and_then(Result::ok);
         decision.map(Reply::Decision).ok_or("it did not answer in time")
@@ -161,7 +155,8 @@ impl JoinDesk {
             let presence = signers.keys.entry(key).or_default();
             (presence.open_polls, presence.expected) = (presence.open_polls + 1, Mono::default());
         }
-        let _departure = Finally(|| self.update(fleet, key, |signer| signer.open_polls -= 1));
+        let _departure =
+            DropGuard::new((), |()| self.update(fleet, key, |signer| signer.open_polls -= 1));
         let batch = timeout(POLL_HOLD, self.next_batch((fleet, key))).await.unwrap_or_default();
         self.update(fleet, key, |signer| {
             signer.expected = agent.now().mono.after(DECISION_TIMEOUT)

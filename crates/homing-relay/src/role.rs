@@ -97,12 +97,12 @@ impl RelayRole {
 
     /// Returns the server's counters, or zeros if it has stopped.
     pub fn counts(&self) -> RelayCounts {
-        self.server().as_ref().map(RelayServer::counts).unwrap_or_default()
+        self.server().as_ref().map_or_default(RelayServer::counts)
     }
 
     /// Reports how busy the server is; the report is empty if it has stopped.
     pub fn load(&self) -> LoadReport {
-        self.server().as_ref().map(|server| server.load.report()).unwrap_or_default()
+        self.server().as_ref().map_or_default(|server| server.load.report())
     }
 
     /// Sets or clears the conditions `relay_overloaded` and `relay_discovery_off`.

@@ -24,8 +24,8 @@ pub const TICKET_PREFIX: &str = "homing1";
 pub fn peer(text: &str) -> String {
     let text = trim(text).to_ascii_lowercase();
     let text = text.strip_prefix("agent://").map_or(&*text, |rest| rest.trim_end_matches('/'));
-    let text = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
-    let text = text.strip_suffix('.').unwrap_or(text);
+    let text = text.strip_circumfix('[', ']').unwrap_or(text);
+    let text = text.trim_suffix('.');
     let Some(host) = text.strip_suffix(".agent.internal") else { return text.to_owned() };
     match host.split_once('.') {
         Some((address, "address")) => address.replace('-', ":"),

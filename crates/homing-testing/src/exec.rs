@@ -125,7 +125,7 @@ fn drain(pipe: Option<impl Read + Send + 'static>) -> Receiver<Vec<u8>> {
 fn collect(chunks: &Receiver<Vec<u8>>, deadline: Instant) -> String {
     let next = || chunks.recv_timeout(deadline.saturating_duration_since(Instant::now())).ok();
     let bytes: Vec<u8> = std::iter::from_fn(next).flatten().collect();
-    String::from_utf8_lossy(&bytes).into_owned()
+    String::from_utf8_lossy_owned(bytes)
 }
 
 #[cfg(test)]

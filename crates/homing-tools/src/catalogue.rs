@@ -195,7 +195,7 @@ impl Catalogue {
                 .why(format!("{} has not said", host.about.peer))
                 .hint(format!("try again, or check it: {HOMING} ping {}", host.about.peer)));
         }
-        let named = service.map(|name| format!(" named {name}")).unwrap_or_default();
+        let named = service.map_or_default(|name| format!(" named {name}"));
         let message = format!("{peer} offers no MCP server{named} to this agent");
         Err(ApiError::new(Code::NoSuchService, message)
             .hint(format!("list the servers that it may use: {HOMING} mcp tools")))

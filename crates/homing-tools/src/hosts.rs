@@ -223,7 +223,7 @@ impl Host {
         let grant = view.trust.theirs.as_ref().map(SignedStatement::bytes);
         Self {
             about,
-            services: record.map(recorded).unwrap_or_default(),
+            services: record.map_or_default(recorded),
             has_more: record.is_none_or(|record| record.services.len() >= SERVICES_MAX),
             is_offline: false,
             is_own,

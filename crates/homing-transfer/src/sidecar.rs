@@ -30,7 +30,7 @@ const IDENTIFIED_MAX: usize = 1 << 18;
 #[must_use]
 pub fn identify(path: &Path, is_deep: bool) -> String {
     let found = path.ancestors().find_map(|path| path.metadata().ok());
-    let identity = found.map(|it| format!("{}:{}", it.dev(), it.ino())).unwrap_or_default();
+    let identity = found.map_or_default(|it| format!("{}:{}", it.dev(), it.ino()));
     if !is_deep {
         return identity;
     }

@@ -53,7 +53,7 @@ impl Admission {
 
     /// Returns the other endpoints of an endpoint's peer.
     pub(crate) fn siblings(&self, endpoint: InstanceId) -> Vec<InstanceId> {
-        let mut all = self.peer_of(endpoint).map(|it| self.endpoints_of(it)).unwrap_or_default();
+        let mut all = self.peer_of(endpoint).map_or_default(|it| self.endpoints_of(it));
         all.retain(|other| *other != endpoint);
         all
     }

@@ -27,7 +27,7 @@ use crate::{detour, mapping};
 /// Returns the facts available before any measurement.
 pub(crate) fn at_start(doors: &Doors, relays: &Relays, config: &TransportConfig) -> EndpointFacts {
     let relays: Vec<_> = relays.usable().into_iter().take(RELAYS_MAX).collect();
-    let direct = doors.pair().map(|pair| real_addresses(&pair.main.addr())).unwrap_or_default();
+    let direct = doors.pair().map_or_default(|pair| real_addresses(&pair.main.addr()));
     EndpointFacts {
         direct: useful(direct, own(config), own_v4(), &bridges::read()),
         publish_direct: doors.single(),
@@ -79,7 +79,7 @@ async fn watch(shared: Arc<Shared>, own: Option<IpAddr>) {
             publish_direct: shared.doors.single(),
             online: relays.is_empty() || !connected.is_empty(),
             relays,
-            network: measured.map(|r| network(&r, mapping.varies)).unwrap_or_default(),
+            network: measured.map_or_default(|r| network(&r, mapping.varies)),
         };
         if facts != *shared.facts.borrow() {
             shared.facts.send_replace(facts.clone());

@@ -17,7 +17,7 @@ pub fn path<'a>(paths: &'a PathList<'_>) -> Option<Path<'a>> {
 /// Returns its round trip.
 #[must_use]
 pub fn rtt(connection: &Connection) -> Duration {
-    path(&connection.paths()).map(|path| path.rtt()).unwrap_or_default()
+    path(&connection.paths()).map_or_default(|path| path.rtt())
 }
 
 /// Returns its remote address, unless it passes a relay.

@@ -482,7 +482,7 @@ impl Transport {
     /// Returns the bound UDP addresses; none after [`Transport::close`].
     #[must_use]
     pub fn bound(&self) -> Vec<SocketAddr> {
-        self.shared.doors.pair().map(|pair| pair.main.bound_sockets()).unwrap_or_default()
+        self.shared.doors.pair().map_or_default(|pair| pair.main.bound_sockets())
     }
 
     /// Returns the external IPv4 and IPv6 addresses last observed by the relays.

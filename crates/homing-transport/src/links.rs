@@ -4,7 +4,6 @@
 //! bounded queue and flushes it before closing. An oversized frame closes the link.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -342,7 +341,7 @@ async fn report_slow_answers(
     link: LinkId,
     connection: &Connection,
     answer: &PendingAnswer,
-) -> Infallible {
+) -> ! {
     loop {
         answer.until_slow(connection).await;
         shared.emit(TransportEvent::Input(Input::LinkAlive { link })).await;

@@ -4,7 +4,6 @@
 //! every 5 s, and goes on while the peer is only busy and the caller has patience. The caller's first
 //! bytes are sent during the last wait, if [`crate::early`] allows that.
 
-use std::convert::Infallible;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -255,7 +254,7 @@ struct EarlySender<'a> {
 
 impl EarlySender<'_> {
     /// Sends the bytes as they come. If the host stops them, its answer says why.
-    async fn run(&mut self) -> Infallible {
+    async fn run(&mut self) -> ! {
         poll_fn(|cx| {
             let Some(first) = self.first else { return Poll::Pending };
             let is_complete = first.send(clock::since_boot(), cx.waker(), |bytes| {

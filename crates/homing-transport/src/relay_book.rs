@@ -214,7 +214,7 @@ impl RelayBook {
     #[boxed]
     pub async fn addresses(&self, relay: &RelayRef, port: u16) -> Vec<SocketAddr> {
         let Some(url) = self.url(relay) else { return Vec::new() };
-        let host = url.host().map(|h| bare_host(&h)).unwrap_or_default();
+        let host = url.host().map_or_default(|h| bare_host(&h));
         let ips = lookup(self.real_host(&host)).await;
         ips.into_iter().map(|ip| SocketAddr::new(ip, port)).collect()
     }

@@ -64,7 +64,7 @@ impl RelayServer {
     pub(crate) fn canonical_url(&self) -> String {
         let (scheme, default_port) =
             if self.relay.url.starts_with("https:") { ("https", 443) } else { ("http", 80) };
-        let host = self.host.strip_suffix('.').unwrap_or(&self.host);
+        let host = self.host.trim_suffix('.');
         let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
         let port =
             if self.port == default_port { String::new() } else { format!(":{}", self.port) };

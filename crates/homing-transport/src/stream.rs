@@ -105,7 +105,7 @@ impl Reply {
     /// Returns the announced protocol, or raw bytes if it is unknown.
     fn speaks(self) -> Protocol {
         let known = PROTOCOLS.iter().find(|(number, _)| Some(*number) == self.protocol);
-        known.map(|(_, protocol)| *protocol).unwrap_or_default()
+        known.map_or_default(|(_, protocol)| *protocol)
     }
 
     fn handling(self, protocol: Protocol) -> Handling {

@@ -49,7 +49,7 @@ pub(crate) fn command() -> clap::Command {
 fn abridged_command() -> clap::Command {
     RARE_COMMANDS.iter().fold(command(), |root, (name, rare)| {
         root.mut_subcommand(name, |parent| {
-            let examples = parent.get_after_help().map(ToString::to_string).unwrap_or_default();
+            let examples = parent.get_after_help().map_or_default(ToString::to_string);
             let end = format!("{examples}\nRarely needed commands: homing help --all {name}");
             rare.iter().fold(parent.after_help(end), |parent, rare| {
                 parent.mut_subcommand(rare, |sub| sub.hide(true))
@@ -79,7 +79,7 @@ fn group(command: &clap::Command, title: &str, names: &[&str]) -> String {
     let width = names.iter().map(|name| name.len() + 1).fold(12, usize::max);
     for name in names {
         let about = command.find_subcommand(name).and_then(clap::Command::get_about);
-        let about = about.map(ToString::to_string).unwrap_or_default();
+        let about = about.map_or_default(ToString::to_string);
         text.push_str(&format!("  {name:<width$} {about}\n"));
     }
     text + "\n"
@@ -217,7 +217,7 @@ fn usage(error: &clap::Error, args: &[OsString]) -> ApiError {
 /// Returns clap's message without the `error: ` prefix and the usage block.
 fn first_lines(error: &clap::Error) -> String {
     let text = error.to_string();
-    let body = text.strip_prefix("error: ").unwrap_or(&text);
+    let body = text.trim_prefix("error: ");
     let lines: Vec<_> = body.lines().take_while(|l| !l.is_empty()).map(str::trim).collect();
     lines.join(" ").replace('\'', "`")
 }
@@ -281,7 +281,7 @@ mod tests {
     fn every_help_ends_with_examples_that_parse() {
         let mut examples = Vec::new();
         all(&command(), "homing", &mut |c, path| {
-            let text = c.get_after_help().map(ToString::to_string).unwrap_or_default();
+            let text = c.get_after_help().map_or_default(ToString::to_string);
             let leaf = c.get_subcommands().next().is_none();
             let own: Vec<_> = text
                 .lines()

@@ -207,7 +207,7 @@ pub(crate) fn inform_of_failure(connection: &str, error: &ApiError) {
 }
 
 fn failure_line(connection: &str, error: &ApiError) -> String {
-    let why = error.why.as_ref().map(|why| format!(" ({why})")).unwrap_or_default();
+    let why = error.why.as_ref().map_or_default(|why| format!(" ({why})"));
     format!("{connection}: {error}{why}").replace('\n', " ")
 }
 

@@ -285,7 +285,7 @@ impl Router {
             "add rule ip lab inbound ip daddr {outside} dnat to {inside}\n\
              insert rule ip lab outbound ip saddr {inside} oifname wan snat to {outside}\n\
              insert rule ip lab outbound ip saddr {inside} ct status dnat snat to {outside}\n{}\n",
-            port.map(admit).unwrap_or_default()
+            port.map_or_default(admit)
         ))?;
         Ok(outside)
     }

@@ -194,7 +194,7 @@ impl EvmAnchor {
         if let Some(same) = before.as_ref().filter(|it| it.raw == raw) {
             return Ok(same.clone());
         }
-        let mut hashes = before.map(|f| f.hashes).unwrap_or_default();
+        let mut hashes = before.map_or_default(|f| f.hashes);
         hashes.push(hash.0);
         let sent = SentTransaction {
             nonce,

@@ -27,7 +27,7 @@ impl Client {
         request: &ToolClientRequest,
     ) -> Result<(String, EventStream), ApiError> {
         let mut events = with_room(self.submit(op::TOOL_CLIENT, request).await?);
-        let ready = events.recv().await?.map(|event| event.data).unwrap_or_default();
+        let ready = events.recv().await?.map_or_default(|event| event.data);
         let ready: ToolMessage =
             serde_json::from_str(&ready).map_err(|e| internal("an event", &e))?;
         Ok((ready.client, events))

@@ -87,7 +87,7 @@ impl Lexer {
             }
         }
         if !value.is_empty() && !replace(&mut self.has_value, true) {
-            value = value.strip_prefix(b" ").unwrap_or(value);
+            value = value.trim_prefix(b" ");
         }
         let mut field = self.field;
         if is_complete {
@@ -100,7 +100,7 @@ impl Lexer {
 
     fn named(&self) -> Field {
         let name = &self.name[..usize::from(self.name_bytes)];
-        match name.strip_prefix(BYTE_ORDER_MARK).unwrap_or(name) {
+        match name.trim_prefix(BYTE_ORDER_MARK) {
             b"event" => Field::Event,
             b"data" => Field::Data,
             b"id" => Field::Id,

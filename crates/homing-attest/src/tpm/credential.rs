@@ -88,7 +88,7 @@ fn certifies_endorsement_key(certificate: &X509Certificate<'_>) -> bool {
 fn public_area(certificate: &X509Certificate<'_>) -> Option<Vec<u8>> {
     let area = match certificate.public_key().parsed().ok()? {
         PublicKey::RSA(key) => {
-            let modulus = key.modulus.strip_prefix(&[0]).unwrap_or(key.modulus);
+            let modulus = key.modulus.trim_prefix(&[0]);
             let modulus = Some(modulus).filter(|modulus| modulus.len() == 256)?;
             // 2,048 bits and the default exponent.
             [b"\0\x01", EK_TEMPLATE, b"\x08\0\0\0\0\0\x01\0", modulus].concat()

@@ -90,7 +90,7 @@ impl Tools {
                     return Err(TpmError::TooOld(program));
                 }
                 Some(status) => {
-                    let log = String::from_utf8_lossy(&self.read("log")?).into_owned();
+                    let log = String::from_utf8_lossy_owned(self.read("log")?);
                     let reason = log.lines().find_map(|line| line.strip_prefix("ERROR: "));
                     let reason = reason.map_or_else(|| status.to_string(), str::to_owned);
                     return Err(TpmError::Failed { program, reason });

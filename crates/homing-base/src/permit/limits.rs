@@ -80,7 +80,7 @@ impl Filter {
     /// Explains the first entry that could never match.
     #[must_use]
     pub fn fault(&self) -> Option<String> {
-        let is_pattern = |tool: &str| !tool.strip_suffix('*').unwrap_or(tool).contains(['*', ',']);
+        let is_pattern = |tool: &str| !tool.trim_suffix('*').contains(['*', ',']);
         let is_method = |name: &str| name.bytes().all(|b| b.is_ascii_alphabetic() || b == b'-');
         let is_path = |entry: &str| {
             let (path, _) = listed_path(entry);

@@ -67,5 +67,5 @@ impl SignedStatement {
 /// Reads the field of an encoded statement.
 pub(super) fn read(payload: &[u8]) -> BTreeMap<Service, Wall> {
     let field = cbor::decode::<Field>(payload, payload.len());
-    field.map(|field| field.ends.into_iter().collect()).unwrap_or_default()
+    field.map_or_default(|field| field.ends.into_iter().collect())
 }

@@ -39,7 +39,7 @@ pub enum DurationError {
 /// Returns [`DurationError`] for invalid or ambiguous input.
 pub fn parse_duration(text: &str) -> Result<Duration, DurationError> {
     let text = text.trim();
-    let text = text.strip_prefix('+').unwrap_or(text);
+    let text = text.trim_prefix('+');
     if text.starts_with(['-', '−']) {
         return Err(DurationError::Negative);
     }
@@ -69,8 +69,8 @@ fn sum_terms(mut text: &str) -> Result<u128, DurationError> {
         if rest.is_empty() {
             return Ok(total);
         }
-        let rest = rest.strip_prefix(',').unwrap_or(rest).trim_start();
-        text = rest.strip_prefix("and ").unwrap_or(rest);
+        let rest = rest.trim_prefix(',').trim_start();
+        text = rest.trim_prefix("and ");
     }
 }
 

@@ -85,7 +85,7 @@ fn expand_basic_format(mut text: String) -> String {
 
 /// Parses Unix time. For the years 2001 to 2286, the number of digits determines the unit.
 fn unix_ms(text: &str) -> Option<u64> {
-    let text = text.strip_prefix('@').unwrap_or(text);
+    let text = text.trim_prefix('@');
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     let digits = format!("{whole}{fraction}000");
     (matches!(whole.len(), 10 | 13 | 16 | 19) && is_number(&digits))
@@ -97,7 +97,7 @@ fn split_at_clock(text: &str) -> (&str, &str, &str) {
     let Some((before, _)) = text.split_once(':') else { return (text, "0:00", "") };
     let date = before.trim_end_matches(|c: char| c.is_ascii_digit());
     let (clock, rest) = split_while(&text[date.len()..], |c| matches!(c, '0'..=':' | '.' | ','));
-    (date.strip_suffix('t').unwrap_or(date), clock, rest)
+    (date.trim_suffix('t'), clock, rest)
 }
 
 /// The fields that can follow the time of day.

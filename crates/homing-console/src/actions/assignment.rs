@@ -23,7 +23,7 @@ pub(super) async fn rename(backend: &Backend, form: &Fields) -> Result<Notice, A
 }
 
 pub(super) async fn retag(backend: &Backend, form: &Fields) -> Result<Notice, ApiError> {
-    let plain = |tag: &str| tag.strip_prefix("tag:").unwrap_or(tag).to_ascii_lowercase();
+    let plain = |tag: &str| tag.trim_prefix("tag:").to_ascii_lowercase();
     let tags: BTreeSet<_> = fleet::tags(form).into_iter().map(plain).collect();
     let listed: Vec<_> = tags.iter().map(|tag| format!("tag:{tag}")).collect();
     let what = if tags.is_empty() { "no tags".to_owned() } else { listed.join(", ") };
@@ -48,7 +48,7 @@ async fn assign(
     let path = with_query(op::FLEET_MEMBERS, &[("fleet", Some(fleet))]);
     // The change is signed, so a list that cannot be read must not make it look like a failure.
     let roster = backend.fetch::<FleetMembers>(&path).await;
-    let members = roster.map(|roster| roster.members).unwrap_or_default();
+    let members = roster.map_or_default(|roster| roster.members);
     let member = members.iter().find(|member| member.node_id.to_string() == id);
     if member.is_some_and(|member| is_taken(&member.membership)) {
         let verb = if change.changed { "now has" } else { "already has" };

@@ -44,7 +44,7 @@ impl Names {
         }
         // The list fails while it is empty and the keepers cannot be asked.
         let list = visit.fetch::<ReferenceList>(op::REFERENCES).await;
-        for reference in list.map(|it| it.references).unwrap_or_default() {
+        for reference in list.map_or_default(|it| it.references) {
             names.extend(reference.ipns.map(|ipns| (ipns, reference.reference)));
         }
         // The first name of an identifier wins.

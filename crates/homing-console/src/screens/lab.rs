@@ -68,7 +68,7 @@ fn form(request: &PlanRequest) -> Markup {
             label.field { span { "Distribution" } select name="model" { @for model in MODELS {
                 option selected[request.model.as_deref() == Some(model)] { (model) }
             } } }
-            (forms::field("Time budget", "budget", &request.budget_s.map(exact).unwrap_or_default(), "90s"))
+            (forms::field("Time budget", "budget", &request.budget_s.map_or_default(exact), "90s"))
         }
         div.toolbar {
             @for (name, label, checked) in options {

@@ -75,8 +75,8 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
 pub(super) fn source(visit: &Visit, fleet: Option<&Fleet>) -> (String, String) {
     let window = visit.query.optional("window");
     let query = [("fleet", fleet.map(|fleet| fleet.id.as_str())), ("window_s", window)];
-    let of_fleet = fleet.map(|fleet| format!(" --fleet {}", fleet.name)).unwrap_or_default();
-    let of_window = window.map(|s| format!(" --window {}s", argument(s))).unwrap_or_default();
+    let of_fleet = fleet.map_or_default(|fleet| format!(" --fleet {}", fleet.name));
+    let of_window = window.map_or_default(|s| format!(" --window {}s", argument(s)));
     (format!("homing calls map{of_fleet}{of_window}"), with_query(op::CALL_MAP, &query))
 }
 
@@ -120,7 +120,7 @@ pub(super) fn describes(word: &str, agent: &MapAgent) -> bool {
 }
 
 fn tag_of(word: &str) -> &str {
-    word.strip_prefix("tag:").unwrap_or(word)
+    word.trim_prefix("tag:")
 }
 
 /// Shows the search and the periods, with a screen's `own` filters between them.

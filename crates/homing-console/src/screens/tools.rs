@@ -90,7 +90,7 @@ fn servers<'a>(list: &'a ToolList, fleet: Option<&str>) -> Servers<'a> {
     let suffix = format!(".{}", fleet.unwrap_or_default());
     let agent = |host: &ToolHost| MapAgent {
         node_id: host.node_id,
-        name: Some(host.peer.strip_suffix(&suffix).unwrap_or(&host.peer).to_owned()),
+        name: Some(host.peer.trim_suffix(&suffix).to_owned()),
         tags: host.tags.clone(),
     };
     let shown = list.servers.iter().filter(|server| server.hosts.iter().any(is_shown));

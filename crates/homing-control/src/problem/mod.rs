@@ -42,7 +42,7 @@ pub fn with_namesake(error: ApiError, name: &Name, namesake: NodeId) -> ApiError
         return error;
     }
     let (why, hint) = namesake_advice(name, namesake);
-    let before = error.why.as_ref().map(|why| format!("{why}; ")).unwrap_or_default();
+    let before = error.why.as_ref().map_or_default(|why| format!("{why}; "));
     error.why(before + &why).hint(hint)
 }
 
@@ -189,7 +189,7 @@ pub fn with_wrong_clock(mut error: ApiError, failure: &Failure, skew: &str) -> A
         _ if is_unreachable(failure) || error.code == Code::TrustExpired => {}
         _ => return error,
     }
-    let before = error.why.as_ref().map(|why| format!("{why}; ")).unwrap_or_default();
+    let before = error.why.as_ref().map_or_default(|why| format!("{why}; "));
     error
         .why(format!("{before}the clock of this machine or of a peer is wrong: {skew}"))
         .hint("set the clock with NTP: timedatectl set-ntp true; then retry")
@@ -206,7 +206,7 @@ pub fn without_relay(error: ApiError) -> ApiError {
 
 /// Adds the next step for two agents without a relay, which lose each other if both have moved.
 pub fn reintroduce(hint: Option<&str>) -> String {
-    let before = hint.map(|hint| format!("{hint}; ")).unwrap_or_default();
+    let before = hint.map_or_default(|hint| format!("{hint}; "));
     format!(
         "{before}if it is running, use the ticket that it prints now: {HOMING} up --peer TICKET; \
          a relay lets agents find each other after both have moved: {HOMING} restart --relay 'URL'"
@@ -229,7 +229,7 @@ pub fn with_dead_relays(error: ApiError, failure: &Failure, relays: &[RelayHealt
 
 /// Adds that this agent has no relay, so that the user does not wait for a peer that is running.
 pub fn blame_relays(error: ApiError, relays: &[RelayHealth]) -> ApiError {
-    let before = error.why.as_ref().map(|why| format!("{why}; ")).unwrap_or_default();
+    let before = error.why.as_ref().map_or_default(|why| format!("{why}; "));
     error.why(before + &no_relay_answers(relays)).hint(check_relays())
 }
 

@@ -46,7 +46,7 @@ impl Addresses {
 
     /// Returns the next step for a silent peer, followed by another.
     pub fn hint(&self, then: Option<&str>) -> String {
-        let then = then.map(|hint| format!("; {hint}")).unwrap_or_default();
+        let then = then.map_or_default(|hint| format!("; {hint}"));
         let rule = self.firewall_rule("its host") + &then;
         if !self.are_private() {
             return rule;
@@ -166,7 +166,7 @@ impl Silence {
             }
         };
         let Some(addresses) = Addresses::new(addresses) else { return error };
-        let before = error.why.as_ref().map(|why| format!("{why}; ")).unwrap_or_default();
+        let before = error.why.as_ref().map_or_default(|why| format!("{why}; "));
         let hint = addresses.hint(error.hint.as_deref());
         error.why(before + &addresses.silence()).hint(hint)
     }

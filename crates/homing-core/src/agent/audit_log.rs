@@ -24,7 +24,7 @@ impl<P> Context<'_, P> {
         let ours = pair.and_then(|p| p.ours.as_ref()).map(|s| Hash::digest(s.bytes()));
         let theirs = pair.and_then(|p| p.theirs.as_ref()).map(|s| Hash::digest(s.bytes()));
         let limits = pair.and_then(|p| p.ours.as_ref()).filter(|s| s.consents(self.now));
-        let mut text = limits.map(|s| describe_limits(s.limits())).unwrap_or_default();
+        let mut text = limits.map_or_default(|s| describe_limits(s.limits()));
         while text.len() > FIELD_BYTES_MAX {
             text.pop();
         }

@@ -312,7 +312,7 @@ impl Agent {
                 door: link.door,
                 endpoint: link.remote,
                 proven_at: proven.at,
-                punching_since: link.path_since.max(door.map(|d| d.since).unwrap_or_default()),
+                punching_since: link.path_since.max(door.map_or_default(|d| d.since)),
                 last_heard: link.liveness.heard,
                 rtt: link.liveness.rtt,
             })

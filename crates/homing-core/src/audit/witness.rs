@@ -396,7 +396,7 @@ impl Witness {
 
     fn on_query(&mut self, from: NodeId, origin: String) {
         let held = self.logs.get(&origin).filter(|log| log.owner == from);
-        let note = held.map(|log| log.held.note.clone()).unwrap_or_default();
+        let note = held.map_or_default(|log| log.held.note.clone());
         self.outputs.push_back(WitnessOutput::Send(from, WitnessMessage::Latest(origin, note)));
     }
 

@@ -114,7 +114,7 @@ fn encode_contacts<W: Write>(e: &mut Encoder<W>, contacts: &[Contact<Reach>]) ->
     for Contact { id, place } in contacts {
         e.array(if place.relay.is_some() { 4 } else { 3 })?.bytes(&id.0)?;
         e.bytes(&place.instance.0)?;
-        e.bytes(&place.direct.as_ref().map(socket_addr_bytes).unwrap_or_default())?;
+        e.bytes(&place.direct.as_ref().map_or_default(socket_addr_bytes))?;
         if let Some(relay) = &place.relay {
             e.encode(relay.as_ref())?;
         }

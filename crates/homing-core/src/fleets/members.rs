@@ -220,7 +220,7 @@ impl Fleets {
         });
         let is_newly_confirmed =
             membership.is_confirmed() && old.is_some_and(|old| !old.membership.is_confirmed());
-        let presence = old.map(|old| old.presence.clone()).unwrap_or_default();
+        let presence = old.map_or_default(|old| old.presence.clone());
         let addresses = old.and_then(|old| old.addresses.clone());
         let was_invalid = old.is_some_and(|old| directory.check(now.wall, old).is_err());
         let has_new_terms = old.is_none_or(|old| {

@@ -106,7 +106,7 @@ fn party_of(node_id: NodeId, place: Option<&Place>) -> Party<'_> {
     Party {
         node_id,
         name: place.and_then(|it| it.name.as_ref()),
-        tags: place.map(|it| it.tags.as_slice()).unwrap_or_default(),
+        tags: place.map_or_default(|it| it.tags.as_slice()),
         uses: None,
         offers: place.is_some_and(|it| !it.offers).then_some(NOTHING),
     }

@@ -182,7 +182,7 @@ fn candidates<'a>(
 /// Ranks the list, and appends the token's relays unless the list has newer news of them. A member
 /// that was away while all its relays were replaced therefore recovers with a new token.
 fn of_fleet(me: NodeId, ledger: Option<&Ledger>, token: Option<&TokenRelays>) -> RelayCandidates {
-    let mut relays = ledger.map(Ledger::relays).unwrap_or_default();
+    let mut relays = ledger.map_or_default(Ledger::relays);
     let peered = !relays.is_empty();
     rank_relays(&me.0, &mut relays);
     let Some(token) = token else { return RelayCandidates { relays, peered } };

@@ -95,7 +95,7 @@ impl Fleets {
         let seed = self.peers.get(&node).filter(|it| it.info.seed && !it.foreign.contains(&id));
         seed.is_some_and(|peer| {
             peer.listed_as.as_ref().is_none_or(|urls| {
-                let listed = self.ledger(id).map(Ledger::relays).unwrap_or_default();
+                let listed = self.ledger(id).map_or_default(Ledger::relays);
                 let in_token = self.token_relays.get(&id).into_iter().flat_map(|t| &t.relays);
                 listed.iter().chain(in_token).any(|relay| urls.contains(relay))
             })

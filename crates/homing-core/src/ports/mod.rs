@@ -472,7 +472,7 @@ impl Ports {
 
     /// Returns the earliest time allowed by the link's age, the backoff and the hourly limits.
     fn earliest(&self, peer: NodeId, pair: &Pair) -> Mono {
-        let next = self.retries.get(&peer).map(|retry| retry.next).unwrap_or_default();
+        let next = self.retries.get(&peer).map_or_default(|retry| retry.next);
         pair.since.after(RELAYED_FOR).max(next).max(self.budget_available(peer, pair.role))
     }
 

@@ -115,7 +115,7 @@ impl OwnRecord {
             previous: stored
                 .filter(|r| r.generation() == generation)
                 .map_or(Seq(0), |r| r.sequence),
-            floors: stored.map(|r| inherited_floors(key, r)).unwrap_or_default(),
+            floors: stored.map_or_default(|r| inherited_floors(key, r)),
             services: settings.services.clone(),
             held: 0,
             published_held: 0,

@@ -96,7 +96,7 @@ impl<K: Clone + Ord, V: Row> Table<K, V> {
     }
 
     fn places_of(&self, key: &K) -> Vec<(V::Group, u64)> {
-        self.rows.get(key).map(V::places).unwrap_or_default()
+        self.rows.get(key).map_or_default(V::places)
     }
 
     fn open_place(&self, group: V::Group) -> Option<(u64, &K)> {

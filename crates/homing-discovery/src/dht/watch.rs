@@ -61,7 +61,7 @@ pub fn report_isolation(view: &DhtView, agent: &Agent, health: &Health) {
     // A client without such peers has nothing to join, or is told that its relay is down.
     let is_alone = view.serving || !seeds.is_empty();
     let silent = Addresses::new(seeds.into_iter().chain(direct_addresses(&view.contacts)));
-    health.set("dht_alone", is_alone, || silent.map(|it| it.silence()).unwrap_or_default());
+    health.set("dht_alone", is_alone, || silent.map_or_default(|it| it.silence()));
 }
 
 /// Lists each contact's `HOST:PORT`, if it has one.

@@ -300,7 +300,7 @@ impl Applicant {
 fn with_listed_relays(application: &Application, held: Option<&FleetView>) -> Application {
     let mut application = application.clone();
     let rule = application.code.invitation().key;
-    let mut relays = held.map(|held| for_token(&held.ledger, &rule)).unwrap_or_default();
+    let mut relays = held.map_or_default(|held| for_token(&held.ledger, &rule));
     for relay in application.code.relays.drain(..) {
         if !relays.contains(&relay) {
             relays.push(relay);

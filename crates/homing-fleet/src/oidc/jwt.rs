@@ -196,7 +196,7 @@ impl signature::Verifier<Vec<u8>> for RingVerifier {
                     _ => return Err(signature::Error::new()),
                 };
                 // Some issuers keep the sign byte of the modulus.
-                let n = n.strip_prefix(&[0]).unwrap_or(n);
+                let n = n.trim_prefix(&[0]);
                 primitives::RsaPublicKeyComponents { n, e: &e[..] }
                     .verify(parameters, message, proof)
             }

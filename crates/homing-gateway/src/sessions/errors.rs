@@ -43,7 +43,7 @@ pub(crate) async fn response(
         Ok(answer) => {
             let body = answer.into_response(&exchange.head.method).into_body();
             let read = Limited::new(body, PROBLEM_BYTES_MAX).collect().await;
-            let bytes = read.map(|all| all.to_bytes()).unwrap_or_default();
+            let bytes = read.map_or_default(|all| all.to_bytes());
             let problem: Value = serde_json::from_slice(&bytes).unwrap_or_default();
             cut_off(exchange.target, problem["detail"].as_str().unwrap_or("its server failed"))
         }

@@ -97,7 +97,7 @@ impl Drop for Chosen {
     }
 }
 
-type Body = BoxBody<Bytes, std::convert::Infallible>;
+type Body = BoxBody<Bytes, !>;
 
 impl Member {
     async fn start(number: u8) -> Arc<Self> {

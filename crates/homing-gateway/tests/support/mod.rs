@@ -4,7 +4,6 @@
 #![allow(dead_code, reason = "the benchmark uses only a part")]
 
 use std::collections::HashMap;
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -85,7 +84,7 @@ impl World {
         let mut answer = Vec::new();
         let read = tokio::time::timeout(WAIT_LIMIT, stream.read_to_end(&mut answer)).await;
         let _ = read.expect("the gateway closes the connection");
-        String::from_utf8_lossy(&answer).into_owned()
+        String::from_utf8_lossy_owned(answer)
     }
 
     /// Sends a `GET` with extra header lines and returns the whole response.
@@ -107,7 +106,7 @@ pub(crate) async fn head(stream: &mut TcpStream) -> String {
     String::from_utf8(text).unwrap()
 }
 
-type Body = BoxBody<Bytes, Infallible>;
+type Body = BoxBody<Bytes, !>;
 
 /// Starts a web service that supports HTTP/1.1 and HTTP/2.
 pub(crate) async fn app() -> SocketAddr {
@@ -140,7 +139,7 @@ fn full(text: impl Into<Bytes>) -> Body {
     Full::new(text.into()).boxed()
 }
 
-async fn page(mut request: Request<Incoming>) -> Result<Response<Body>, Infallible> {
+async fn page(mut request: Request<Incoming>) -> Result<Response<Body>, !> {
     let answer = Response::builder();
     Ok(match request.uri().path() {
         "/redirect" => answer.status(302).header("location", "/next").body(full("")).unwrap(),
@@ -188,7 +187,7 @@ fn echo_frames(mut body: Incoming) -> Body {
 struct Frames(tokio::sync::mpsc::Receiver<Frame<Bytes>>);
 
 impl futures_util::Stream for Frames {
-    type Item = Result<Frame<Bytes>, Infallible>;
+    type Item = Result<Frame<Bytes>, !>;
 
     fn poll_next(
         mut self: std::pin::Pin<&mut Self>,
@@ -205,6 +204,6 @@ async fn told(request: Request<Incoming>) -> String {
     for (name, value) in &head.headers {
         text.push_str(&format!("{name}: {}\n", value.to_str().unwrap()));
     }
-    let body = body.collect().await.map(|b| b.to_bytes()).unwrap_or_default();
+    let body = body.collect().await.map_or_default(|b| b.to_bytes());
     format!("{text}\n{}", String::from_utf8_lossy(&body))
 }

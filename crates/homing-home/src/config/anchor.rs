@@ -95,7 +95,7 @@ pub(super) fn url(text: &str) -> Result<String, String> {
 /// # Errors
 /// A description of the expected format.
 pub fn contract(text: &str) -> Result<[u8; 20], String> {
-    let digits = text.strip_prefix("0x").unwrap_or(text);
+    let digits = text.trim_prefix("0x");
     let bytes = data_encoding::HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).ok();
     let address = bytes.and_then(|bytes| bytes.try_into().ok());
     address.ok_or_else(|| "expected 0x and 40 hexadecimal digits".into())

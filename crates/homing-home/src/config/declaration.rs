@@ -100,7 +100,7 @@ pub(super) fn shown(text: &str, reader: Reader) -> String {
 fn shown_invalid(piece: &Piece, reader: Reader) -> String {
     let mut words = piece.words.clone();
     let name = words[0].split_once('=').map(|it| it.0).filter(|it| it.parse::<Service>().is_ok());
-    let name = name.map(|name| format!("{name}=")).unwrap_or_default();
+    let name = name.map_or_default(|name| format!("{name}="));
     words[0].replace_range(..name.len(), "");
     name + &shown::arguments(&words, reader).join(" ")
 }

@@ -119,7 +119,7 @@ impl Layers {
     #[doc(hidden)]
     pub fn refuse(&self, name: &'static str, why: impl Into<String>) -> ConfigError {
         let origin = self.values.get(name).map_or(Origin::Default, |(_, origin)| origin.clone());
-        let value = self.value(name).map(|v| quoted(name, &v.to_string())).unwrap_or_default();
+        let value = self.value(name).map_or_default(|v| quoted(name, &v.to_string()));
         let expected = Key::find(name).map_or("", |key| key.about);
         ConfigError::Value { key: name, value, why: why.into(), expected, origin }
     }

@@ -38,7 +38,7 @@ fn traces_url(text: &str) -> Result<Url, String> {
         );
     }
     let path = url.path().trim_end_matches('/');
-    let path = format!("{}{TRACES_PATH}", path.strip_suffix(TRACES_PATH).unwrap_or(path));
+    let path = format!("{}{TRACES_PATH}", path.trim_suffix(TRACES_PATH));
     url.set_path(&path);
     Ok(url)
 }

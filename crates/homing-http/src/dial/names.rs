@@ -132,7 +132,7 @@ impl Name {
     pub(super) async fn answer(&self) -> Vec<SocketAddr> {
         let mut states = self.state.subscribe();
         let idle = states.wait_for(|state| state.running_since.is_none()).await;
-        idle.map(|state| state.addresses.clone()).unwrap_or_default()
+        idle.map_or_default(|state| state.addresses.clone())
     }
 
     /// Works like [`Name::answer`], but waits for the next look-up if none is running.
@@ -208,7 +208,7 @@ impl State {
     }
 
     fn waited(&self) -> Duration {
-        self.running_since.map(|since| since.elapsed()).unwrap_or_default()
+        self.running_since.map_or_default(|since| since.elapsed())
     }
 
     /// Returns how much longer the latest answer is reused.
@@ -217,6 +217,6 @@ impl State {
             Some(_) => FRESH_FOR,
             None => FRESH_FOR.min(FAILURE_FRESH_FOR * 2_u32.pow(self.failures.clamp(1, 8) - 1)),
         };
-        self.ended.map(|at| lifetime.saturating_sub(at.elapsed())).unwrap_or_default()
+        self.ended.map_or_default(|at| lifetime.saturating_sub(at.elapsed()))
     }
 }

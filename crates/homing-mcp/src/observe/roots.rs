@@ -174,7 +174,7 @@ impl RootsFilter {
     /// Returns an observer that goes on where the filter is in the current line of stdio.
     pub fn line_observer(&self) -> Observer {
         let by_line = self.passes.iter().find(|pass| pass.split == Split::LineFeed);
-        let scanner = by_line.map(|pass| pass.scanner.clone()).unwrap_or_default();
+        let scanner = by_line.map_or_default(|pass| pass.scanner.clone());
         Observer { scanner, ..Observer::new(Framing::Lines) }
     }
 

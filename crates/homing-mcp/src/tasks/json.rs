@@ -126,7 +126,7 @@ pub(crate) fn scalar(json: &str) -> Result<String, Unreadable> {
     if json.starts_with('"') {
         return parse(json);
     }
-    Ok(json.parse::<f64>().map(|number| number.to_string()).unwrap_or_default())
+    Ok(json.parse::<f64>().map_or_default(|number| number.to_string()))
 }
 
 /// Returns the members of an object in their order, with [`folded`] keys.

@@ -104,7 +104,7 @@ impl Gatherer {
         let asked = plan.members.iter().filter(|member| member.obstacle.is_none());
         let asked = asked.map(|member| member.agent.node_id).filter(|peer| *peer != me);
         let asked: Vec<_> = asked.take(MEMBERS_MAX).collect();
-        let mut answers = last.map(|last| last.answers.lock().clone()).unwrap_or_default();
+        let mut answers = last.map_or_default(|last| last.answers.lock().clone());
         answers.retain(|peer, _| asked.contains(peer));
         let (answers, next_at) = (Mutex::new(answers), watch::Sender::new(None));
         let round = Arc::new(Round { topic, plan, answers, next_at });

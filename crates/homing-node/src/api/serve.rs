@@ -4,7 +4,6 @@
 //! attackers. When file descriptors have run out, a few spare ones still carry short requests, so
 //! that `homing status` can say so.
 
-use std::convert::Infallible;
 use std::future::Future;
 use std::io;
 use std::pin::pin;
@@ -119,7 +118,7 @@ async fn answer(
     caller: Caller,
     is_spare: bool,
     request: Request<Incoming>,
-) -> Result<Response, Infallible> {
+) -> Result<Response, !> {
     if is_spare && is_lasting(&request) {
         let error = ApiError::new(Code::LimitReached, descriptors::describe());
         return Ok(with_versions(

@@ -1,6 +1,5 @@
 //! Server-Sent Events: `events` and `listen`. Both end when the node stops.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use axum::extract::State;
@@ -28,7 +27,7 @@ const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
 /// Builds an event stream response with keep-alive comments.
 pub(super) fn respond(stream: impl Events<Item = SseEvent> + Send + 'static) -> Response {
-    let events = stream.map(Ok::<_, Infallible>);
+    let events = stream.map(Ok::<_, !>);
     Sse::new(events).keep_alive(KeepAlive::new().interval(KEEP_ALIVE)).into_response()
 }
 

@@ -173,7 +173,7 @@ pub(super) async fn abort_stream(
     let id = number(&id)?;
     let query: Result<AbortQuery, _> = parameters(Query::try_from_uri(&uri));
     // Even with an unknown cause, the peer must not mistake the stream's end for a clean one.
-    let cause = query.as_ref().map(|query| query.cause).unwrap_or_default();
+    let cause = query.as_ref().map_or_default(|query| query.cause);
     let changed = state.node.shared.streams.abort(id, cause);
     state.waiting.lock().remove(&id);
     query.map_err(|error| error.hint("correct the cause; the stream was aborted without one"))?;

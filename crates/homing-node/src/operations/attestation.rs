@@ -143,6 +143,6 @@ fn verdict_of(peer: PeerSummary, view: AttestationView) -> PeerAttestation {
         instance: view.report.as_ref().map(|report| report.challenge.instance),
         checked: view.report.as_ref().map(|report| Stamp(report.challenge.started.wall)),
         expires: view.expires.map(Stamp),
-        claims: view.report.map(|report| report.appraisal.claims).unwrap_or_default(),
+        claims: view.report.map_or_default(|report| report.appraisal.claims),
     }
 }

@@ -139,7 +139,7 @@ impl Node {
             followed.push(found.ipns.clone());
             check_depth(what, &followed, &next.to_string())?;
             found = resolve(self.spelling_of(next).await?).await.map_err(|error| {
-                let cause = error.why.as_ref().map(|why| format!("; {why}")).unwrap_or_default();
+                let cause = error.why.as_ref().map_or_default(|why| format!("; {why}"));
                 error.why(format!("{what} leads to /ipns/{next}{cause}"))
             })?;
         }

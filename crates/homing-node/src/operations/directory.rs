@@ -75,7 +75,7 @@ impl Node {
             found.retain(|agent| agent.fleets.iter().any(|name| name.as_str() == fleet));
         }
         if let Some(tag) = &query.tag {
-            let tag = tag.strip_prefix("tag:").unwrap_or(tag);
+            let tag = tag.trim_prefix("tag:");
             found.retain(|agent| agent.tags.iter().any(|other| other == tag));
         }
         let [all, direct, relayed, away, untrusted, outdated, _] =
@@ -234,8 +234,8 @@ fn unconnected(node_id: NodeId, record: Option<&Record>) -> KnownAgent {
         rtt_ms: None,
         trust: TrustState::None,
         fleets: Vec::new(),
-        services: record.map(|record| record.services.clone()).unwrap_or_default(),
-        tags: record.map(|record| record.tags.clone()).unwrap_or_default(),
+        services: record.map_or_default(|record| record.services.clone()),
+        tags: record.map_or_default(|record| record.tags.clone()),
         software: None,
         outdated: false,
         last_seen: record.map(|record| Stamp(record.issued)),

@@ -89,7 +89,7 @@ impl Node {
         let _ = self.shared.agent.raw_command(lookup).await?;
         let now = self.now();
         let view = self.query(move |agent| agent.dht_view(now)).await?;
-        let mut others = view.map(|view| view.contacts).unwrap_or_default();
+        let mut others = view.map_or_default(|view| view.contacts);
         let count = others.len();
         others.retain(|it| it.failures > 0 || !(it.linked || it.heard >= began.wall));
         Ok(DhtProbe { responsive: count - others.len(), others })
@@ -181,7 +181,7 @@ impl DhtProbe {
             return Some(Check::new("dht", Outcome::Ok, detail));
         }
         let silent = Addresses::new(direct_addresses(&self.others));
-        let at = silent.map(|it| format!(", at {}", it.list())).unwrap_or_default();
+        let at = silent.map_or_default(|it| format!(", at {}", it.list()));
         let check = Check::new("dht", Outcome::Warn, format!("0 of {contacts} answered{at}"));
         (count > 0).then(|| check.hint(advice("dht_alone")))
     }

@@ -164,7 +164,7 @@ impl Node {
         let number = |look: fn(&DhtView) -> f64| view.map_or(0.0, look);
         let suspects = |v: &DhtView| v.contacts.iter().filter(|c| c.failures > 0).count() as f64;
         let size = view.and_then(|v| v.network_size).unwrap_or(0.0);
-        let convergence = view.map(|v| v.convergence).unwrap_or_default();
+        let convergence = view.map_or_default(|v| v.convergence);
         let seconds = convergence.last.unwrap_or_default().as_secs_f64();
         let rounds = convergence.last_rounds.unwrap_or(0.0);
         let ongoing = convergence.ongoing_rounds.unwrap_or(0.0);
@@ -190,7 +190,7 @@ impl Node {
         let bytes = self.shared.transport.message_bytes();
         let of_dht =
             |by_kind: &BTreeMap<&'static str, u64>| by_kind.get("dht").copied().unwrap_or(0);
-        let s = view.map(|v| v.stats).unwrap_or_default();
+        let s = view.map_or_default(|v| v.stats);
         let lookups = self.shared.dht_lookups.load(Ordering::Relaxed);
         let counters: [(&str, &str, u64); 16] = [
             ("messages_received_total", "DHT messages.", of_dht(&c.messages_in)),

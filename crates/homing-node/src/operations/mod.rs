@@ -117,7 +117,7 @@ fn status_of(shared: &Shared, peer: &PeerView, now: Now, idle: bool) -> PeerStat
         instance: record.map(|r| r.instance),
         sequence: record.map(|r| r.sequence.0),
         record_expires: record.map(|r| Stamp(r.expires)),
-        relays: record.map(|r| r.relays.clone()).unwrap_or_default(),
+        relays: record.map_or_default(|r| r.relays.clone()),
         software: peer.software.clone(),
         dht: false,
         presence: Some(presence),

@@ -41,7 +41,7 @@ impl Node {
         let (now, shared) = (self.now(), &self.shared);
         let (in_table, record) = self
             .query(move |agent| {
-                (agent.dht_view(now).map(ids).unwrap_or_default(), agent.own_record().cloned())
+                (agent.dht_view(now).map_or_default(ids), agent.own_record().cloned())
             })
             .await?;
         let status = |view: &PeerView| PeerStatus {

@@ -36,7 +36,7 @@ impl Node {
 
     /// Adds what other roles know about who may call each service.
     async fn add_access(&self, services: &mut [ServiceView]) {
-        let lent = self.list_shares().await.map(|it| it.lent).unwrap_or_default();
+        let lent = self.list_shares().await.map_or_default(|it| it.lent);
         // A damaged file closes every service, and is a health item.
         let required = self.shared.attester.file.requirements().unwrap_or_default();
         for service in services {

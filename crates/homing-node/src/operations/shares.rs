@@ -239,7 +239,7 @@ fn borrowed(agent: &Agent, now: Now, view: &PeerView) -> Vec<Share> {
     let Some((ours, grant)) = view.trust.ours.as_ref().zip(view.trust.theirs.as_ref()) else {
         return Vec::new();
     };
-    let listed = view.record.as_ref().map(|record| record.services.clone()).unwrap_or_default();
+    let listed = view.record.as_ref().map_or_default(|record| record.services.clone());
     let services = super::offered(grant).unwrap_or_else(|| listed.clone());
     // A handshake offers the names that it asks for, whether or not they exist.
     let exists = |it: &Service| {

@@ -239,7 +239,7 @@ impl Node {
 fn standing_of(agent: &Agent, now: Now, view: &PeerView) -> Standing {
     let limits = |statement: Option<&SignedStatement>| {
         let consent = statement.filter(|statement| statement.consents(now));
-        consent.map(|consent| ServiceLimits::list(consent.limits())).unwrap_or_default()
+        consent.map_or_default(|consent| ServiceLimits::list(consent.limits()))
     };
     Standing {
         fleet: standing(agent, now, view),

@@ -218,7 +218,7 @@ impl Node {
         }
         let testimony = content.ask_for_versions(me, name, keepers).await;
         let (names, key) = (content.ipns_names(name).await?, self.query(|it| it.key()).await?);
-        let epoch = |it: Option<&Certificate>| it.map(Certificate::epoch).unwrap_or_default();
+        let epoch = |it: Option<&Certificate>| it.map_or_default(Certificate::epoch);
         let mut entries: Vec<_> = testimony.entries.into_values().collect();
         entries.retain(|entry| {
             epoch(entry.certificate()) >= epoch(key.certificate.as_ref())

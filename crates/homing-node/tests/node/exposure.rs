@@ -1,6 +1,5 @@
 //! Tests exposed web servers with hyper: HTTP/2, trailers, streaming and pooling.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -26,7 +25,7 @@ use crate::node::common::{self, establish_trust, pair};
 /// Echoes the body and the caller's name, then sends trailers.
 async fn echo(
     request: Request<Incoming>,
-) -> Result<Response<impl hyper::body::Body<Data = Bytes, Error = hyper::Error>>, Infallible> {
+) -> Result<Response<impl hyper::body::Body<Data = Bytes, Error = hyper::Error>>, !> {
     let peer = request.headers().get("homing-peer-name").cloned();
     let te = request.headers().get("te").cloned();
     let trailers = async move {
@@ -82,7 +81,7 @@ async fn open(from: &Node, to: &Node, service: &str) -> Stream {
 /// Builds a body that streams frames from the channel.
 fn body(
     frames: mpsc::Receiver<Bytes>,
-) -> StreamBody<impl stream::Stream<Item = Result<Frame<Bytes>, Infallible>>> {
+) -> StreamBody<impl stream::Stream<Item = Result<Frame<Bytes>, !>>> {
     StreamBody::new(stream::unfold(frames, |mut frames| async move {
         frames.recv().await.map(|bytes| (Ok(Frame::data(bytes)), frames))
     }))

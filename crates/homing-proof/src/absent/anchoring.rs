@@ -1,6 +1,5 @@
 //! Stands in for anchoring in a build without the `anchors` feature. Proofs have no anchors.
 
-use std::convert::Infallible;
 use std::path::Path;
 
 use homing_audit::Reader;
@@ -33,11 +32,6 @@ pub fn defect(_: &Layers, _: &Settings) -> Option<ConfigError> {
 }
 
 /// Leaves the bundle unchanged, because this build has no anchoring.
-pub fn add_anchors(
-    _: &Path,
-    _: &mut Reader,
-    _: u64,
-    _: &mut ProofBundle,
-) -> Result<(), Infallible> {
+pub fn add_anchors(_: &Path, _: &mut Reader, _: u64, _: &mut ProofBundle) -> Result<(), !> {
     Ok(())
 }

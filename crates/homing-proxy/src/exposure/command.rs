@@ -9,7 +9,6 @@
 //! A command is known as MCP if its service is named `mcp`, or once it has answered the bridge. Nothing
 //! is stored about that, so it holds for services that any release exposed. `--tcp` turns detection off.
 
-use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -159,14 +158,14 @@ fn begins_session(seen: &[u8]) -> bool {
             .any(|it| it.is_greeting() && it.request_id().is_some())
 }
 
-async fn cut_when(restarting: impl Future<Output = ()>, context: &StreamContext) -> Infallible {
+async fn cut_when(restarting: impl Future<Output = ()>, context: &StreamContext) -> ! {
     restarting.await;
     context.cut(ApiError::new(Code::StreamBroken, "the service was restarted"));
     std::future::pending().await
 }
 
 /// Makes an MCP client connect again once its server knows it by another name or other tags.
-async fn cut_when_outdated(told: Caller<'_>, context: &StreamContext) -> Infallible {
+async fn cut_when_outdated(told: Caller<'_>, context: &StreamContext) -> ! {
     let labels = told.labels();
     // If the caller has lost the whole service, the core ends its streams with the cause.
     context.calls.until_caller(|caller| labels.are_outdated(Caller::of(caller))).await;

@@ -1,6 +1,5 @@
 //! Serves HTTP on a peer's stream, from a web server, a directory or an MCP server on stdio.
 
-use std::convert::Infallible;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -101,7 +100,7 @@ async fn connection(
         let activity = activity.clone();
         let tally = failures.begin();
         last.set(&request);
-        async move { Ok::<_, Infallible>(answer_counted(request, &context, &activity, tally).await) }
+        async move { Ok::<_, !>(answer_counted(request, &context, &activity, tally).await) }
     });
     if is_http2 {
         let mut server = downstream::http2();

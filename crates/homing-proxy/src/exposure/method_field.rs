@@ -181,7 +181,7 @@ impl Parts {
     fn new(kind: &str) -> Option<Self> {
         let lower = kind.to_ascii_lowercase();
         let rest = kind[lower.find("boundary")? + "boundary".len()..].strip_prefix('=')?;
-        let rest = rest.strip_prefix('"').unwrap_or(rest);
+        let rest = rest.trim_prefix('"');
         let is_usual = |c: char| c.is_ascii_alphanumeric() || "-_.=+".contains(c);
         let (boundary, after) = rest.split_at(rest.find(|c| !is_usual(c)).unwrap_or(rest.len()));
         let is_clear = lower.starts_with("multipart/")

@@ -83,7 +83,7 @@ fn backend(entry: &Entry, all: &[&Entry]) -> Backend {
 
 fn base(target: &Target) -> String {
     let Target::Url { url } = target else { return String::new() };
-    Url::parse(url).map(|url| url.path().trim_end_matches('/').to_owned()).unwrap_or_default()
+    Url::parse(url).map_or_default(|url| url.path().trim_end_matches('/').to_owned())
 }
 
 fn add(ports: &mut ExposedPorts, entry: &Entry) {

@@ -61,7 +61,7 @@ impl<'a> Caller<'a> {
     pub(super) fn labels(&self) -> Labels {
         Labels {
             name: self.summary.name.as_ref().map(ToString::to_string),
-            tags: self.membership.map(|it| it.tags.clone()).unwrap_or_default(),
+            tags: self.membership.map_or_default(|it| it.tags.clone()),
         }
     }
 }

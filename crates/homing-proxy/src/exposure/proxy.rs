@@ -146,7 +146,7 @@ impl Proxy {
     ) -> Result<Self, String> {
         let (place, tls_host, authority, base) = location;
         let Capacity { requests, connections } = capacity;
-        let keys = target.map(query::keys).unwrap_or_default();
+        let keys = target.map_or_default(query::keys);
         let query = target.and_then(FixedQuery::of);
         // An API with a key or a query is usually on the internet. Other targets stay direct.
         let is_external =

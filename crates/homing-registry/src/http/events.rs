@@ -11,7 +11,6 @@
 //! readers use no extra memory. `subscribers_max` limits the number of streams.
 
 use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -183,7 +182,7 @@ pub(super) async fn stream(
     let state = Stream { app, audience, at, newest, stopping, queue, _place: place };
     let stream = futures_util::stream::unfold(state, |mut state| async move {
         let event = state.next().await?;
-        Some((Ok::<_, Infallible>(event), state))
+        Some((Ok::<_, !>(event), state))
     });
     let keep_alive = KeepAlive::new().interval(KEEP_ALIVE).text("still here");
     // Without this, the client would see no data for 15 s.

@@ -137,7 +137,7 @@ pub(super) async fn search(app: &Reader, body: &SearchBody, fate: Hits) -> Outco
         if let Some(answer) = &answer {
             remove_searched(app, &view.peer, answer, &mut missing);
         }
-        let hits = answer.map(|answer| answer.hits).unwrap_or_default();
+        let hits = answer.map_or_default(|answer| answer.hits);
         for hit in hits.into_iter().take(HITS_MAX as usize) {
             let Some((record, card, hit)) = verify(app, now, hit, &query, &view.peer, body.enrich)
             else {
@@ -354,7 +354,7 @@ fn score(record: &Record, listing: &Listing, query: &Query, now: Now) -> Option<
         .filter(|w| !w.is_empty())
         .map(str::to_owned)
         .collect();
-    let name = record.name.as_ref().map(|n| n.as_str()).unwrap_or_default();
+    let name = record.name.as_ref().map_or_default(|n| n.as_str());
     let (mut matched, mut exact) = (Vec::new(), 0_u32);
     for word in &words {
         let in_tags = listing.tags.contains(word);

@@ -151,7 +151,7 @@ pub(super) fn candidate(entity: &Entity) -> Candidate {
     Candidate {
         node_id: id.to_string(),
         address: Address::of(&id).to_string(),
-        name: entity.record.name.as_ref().map(ToString::to_string).unwrap_or_default(),
+        name: entity.record.name.as_ref().map_or_default(ToString::to_string),
         registered: time(entity.registered),
     }
 }

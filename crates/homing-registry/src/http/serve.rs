@@ -93,7 +93,7 @@ fn tower_service(
 ) -> impl hyper::service::Service<
     Request<Incoming>,
     Response = axum::response::Response,
-    Error = std::convert::Infallible,
+    Error = !,
     Future = impl Send,
 > {
     let inner = TowerToHyperService::new(router);

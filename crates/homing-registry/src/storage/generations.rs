@@ -33,7 +33,7 @@ impl LatestKey {
 pub(super) async fn latest_key(db: &impl Database, id: &NodeId) -> Outcome<LatestKey> {
     let sql = format!("{KEY_ROWS} WHERE node_id = $1");
     let found: Vec<(NodeId, LatestKey)> = db.query(&sql, vec![Param::Bytes(id.0)]).await?;
-    Ok(found.first().map(|(_, key)| *key).unwrap_or_default())
+    Ok(found.first().map_or_default(|(_, key)| *key))
 }
 
 impl FromRow for (NodeId, LatestKey) {

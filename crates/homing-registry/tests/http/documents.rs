@@ -49,8 +49,8 @@ fn api_tool(name: &str) -> Option<PathBuf> {
 
 fn run(command: &mut Command, what: &str) -> String {
     let output = command.stdin(Stdio::null()).output().unwrap();
-    let text = String::from_utf8_lossy(&output.stdout).into_owned();
-    let errors = String::from_utf8_lossy(&output.stderr).into_owned();
+    let text = String::from_utf8_lossy_owned(output.stdout);
+    let errors = String::from_utf8_lossy_owned(output.stderr);
     assert!(output.status.success(), "{what} failed: {}\n{text}\n{errors}", output.status);
     text
 }
@@ -80,9 +80,7 @@ async fn a_fuzzer_that_reads_the_document_finds_nothing_undocumented() {
         command
             .args(["run", &url, "--checks", checks, "--seed", "20261121"])
             .args(["--phases", "examples,coverage,fuzzing", "--max-examples", "40"])
-            // One thread: CPython 3.11 counts the depth of `ast.parse` for all threads together and fails when two
-            // parse at once (python/cpython issue 106905).
-            .args(["--workers", "1", "--request-timeout", "20", "--no-color"])
+            .args(["--request-timeout", "20", "--no-color"])
             .args(["--exclude-path", "/v1/events", "--generation-database", "none"])
             .args(["--suppress-health-check", "all"])
             .env("SCHEMATHESIS_HOOKS", "fuzzer_hooks")

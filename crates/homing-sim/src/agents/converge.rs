@@ -122,7 +122,7 @@ impl Mesh {
         let run = self.active(a);
         let peer = self.id(b);
         let core = self.runs[run.0].core();
-        let peers = core.map(|core| core.peers(self.now_of(run))).unwrap_or_default();
+        let peers = core.map_or_default(|core| core.peers(self.now_of(run)));
         peers.iter().find(|p| p.node_id == peer).map_or(TrustState::None, |p| p.trust.state)
     }
 

@@ -226,7 +226,7 @@ impl EventLog {
             }
             let text = text.map_err(|_| at("not UTF-8: save the log as UTF-8".to_owned()))?;
             // Strip the byte-order mark.
-            let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
+            let text = text.trim_prefix('\u{feff}');
             reader.take(text).map_err(at)?;
         }
         if reader.log.changes.is_empty() {

@@ -49,8 +49,8 @@ pub struct Job {
 
 impl Job {
     fn file(&self) -> String {
-        let turnover = self.turnover.map(|t| format!("-{t}")).unwrap_or_default();
-        let agents = self.agents.map(|n| format!("-{n}")).unwrap_or_default();
+        let turnover = self.turnover.map_or_default(|t| format!("-{t}"));
+        let agents = self.agents.map_or_default(|n| format!("-{n}"));
         format!("{}{agents}{turnover}-{}.json", self.strategy, self.seed)
     }
 }

@@ -195,7 +195,7 @@ pub fn cells(row: &Row) -> Vec<String> {
     let network = |text: String| if row.strategy.is_reference() { dash() } else { text };
     let found = |text: String| if row.lookups > row.failed { network(text) } else { dash() };
     let success = row.success.map_or_else(dash, |success| {
-        let band = success.band.map(|band| format!(" ± {:.3}", 100.0 * band)).unwrap_or_default();
+        let band = success.band.map_or_default(|band| format!(" ± {:.3}", 100.0 * band));
         format!("{:.3} %{band}", 100.0 * success.mean)
     });
     let diverged =

@@ -2,7 +2,6 @@
 //!
 //! If no stream opens, the command can thus take over a socket from which nothing has been read.
 
-use std::convert::Infallible;
 use std::io;
 
 use homing_retry::{FIRST_BYTES_MAX, FirstBytes};
@@ -27,11 +26,7 @@ impl Preview {
     }
 
     /// Copies the input as it arrives, until this is cancelled. It may be sent once it `is_plain`.
-    pub(super) async fn follow(
-        &mut self,
-        local: &Local,
-        is_plain: impl Fn(&[u8]) -> bool,
-    ) -> Infallible {
+    pub(super) async fn follow(&mut self, local: &Local, is_plain: impl Fn(&[u8]) -> bool) -> ! {
         self.error = self.copy_all(local, is_plain).await.err();
         std::future::pending().await
     }

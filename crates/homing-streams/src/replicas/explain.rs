@@ -24,7 +24,7 @@ pub(super) fn shortage(tag: &TagRef, service: Option<&Service>, chooser: &Choose
     let found = found.iter().filter(|(count, _)| *count > 0);
     let found: Vec<_> = found.map(|(count, state)| format!("{count} {state}")).collect();
     let code = if count(TargetDown) > 0 { Code::TargetDown } else { Code::PeerOffline };
-    let to = service.map(|service| format!(" to {service}")).unwrap_or_default();
+    let to = service.map_or_default(|service| format!(" to {service}"));
     ApiError::new(code, format!("no member with {tag} can take a call{to}"))
         .why(format!("found {}", found.join(", ")))
         .hint(see_services())

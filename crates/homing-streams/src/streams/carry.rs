@@ -4,7 +4,6 @@
 //! with input left over is an error, reported after the other direction has been delivered. So is
 //! a program that fails: see `failure`. Anything else resets both directions at once.
 
-use std::convert::Infallible;
 use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
@@ -374,7 +373,7 @@ impl Transfer<'_> {
     }
 
     /// Logs what the stream waits for, once each time that it falls silent.
-    async fn log_silences(&self) -> Infallible {
+    async fn log_silences(&self) -> ! {
         let mut logged = None;
         loop {
             self.entry.idle_for(SILENCE).await;

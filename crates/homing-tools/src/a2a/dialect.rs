@@ -165,7 +165,7 @@ impl Interface {
     /// Builds an HTTP+JSON path, with the tenant as its first segment (§11.3).
     fn route(&self, route: &str) -> String {
         let tenant = self.tenant.as_ref().map(|t| format!("/{}", percent_encode(t)));
-        let query = self.target.query().map(|query| format!("?{query}")).unwrap_or_default();
+        let query = self.target.query().map_or_default(|query| format!("?{query}"));
         let base = self.target.path().trim_end_matches('/');
         format!("{base}{}{route}{query}", tenant.unwrap_or_default())
     }
@@ -186,7 +186,7 @@ impl Interface {
         if body.is_some() {
             request = request.header(CONTENT_TYPE, "application/json");
         }
-        let body = body.map(|b| b.to_string()).unwrap_or_default();
+        let body = body.map_or_default(|b| b.to_string());
         request.body(Full::new(body.into())).expect("the path was validated")
     }
 }

@@ -138,7 +138,7 @@ impl Reply {
     /// Returns the task state, such as `input_required`; messages and artifacts have none.
     pub fn state(&self) -> Option<String> {
         let state = self.body["status"]["state"].as_str()?;
-        let state = state.strip_prefix("TASK_STATE_").unwrap_or(state);
+        let state = state.trim_prefix("TASK_STATE_");
         Some(state.to_ascii_lowercase().replace('-', "_"))
     }
 

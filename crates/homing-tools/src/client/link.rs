@@ -112,7 +112,7 @@ impl Link {
     /// Says how to find the rule. Without the tool, `explain` would judge only the service.
     pub(super) fn denial_hint(&self, tool: Option<&str>) -> String {
         let explain = self.explain();
-        let flag = tool.map(|tool| format!(" --tool {}", shell_quote(tool))).unwrap_or_default();
+        let flag = tool.map_or_default(|tool| format!(" --tool {}", shell_quote(tool)));
         // If the whole server is denied, asking it for its tools would fail too.
         format!("see what you may use: {HOMING} mcp tools; for the rule: {explain}{flag}")
     }

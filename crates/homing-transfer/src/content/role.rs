@@ -179,7 +179,7 @@ impl Content {
                 Some(label) => book.get(label),
                 None => book.entries(Group::Needing(wanted.cid)).last(),
             };
-            entry.map(|it| it.versions.clone()).unwrap_or_default()
+            entry.map_or_default(|it| it.versions.clone())
         })
     }
 

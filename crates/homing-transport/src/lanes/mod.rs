@@ -205,7 +205,7 @@ impl Candidate {
         } else {
             offered.retain(|address| !addresses::is_local(address.ip()));
         }
-        let doors = shared.doors.pair().map(|pair| pair.main.bound_sockets()).unwrap_or_default();
+        let doors = shared.doors.pair().map_or_default(|pair| pair.main.bound_sockets());
         let way = |to: SocketAddr| {
             Some((doors.iter().find(|door| door.is_ipv4() == to.is_ipv4())?.ip(), to))
         };
@@ -231,7 +231,7 @@ impl Candidate {
             lanes.opened.fetch_add(1, Ordering::Relaxed);
             Some(socket)
         };
-        let rtt = path::view(&self.connection, shared).map(|view| view.rtt).unwrap_or_default();
+        let rtt = path::view(&self.connection, shared).map_or_default(|view| view.rtt);
         let mut ticks = 0;
         let judge = |arrivals| {
             ticks += 1;

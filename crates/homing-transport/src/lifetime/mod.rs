@@ -49,7 +49,7 @@ pub(crate) fn drain_superseded(shared: &Arc<Shared>, tasks: &Tasks, old: LinkHan
     if shared.admission.holds(endpoint) {
         shared.streams.draining().insert(endpoint);
     }
-    let rtt = path::view(&old.connection, shared).map(|view| view.rtt).unwrap_or_default();
+    let rtt = path::view(&old.connection, shared).map_or_default(|view| view.rtt);
     let grace = limits::SUPERSEDED_GRACE.max(4 * rtt);
     let shared = shared.clone();
     tasks.spawn(async move {

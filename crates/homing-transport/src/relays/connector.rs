@@ -3,7 +3,6 @@
 //! Both doors try at once the first time. After that one of them tries for both, so that an outage
 //! costs the same with one door or two.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -241,7 +240,7 @@ impl<'a> Connector<'a> {
     }
 
     /// Lets another relay take over while the attempts go on.
-    async fn go_down_if_slow(&self) -> Infallible {
+    async fn go_down_if_slow(&self) -> ! {
         let Connection { uplink, server, .. } = self.task;
         let after = if self.is_first || self.may_be_busy() { UPLINK_SLOW } else { PROBE_TIMEOUT };
         sleep(after + uplink.rtt().unwrap_or_default().min(PROBE_TIMEOUT) * 5).await;

@@ -152,7 +152,7 @@ async fn history(session: &Session, of: Option<&str>, subject: &str) -> Outcome 
         } else {
             "peer and reference names need a running daemon; node IDs and IPNS names always work"
         };
-        let of = of.map(|agent| format!(" --of {agent}")).unwrap_or_default();
+        let of = of.map_or_default(|agent| format!(" --of {agent}"));
         return Err(ApiError::new(Code::NotFound, format!("no entries found for {subject}"))
             .why(selection.problems.first().map_or(why, String::as_str))
             .hint(format!("see every subject in full: {HOMING} audit log{of} --json")));

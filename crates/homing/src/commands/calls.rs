@@ -249,7 +249,7 @@ fn action(call: &Call) -> String {
 }
 
 fn result(call: &Call) -> String {
-    let status = call.status.map(|status| format!(" {status}")).unwrap_or_default();
+    let status = call.status.map_or_default(|status| format!(" {status}"));
     format!("{}{status}", call.outcome.label())
 }
 

@@ -121,7 +121,7 @@ pub(super) fn warn_about_saved_flags(session: &Session) -> Result<(), ApiError> 
 /// Warns about a peer whose host name does not resolve. It may be misspelt, or not exist yet.
 pub(super) async fn warn_about_host_names(session: &Session) {
     let settings = layers(session).ok().and_then(|layers| Settings::parse(&layers).ok());
-    for peer in settings.map(|settings| settings.peers).unwrap_or_default() {
+    for peer in settings.map_or_default(|settings| settings.peers) {
         if let homing_core::io::PeerHint::Named { host, port, .. } = peer
             && let Err(error) = homing_http::dial::look_up(&host).await
         {

@@ -110,7 +110,7 @@ async fn warn_of_last_copies(session: &Session, cids: &[ContentId]) -> Result<bo
     let mut stored = client.content().await?.items;
     stored.retain(|item| item.whole && cids.contains(&item.cid));
     // A full disk can keep the list from being made, and must not stop the removal.
-    let references = client.references().await.map(|list| list.references).unwrap_or_default();
+    let references = client.references().await.map_or_default(|list| list.references);
     let warning = |reference: &Reference| {
         let cid = content_in(reference.value.as_deref()?)?;
         let is_safe = reference.state == ReferenceState::Expired

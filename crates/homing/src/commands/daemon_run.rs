@@ -127,7 +127,7 @@ fn settings(session: &Session, args: &RunArgs) -> Result<Flags, ApiError> {
     }
     if args.save && !args.start.peer.is_empty() {
         let known = config::layers(session)?.settings().into_iter().find(|s| s.key == "peers");
-        let known = known.and_then(|s| s.value).map(|v| v.to_string()).unwrap_or_default();
+        let known = known.and_then(|s| s.value).map_or_default(|v| v.to_string());
         let new = args.start.peer.iter().map(String::as_str);
         let old = known.split(',').filter(|old| !args.start.peer.iter().any(|new| new == old));
         settings.push(("peers", new.chain(old).collect::<Vec<_>>().join(",")));
@@ -167,7 +167,7 @@ fn left_behind(session: &Session) -> Option<String> {
 
 async fn report_ready(client: Client, fleet: Option<FleetId>) {
     if let Ok(Info { address, name, pid, .. }) = client.info().await {
-        let name = name.map(|n| format!("{n} ")).unwrap_or_default();
+        let name = name.map_or_default(|n| format!("{n} "));
         output::inform(&format!("ready: {name}{address} (pid {pid})"));
     }
     if let Some(fleet) = fleet {

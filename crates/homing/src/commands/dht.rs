@@ -95,7 +95,7 @@ fn lookup_text(found: &DhtLookup) -> String {
     for value in &found.values {
         let left = if value.withdrawn { "withdrawn".into() } else { words::left(value.expires) };
         let (peer, signed) = (&value.peer, words::ago(value.issued));
-        let name = peer.name.as_ref().map(|n| format!("{n} ")).unwrap_or_default();
+        let name = peer.name.as_ref().map_or_default(|n| format!("{n} "));
         let record = format!("sequence {}, signed {signed}, {left}", value.sequence);
         let pairs = [("node ID", peer.node_id.to_string()), ("record", record)];
         text += &format!("{name}{}\n{}", peer.address, fields_in(PRICE_WIDTH, &pairs));

@@ -71,7 +71,7 @@ fn text(doctor: &Doctor) -> String {
 
 /// Converts an error to a failed check.
 fn failed(name: &str, error: &ApiError) -> Check {
-    let why = error.why.as_ref().map(|w| format!(" ({w})")).unwrap_or_default();
+    let why = error.why.as_ref().map_or_default(|w| format!(" ({w})"));
     let check = Check::new(name, Verdict::Fail, format!("{}{why} [{}]", error.message, error.code));
     match &error.hint {
         Some(hint) => check.hint(hint),

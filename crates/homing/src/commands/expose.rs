@@ -305,7 +305,7 @@ fn table(rows: &[Row<'_>], attestation: &AttestationStatus) -> String {
         .optional(&["SINCE", "LISTED", "STREAMS"])
         .notes(|s| s.service.error.as_ref().map(fault))
         .notes(|s| attestation.requirement_of(&s.service.name).map(|r| format!("requires {r}")))
-        .notes(|s| s.header_file.map(header_file::notes).unwrap_or_default())
+        .notes(|s| s.header_file.map_or_default(header_file::notes))
         .notes(|s| s.service.options.notes())
         .notes(|s| share::borrowers(&s.service))
         .notes(|s| (!s.service.kept).then_some("temporary: exposed with --foreground"))

@@ -109,7 +109,7 @@ impl ExposingArgs {
 /// Says that a service which is exposed again after a move may still be closed.
 async fn warn_of_lost_restrictions(session: &Session) {
     let Ok(client) = session.client() else { return };
-    let health = client.info().await.map(|info| info.health).unwrap_or_default();
+    let health = client.info().await.map_or_default(|info| info.health);
     if let Some(item) = health.iter().find(|item| item.code == "restrictions_lost") {
         session.out.advise(&format!("warning: {}: {}", item.title, item.text));
     }

@@ -119,7 +119,7 @@ fn text(fetched: &Fetched) -> String {
     } else {
         format!("{} bytes from {}", fetched.fetched_bytes, from.join(", "))
     };
-    let files = fetched.files.map(|files| words::count(files, "file") + ", ").unwrap_or_default();
+    let files = fetched.files.map_or_default(|files| words::count(files, "file") + ", ");
     format!("{}  {files}{} bytes, ✓ verified, {origin}\n", fetched.path, fetched.size_bytes)
 }
 

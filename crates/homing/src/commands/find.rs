@@ -82,7 +82,7 @@ fn text(found: &Found) -> String {
         })
         .render_or("no matching agents found\n");
     for asked in found.asked.iter().filter(|asked| asked.state != "answered") {
-        let why = asked.why.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
+        let why = asked.why.as_ref().map_or_default(|why| format!(": {why}"));
         text.push_str(&format!("{} did not answer ({}{why})\n", asked.peer, asked.state));
     }
     text

@@ -65,10 +65,7 @@ pub(crate) async fn run(session: &Session, args: &ForwardArgs) -> Outcome {
     }
 }
 
-async fn forward(
-    session: &Session,
-    args: &ForwardArgs,
-) -> Result<std::convert::Infallible, ApiError> {
+async fn forward(session: &Session, args: &ForwardArgs) -> Result<!, ApiError> {
     let client = session.client()?.clone();
     super::warn_if_unknown(session, &args.to.peer).await;
     let connect_timeout = session.timeout.unwrap_or(CONNECT_TIMEOUT);
@@ -79,7 +76,7 @@ async fn forward(
                 .hint("omit --resume; UDP programs handle packet loss themselves"));
         }
         let socket = host.bind_udp().await?;
-        let at = socket.local_addr().map(|a| format!("udp:{a}")).unwrap_or_default();
+        let at = socket.local_addr().map_or_default(|a| format!("udp:{a}"));
         announce(session.out, &at, &args.to);
         let dialler = Dialer { preamble: Some(packets::PREAMBLE), ..dialler };
         packets::forward(socket, dialler, connect_timeout).await

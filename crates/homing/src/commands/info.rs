@@ -176,8 +176,7 @@ pub(crate) fn reachable(info: &Info) -> String {
     }
     let mut ways: Vec<_> = udp(&info.direct, info.network).into_iter().collect();
     for link in info.relays.iter().filter(|l| l.connected) {
-        let latency =
-            link.latency_ms.map(|ms| format!(" {}", words::millis(ms))).unwrap_or_default();
+        let latency = link.latency_ms.map_or_default(|ms| format!(" {}", words::millis(ms)));
         ways.push(format!("relay {}{latency}", link.label));
     }
     match (info.online, ways.is_empty()) {

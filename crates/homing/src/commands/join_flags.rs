@@ -353,7 +353,7 @@ fn confirmation(session: &Session, fleet: &Fleet) -> String {
     if fleet.state == "joining" {
         return format!("not yet a member of fleet {}\n", fleet.name);
     }
-    let own = fleet.membership.as_ref().map(describe).unwrap_or_default();
+    let own = fleet.membership.as_ref().map_or_default(describe);
     if is_unanswered(fleet) {
         return format!("waiting for fleet {} to answer: {own}\n", fleet.name);
     }

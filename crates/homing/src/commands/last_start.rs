@@ -177,13 +177,13 @@ pub(super) async fn running_config(session: &Session) -> Result<ConfigView, ApiE
 }
 
 fn text(setting: &Setting) -> String {
-    setting.value.as_ref().map(ToString::to_string).unwrap_or_default()
+    setting.value.as_ref().map_or_default(ToString::to_string)
 }
 
 /// Puts the settings of the last start on top of `layers`, if this process is to return to them.
 pub(super) fn apply_rollback(home: &Home, layers: &mut Layers) -> Result<(), ApiError> {
     let last = std::env::var_os(ROLLBACK).and_then(|_| LastStart::read(home));
-    for (key, value) in last.map(|last| last.differences(layers)).unwrap_or_default() {
+    for (key, value) in last.map_or_default(|last| last.differences(layers)) {
         layers.flag(key, &value).map_err(api_error)?;
     }
     Ok(())

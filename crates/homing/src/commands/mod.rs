@@ -179,7 +179,7 @@ pub(crate) async fn warn_if_unknown(session: &Session, peer: &str) {
     let Err(error) = client.peer_status(Some(peer)).await else { return };
     if error.code == Code::NotFound && !is_this_agent(client, peer).await.unwrap_or(false) {
         let hint = as_service(client, peer).await.or(error.hint);
-        let hint = hint.map(|hint| format!("; {hint}")).unwrap_or_default();
+        let hint = hint.map_or_default(|hint| format!("; {hint}"));
         output::inform(&format!("warning: {peer} is not known here{hint}"));
     }
 }

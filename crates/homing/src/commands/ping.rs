@@ -225,7 +225,7 @@ fn summary(report: &Report) -> String {
         Some(ms) => format!(" · direct after {:.1} s", ms / 1_000.0),
         None => {
             let why = report.path.as_ref().and_then(|path| path.reason_text.as_deref());
-            format!(" · not direct{}", why.map(|w| format!(": {w}")).unwrap_or_default())
+            format!(" · not direct{}", why.map_or_default(|w| format!(": {w}")))
         }
     };
     format!(

@@ -55,7 +55,7 @@ fn start_ticks(pid: u32) -> io::Result<Option<String>> {
     let stat = match fs::read(file(pid, "stat")) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         Err(error) if error.raw_os_error() == Some(Errno::ESRCH as i32) => return Ok(None),
-        stat => String::from_utf8_lossy(&stat?).into_owned(),
+        stat => String::from_utf8_lossy_owned(stat?),
     };
     // proc_pid_stat(5): the name, in brackets, is field 2, the state 3 and the start time 22.
     let mut fields = stat.rsplit(')').next().unwrap_or_default().split_ascii_whitespace();

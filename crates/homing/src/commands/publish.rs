@@ -80,7 +80,7 @@ pub(crate) async fn run(session: &Session, args: PublishArgs) -> Outcome {
     let mut request = PublishContent::default();
     request.name = args.name;
     request.path = file.as_ref().map(|it| it.path.clone());
-    request.exclude = file.as_ref().map(|it| it.exclude.clone()).unwrap_or_default();
+    request.exclude = file.as_ref().map_or_default(|it| it.exclude.clone());
     request.value = args.value;
     request.lifetime_s = args.lifetime.map(|it| it.as_secs());
     request.ttl_s = args.ttl.map(|it| it.as_secs());

@@ -111,7 +111,7 @@ fn show(session: &Session, message: &InboxMessage) {
         (_, _, Some(file)) => indented(&format!("{} ({} bytes)", file.path, file.size_bytes)),
         _ => String::new(),
     };
-    let topic = message.topic.as_ref().map(|topic| format!(" {topic}")).unwrap_or_default();
+    let topic = message.topic.as_ref().map_or_default(|topic| format!(" {topic}"));
     let from = message.from.label();
     output::print(&format!("{}  {from}{topic}  {body}\n", message.received));
 }

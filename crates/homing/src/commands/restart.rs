@@ -137,7 +137,7 @@ impl Backup {
 }
 
 fn with_outcome(error: ApiError, outcome: &str) -> ApiError {
-    let before = error.why.as_ref().map(|why| format!("{why}; ")).unwrap_or_default();
+    let before = error.why.as_ref().map_or_default(|why| format!("{why}; "));
     error.why(format!("{before}{outcome}"))
 }
 

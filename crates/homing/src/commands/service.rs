@@ -148,7 +148,7 @@ impl Report {
         let Some(file) = &self.file else {
             return format!("no service is installed for {}\n", self.home);
         };
-        let pid = self.pid.map(|pid| format!(" (pid {pid})")).unwrap_or_default();
+        let pid = self.pid.map_or_default(|pid| format!(" (pid {pid})"));
         let mut rows = vec![
             ("unit", self.unit.clone()),
             ("file", file.display().to_string()),

@@ -321,11 +321,10 @@ async fn report(
         true => format!("{} daemon running (pid {})\n", session.out.good("✓"), info.pid),
         false => format!("unchanged: daemon running (pid {})\n", info.pid),
     };
-    let joined =
-        fleet.as_ref().map(|fleet| join_flags::summary(session, fleet)).unwrap_or_default();
+    let joined = fleet.as_ref().map_or_default(|fleet| join_flags::summary(session, fleet));
     // The daemon runs even if it does not give this list.
     let services = session.client()?.list_services().await;
-    let services = services.map(|all| all.services).unwrap_or_default();
+    let services = services.map_or_default(|all| all.services);
     let offered = services.iter().filter_map(|it| match &it.error {
         Some(error) => (error.code == Code::TargetDown).then(|| format!("{} (down)", it.name)),
         None => Some(it.name.to_string()),
@@ -479,7 +478,7 @@ fn differing(wanted: &[Setting], running: &ConfigView) -> Vec<String> {
     let differs = |(name, text): &Setting| {
         let wanted = Key::find(name).and_then(|key| key.parse(text)).map(|v| v.to_string());
         let now = running.values.iter().find(|v| v.key == *name);
-        let now = now.map(|v| config::plain(&v.value)).unwrap_or_default();
+        let now = now.map_or_default(|v| config::plain(&v.value));
         if wanted.as_deref() == Some(&now) {
             return None;
         }

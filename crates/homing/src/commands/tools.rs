@@ -81,7 +81,7 @@ pub(crate) async fn events(session: &Session, args: &EventsArgs) -> Outcome {
             output::Format::Name => output::print(&format!("{}\n", event.kind)),
             output::Format::Auto | output::Format::Table => {
                 let at = event.at.to_string();
-                let who = event.peer.map(|p| format!(" {}", p.label())).unwrap_or_default();
+                let who = event.peer.map_or_default(|p| format!(" {}", p.label()));
                 output::show(&format!("{at}  {:<18}{who}  {}\n", event.kind, event.message));
             }
         }
@@ -297,7 +297,7 @@ fn command_rows(command: &clap::Command, path: &str) -> Vec<(String, String)> {
     let mut rows = Vec::new();
     for sub in command.get_subcommands().filter(|c| !c.is_hide_set()) {
         let path = format!("{path} {}", sub.get_name());
-        let about = sub.get_about().map(ToString::to_string).unwrap_or_default();
+        let about = sub.get_about().map_or_default(ToString::to_string);
         rows.push((path.clone(), about));
         rows.extend(command_rows(sub, &path));
     }

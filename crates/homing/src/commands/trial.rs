@@ -62,7 +62,7 @@ pub(super) fn fault(trial: &ServiceTrial) -> Option<&ApiError> {
 
 /// Returns the line with the tools, if they are known.
 pub(super) fn text(trial: Option<&ServiceTrial>) -> String {
-    trial.and_then(tools).map(|tools| format!("  tools:      {tools}\n")).unwrap_or_default()
+    trial.and_then(tools).map_or_default(|tools| format!("  tools:      {tools}\n"))
 }
 
 fn tools(trial: &ServiceTrial) -> Option<String> {
@@ -82,7 +82,7 @@ pub(super) fn warn(session: &Session, trial: &ServiceTrial) {
              once it is fixed: {HOMING} expose restart {name}"
         )
     } else {
-        let hint = error.hint.as_ref().map(|hint| format!("\n  try: {hint}")).unwrap_or_default();
+        let hint = error.hint.as_ref().map_or_default(|hint| format!("\n  try: {hint}"));
         format!("note: {name} is saved, but {cause}{output}{hint}")
     });
 }
@@ -105,7 +105,7 @@ pub(super) async fn restart(session: &Session, name: &Service) -> Outcome {
         None => service.and_then(|service| service.error),
     };
     if let Some(mut error) = error {
-        let why = error.message_with_cause() + &trial.as_ref().map(output).unwrap_or_default();
+        let why = error.message_with_cause() + &trial.as_ref().map_or_default(output);
         error.message = format!("{name} is down");
         return Err(error.why(why));
     }

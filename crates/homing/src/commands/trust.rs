@@ -515,7 +515,7 @@ async fn show(session: &Session, peer: &str) -> Outcome {
     let verdict = attestation.verdict_on(shown.entry.peer.node_id);
     let all = WithAttestation { output: &shown, attestation: verdict };
     session.finish(&all, names, || {
-        entry_text(&shown.entry) + &verdict.map(view::conditions).unwrap_or_default()
+        entry_text(&shown.entry) + &verdict.map_or_default(view::conditions)
     })
 }
 
@@ -547,8 +547,8 @@ fn entry_text(entry: &TrustEntry) -> String {
 
 fn statement(facts: &Option<StatementFacts>, effect: Option<GrantEffect>) -> String {
     let Some(facts) = facts else { return "nothing".into() };
-    let until = facts.expires.map(|e| format!(", {}", words::left(e))).unwrap_or_default();
-    let reason = facts.reason.as_ref().map(|r| format!(", \"{r}\"")).unwrap_or_default();
+    let until = facts.expires.map_or_default(|e| format!(", {}", words::left(e)));
+    let reason = facts.reason.as_ref().map_or_default(|r| format!(", \"{r}\""));
     if effect == Some(GrantEffect::Reset) {
         return format!(
             "{}, {}",
@@ -556,7 +556,7 @@ fn statement(facts: &Option<StatementFacts>, effect: Option<GrantEffect>) -> Str
             words::ago(facts.issued)
         );
     }
-    let effect = effect.map(|e| format!(" {}", words::grant_effect(e))).unwrap_or_default();
+    let effect = effect.map_or_default(|e| format!(" {}", words::grant_effect(e)));
     let services = words::scope(facts.services.as_deref()) + &effect;
     format!("{} for {services}, {}{until}{reason}", facts.kind, words::ago(facts.issued))
 }

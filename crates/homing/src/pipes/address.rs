@@ -70,7 +70,7 @@ impl FromStr for Host {
 }
 
 fn unbracketed(host: &str) -> Result<&str, String> {
-    let inner = host.strip_prefix('[').and_then(|h| h.strip_suffix(']'));
+    let inner = host.strip_circumfix('[', ']');
     match inner {
         Some(inner) => Ok(inner),
         None if host.is_empty() => Err("a host is missing before the colon".into()),

@@ -35,7 +35,7 @@ fn network_sockets(pid: u64) -> usize {
     let mut own = BTreeSet::new();
     for entry in std::fs::read_dir(format!("/proc/{pid}/fd")).unwrap().flatten() {
         let target = std::fs::read_link(entry.path()).unwrap_or_default();
-        let inode = target.to_str().and_then(|t| t.strip_prefix("socket:[")?.strip_suffix(']'));
+        let inode = target.to_str().and_then(|t| t.strip_circumfix("socket:[", ']'));
         own.extend(inode.map(str::to_owned));
     }
     let of_table = |table: &str| {

@@ -71,7 +71,7 @@ impl Line {
                 _ => text.push(byte[0]),
             }
         }
-        String::from_utf8_lossy(&text).into_owned()
+        String::from_utf8_lossy_owned(text)
     }
 
     /// Closes stdin and returns the remaining output and the exit code.
@@ -80,7 +80,7 @@ impl Line {
         let mut rest = Vec::new();
         self.from.read_to_end(&mut rest).unwrap();
         let code = self.child.wait().unwrap().code().unwrap();
-        (String::from_utf8_lossy(&rest).into_owned(), code)
+        (String::from_utf8_lossy_owned(rest), code)
     }
 }
 

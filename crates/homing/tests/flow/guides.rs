@@ -200,7 +200,7 @@ impl Step {
 fn steps(page: &str) -> Vec<Step> {
     let (mut steps, mut lines, mut comment) = (Vec::new(), page.lines(), "");
     while let Some(line) = lines.next() {
-        if let Some(text) = line.strip_prefix("<!-- ").and_then(|rest| rest.strip_suffix(" -->")) {
+        if let Some(text) = line.strip_circumfix("<!-- ", " -->") {
             comment = text;
             if let Some((host, command)) = prompt(text) {
                 push(&mut steps, host, command.to_owned());
@@ -343,7 +343,7 @@ impl Hosts {
                 self.slow_state = self.state();
             }
             let status = self.running.last_mut().unwrap().try_wait().unwrap();
-            let said = String::from_utf8_lossy(&fs::read(&log).unwrap()).into_owned();
+            let said = String::from_utf8_lossy_owned(fs::read(&log).unwrap());
             let is_ready = step.ready_text().is_some_and(|text| said.contains(text))
                 && step.is_shown_by(&said, hosts);
             if status.is_some() || is_ready { Ok((status, said)) } else { Err(said) }
@@ -388,7 +388,7 @@ impl Hosts {
         });
         let statuses = self.homes().map(|home| {
             let status = homing_at(&home, &["status", "--timeout", "10s"]).output().unwrap();
-            String::from_utf8_lossy(&[status.stdout, status.stderr].concat()).into_owned()
+            String::from_utf8_lossy_owned([status.stdout, status.stderr].concat())
         });
         let line = |text: String| text.split_whitespace().collect::<Vec<_>>().join(" ");
         let texts = waits.chain(processes).chain(statuses);

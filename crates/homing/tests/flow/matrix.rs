@@ -27,7 +27,7 @@ fn the_reference_server_gives_the_same_through_the_entry_as_directly() {
 }
 
 fn run_with_servers(script: &str) {
-    let tools = std::env::var_os("HOMING_SERVER_TOOLS").map(PathBuf::from).unwrap_or_default();
+    let tools = std::env::var_os("HOMING_SERVER_TOOLS").map_or_default(PathBuf::from);
     if !["bin/mcp-server-git", "node_modules/.bin/tavily-mcp"]
         .iter()
         .all(|it| tools.join(it).is_file())

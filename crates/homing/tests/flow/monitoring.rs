@@ -47,7 +47,7 @@ fn prometheus_scrapes_daemons_answers_the_dashboard_and_alerts_on_denied_calls()
     let everything = read("alerts.yml") + &dashboard;
     let words = everything.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
     for name in words.filter(|word| word.starts_with("homing_") || word.starts_with("process_")) {
-        let family = name.strip_suffix("_bucket").unwrap_or(name);
+        let family = name.trim_suffix("_bucket");
         assert!(metrics.contains(&format!("\n# TYPE {family} ")), "{name} does not exist");
     }
     let dashboard: Value = serde_json::from_str(&dashboard).unwrap();

@@ -16,7 +16,7 @@ fn the_version_names_the_commit_and_its_date() {
     git.arg(concat!("--git-dir=", env!("CARGO_MANIFEST_DIR"), "/../../.git")).env("TZ", "UTC");
     git.args(["log", "-1", "--no-show-signature", "--abbrev=8", "--date=format-local:%F"]);
     // If git or the checkout is missing, the version names no commit.
-    let commit = git.arg("--format= (%h %cd)").output().map(|done| done.stdout).unwrap_or_default();
+    let commit = git.arg("--format= (%h %cd)").output().map_or_default(|done| done.stdout);
     let commit = String::from_utf8(commit).unwrap();
     let home = Home::of(env!("CARGO_BIN_EXE_homing").as_ref());
     assert_eq!(home.run(&["--version"]).stdout, format!("homing {VERSION}{}\n", commit.trim_end()));

@@ -250,7 +250,7 @@ impl Pings {
     pub(crate) fn gap_began(&self, moment: Instant) -> Duration {
         let pairs = self.answers.windows(2).filter(|pair| pair[1] > moment);
         let longest = pairs.max_by_key(|pair| pair[1] - pair[0]);
-        longest.map(|pair| pair[0].saturating_duration_since(moment)).unwrap_or_default()
+        longest.map_or_default(|pair| pair[0].saturating_duration_since(moment))
     }
 
     /// Returns the number of unanswered pings so far.

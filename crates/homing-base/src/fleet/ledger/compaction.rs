@@ -164,7 +164,7 @@ impl Ledger {
             }
             Body::Closure(closure) => {
                 let latest = self.invitation(&closure.invitation).and_then(Notice::invitation);
-                let expires = latest.map(|latest| latest.expires).unwrap_or_default();
+                let expires = latest.map_or_default(|latest| latest.expires);
                 closure.expires.max(expires) <= self.compacted || is_folded(&closure.invitation)
             }
             Body::Retention { .. } => notice.issued() < self.horizon,

@@ -82,7 +82,7 @@ impl Ledger {
     #[must_use]
     pub fn expiry(&self, membership: &Membership) -> Wall {
         let latest = self.latest_invitation(membership).and_then(Notice::invitation);
-        latest.map(|latest| latest.expires).unwrap_or_default().max(membership.invitation().expires)
+        latest.map_or_default(|latest| latest.expires).max(membership.invitation().expires)
     }
 
     /// Returns when an identity was last removed, unless it has been readmitted since.

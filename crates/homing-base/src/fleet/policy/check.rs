@@ -11,7 +11,7 @@ use crate::{Name, Service};
 
 /// The reason why a policy cannot be signed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{}{problem}", .part.as_ref().map(|part| format!("{part}: ")).unwrap_or_default())]
+#[error("{}{problem}", .part.as_ref().map_or_default(|part| format!("{part}: ")))]
 #[non_exhaustive]
 pub struct PolicyFault {
     /// The part at fault, or `None` for the whole policy.

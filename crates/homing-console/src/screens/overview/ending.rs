@@ -36,7 +36,7 @@ pub(super) async fn load(visit: &Visit, directory: &Directory) -> Vec<Ending> {
     }
     // The list fails while it is empty and the keepers cannot be asked.
     let list = visit.fetch::<ReferenceList>(op::REFERENCES).await;
-    for reference in list.map(|it| it.references).unwrap_or_default() {
+    for reference in list.map_or_default(|it| it.references) {
         if matches!(reference.state, ReferenceState::Expiring | ReferenceState::Expired) {
             let at = Stamp(Stamp::now().0.after(Duration::from_secs(reference.remaining_s)));
             items.push(Ending { at, kind: "Reference", name: references::link(&reference) });

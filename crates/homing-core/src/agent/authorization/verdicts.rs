@@ -33,7 +33,7 @@ impl Verdicts {
             required.extend(evidence.by_service);
         }
         let attester = state.authorization.peers.get(&peer);
-        let for_copies = attester.map(|it| it.for_copies.as_slice()).unwrap_or_default();
+        let for_copies = attester.map_or_default(|it| it.for_copies.as_slice());
         required.extend_from_slice(for_copies);
         required.sort();
         required.dedup();

@@ -248,7 +248,7 @@ impl Context<'_, Dialer> {
             Goal::Peer(peer) => routes::beside_introduction(self, peer),
             Goal::Main(peer) => routes::to_main_door(self, peer).into_iter().collect(),
             Goal::Seed(id) => {
-                self.dialer.seed(id).map(|seed| routes::to_seed(self, seed)).unwrap_or_default()
+                self.dialer.seed(id).map_or_default(|seed| routes::to_seed(self, seed))
             }
             Goal::Dht(_) | Goal::Inquiry => Vec::new(),
         };

@@ -70,8 +70,8 @@ impl Instance {
             audited_endpoints: stored.own_record.as_ref().map(|record| endpoints_digest(record)),
             predecessor: None,
             returned: None,
-            earlier_rank: stored.own_record.as_ref().map(Record::rank).unwrap_or_default(),
-            latest_epoch: stored.own_record.as_ref().map(Record::epoch).unwrap_or_default(),
+            earlier_rank: stored.own_record.as_ref().map_or_default(Record::rank),
+            latest_epoch: stored.own_record.as_ref().map_or_default(Record::epoch),
         }
     }
 

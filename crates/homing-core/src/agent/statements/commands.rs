@@ -37,7 +37,7 @@ impl Context<'_, Statements> {
         let scope = checked_scope(services)?;
         let offer = offered_scope(options)?;
         if is_mutual && (!beyond_policy || ours.is_some_and(is_exception)) {
-            let old = ours.map(|s| s.limits().clone()).unwrap_or_default();
+            let old = ours.map_or_default(|s| s.limits().clone());
             if options.limits_for(&Scope::All, ours, None) != old {
                 let problem = "trust is mutual, so only `approve` can change the peer's limits";
                 return Err(Failure::Invalid(problem.into()));

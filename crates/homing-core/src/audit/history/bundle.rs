@@ -174,7 +174,7 @@ impl Collection {
     /// Lists the sizes at which a copy of this log should prove its root.
     #[must_use]
     pub fn sizes(&self, begun: Wall) -> Vec<u64> {
-        let epoch = self.logs.get(&begun).map(|(_, log)| log.epoch).unwrap_or_default();
+        let epoch = self.logs.get(&begun).map_or_default(|(_, log)| log.epoch);
         let linked = self.named_since(epoch);
         let mut sizes: BTreeSet<u64> =
             linked.filter(|previous| previous.begun == begun).map(|p| p.size).collect();

@@ -66,7 +66,7 @@ impl Mark {
     pub fn to_fact(&self) -> Fact {
         let event = match self {
             Mark::Began { instance, link, place } => {
-                let place = place.as_ref().map(|place| format!("; on {place}")).unwrap_or_default();
+                let place = place.as_ref().map_or_default(|place| format!("; on {place}"));
                 format!("began as {instance}; {}{place}", link.text())
             }
             Mark::Linked(link) => link.text(),

@@ -197,7 +197,7 @@ impl Case {
                 _ => format!("on {to}, see and widen the grant: homing trust show {from}"),
             });
         }
-        let rate = clause.rate.map(|rate| format!(", at up to {rate}")).unwrap_or_default();
+        let rate = clause.rate.map_or_default(|rate| format!(", at up to {rate}"));
         let mut detail = format!("allowed by {rule}{rate}{why}");
         for other in self.request.meters(permit).into_iter().filter(|other| *other != clause) {
             detail.extend(other.rate.map(|rate| format!("; {} allows up to {rate}", other.rule)));

@@ -224,7 +224,7 @@ fn add_files(
 
 fn add_own_log(collection: &mut Collection, dir: &Path) -> Result<(), ReadError> {
     let mut reader = Reader::open(dir)?;
-    let sizes = begun(&reader.key().name).map(|log| collection.sizes(log)).unwrap_or_default();
+    let sizes = begun(&reader.key().name).map_or_default(|log| collection.sizes(log));
     if let Some(evidence) = reader.evidence(&sizes)? {
         collection.add(collection.owner(), evidence);
     }

@@ -5,7 +5,6 @@
 //! needed. The table of sessions spans all services, as the limits on processes do.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -264,10 +263,7 @@ impl Drop for Outlet {
     }
 }
 
-async fn write(
-    queue: &mut mpsc::Receiver<Input>,
-    stdin: &mut (impl AsyncWrite + Unpin),
-) -> Infallible {
+async fn write(queue: &mut mpsc::Receiver<Input>, stdin: &mut (impl AsyncWrite + Unpin)) -> ! {
     loop {
         let (line, _memory) = queue.recv().await.expect("the session owns a sender");
         // If the process has exited, the end of its output says so.

@@ -1,6 +1,5 @@
 //! The route from a trial's client to its server: HTTP in memory, past rules and the call log.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use futures_util::FutureExt;
@@ -83,7 +82,7 @@ impl TrialRoute {
     fn answer(
         self: Arc<Self>,
         request: Request<Incoming>,
-    ) -> BoxFuture<'static, Result<Answer, Infallible>> {
+    ) -> BoxFuture<'static, Result<Answer, !>> {
         Box::pin(async move {
             let answer = self.forward(request).await.unwrap_or_else(|| {
                 problem(StatusCode::NOT_FOUND, "not_found", "there is no server").map(Either::Right)

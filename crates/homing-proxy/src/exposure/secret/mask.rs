@@ -180,7 +180,7 @@ impl<B: Body<Data = Bytes> + Unpin> Body for MaskedBody<B> {
         while let Some(body) = &mut this.body {
             let frame = ready!(Pin::new(&mut *body).poll_frame(cx)).transpose()?;
             let data = frame.as_ref().and_then(Frame::data_ref);
-            let mut passed = data.map(|data| this.mask.push(data)).unwrap_or_default();
+            let mut passed = data.map_or_default(|data| this.mask.push(data));
             if data.is_none() || body.is_end_stream() {
                 passed.extend(this.mask.finish());
                 this.trailers = frame.and_then(|frame| frame.into_trailers().ok());

@@ -1,7 +1,5 @@
 //! Tests the syntax of header files, the mask and the list of spenders.
 
-use std::convert::Infallible;
-
 use homing_base::NodeId;
 use homing_base::fleet::Party;
 use http_body_util::{BodyExt, StreamBody};
@@ -77,7 +75,7 @@ async fn held_bytes_precede_the_trailers_which_are_masked_too() {
     let file = "key: 12345678";
     let data = ["a 1234", "5678 123"].map(|text| Frame::data(Bytes::from(text)));
     let frames = data.into_iter().chain([Frame::trailers(parse(file.as_bytes()).unwrap().0)]);
-    let body = StreamBody::new(futures_util::stream::iter(frames.map(Ok::<_, Infallible>)));
+    let body = StreamBody::new(futures_util::stream::iter(frames.map(Ok::<_, !>)));
     let passed = MaskedBody::new(body, mask(file)).collect().await.unwrap();
     assert_eq!(passed.trailers().unwrap()["key"], "********");
     assert_eq!(passed.to_bytes(), "a ******** 123");

@@ -308,7 +308,7 @@ impl Fetcher {
         for _ in 0..=REDIRECTS_MAX {
             // Validators apply to the final URL, not to one that redirected to it.
             let known = stale.as_ref().filter(|entry| entry.url == target.as_str());
-            let validators = known.map(|entry| entry.validators.clone()).unwrap_or_default();
+            let validators = known.map_or_default(|entry| entry.validators.clone());
             let answer = self.0.wire.get(&target, &validators).await?;
             match (answer.status, known) {
                 (StatusCode::OK, _) => return Ok(self.entry(target.as_str().to_owned(), &answer)),

@@ -73,7 +73,7 @@ async fn journal(app: &App, after: u64) -> Outcome<Reply> {
                     Ok(None) | Err(_) => continue,
                 };
                 // A withdrawal or a new key has voided a heartbeat that the entity does not have.
-                let heartbeat = entity.heartbeat.map(|_| entry.bytes).unwrap_or_default();
+                let heartbeat = entity.heartbeat.map_or_default(|_| entry.bytes);
                 let record = entity.record.bytes().to_vec();
                 bytes += record.len() + heartbeat.len();
                 let has_card = shares_card(&reader, &entity).await;

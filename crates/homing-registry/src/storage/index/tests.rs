@@ -83,7 +83,7 @@ impl World {
             withdrawn: self.below(8) == 0,
         };
         let new = Model { entity, words: self.words() };
-        let old = self.model.insert(seq, new.clone()).map(|old| old.terms()).unwrap_or_default();
+        let old = self.model.insert(seq, new.clone()).map_or_default(|old| old.terms());
         self.changes.push(Change::Row(entity));
         if old != new.terms() {
             self.changes.push(Change::Terms { seq, old, new: new.terms() });

@@ -78,7 +78,7 @@ pub(super) fn check(connection: &Connection) -> Outcome<()> {
     let mut select = connection.prepare("SELECT terms FROM entities WHERE seq = ?1")?;
     each_entry(connection, |seq, entry| {
         let stored = Terms(select.query_row([seq], |r| r.get(0))?);
-        if stored != entry.map(|entry| entry.text).unwrap_or_default() {
+        if stored != entry.map_or_default(|entry| entry.text) {
             return Err(damaged(&format!(
                 "the search terms of row {seq} do not match its listing"
             )));

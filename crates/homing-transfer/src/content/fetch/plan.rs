@@ -46,7 +46,7 @@ impl Plan {
 
     /// Notes that a share's groups below `end` are stored, and returns those that were missing.
     pub(super) fn advance(&mut self, share: u64, end: u64) -> Ranges {
-        self.shares.get_mut(&share).map(|ranges| take_below(ranges, end)).unwrap_or_default()
+        self.shares.get_mut(&share).map_or_default(|ranges| take_below(ranges, end))
     }
 
     /// Returns whether a share has groups left.

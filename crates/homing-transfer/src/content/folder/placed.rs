@@ -87,7 +87,7 @@ impl Placed {
 
     /// Names this version, and divides a destination's record into what it follows and the rest.
     pub(super) fn succeed(&mut self, lineage: &Lineage, record: Option<Self>) -> [Vec<Self>; 2] {
-        let all = record.map(Self::into_versions).unwrap_or_default().into_iter();
+        let all = record.map_or_default(Self::into_versions).into_iter();
         let (previous, others): (Vec<_>, _) = all.partition(|it| lineage.follows(self.cid, it));
         self.names =
             lineage.names.clone().or_else(|| previous.iter().find_map(|it| it.names.clone()));
@@ -126,7 +126,7 @@ impl Placed {
             let found = inside(destination, path).symlink_metadata();
             found.is_ok_and(|found| is_untouched(file.as_ref(), &found))
         });
-        let mut earlier = read(&present).map(Self::into_versions).unwrap_or_default();
+        let mut earlier = read(&present).map_or_default(Self::into_versions);
         for same in earlier.extract_if(.., |it| it.cid == placed.cid && it.names == placed.names) {
             placed.entries = same.entries.into_iter().chain(placed.entries).collect();
         }

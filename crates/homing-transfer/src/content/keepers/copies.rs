@@ -428,5 +428,5 @@ impl Content {
 }
 
 fn value_of(version: &Version) -> String {
-    version.reference.as_ref().map(|it| it.record.value_text()).unwrap_or_default()
+    version.reference.as_ref().map_or_default(|it| it.record.value_text())
 }

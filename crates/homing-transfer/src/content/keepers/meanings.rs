@@ -97,7 +97,7 @@ impl Content {
         saved: Option<&Meaning>,
     ) -> Result<(Vec<Replica>, Meaning), ApiError> {
         let agent = &self.dialer.agent;
-        let saved: Vec<FleetId> = saved.map(|it| it.fleets.clone()).unwrap_or_default();
+        let saved: Vec<FleetId> = saved.map_or_default(|it| it.fleets.clone());
         let mut tags = vec![tag.clone()];
         if !saved.is_empty() {
             let (fleets, tag) = (saved.clone(), tag.clone());

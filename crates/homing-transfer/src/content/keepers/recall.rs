@@ -246,7 +246,7 @@ impl Content {
             let versions = entry.as_ref().map_or(&[][..], |it| &it.versions[..]);
             let recalled = Recalled {
                 name: reference.is_none().then_some(name),
-                reference: reference.map(|it| it.to_bytes()).unwrap_or_default().into(),
+                reference: reference.map_or_default(|it| it.to_bytes()).into(),
                 stored: current.filter(|it| versions.contains(it)).or(versions.last().copied()),
                 keepers: entry.and_then(|it| it.keepers),
             };

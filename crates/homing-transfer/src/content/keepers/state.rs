@@ -89,7 +89,7 @@ impl Copies {
 
     /// Returns the keepers that were last chosen for a name.
     pub(super) fn chosen(&self, name: &str) -> BTreeSet<NodeId> {
-        self.0.lock().get(name).map(|it| it.keepers.keys().copied().collect()).unwrap_or_default()
+        self.0.lock().get(name).map_or_default(|it| it.keepers.keys().copied().collect())
     }
 
     /// Forgets a withdrawn name unless a keeper still has to hear of that, and returns whether it has.

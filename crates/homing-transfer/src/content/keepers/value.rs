@@ -5,8 +5,8 @@ use homing_base::{Cid, ContentId, Reference};
 /// Returns the CID in a reference's value. A folder's ends in `/`, which older readers refuse.
 #[must_use]
 pub fn cid_in(value: &str) -> Option<Cid> {
-    let text = value.strip_prefix("/ipfs/").unwrap_or(value);
-    text.strip_suffix('/').unwrap_or(text).parse().ok()
+    let text = value.trim_prefix("/ipfs/");
+    text.trim_suffix('/').parse().ok()
 }
 
 /// Returns the content that a value names, if it is of the kind that agents store.

@@ -156,9 +156,7 @@ fn print(session: &Session, peer: &str, call: &Call, reply: &Reply) {
         result: &reply.body,
     };
     let names = || reply.task_id().map(str::to_owned).into_iter().collect();
-    session.out.result(&answer, names, || {
-        format!("{}\n", answer.text.strip_suffix('\n').unwrap_or(&answer.text))
-    });
+    session.out.result(&answer, names, || format!("{}\n", answer.text.trim_suffix('\n')));
     if let Some(remark) = reply.remark().filter(|_| !session.out.format.is_json()) {
         output::inform(&remark);
     }

@@ -181,7 +181,7 @@ async fn report(
     };
     let service = &offered.service;
     let text = || {
-        let name = card.map(|c| format!(" ({})", c.name())).unwrap_or_default();
+        let name = card.map_or_default(|c| format!(" ({})", c.name()));
         let name: String = name.chars().filter(|c| !c.is_control()).collect();
         let verb = if offered.changed { ":" } else { " already points to" };
         let mark = session.out.mark(offered.changed);

@@ -274,10 +274,9 @@ impl StatusView {
 
     fn text(&self) -> String {
         let what = if self.mode == "update" { "update" } else { "entry" };
-        let held = self.held.as_ref().map(|why| format!("; held: {why}")).unwrap_or_default();
-        let since = self.waiting_since.map(|since| format!(", since {since}")).unwrap_or_default();
-        let limit =
-            self.max_fee_gwei.map(|it| format!(", at most {it} gwei for gas")).unwrap_or_default();
+        let held = self.held.as_ref().map_or_default(|why| format!("; held: {why}"));
+        let since = self.waiting_since.map_or_default(|since| format!(", since {since}"));
+        let limit = self.max_fee_gwei.map_or_default(|it| format!(", at most {it} gwei for gas"));
         fields(&[
             ("anchor", format!("{}, {} mode{limit}", self.kind, self.mode)),
             ("anchored", words::count(self.anchored, what)),

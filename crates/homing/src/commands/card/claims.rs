@@ -124,7 +124,7 @@ impl Agent {
         Ok(Self {
             info: client.info().await?,
             // An older daemon has no fleets.
-            fleets: client.fleets().await.map(|list| list.fleets).unwrap_or_default(),
+            fleets: client.fleets().await.map_or_default(|list| list.fleets),
             services: client.list_services().await?.services,
         })
     }

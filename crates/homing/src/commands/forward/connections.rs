@@ -5,7 +5,6 @@
 //! the daemon has opened no stream.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -75,7 +74,7 @@ struct Connection {
 }
 
 impl Forwarder {
-    pub(super) async fn serve(self: &Arc<Self>, listener: &LocalListener) -> Infallible {
+    pub(super) async fn serve(self: &Arc<Self>, listener: &LocalListener) -> ! {
         let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
         let offer_due = Notify::new();
         offer_due.notify_one();
@@ -113,7 +112,7 @@ impl Forwarder {
         listener: &LocalListener,
         room: &Arc<Semaphore>,
         offer_due: &Notify,
-    ) -> Infallible {
+    ) -> ! {
         loop {
             let place = room.clone().acquire_owned().await.expect("never closed");
             let next = async { SharedListener::of(listener.socket.try_clone()?)?.accept().await };
@@ -193,7 +192,7 @@ impl Forwarder {
             let schema = "homing.forward_end/v1";
             self.out.line(&ConnectionEnd { schema, id, carried, member, error });
         } else if let Some(error) = error {
-            let to = member.map(|m| format!(" to {}", replica::label(&m))).unwrap_or_default();
+            let to = member.map_or_default(|m| format!(" to {}", replica::label(&m)));
             output::inform_of_failure(&format!("connection from {from}{to}"), &error);
         }
     }

@@ -170,7 +170,7 @@ fn secrets(session: &Session) -> Vec<Exposure> {
     {
         add("secret", "the credentials in proxy.json".to_owned(), "change the proxy's password");
     }
-    let settings = config::layers(session).map(|layers| layers.settings()).unwrap_or_default();
+    let settings = config::layers(session).map_or_default(|layers| layers.settings());
     for (key, remedy) in SETTINGS {
         if settings.iter().any(|setting| setting.key == key && setting.value.is_some()) {
             add("secret", format!("the secret of {key}"), remedy);

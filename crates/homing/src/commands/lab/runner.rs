@@ -248,7 +248,7 @@ fn show(Progress { done, all, share, left }: Progress) {
     }
     let filled = (share * 24.0) as usize;
     let bar: String = (0..24).map(|i| if i < filled { '█' } else { '░' }).collect();
-    let left = left.map(|l| format!(" · {} left", words::duration(l))).unwrap_or_default();
+    let left = left.map_or_default(|l| format!(" · {} left", words::duration(l)));
     output::show_progress(&format!("{bar} {:3.0} %  {done} of {all} trials{left}", 100.0 * share));
 }
 

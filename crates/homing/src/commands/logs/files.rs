@@ -64,7 +64,7 @@ pub(crate) fn recent(path: &Path, filter: Filter) -> io::Result<(Vec<Line>, Tail
     let mut tail = Tail { path: path.to_owned(), file: File::open(path)?, partial: Vec::new() };
     let older = (1..=FILES_KEPT).filter_map(|age| {
         let bytes = std::fs::read(format!("{}.{age}", path.display())).ok()?;
-        Some(String::from_utf8_lossy(&bytes).into_owned())
+        Some(String::from_utf8_lossy_owned(bytes))
     });
     let mut found: Vec<Line> = Vec::new();
     'files: for text in std::iter::once(tail.whole_lines()?).chain(older) {
@@ -115,7 +115,7 @@ impl Tail {
         self.file.read_to_end(&mut self.partial)?;
         let end = self.partial.iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);
         let rest = self.partial.split_off(end);
-        Ok(String::from_utf8_lossy(&std::mem::replace(&mut self.partial, rest)).into_owned())
+        Ok(String::from_utf8_lossy_owned(std::mem::replace(&mut self.partial, rest)))
     }
 }
 

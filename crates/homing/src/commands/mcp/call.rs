@@ -74,7 +74,7 @@ pub(super) async fn run(session: &Session, args: &CallArgs) -> Outcome {
 }
 
 fn progress(report: &ToolProgress) -> String {
-    let total = report.total.map(|total| format!("/{total}")).unwrap_or_default();
+    let total = report.total.map_or_default(|total| format!("/{total}"));
     let message = report.message.as_deref().unwrap_or_default();
     one_line(&format!("progress: {}{total} {message}", report.progress))
 }

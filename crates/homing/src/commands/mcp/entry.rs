@@ -30,7 +30,7 @@ pub(super) async fn run(session: &Session, args: &EntryArgs) -> Outcome {
     refuse_timeout(session)?;
     let capacity =
         args.max_tools.map(|tools| Capacity::new(tools, args.max_name_length, args.same_prefix));
-    let own = args.assistant_file.as_deref().map(assistant::entries).unwrap_or_default();
+    let own = args.assistant_file.as_deref().map_or_default(assistant::entries);
     own_server::run(Entry::new(session.client()?.clone(), capacity.transpose()?, own)).await
 }
 

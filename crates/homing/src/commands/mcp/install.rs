@@ -188,7 +188,7 @@ fn text(session: &Session, done: &Installed, change: &Change) -> String {
         (true, false) if change.before.is_null() => format!("added {name} to {file}"),
         (true, false) => format!("updated {name} in {file}"),
     };
-    let kept = done.backup.as_ref().map(|b| format!("backup: {b}\n")).unwrap_or_default();
+    let kept = done.backup.as_ref().map_or_default(|b| format!("backup: {b}\n"));
     if change.is_disabled && !is_removal {
         format!("{what}, but that file switches it off; enable it in the client\n{kept}")
     } else if !done.changed {

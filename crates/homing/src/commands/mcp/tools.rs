@@ -200,7 +200,7 @@ async fn all_services(client: &Client) -> Result<Value, ApiError> {
 async fn expose(client: &Client, what: Expose) -> Result<Exposed, ApiError> {
     let target = Target::parse(&what.target, Path::new("/"))?;
     if matches!(target, Target::Unix { .. } | Target::Directory { .. }) {
-        let path = what.target.strip_prefix("unix:").unwrap_or(&what.target);
+        let path = what.target.trim_prefix("unix:");
         if !path.starts_with('/') {
             return Err(ApiError::new(Code::Usage, format!("{path} is not an absolute path")));
         }

@@ -62,7 +62,7 @@ pub(super) fn is_running(scope: Scope) -> bool {
 }
 
 pub(super) fn label(unit: &Unit) -> &str {
-    unit.name.strip_suffix(SUFFIX).unwrap_or(&unit.name)
+    unit.name.trim_suffix(SUFFIX)
 }
 
 /// Returns the name by which `launchctl` knows a loaded job.

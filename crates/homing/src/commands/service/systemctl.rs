@@ -315,7 +315,7 @@ pub(super) async fn output(
     };
     let output = command.output().await.map_err(|error| failed(&error.to_string()))?;
     match output.status.success() {
-        true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
+        true => Ok(String::from_utf8_lossy_owned(output.stdout)),
         false => {
             Err(failed(String::from_utf8_lossy(&output.stderr).lines().next().unwrap_or_default()))
         }

@@ -163,7 +163,7 @@ fn default_home(
     scope: Scope,
     run_as: Option<&Account>,
 ) -> PathBuf {
-    let suffix = flags.instance.as_ref().map(|name| format!("-{name}")).unwrap_or_default();
+    let suffix = flags.instance.as_ref().map_or_default(|name| format!("-{name}"));
     let name = format!(".{}{suffix}", role.stem());
     if let Some(dir) = run_as.and_then(|account| account.dir.as_ref()) {
         return dir.join(name);
@@ -179,7 +179,7 @@ fn default_home(
 }
 
 pub(super) fn unit(role: Role, instance: Option<&str>, scope: Scope) -> Unit {
-    let instance = instance.map(|name| format!("@{name}")).unwrap_or_default();
+    let instance = instance.map_or_default(|name| format!("@{name}"));
     let suffix = if launchd::is_used() { launchd::SUFFIX } else { ".service" };
     Unit { name: format!("{}{instance}{suffix}", role.stem()), scope }
 }
@@ -188,7 +188,7 @@ pub(super) fn unit(role: Role, instance: Option<&str>, scope: Scope) -> Unit {
 fn instance_for(home: &Path, role: Role) -> Option<String> {
     let name = home.file_name()?.to_string_lossy().replace(|c| !is_name_character(c), "-");
     let name = name.trim_start_matches('.');
-    let instance = name.strip_prefix(&format!("{}-", role.stem())).unwrap_or(name);
+    let instance = name.trim_prefix(&format!("{}-", role.stem()));
     (name != role.stem() && !instance.is_empty()).then(|| instance.to_owned())
 }
 

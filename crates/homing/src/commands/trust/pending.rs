@@ -22,7 +22,7 @@ pub(crate) async fn pending(session: &Session) -> Outcome {
     if !pending.requests.is_empty() && !session.out.format.is_json() {
         let first = unique_label(session, &pending).await?;
         let terms = pending.requests[0].standing.terms.as_ref();
-        let terms = terms.map(|terms| format!(" --terms {}", terms.id)).unwrap_or_default();
+        let terms = terms.map_or_default(|terms| format!(" --terms {}", terms.id));
         output::inform(&format!(
             "approve with: {HOMING} approve {first}{terms}\n(add --allow SERVICE to choose what it may use)"
         ));

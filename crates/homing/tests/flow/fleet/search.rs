@@ -44,7 +44,7 @@ impl Registry {
 
 fn exchange(mut to: impl Read + Write, headers: &str, target: &str, body: Option<Value>) -> String {
     let method = if body.is_some() { "POST" } else { "GET" };
-    let body = body.map(|body| body.to_string()).unwrap_or_default();
+    let body = body.map_or_default(|body| body.to_string());
     let request = format!(
         "{method} {target} HTTP/1.0\r\nhost: localhost\r\ncontent-type: application/json\r\n\
          content-length: {}\r\n{headers}\r\n{body}",

@@ -1,6 +1,5 @@
 //! HTTP/2 clients, with servers of both versions.
 
-use std::convert::Infallible;
 use std::future::ready;
 use std::sync::Arc;
 
@@ -20,7 +19,7 @@ use super::{Route, World};
 
 const UNLIMITED: u32 = 1 << 20;
 
-type Body = BoxBody<Bytes, Infallible>;
+type Body = BoxBody<Bytes, !>;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_share_a_stream_unless_a_download_is_on_it() {

@@ -62,9 +62,8 @@ impl Context<'_, FleetState> {
     fn publish(&mut self, notices: Vec<Notice>) -> Result<bool, Failure> {
         let (now, id) = (self.now, notices.first().map(Notice::fleet));
         let machine = &mut self.own().machine;
-        let listed = |machine: &Fleets| {
-            id.and_then(|id| machine.ledger(id)).map(Ledger::relays).unwrap_or_default()
-        };
+        let listed =
+            |machine: &Fleets| id.and_then(|id| machine.ledger(id)).map_or_default(Ledger::relays);
         let before = listed(machine);
         let changed = machine.publish(now, notices)?;
         let added = listed(machine).into_iter().filter(|relay| !before.contains(relay));

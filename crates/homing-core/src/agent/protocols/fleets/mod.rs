@@ -462,7 +462,7 @@ impl Context<'_, FleetState> {
     fn note_planned_stops(&mut self, listings: &[Listing]) {
         for Listing { member, presence, .. } in listings {
             if !presence.online && presence.draining == Some(true) {
-                let ago = presence.last_seen.map(|at| self.now.wall.since(at)).unwrap_or_default();
+                let ago = presence.last_seen.map_or_default(|at| self.now.wall.since(at));
                 self.emit(Change::StopReported { peer: *member, ago });
             }
         }

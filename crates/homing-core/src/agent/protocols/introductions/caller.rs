@@ -120,7 +120,7 @@ impl Context<'_, IntroductionState> {
         let at = self.now.mono;
         let was_stopped = self.fleets.machine.is_reported_stopped(host);
         let prepared = prepare(self, host);
-        let links = prepared.as_ref().map(|(_, links)| links.clone()).unwrap_or_default();
+        let links = prepared.as_ref().map_or_default(|(_, links)| links.clone());
         let digest = prepared.as_ref().map(|(request, _)| request.digest);
         let Outgoing { stages, deadlines } = &mut self.own().outgoing;
         stages.insert(host, Stage::Requested { dial, links, at, was_stopped, digest });

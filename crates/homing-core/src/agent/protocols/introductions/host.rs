@@ -62,7 +62,7 @@ impl Context<'_, IntroductionState> {
             return self.tell(relay, peer, Step::Declined);
         }
         let unanswered = &mut self.own().incoming.unanswered;
-        let mut relays = unanswered.remove(&peer).map(|it| it.relays).unwrap_or_default();
+        let mut relays = unanswered.remove(&peer).map_or_default(|it| it.relays);
         let is_new = relays.is_empty();
         relays.insert(relay);
         unanswered.insert(peer, Caller { request, relays });

@@ -14,10 +14,7 @@ use crate::json;
 /// Returns the settings as the client reads them, or null for a text that cannot be edited either.
 pub(super) fn read(client: Program, text: &str) -> Value {
     if client == Program::Codex {
-        return text
-            .parse::<DocumentMut>()
-            .map(|toml| from_toml(toml.as_item()))
-            .unwrap_or_default();
+        return text.parse::<DocumentMut>().map_or_default(|toml| from_toml(toml.as_item()));
     }
     json::parse("", text.as_bytes()).unwrap_or_default()
 }

@@ -180,7 +180,7 @@ fn expose(host: &Home, seen: &Seen, address: &str) -> [u16; 2] {
 /// Asks the local API, as the commands do. An error allows nothing.
 fn post(home: &Home, path: &str, body: &Value) -> Value {
     let answer = Client::of_daemon(home.dir()).post(path, &body.to_string());
-    answer.map(|text| serde_json::from_str(&text).unwrap()).unwrap_or_default()
+    answer.map_or_default(|text| serde_json::from_str(&text).unwrap())
 }
 
 /// Gives a command its input, and returns its first line.
