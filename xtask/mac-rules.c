@@ -17,7 +17,6 @@
 #include <netinet/tcp.h>
 #include <poll.h>
 #include <signal.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdio.h>
 #include <sys/ioctl.h>
@@ -28,7 +27,7 @@
 #include <unistd.h>
 
 // The answer that leaves a call to the kernel. Any other is an error number, or 0 for success.
-enum { AS_ON_LINUX = -1 };
+constexpr int AS_ON_LINUX = -1;
 
 static pid_t program;
 
@@ -73,7 +72,7 @@ static int borrow(pid_t thread, int fd) {
 }
 
 // Returns the descriptor on which the calls arrive. This process must make none of them itself.
-static int intercept(void) {
+static int intercept() {
   struct sock_filter steps[] = {
       BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, nr)),
       BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_shutdown, 3, 0),
@@ -87,8 +86,7 @@ static int intercept(void) {
   return syscall(SYS_seccomp, SECCOMP_SET_MODE_FILTER, SECCOMP_FILTER_FLAG_NEW_LISTENER, &filter);
 }
 
-static void reap(int number) {
-  (void)number;
+static void reap(int) {
   int saved = errno;
   int status;
   for (pid_t ended; (ended = waitpid(-1, &status, WNOHANG)) > 0;)
@@ -109,7 +107,7 @@ int main(int count, char **words) {
   signal(SIGCHLD, reap);
   raise(SIGCHLD);
   for (;;) {
-    struct seccomp_notif call = {0};
+    struct seccomp_notif call = {};
     if (ioctl(calls, SECCOMP_IOCTL_NOTIF_RECV, &call) < 0) {
       if (errno == EINTR || errno == ENOENT) continue;
       err(2, "cannot receive a system call");

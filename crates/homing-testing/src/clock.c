@@ -17,9 +17,9 @@ enum { WALL, SINCE_BOOT, AWAKE, CLOCKS };
 /* Milliseconds to add to each of these. */
 static const volatile int64_t *offsets;
 
-__attribute__((constructor)) static void start(void) {
+[[gnu::constructor]] static void start() {
     int file = open(getenv("TEST_CLOCK_FILE"), O_RDONLY | O_CLOEXEC);
-    offsets = mmap(NULL, CLOCKS * sizeof *offsets, PROT_READ, MAP_SHARED, file, 0);
+    offsets = mmap(nullptr, CLOCKS * sizeof *offsets, PROT_READ, MAP_SHARED, file, 0);
     if (offsets == MAP_FAILED) abort();
     close(file);
     real_syscall = dlsym(RTLD_NEXT, "syscall");
@@ -38,7 +38,7 @@ long syscall(long number, ...) {
     if (!real_syscall) start();
     long args[6];
     va_list list;
-    va_start(list, number);
+    va_start(list);
     for (int i = 0; i < 6; i++) args[i] = va_arg(list, long);
     va_end(list);
     struct timespec deadline;

@@ -39,7 +39,8 @@ impl Clock {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("clock.c"), include_str!("clock.c")).unwrap();
         let mut cc = Command::new("cc");
-        cc.args(["-shared", "-fPIC", "-o", "clock.so", "clock.c", "-ldl"]).current_dir(dir.path());
+        cc.args(["-std=c23", "-shared", "-fPIC", "-o", "clock.so", "clock.c", "-ldl"]);
+        cc.current_dir(dir.path());
         let built = cc.output().map_err(|_| "moving the clock needs the C compiler `cc`")?;
         assert!(built.status.success(), "{built:?}");
         let offsets = File::create(dir.path().join("offsets")).unwrap();

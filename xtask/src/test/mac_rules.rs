@@ -43,7 +43,7 @@ pub fn test(root: &Path, flows: Run, tools: &Tools, report: &mut Report) {
 
 fn build(root: &Path) -> Result<PathBuf> {
     let program = root.join(run::target_dir(root)).join("mac-rules");
-    let args = ["-O1", "-Wall", "-Wextra", "-Werror", "xtask/mac-rules.c", "-o"];
+    let args = ["-std=c23", "-O1", "-Wall", "-Wextra", "-Werror", "xtask/mac-rules.c", "-o"];
     run::program(root, "cc", &args).arg(&program).text()?;
     Ok(program)
 }

@@ -1,4 +1,5 @@
 /* Preloaded into daemons: every sync waits while the file $TEST_DISK_BLOCKED exists. */
+#define _GNU_SOURCE
 #include <stdlib.h>
 #include <sys/syscall.h>
 #include <unistd.h>

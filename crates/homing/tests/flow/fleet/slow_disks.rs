@@ -18,7 +18,8 @@ impl Disk {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("disk.c"), include_str!("slow_disks.c")).unwrap();
         let mut cc = Command::new("cc");
-        cc.args(["-shared", "-fPIC", "-o", "disk.so", "disk.c"]).current_dir(dir.path());
+        cc.args(["-std=c23", "-shared", "-fPIC", "-o", "disk.so", "disk.c"])
+            .current_dir(dir.path());
         let Some(built) = cc.output().ok().filter(|_| cfg!(target_os = "linux")) else {
             skip("a blocked disk", "it needs Linux and the C compiler `cc`");
             return None;
