@@ -47,7 +47,7 @@ pub fn all(root: &Path, args: &[String]) -> Result<bool> {
 
 /// Installs Kubernetes in `dir`, unless it is there or on `PATH`.
 fn install_tools(root: &Path, dir: &Path) -> Result<()> {
-    if dir.join("bin/kube-apiserver").is_file() || run::is_installed("kube-apiserver") {
+    if run::is_installed("kube-apiserver") {
         return Ok(());
     }
     foreign::conda_install(root, dir, &TOOLS)

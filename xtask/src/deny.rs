@@ -9,6 +9,7 @@ use crate::tally::Tally;
 use crate::{foreign, run};
 
 const PROGRAM: &str = "cargo-deny";
+/// The latest version on conda-forge. A newer one would have to be compiled, which takes minutes.
 const VERSION: &str = "0.19.0";
 
 /// Checks bans, licences and sources.

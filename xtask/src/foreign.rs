@@ -1,10 +1,10 @@
 //! Installs pinned third-party tools for the checks and the interoperability tests.
 //!
-//! They are cached in the target directory. Tests whose tools cannot be installed are reported as
-//! skipped.
+//! They are cached in the target directory, and installed again when a pin changes. Tests whose
+//! tools cannot be installed are reported as skipped.
 
 use std::ffi::OsString;
-use std::fs;
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
@@ -18,8 +18,6 @@ struct Environment {
     /// The environment variable that passes the directory to tests.
     variable: &'static str,
     packages: &'static [&'static str],
-    /// Files whose presence shows that the installation is complete.
-    marks: &'static [&'static str],
 }
 
 /// An OpenAPI client generator and fuzzer. The fuzzer's seed depends on its version.
@@ -31,15 +29,13 @@ const API: Environment = Environment {
         "openapi-python-client==0.29.1",
         "openapi-spec-validator==0.9.0",
     ],
-    marks: &["bin/schemathesis", "bin/openapi-python-client", "bin/openapi-spec-validator"],
 };
 
 /// The formatter and linter for all Python code, and the spelling checker.
 const LINTER: Environment = Environment {
     name: "lint-tools",
     variable: "HOMING_LINT_TOOLS",
-    packages: &["ruff==0.17.8", "typos==1.53.0"],
-    marks: &["bin/ruff", "bin/typos"],
+    packages: &["ruff==0.17.9", "typos==1.54.1"],
 };
 
 /// Installs `ruff` or `typos` if necessary and returns its path.
@@ -54,13 +50,12 @@ const CLIENTS: Environment = Environment {
     variable: "HOMING_CLIENT_TOOLS",
     packages: &[
         "requests==2.34.2",
-        "httpx==0.28.1",
+        "httpx==0.29.0",
         "aiohttp==3.14.5",
         "websockets==17.4",
-        "grpcio==1.85.1",
-        "dnspython==2.8.0",
+        "grpcio==1.86.1",
+        "dnspython==2.9.2",
     ],
-    marks: &["bin/normalizer", "bin/httpx", "bin/websockets"],
 };
 
 /// The tools that build the wheel. Its bytes depend on their versions.
@@ -68,7 +63,6 @@ const WHEEL: Environment = Environment {
     name: "wheel-tools",
     variable: "HOMING_WHEEL_TOOLS",
     packages: &["flit_core==4.2.0", "wheel==0.48.0"],
-    marks: &["bin/wheel"],
 };
 
 /// Installs the wheel tools if necessary and returns their Python interpreter.
@@ -81,8 +75,7 @@ pub fn install_wheel_tools(root: &Path) -> Option<PathBuf> {
 const ZIG: Environment = Environment {
     name: "zig-tools",
     variable: "HOMING_ZIG_TOOLS",
-    packages: &["ziglang==0.17.1", "cargo-zigbuild==0.24.1"],
-    marks: &["bin/cargo-zigbuild", "bin/python-zig"],
+    packages: &["ziglang==0.17.1", "cargo-zigbuild==0.25.1"],
 };
 
 /// Installs Zig and `cargo-zigbuild` if necessary, and returns a `PATH` in which they come first.
@@ -97,16 +90,16 @@ struct NodePackages {
     /// The environment variable that passes the directory to tests.
     variable: &'static str,
     packages: &'static [&'static str],
-    /// A file whose presence shows that the installation is complete.
-    mark: &'static str,
 }
+
+/// The files in which npm lists what a directory needs.
+const NPM_FILES: [&str; 2] = ["package.json", "package-lock.json"];
 
 /// An independent implementation of IPNS.
 const IPNS: NodePackages = NodePackages {
     name: "ipns-tools",
     variable: "HOMING_IPNS_TOOLS",
-    packages: &["ipns@10.1.6", "@libp2p/crypto@5"],
-    mark: "node_modules/ipns/package.json",
+    packages: &["ipns@11.0.1", "@libp2p/crypto@5.2.2"],
 };
 
 /// The official MCP conformance suite, and the SDK whose client it drives.
@@ -114,7 +107,6 @@ const MCP: NodePackages = NodePackages {
     name: "mcp-tools",
     variable: "HOMING_MCP_TOOLS",
     packages: &["@modelcontextprotocol/conformance@0.1.16", "@modelcontextprotocol/sdk@1.32.3"],
-    mark: "node_modules/@modelcontextprotocol/conformance/package.json",
 };
 
 /// The version of that suite which also tests servers of MCP 2026-07-28.
@@ -122,19 +114,18 @@ const CONFORMANCE: NodePackages = NodePackages {
     name: "conformance-tools",
     variable: "HOMING_CONFORMANCE_TOOLS",
     packages: &["@modelcontextprotocol/conformance@0.2.0-alpha.12"],
-    mark: "node_modules/.bin/conformance",
 };
 
 /// The official Go SDK's server for the suite, whose package has none.
 const CONFORMANCE_SERVER: &str =
     "github.com/modelcontextprotocol/go-sdk/conformance/everything-server@v1.9.1";
 
-/// Installs the suite and its server. The suite needs the Node of [`install_clients`].
+/// Installs the suite and its server.
 pub fn install_conformance(root: &Path) -> Tools {
     let folder = root.join(install_packages(root, &CONFORMANCE));
-    let programs = folder.join("bin");
-    let install = run::program(root, "go", &["install", CONFORMANCE_SERVER]);
-    if !programs.join("everything-server").is_file() && !install.env("GOBIN", programs).succeeds() {
+    let go = run::program(root, "go", &["install", CONFORMANCE_SERVER]);
+    let go = go.env("GOBIN", folder.join("bin"));
+    if !install_once(&folder, "go", CONFORMANCE_SERVER, || go.succeeds()) {
         could_not(CONFORMANCE_SERVER);
     }
     vec![(CONFORMANCE.variable, folder.into())]
@@ -146,20 +137,20 @@ const MATRIX_PYTHON: Environment = Environment {
     variable: "HOMING_MATRIX_TOOLS",
     packages: &[
         "a2a-sdk[http-server]==1.4.1",
-        "fastmcp[tasks]==4.2.8",
+        // The extra needs the same version of `fastmcp-tasks`, which has no 4.2.12.
+        "fastmcp[tasks]==4.2.11",
         "grpcio==1.86.1",
         "httpx==0.29.0",
-        "httpx2==2.18.4",
+        "httpx2==2.19.0",
         "mcp==2.4.1",
         "mypy==2.5.0",
-        "pydocket==0.36.1",
-        "sse-starlette==5.0.0",
+        "pydocket==0.36.5",
+        "sse-starlette==5.0.1",
         "starlette==1.11.2",
-        "types-grpcio==1.85.0.20261028",
-        "types-protobuf==7.37.0.20261218",
-        "uvicorn==0.58.0",
+        "types-grpcio==1.86.1.20261226",
+        "types-protobuf==7.37.0.20261227",
+        "uvicorn==0.59.1",
     ],
-    marks: &["bin/a2a-db", "bin/fastmcp", "bin/mypy"],
 };
 
 /// The Node programs of the client matrix, which finds them in its Python environment.
@@ -170,9 +161,8 @@ const MATRIX_NODE: NodePackages = NodePackages {
         "@modelcontextprotocol/client@2.6.0",
         "@modelcontextprotocol/inspector@2.19.0",
         "@modelcontextprotocol/sdk@1.32.3",
-        "zod@4.6.7",
+        "zod@4.7.4",
     ],
-    mark: "node_modules/.bin/mcp-inspector",
 };
 
 /// Installs the Python half of the client matrix and returns its directory.
@@ -180,7 +170,7 @@ pub fn install_matrix_python(root: &Path) -> PathBuf {
     install_python(root, &MATRIX_PYTHON)
 }
 
-/// Installs the programs of the client matrix. They need the Node of [`install_clients`].
+/// Installs the programs of the client matrix.
 pub fn install_matrix(root: &Path) -> Tools {
     install_matrix_python(root);
     vec![(MATRIX_NODE.variable, install_packages(root, &MATRIX_NODE).into())]
@@ -190,16 +180,14 @@ pub fn install_matrix(root: &Path) -> Tools {
 const SANDBOX_PYTHON: Environment = Environment {
     name: "sandbox-tools",
     variable: "HOMING_SANDBOX_TOOLS",
-    packages: &["anthropic==2.25.0", "mypy==2.5.0", "openai==3.76.1"],
-    marks: &["bin/mypy"],
+    packages: &["anthropic==2.25.0", "mypy==2.5.0", "openai==3.80.0"],
 };
 
 /// The sandbox, which its test finds in that Python environment.
 const SANDBOX_NODE: NodePackages = NodePackages {
     name: SANDBOX_PYTHON.name,
     variable: SANDBOX_PYTHON.variable,
-    packages: &["@anthropic-ai/sandbox-runtime@0.0.78"],
-    mark: "node_modules/.bin/srt",
+    packages: &["@anthropic-ai/sandbox-runtime@0.0.84"],
 };
 
 /// Installs the model clients and returns their directory.
@@ -223,7 +211,6 @@ const SERVERS_PYTHON: Environment = Environment {
         "mcp-server-git==2026.10.19",
         "mcp-server-time==2026.10.19",
     ],
-    marks: &["bin/mcp-server-time"],
 };
 
 /// Published MCP servers for Node, which the tests find in that Python environment.
@@ -231,7 +218,7 @@ const SERVERS_NODE: NodePackages = NodePackages {
     name: SERVERS_PYTHON.name,
     variable: SERVERS_PYTHON.variable,
     packages: &[
-        "@brave/brave-search-mcp-server@2.1.4",
+        "@brave/brave-search-mcp-server@2.2.2",
         "@modelcontextprotocol/server-everything@2026.8.31",
         "@modelcontextprotocol/server-filesystem@2026.8.31",
         "@modelcontextprotocol/server-memory@2026.8.31",
@@ -239,7 +226,6 @@ const SERVERS_NODE: NodePackages = NodePackages {
         "@upstash/context7-mcp@4.7.1",
         "tavily-mcp@0.2.22",
     ],
-    mark: "node_modules/.bin/brave-search-mcp-server",
 };
 
 /// Installs the published MCP servers.
@@ -253,15 +239,14 @@ const ASSISTANTS: NodePackages = NodePackages {
     name: "assistant-tools",
     variable: "HOMING_ASSISTANT_TOOLS",
     packages: &[
-        "@anthropic-ai/claude-code@2.1.358",
+        "@anthropic-ai/claude-code@2.1.361",
         "@google/gemini-cli@0.72.0",
-        "@openai/codex@0.177.4",
+        "@openai/codex@0.182.0",
         "@playwright/mcp@0.0.88",
     ],
-    mark: "node_modules/.bin/codex",
 };
 
-/// Installs the assistants. They need the Node of [`install_clients`].
+/// Installs the assistants.
 pub fn install_assistants(root: &Path) -> Tools {
     vec![(ASSISTANTS.variable, install_packages(root, &ASSISTANTS).into())]
 }
@@ -271,26 +256,23 @@ const ADK: Environment = Environment {
     name: "framework-tools/adk",
     variable: "HOMING_FRAMEWORK_TOOLS",
     packages: &["a2a-sdk==1.4.1", "google-adk[a2a]==2.17.1", "google-genai==3.12.0"],
-    marks: &["bin/adk", "bin/uvicorn"],
 };
 
-/// Strands Agents, with the client for its scripted model.
+/// Strands Agents, with the client for its scripted model. It requires an A2A SDK below 0.4.
 const STRANDS: Environment = Environment {
     name: "framework-tools/strands",
     variable: ADK.variable,
-    packages: &["a2a-sdk==0.3.26", "openai==3.77.0", "strands-agents[a2a,openai]==1.72.0"],
-    marks: &["bin/uvicorn"],
+    packages: &["a2a-sdk==0.3.26", "openai==3.80.0", "strands-agents[a2a,openai]==1.72.0"],
 };
 
 /// Mastra and its development server.
 const MASTRA: NodePackages = NodePackages {
     name: "framework-tools/mastra",
     variable: ADK.variable,
-    packages: &["@mastra/core@1.85.0", "@mastra/deployer@1.82.0", "mastra@1.31.0", "zod@4.7.2"],
-    mark: "node_modules/.bin/mastra",
+    packages: &["@mastra/core@1.85.0", "@mastra/deployer@1.82.0", "mastra@1.31.0", "zod@4.7.4"],
 };
 
-/// Installs the agent frameworks side by side. Mastra needs the Node of [`install_clients`].
+/// Installs the agent frameworks side by side.
 pub fn install_frameworks(root: &Path) -> Tools {
     install_python(root, &ADK);
     install_python(root, &STRANDS);
@@ -302,8 +284,7 @@ pub fn install_frameworks(root: &Path) -> Tools {
 const MODEL: Environment = Environment {
     name: "model-tools",
     variable: "HOMING_MODEL_TOOLS",
-    packages: &["gguf==0.19.0", "huggingface_hub==2.9.0", "openai==3.76.1", "safetensors==0.8.0"],
-    marks: &["bin/gguf-dump", "bin/hf"],
+    packages: &["gguf==0.19.0", "huggingface_hub==2.10.0", "openai==3.80.0", "safetensors==0.8.0"],
 };
 const MODEL_SCRIPT: &str = "crates/homing/tests/python/small_model.py";
 const MODEL_SERVER: &str = "llama.cpp=9222=cpu*";
@@ -313,9 +294,7 @@ pub fn install_model(root: &Path) -> Tools {
     let folder = install_python(root, &MODEL);
     let (server, model) = (folder.join("llama"), folder.join("model.gguf"));
     let python = folder.join("bin/python").to_string_lossy().into_owned();
-    if !server.join("bin/llama-server").is_file()
-        && conda_install(root, &server, &[MODEL_SERVER]).is_err()
-    {
+    if conda_install(root, &server, &[MODEL_SERVER]).is_err() {
         could_not(MODEL_SERVER);
     } else if !model.is_file()
         && !run::program(root, &python, &[MODEL_SCRIPT]).arg(&model).succeeds()
@@ -331,30 +310,27 @@ const TYPESCRIPT: NodePackages = NodePackages {
     variable: "HOMING_TYPESCRIPT_TOOLS",
     packages: &[
         "@a2a-js/sdk@1.3.0",
-        "@ai-sdk/mcp@2.0.108",
-        "@ai-sdk/openai-compatible@3.0.103",
+        "@ai-sdk/mcp@2.0.122",
+        "@ai-sdk/openai-compatible@3.0.112",
         "@anthropic-ai/sdk@1.25.0",
         "@mastra/core@1.85.0",
         "@mastra/mcp@2.11.0",
         "@modelcontextprotocol/sdk@1.32.3",
-        "ai@7.1.5",
+        "ai@7.1.27",
         "bun@1.5.0",
-        "openai@7.82.1",
-        "zod@4.6.7",
+        "openai@7.83.0",
+        "zod@4.7.4",
     ],
-    mark: "node_modules/.package-lock.json",
 };
 
 /// Installs Bun and those libraries if necessary, and returns their directory.
 pub fn install_typescript_libraries(root: &Path) -> Option<PathBuf> {
     let folder = root.join(install_packages(root, &TYPESCRIPT));
-    folder.join(TYPESCRIPT.mark).is_file().then_some(folder)
+    folder.join("node_modules/.package-lock.json").is_file().then_some(folder)
 }
 
 /// The environment variable that locates the Solidity compiler and development chain.
 pub const CHAIN_VARIABLE: &str = "HOMING_CHAIN_TOOLS";
-/// A Node version recent enough to read proxy settings from the environment, and for the Inspector.
-const NODE_VERSION: &str = "24.24.0";
 
 /// Environment variables to pass to the tests.
 pub type Tools = Vec<(&'static str, OsString)>;
@@ -365,51 +341,76 @@ pub fn install_clients(root: &Path) -> Tools {
     for packages in [IPNS, MCP] {
         tools.push((packages.variable, install_packages(root, &packages).into()));
     }
-    tools.extend(node(root));
     tools
 }
 
-/// Installs a recent Node, and returns a `PATH` in which it comes first.
-pub fn node(root: &Path) -> Tools {
-    install_node(root).and_then(first_in_path).map(|path| ("PATH", path)).into_iter().collect()
+/// Runs `install` unless `folder` records that `installer` last installed exactly `pins` there.
+/// Returns whether they are installed.
+fn install_once(
+    folder: &Path,
+    installer: &str,
+    pins: &str,
+    install: impl FnOnce() -> bool,
+) -> bool {
+    // Stages that run side by side can ask for the same tools. The lock is outside the folder,
+    // because an installer may replace the folder.
+    let _ = fs::create_dir_all(folder.parent().unwrap_or(folder));
+    let Ok(lock) = File::create(folder.with_added_extension("lock")) else { return false };
+    if lock.lock().is_err() {
+        return false;
+    }
+
+    let record = folder.join(format!("installed-by-{installer}.txt"));
+    if fs::read_to_string(&record).is_ok_and(|installed| installed == pins) {
+        return true;
+    }
+
+    // An installation that fails halfway must not pass for the previous one.
+    let _ = fs::remove_file(&record);
+    install() && fs::write(&record, pins).is_ok()
 }
 
 fn install_python(root: &Path, environment: &Environment) -> PathBuf {
     let folder = run::target_dir(root).join(environment.name);
-    let is_whole = environment.marks.iter().all(|mark| folder.join(mark).is_file());
-    if !is_whole && run::is_installed("python3") {
-        pip_install(root, &folder, environment.packages);
+    // An environment works only with the version of Python that made it.
+    if let Ok(python) = run::program(root, "python3", &["--version"]).text() {
+        let pins = python + &environment.packages.join("\n");
+        let install = || pip_install(root, &folder, environment.packages);
+        install_once(&root.join(&folder), "pip", &pins, install);
     }
     folder
 }
 
-/// Installs packages into the virtual environment `folder`, and returns whether that worked.
+/// Replaces `folder` with a virtual environment of `packages`, and returns whether that worked.
 pub fn pip_install(root: &Path, folder: &Path, packages: &[&str]) -> bool {
+    let venv = run::program(root, "python3", &["-m", "venv", "--clear"]).arg(folder);
     let pip = folder.join("bin/pip").to_string_lossy().into_owned();
     // Compiling every module would take longer than the installation; the tests import only a few.
     let quick = ["install", "--quiet", "--no-compile", "--retries", "2", "--timeout", "20"];
-    let is_installed = run::program(root, "python3", &["-m", "venv"]).arg(folder).succeeds()
-        && run::program(root, &pip, &[&quick[..], packages].concat()).succeeds();
+    let is_installed =
+        venv.succeeds() && run::program(root, &pip, &[&quick[..], packages].concat()).succeeds();
     if !is_installed {
         could_not(&packages.join(" "));
     }
     is_installed
 }
 
-/// Installs programs from conda-forge into `folder`.
+/// Installs programs from conda-forge into `folder`, unless they are there.
 pub fn conda_install(root: &Path, folder: &Path, packages: &[&str]) -> Result<()> {
-    ensure!(
-        run::is_installed("micromamba"),
-        "install micromamba, or put these on PATH: {packages:?}"
-    );
     let args = [&["create", "--yes", "--channel", "conda-forge"], packages, &["--prefix"]].concat();
-    run::program(root, "micromamba", &args).arg(folder).text().map(drop)
+    let create = run::program(root, "micromamba", &args).arg(folder);
+    ensure!(
+        install_once(&root.join(folder), "conda", &packages.join("\n"), || create.succeeds()),
+        "micromamba is missing or failed; install it, or put these on PATH: {packages:?}"
+    );
+    Ok(())
 }
 
 /// Compiles a crate's programs into `folder`, and returns whether that worked.
 pub fn cargo_install(root: &Path, folder: &Path, package: &str) -> bool {
     let install = run::cargo(root, &["install", "--debug", "--locked", package, "--root"]);
-    let is_installed = install.arg(folder).env("CARGO_PROFILE_DEV_DEBUG", "0").succeeds();
+    let install = install.arg(folder).env("CARGO_PROFILE_DEV_DEBUG", "0");
+    let is_installed = install_once(&root.join(folder), "cargo", package, || install.succeeds());
     if !is_installed {
         could_not(package);
     }
@@ -423,9 +424,15 @@ pub fn install_api_tools(root: &Path) -> Tools {
 
 fn install_packages(root: &Path, wanted: &NodePackages) -> PathBuf {
     let folder = run::target_dir(root).join(wanted.name);
-    if !folder.join(wanted.mark).is_file() && run::is_installed("npm") {
-        npm(root, &folder, wanted.packages);
-    }
+    install_once(&root.join(&folder), "npm", &wanted.packages.join("\n"), || {
+        // These would keep packages that are no longer wanted, and their old dependencies.
+        let folder = root.join(&folder);
+        let _ = fs::remove_dir_all(folder.join("node_modules"));
+        for name in NPM_FILES {
+            let _ = fs::remove_file(folder.join(name));
+        }
+        npm(root, &folder, wanted.packages)
+    });
     folder
 }
 
@@ -439,75 +446,52 @@ pub fn install_kubo(root: &Path) -> Tools {
         return Tools::new();
     }
     let folder = root.join(run::target_dir(root)).join("kubo-tools");
-    let program = folder.join("bin/ipfs");
-    if !program.is_file() && conda_install(root, &folder, &[KUBO]).is_err() {
+    if conda_install(root, &folder, &[KUBO]).is_err() {
         could_not(KUBO);
         return Tools::new();
     }
-    vec![(VARIABLE, program.into())]
+    vec![(VARIABLE, folder.join("bin/ipfs").into())]
 }
 
-/// The pkarr server of the iroh version that Homing is built on.
+/// Iroh's pkarr server. Its latest release is older than that of iroh.
 const PKARR_SERVER: &str = "iroh-dns-server@1.4.1";
 
 /// Builds that server, unless it is installed.
 pub fn install_pkarr(root: &Path) -> Tools {
     let folder = run::target_dir(root).join("iroh-tools");
-    if !folder.join("bin/iroh-dns-server").is_file() {
-        cargo_install(root, &folder, PKARR_SERVER);
-    }
+    cargo_install(root, &folder, PKARR_SERVER);
     vec![("HOMING_IROH_TOOLS", folder.into())]
 }
 
 /// Installs the compiler and chain pinned in `contracts/package-lock.json`.
 pub fn install_chain(root: &Path) -> PathBuf {
     let folder = run::target_dir(root).join("chain-tools");
-    let pinned = ["package.json", "package-lock.json"];
     let source = |name: &str| root.join("contracts").join(name);
-    let is_same = |name: &&str| fs::read(source(name)).ok() == fs::read(folder.join(name)).ok();
-    let mark = folder.join("node_modules/.package-lock.json");
-    if (mark.is_file() && pinned.iter().all(is_same)) || !run::is_installed("npm") {
-        return folder;
-    }
-    // Treat the installation as stale until npm succeeds.
-    let _ = fs::remove_file(&mark);
-    let copy = |name: &&str| fs::copy(source(name), folder.join(name)).is_ok();
-    if fs::create_dir_all(&folder).is_ok() && pinned.iter().all(copy) {
+    let pins = NPM_FILES.map(|name| fs::read_to_string(source(name)).unwrap_or_default()).concat();
+    install_once(&root.join(&folder), "npm", &pins, || {
+        let folder = root.join(&folder);
+        let copy = |name: &&str| fs::copy(source(name), folder.join(name)).is_ok();
+        if fs::create_dir_all(&folder).is_err() || !NPM_FILES.iter().all(copy) {
+            could_not("the Solidity compiler and the development chain");
+            return false;
+        }
         // `npm ci` in npm 11 rejects a lock file that omits optional packages for other platforms.
-        npm(root, &folder, &["--no-save"]);
-    } else {
-        could_not("the Solidity compiler and the development chain");
-    }
+        npm(root, &folder, &["--no-save"])
+    });
     folder
 }
 
-/// Installs Node and returns its directory, or `None` if it does not run here.
-fn install_node(root: &Path) -> Option<PathBuf> {
-    let machine = match std::env::consts::ARCH {
-        "aarch64" => "arm64",
-        _ => "x64",
-    };
-    let package = format!("node-linux-{machine}");
-    let folder = run::target_dir(root).join("node-tools");
-    let bin = folder.join("node_modules").join(&package).join("bin");
-    let node = bin.join("node").to_string_lossy().into_owned();
-    let version = || Some(run::program(root, &node, &["--version"]).quiet().ok()?.lines);
-    let is_there = || version().is_some_and(|lines| lines == [format!("v{NODE_VERSION}")]);
-    let is_made = || {
-        npm(root, &folder, &["--no-save", &format!("{package}@{NODE_VERSION}")]);
-        is_there()
-    };
-    (is_there() || (run::is_installed("npm") && is_made())).then_some(bin)
-}
-
-/// Installs packages without running their scripts.
-fn npm(root: &Path, folder: &Path, packages: &[&str]) {
+/// Installs packages without running their scripts, and returns whether that worked.
+fn npm(root: &Path, folder: &Path, packages: &[&str]) -> bool {
     let path = folder.to_string_lossy().into_owned();
     let quick = ["--fetch-retries=2", "--fetch-timeout=60000", "--no-audit", "--no-fund"];
     let args = [&["install", "--ignore-scripts", "--prefix", &path][..], &quick, packages].concat();
-    if fs::create_dir_all(folder).is_err() || !run::program(root, "npm", &args).succeeds() {
+    let is_installed =
+        fs::create_dir_all(folder).is_ok() && run::program(root, "npm", &args).succeeds();
+    if !is_installed {
         could_not(&path);
     }
+    is_installed
 }
 
 fn could_not(install: &str) {
@@ -518,4 +502,25 @@ fn could_not(install: &str) {
 fn first_in_path(folder: PathBuf) -> Option<OsString> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     std::env::join_paths(std::iter::once(folder).chain(std::env::split_paths(&path))).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tools_are_installed_again_after_a_new_pin_or_a_failure() {
+        let dir = std::env::temp_dir().join(format!("xtask-tools-{}", std::process::id()));
+        let folder = dir.join("tools");
+        let works = || fs::create_dir_all(&folder).is_ok();
+        let fails = || false;
+
+        assert!(install_once(&folder, "pip", "ruff==1", works));
+        assert!(install_once(&folder, "npm", "zod@1", works));
+        assert!(install_once(&folder, "pip", "ruff==1", || panic!("it is installed")));
+
+        assert!(!install_once(&folder, "pip", "ruff==2", fails));
+        assert!(!install_once(&folder, "pip", "ruff==1", fails));
+        fs::remove_dir_all(dir).unwrap();
+    }
 }

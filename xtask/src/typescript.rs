@@ -48,8 +48,7 @@ pub fn test(root: &Path, binary: &Path, tools: &Tools, cases: Cases, report: &mu
             let Some(libraries) = foreign::install_typescript_libraries(root) else {
                 return report.skip(STAGE, "Bun and the libraries could not be installed");
             };
-            // The libraries need Node 22.
-            program(root, "bash", &["tests/packed.sh"]).arg(libraries).envs(&foreign::node(root))
+            program(root, "bash", &["tests/packed.sh"]).arg(libraries)
         }
     };
     let tests = tests.envs(tools).env("HOMING_BIN", binary);
