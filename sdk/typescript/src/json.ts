@@ -1,21 +1,18 @@
 // JSON that keeps every digit, where `JSON.parse` rounds above 2^53.
 
-import { randomUUID } from "node:crypto";
 import { failure } from "./error.js";
 
 /** Works like `JSON.stringify`, but writes a `bigint` as a number, and refuses what it would garble. */
 export function stringify(value: unknown): string {
-  const mark = randomUUID();
-  const text = JSON.stringify(value, function (key, each) {
+  return JSON.stringify(value, function (key, each) {
     // A `Buffer` has already converted itself in `each`.
     const given = this[key];
     if (ArrayBuffer.isView(given) || [ArrayBuffer, Blob, Map, Set].some((kind) => each instanceof kind)) {
       const hint = "convert it to a string such as base64, an array or a plain object";
       throw failure("usage", `JSON cannot hold a value of type ${given.constructor.name}`, { hint });
     }
-    return typeof each === "bigint" ? `${mark}${each}${mark}` : each;
+    return typeof each === "bigint" ? JSON.rawJSON(`${each}`) : each;
   });
-  return text.replaceAll(`"${mark}`, "").replaceAll(`${mark}"`, "");
 }
 
 /** Returns the text of a property, given the text of a valid JSON object. */

@@ -45,7 +45,7 @@ export function subscribe<T>(
   });
 
   async function* events(exchange: Exchange): AsyncGenerator<RawEvent> {
-    for (let current = exchange; ; ) {
+    for (let current = exchange; ;) {
       yield* readEvents(current.response);
       await sleep(RETRY_MS_MIN, undefined, { signal });
       current = await retry(open, isTransient, signal);

@@ -33,8 +33,7 @@ interface Suite {
 
 /** Parses JSON, with long integers as `bigint`. */
 function parse(json: string): unknown {
-  const marked = json.replace(/(": ?)(\d{16,})/g, '$1{"bigint": "$2"}');
-  return JSON.parse(marked, (_, value) => (value?.bigint ? BigInt(value.bigint) : value));
+  return JSON.parse(json, (_, value, { source = "" }) => (/^\d{16,}$/.test(source) ? BigInt(source) : value));
 }
 
 function substitute(value: unknown, saved: Values): unknown {

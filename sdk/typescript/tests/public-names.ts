@@ -4,36 +4,43 @@
 
 import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
-import { test } from "node:test";
+import { after, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import * as values from "homing";
-import ts from "typescript";
+import * as ts from "typescript/ast";
+import { API, type NodeHandle, SymbolFlags } from "typescript/sync";
 
 const FILE = new URL("../public-names.txt", import.meta.url);
 const DIST = fileURLToPath(new URL("../dist/", import.meta.url));
 /** The input of an operation that has no parameters yet. */
 const NO_INPUT = "Record<string, never>";
 
-const program = ts.createProgram([`${DIST}index.d.ts`], { lib: ["lib.es5.d.ts"], types: [] });
-const checker = program.getTypeChecker();
+const api = new API();
+after(() => api.close());
+const program = api.createProgram([`${DIST}index.d.ts`], { lib: ["lib.es5.d.ts"], types: [] });
+const checker = program.getProject().checker;
 
 function text(node: ts.Node): string {
   return node.getText().replace(/\s+/g, " ");
 }
 
+function resolve(handle: NodeHandle): ts.Node {
+  return handle.resolve() ?? assert.fail(`cannot find a declaration in ${handle.path}`);
+}
+
 function* exported(path: string, file: ts.SourceFile): Iterable<string> {
   for (const symbol of checker.getExportsOfModule(checker.getSymbolAtLocation(file) ?? assert.fail(path))) {
-    const original = symbol.flags & ts.SymbolFlags.Alias ? checker.getAliasedSymbol(symbol) : symbol;
-    for (const node of original.declarations ?? []) yield* describe(`${path}.${symbol.name}`, node);
+    const original = symbol.flags & SymbolFlags.Alias ? checker.getAliasedSymbol(symbol) : symbol;
+    for (const node of original.declarations.map(resolve)) yield* describe(`${path}.${symbol.name}`, node);
   }
 }
 
 /** Includes inherited members, but not those of Node's classes. */
 function* members(path: string, owner: ts.Node): Iterable<string> {
-  for (const { name, flags, declarations = [] } of checker.getTypeAtLocation(owner).getProperties()) {
+  for (const { name, flags, declarations } of checker.getTypeAtLocation(owner).getProperties()) {
     if (/^[#_]/.test(name)) continue;
-    const member = `${path}.${name}${flags & ts.SymbolFlags.Optional ? "?" : ""}`;
-    for (const node of declarations) {
+    const member = `${path}.${name}${flags & SymbolFlags.Optional ? "?" : ""}`;
+    for (const node of declarations.map(resolve)) {
       if (node.getSourceFile().fileName.startsWith(DIST)) yield* describe(member, node);
     }
   }
@@ -60,11 +67,11 @@ function* describe(path: string, node: ts.Node | undefined): Iterable<string> {
     if (create && node.name && node.name.text in values) yield* describe(`${path}.constructor`, create);
   } else if (
     ts.isTypeAliasDeclaration(node) ||
-    ts.isPropertySignature(node) ||
+    ts.isPropertySignatureDeclaration(node) ||
     ts.isPropertyDeclaration(node)
   ) {
     yield* describe(path, node.type);
-  } else if (ts.isFunctionLike(node)) {
+  } else if (ts.isSignatureDeclaration(node)) {
     yield* signature(path, node);
   } else if (ts.isIntersectionTypeNode(node)) {
     for (const part of node.types) yield* describe(path, part);
