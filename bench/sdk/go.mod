@@ -1,6 +1,6 @@
 module bench
 
-go 1.24
+go 1.27
 
 require agent.internal/homing v0.0.0
 

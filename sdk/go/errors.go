@@ -53,8 +53,8 @@ func newError(code Code, message, why, hint string) *Error {
 }
 
 func isRetryable(err error) bool {
-	var failure *Error
-	return errors.As(err, &failure) && failure.Retryable
+	failure, ok := errors.AsType[*Error](err)
+	return ok && failure.Retryable
 }
 
 func hasCode(err error, codes ...Code) bool {

@@ -1,3 +1,3 @@
 module agent.internal/homing
 
-go 1.24
+go 1.27

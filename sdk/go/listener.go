@@ -89,11 +89,7 @@ func (l *listener) run() {
 		if err != nil {
 			break
 		}
-		taking.Add(1)
-		go func() {
-			defer taking.Done()
-			l.take(incoming)
-		}()
+		taking.Go(func() { l.take(incoming) })
 	}
 	taking.Wait()
 	close(l.backlog)

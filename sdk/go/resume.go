@@ -25,8 +25,7 @@ func (c *Client) redialer(nodeID, service string) session.Dialer {
 
 // ResumeWithin implements [session.Stream].
 func (s *stream) ResumeWithin(err error) time.Duration {
-	var failure *Error
-	switch isFailure := errors.As(err, &failure); {
+	switch failure, isFailure := errors.AsType[*Error](err); {
 	case err == io.EOF, isFailure && strings.Contains(failure.Message, "program exited"):
 		return peerExitGrace
 	case hasCode(err, ErrPeerNotTrusted, ErrTrustExpired, ErrScopeDenied):

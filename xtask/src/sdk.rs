@@ -16,7 +16,7 @@ const GO_DIR: &str = "sdk/go";
 const PYTHON_DIR: &str = "sdk/python";
 const REQUIREMENTS: &str = "sdk/python/requirements-dev.txt";
 const STATICCHECK_VERSION: &str = "v0.8.2";
-const NO_GO: &str = "Go is missing, or older than sdk/go/go.mod requires";
+const NO_GO: &str = "Go is not installed";
 const NO_PYTHON: &str = "the packages in sdk/python/requirements-dev.txt could not be installed";
 
 /// Which of an SDK's tests run.
@@ -51,7 +51,7 @@ pub fn all(root: &Path) -> Result<bool> {
 
 /// Runs the Go SDK's tests against daemons of `binary`.
 pub fn test_go(root: &Path, binary: &Path, tools: &Tools, cases: Cases, report: &mut Report) {
-    if !has_go(root) {
+    if !run::is_installed("go") {
         return report.skip("Go SDK", NO_GO);
     }
     let selected: &[&str] = match cases {
@@ -92,7 +92,7 @@ pub fn test_streams(root: &Path, rules: &Path, tools: &Tools, report: &mut Repor
     const PYTHON: &str = "Python SDK, macOS rules";
     let run = |tests: Run| tests.envs(tools).under(rules).stream();
     typescript::test_streams(root, rules, tools, report);
-    if has_go(root) {
+    if run::is_installed("go") {
         let tests = go(root, &["test", "-v", "-vet=off", "-count=1", "-run=^TestConn$", "."]);
         report.part(GO, || Tally::of_go(&run(tests)?).not_empty());
     } else {
@@ -107,7 +107,7 @@ pub fn test_streams(root: &Path, rules: &Path, tools: &Tools, report: &mut Repor
 
 /// Checks the formatting of all Go and Python code. Ruff is fast, so it also lints here.
 pub fn check_formatting(root: &Path, report: &mut Report) {
-    if has_go(root) {
+    if run::is_installed("go") {
         report.part("gofmt", || {
             let changes = run::program(root, "gofmt", &["-d", GO_DIR, "bench/sdk"]).stream()?;
             Ok(Tally::one(changes.success && changes.lines.is_empty()))
@@ -146,7 +146,7 @@ pub fn check_formatting(root: &Path, report: &mut Report) {
 /// Runs the slower linters and the type checker, and checks that the generated files are current.
 pub fn lint(root: &Path, lints: Lints, report: &mut Report) {
     typescript::check_types(root, report);
-    if has_go(root) {
+    if run::is_installed("go") {
         lint_go(root, lints, report);
     } else {
         report.skip("go vet", NO_GO);
@@ -161,7 +161,7 @@ pub fn lint(root: &Path, lints: Lints, report: &mut Report) {
 
 /// Checks the types of the Python and Go SDKs for a Mac.
 pub fn check_for_mac(root: &Path, report: &mut Report) {
-    if has_go(root) {
+    if run::is_installed("go") {
         let vet = |arch| go(root, &["vet", "./..."]).env("GOOS", "darwin").env("GOARCH", arch);
         report.part("go vet", || each(["arm64", "amd64"].map(vet)));
     } else {
@@ -219,11 +219,6 @@ pub fn install_python(root: &Path) -> Option<PathBuf> {
 /// time limit on that.
 pub fn prepare_go(root: &Path) {
     run::program(root, "go", &["build", "net/http"]).succeeds();
-}
-
-/// Checks for a package that Go 1.24 added, so that a broken SDK is never counted as skipped.
-fn has_go(root: &Path) -> bool {
-    run::program(root, "go", &["list", "weak"]).succeeds()
 }
 
 fn go(root: &Path, args: &[&str]) -> Run {

@@ -96,7 +96,7 @@ fn the_notes_and_tiles_of_go_read_an_exported_log() {
             std::fs::copy(file.path(), into.join(file.file_name())).unwrap();
         }
     }
-    std::fs::write(oracle.path().join("go.mod"), "module oracle\n\ngo 1.22\n").unwrap();
+    std::fs::write(oracle.path().join("go.mod"), "module oracle\n\ngo 1.27\n").unwrap();
     std::fs::write(oracle.path().join("main.go"), include_str!("oracle.go")).unwrap();
     let run = Command::new("go")
         .args(["run", ".", to.to_str().unwrap()])
