@@ -3,47 +3,52 @@ package homing
 import (
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"errors"
-	"reflect"
+	"fmt"
+	"io"
+	"net/url"
 	"unicode/utf8"
+)
+
+// encoding follows [json.Marshal], for which programs have tagged their types, except that it leaves
+// HTML alone and refuses invalid UTF-8 instead of replacing it with U+FFFD.
+var encoding = jsonv2.JoinOptions(
+	json.DefaultOptionsV1(),
+	jsontext.EscapeForHTML(false),
+	jsontext.AllowInvalidUTF8(false),
 )
 
 // encode writes a request's body, and refuses a value that JSON would change.
 func encode(to *bytes.Buffer, body any) error {
-	encoder := json.NewEncoder(to)
-	encoder.SetEscapeHTML(false)
-	if err := encoder.Encode(body); err != nil {
-		return err
-	}
-	// The encoder replaces invalid bytes with this escape.
-	if bytes.Contains(to.Bytes(), []byte(`\ufffd`)) && hasInvalidText(reflect.ValueOf(body)) {
+	err := jsonv2.MarshalWrite(to, body, encoding)
+
+	// The library does not export its error for invalid text, so see if that was the only obstacle.
+	if err != nil && jsonv2.MarshalWrite(io.Discard, body, json.DefaultOptionsV1()) == nil {
 		return errors.New("a string is not valid UTF-8; send binary data as []byte or in a file")
 	}
-	return nil
+	return err
 }
 
-// hasInvalidText searches the strings that package json encodes.
-func hasInvalidText(value reflect.Value) (found bool) {
-	if !value.IsValid() || value.Type().Implements(reflect.TypeFor[json.Marshaler]()) {
-		return false
+// checkURL refuses a path or parameter that is not UTF-8. Percent-encoding preserves its bytes, but
+// the daemon reads them as text.
+func checkURL(target *url.URL) error {
+	texts := []string{target.Path}
+	for name, values := range target.Query() {
+		texts = append(texts, name)
+		texts = append(texts, values...)
 	}
-	switch value.Kind() {
-	case reflect.String:
-		return !utf8.ValidString(value.String())
-	case reflect.Interface, reflect.Pointer:
-		return hasInvalidText(value.Elem())
-	case reflect.Array, reflect.Slice, reflect.Map:
-		for key, element := range value.Seq2() {
-			found = found || hasInvalidText(key) || hasInvalidText(element)
-		}
-	case reflect.Struct:
-		for i := range value.NumField() {
-			field := value.Type().Field(i)
-			isEncoded := (field.IsExported() || field.Anonymous) && field.Tag.Get("json") != "-"
-			found = found || (isEncoded && hasInvalidText(value.Field(i)))
+	return checkText(texts...)
+}
+
+func checkText(texts ...string) error {
+	for _, text := range texts {
+		if !utf8.ValidString(text) {
+			return fmt.Errorf("%q is not valid UTF-8", text)
 		}
 	}
-	return found
+	return nil
 }
 
 func decode(data []byte, result any) error {

@@ -108,7 +108,7 @@ func (c *Client) PublishValue(ctx context.Context, topic string, body any) (Publ
 		if err := encode(&encoded, body); err != nil {
 			return Published{}, newError(ErrUsage, "cannot encode the event", err.Error(), "")
 		}
-		text = strings.TrimSpace(encoded.String()) + jsonMark
+		text = encoded.String() + jsonMark
 	}
 	return c.Publish(ctx, topic, text)
 }

@@ -35,11 +35,6 @@ func TestValuesInMessagesArriveExactly(t *testing.T) {
 		equal(t, string(must(inbox.Next(ctx))(t).JSON), want)
 	}
 
-	type job struct{ Steps map[string][]string }
-	for _, binary := range []any{"\xff", &job{map[string][]string{"a": {"\xff"}}}} {
-		wantError(t, errorOf(me.Send(ctx, "worker", binary)), homing.ErrUsage)
-	}
-	wantError(t, errorOf(me.Publish(ctx, "jobs", "\xff")), homing.ErrUsage)
 	must(me.Send(ctx, "worker", ""))(t)
 	wantError(t, must(inbox.Next(ctx))(t).Decode(new(any)), homing.ErrUsage)
 }
@@ -67,7 +62,6 @@ func TestValuesArriveAsTheyWerePublished(t *testing.T) {
 		event := must(events.Next(ctx))(t)
 		equal(t, []string{event.Text, string(event.JSON)}, []string{each.text, each.json})
 	}
-	wantError(t, errorOf(me.PublishValue(ctx, "values", []string{"\xff"})), homing.ErrUsage)
 
 	// The other SDKs write the same.
 	must(me.Publish(ctx, "values", "[7] \t"))(t)

@@ -53,7 +53,7 @@ func (c *Client) exchange(ctx context.Context, method, path string, body any) ([
 func (c *Client) open(ctx context.Context, method, path string, body any) (io.ReadCloser, error) {
 	request, err := newRequest(ctx, method, path, body)
 	if err != nil {
-		return nil, newError(ErrUsage, "the request is not valid", err.Error(), "")
+		return nil, invalidRequest(err)
 	}
 	response, err := c.api.RoundTrip(request)
 	if err != nil {
@@ -77,10 +77,20 @@ func newRequest(ctx context.Context, method, path string, body any) (*http.Reque
 		return nil, fmt.Errorf("its body has %d bytes; the limit is %d", encoded.Len(), bodyBytesMax)
 	}
 	request, err := http.NewRequestWithContext(ctx, method, "http://homing"+path, &encoded)
-	if err == nil && body != nil {
+	if err != nil {
+		return nil, err
+	}
+	if err := checkURL(request.URL); err != nil {
+		return nil, err
+	}
+	if body != nil {
 		request.Header.Set("Content-Type", "application/json")
 	}
-	return request, err
+	return request, nil
+}
+
+func invalidRequest(cause error) error {
+	return newError(ErrUsage, "the request is not valid", cause.Error(), "")
 }
 
 func checkResponse(response *http.Response) error {

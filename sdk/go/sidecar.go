@@ -80,7 +80,7 @@ func throughProgram[Result, Progress any](
 ) (result Result, err error) {
 	var body, stderr bytes.Buffer
 	if err := encode(&body, request); err != nil {
-		return result, newError(ErrUsage, "the request is not valid", err.Error(), "")
+		return result, invalidRequest(err)
 	}
 	api := exec.CommandContext(ctx, launch.Binary(), "-o", "jsonl", "api", route, "--data", "-")
 	api.Env = append(os.Environ(), "HOMING_HOME="+filepath.Dir(c.socket), "HOMING_SOCKET="+c.socket)

@@ -53,7 +53,7 @@ func (c *Client) upgrade(ctx context.Context, path string) (*stream, error) {
 	}
 	if err != nil {
 		control.Close()
-		if errors.As(err, new(*Error)) {
+		if _, isReported := errors.AsType[*Error](err); isReported {
 			return nil, err
 		}
 		return nil, c.socketError(ctx, err)
@@ -68,7 +68,7 @@ func (c *Client) upgrade(ctx context.Context, path string) (*stream, error) {
 func (s *stream) handshake(ctx context.Context, path string) error {
 	request, err := newRequest(ctx, http.MethodPost, path, nil)
 	if err != nil {
-		return err
+		return invalidRequest(err)
 	}
 	request.Header = http.Header{"Connection": {"Upgrade"}, "Upgrade": {"homing-socket"}}
 	if ctx.Value(httpClientKey{}) != nil {

@@ -76,6 +76,11 @@ func (c *Client) DialContext(ctx context.Context, network, address string) (net.
 
 // dialHost also returns the peer that the address names.
 func (c *Client) dialHost(ctx context.Context, network, address string) (string, net.Conn, error) {
+	// Changing the host to lower case would replace invalid bytes.
+	if err := checkText(address); err != nil {
+		return "", nil, invalidRequest(err)
+	}
+
 	var err error
 	peer, service := parseHost(address, func(name string) (isFleet bool) {
 		isFleet, err = c.isFleet(ctx, name)
