@@ -6,7 +6,7 @@
 Each round streams the file from memory, then fetches it into an empty store with verification and disk writes.
 The script also checks that a killed fetch resumes and that a corrupted byte is detected.
 
-Requires Linux and Python 3.10. The script removes everything it creates.
+Requires Linux and Python 3.15. The script removes everything it creates.
 """
 
 import argparse

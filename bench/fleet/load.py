@@ -4,8 +4,6 @@ Each line of input is `[COMMAND, ARGUMENT]` in JSON, and gets one line in answer
 all the work, because it shares the processors with the daemons that are measured.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import errno

@@ -10,7 +10,6 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from typing import TypeVar
 
 from harness import Daemon
 
@@ -25,7 +24,6 @@ FIREWALLS = {
 }
 # The delay in seconds and the loss in each direction, for the paths through a link in user space.
 LINKS = {"lossy": (0.025, 0.01), "long": (0.1, 0.0)}
-T = TypeVar("T")
 
 
 class Stage:
@@ -113,7 +111,7 @@ def inside(namespace: str) -> list[str]:
     return ["ip", "netns", "exec", namespace]
 
 
-def retry(action: Callable[[], T]) -> T:
+def retry[T](action: Callable[[], T]) -> T:
     """Repeats a command for up to half a minute, until what it needs has started."""
     deadline = time.monotonic() + 30
     while True:

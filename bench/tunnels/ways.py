@@ -1,7 +1,5 @@
 """Sets up each tunnel from namespace A to the servers in namespace B."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Reduces the local API's OpenAPI document to what a generator of models needs."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass, replace
 from pathlib import Path

@@ -40,7 +40,6 @@ def _models(api: document.Api) -> str:
     models = [model for model in api.models if model.in_responses]
     head = (
         '"""The results of the local API. Newer daemons may add fields and enum values."""\n\n'
-        "from __future__ import annotations\n\n"
         "import dataclasses\nfrom datetime import datetime\nfrom typing import Any, Literal\n\n"
         "from ._model import Model\n\n"
     )

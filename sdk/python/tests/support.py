@@ -7,13 +7,11 @@ import sys
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
-from typing import TypeVar
 
 import homing
 from homing._harness import LOOPBACK, environment
 from homing.testing import Agent
 
-T = TypeVar("T")
 PACKAGE = Path(__file__).resolve().parent.parent
 ROOT = PACKAGE.parent.parent
 WAIT = 60
@@ -54,14 +52,14 @@ async def withdrawn(caller: homing.Client, service: str) -> None:
     while True:
         try:
             (await caller.open("worker", service, timeout=0.3))[1].abort()
-        except (homing.NoSuchService, homing.TargetDown):
+        except homing.NoSuchService, homing.TargetDown:
             return
-        except (homing.StreamBroken, homing.PeerOffline, homing.Timeout):
+        except homing.StreamBroken, homing.PeerOffline, homing.Timeout:
             pass
         await asyncio.sleep(0.05)
 
 
-async def eventually(check: Callable[[], Awaitable[T]], *also: type[Exception]) -> T:
+async def eventually[T](check: Callable[[], Awaitable[T]], *also: type[Exception]) -> T:
     """Repeats `check` until it stops failing."""
     deadline = time.monotonic() + WAIT
     while time.monotonic() < deadline:

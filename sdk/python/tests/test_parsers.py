@@ -7,7 +7,7 @@ import json
 import random
 import types
 import typing
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from ipaddress import IPv6Address
 
 import pytest
@@ -151,7 +151,7 @@ def arbitrary(hint: typing.Any, rng: random.Random) -> object:
         names = [field.name for field in dataclasses.fields(hint) if field.name != "extra"]
         return hint(**{name: arbitrary(hints[name], rng) for name in names})
     if hint is datetime:
-        return datetime.fromtimestamp(0, timezone.utc) + timedelta(milliseconds=rng.getrandbits(42))
+        return datetime.fromtimestamp(0, UTC) + timedelta(milliseconds=rng.getrandbits(42))
     return hint(rng.randrange(3)) if hint in (str, int, float, bool) else None
 
 

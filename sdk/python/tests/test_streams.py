@@ -106,7 +106,7 @@ async def test_a_slow_reader_blocks_the_writer(ends: Ends) -> None:
     _, writer, far_reader, _ = ends
     writer.write(bytes(80_000_000))
     await far_reader.readexactly(1)
-    with pytest.raises(asyncio.TimeoutError):
+    with pytest.raises(TimeoutError):
         await asyncio.wait_for(writer.drain(), 0.2)
 
 

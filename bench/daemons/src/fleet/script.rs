@@ -15,7 +15,7 @@ impl Script {
     pub fn start(path: &str, args: &[&str]) -> Result<Self> {
         let mut command = Command::new("python3");
         command.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path)).args(args);
-        Self::spawn(command).context("starting `python3`; install Python 3.9 or later")
+        Self::spawn(command).context("starting `python3`; install Python 3.15 or later")
     }
 
     pub fn spawn(mut command: Command) -> Result<Self> {

@@ -10,7 +10,6 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import TypeVar
 
 from harness import Daemon
 
@@ -31,7 +30,6 @@ NO_TELEMETRY = {
     "npm_config_offline": "true",
 }
 
-T = TypeVar("T")
 _numbers = itertools.count(2)
 
 
@@ -52,7 +50,7 @@ def ip(*lines: str, wrapper: tuple[str, ...] = ()) -> None:
     subprocess.run([*wrapper, "ip", "-batch", "-"], input="\n".join(lines), text=True, check=True)
 
 
-def until(condition: str, check: Callable[[], T | None]) -> T:
+def until[T](condition: str, check: Callable[[], T | None]) -> T:
     deadline = time.monotonic() + WAIT_LIMIT_SECONDS
     while not (value := check()):
         assert time.monotonic() < deadline, f"gave up waiting until {condition}"

@@ -49,7 +49,7 @@ class Caller(Agent):
             if {service["ready"] for service in services} == {count}:
                 return
 
-    async def until_reaches(self, replica: "Replica") -> None:
+    async def until_reaches(self, replica: Replica) -> None:
         """Waits until a worker's name stands for this run of its daemon."""
         instance = (await replica.until_ok("info"))["instance"]
         async for _ in attempts(f"{replica.name} has moved"):

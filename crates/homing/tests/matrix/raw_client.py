@@ -29,7 +29,7 @@ class RawClient:
         self.sockets: list[asyncio.StreamWriter] = []
         self.session = ""
 
-    async def connect(self) -> "RawClient":
+    async def connect(self) -> RawClient:
         if isinstance(self.address, list):
             self.process = await start("clients", self.address)
             assert self.process.stdout

@@ -45,7 +45,7 @@ async def run(rollout: Rollout, has_restarts: bool) -> bool:
     try:
         await rollout.prepare()
         await (rollout.with_restarts() if has_restarts else rollout.without_restart())
-    except (AssertionError, TimeoutError, asyncio.CancelledError):
+    except AssertionError, TimeoutError, asyncio.CancelledError:
         rollout.faults.append(traceback.format_exc())
     finally:
         await kill_all()

@@ -63,7 +63,7 @@ def report(home: str, line: str) -> Any:
     return json.loads(homing(home, f"{line} --json"))
 
 
-def start(*command: str) -> "subprocess.Popen[str]":
+def start(*command: str) -> subprocess.Popen[str]:
     with open("output.log", "a") as log:
         return subprocess.Popen(command, stdin=PIPE, stdout=PIPE, stderr=log, text=True, bufsize=1)
 

@@ -1,7 +1,5 @@
 """Keeps an A2A server open until its callers have the results of their tasks."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses
@@ -70,7 +68,7 @@ class WatchedHandler:
 
     async def on_message_send_stream(
         self, params: SendMessageRequest, context: ServerCallContext
-    ) -> AsyncGenerator[Event, None]:
+    ) -> AsyncGenerator[Event]:
         self._admit(params)
         events, id = self._handler.on_message_send_stream(params, context), ""
         try:
@@ -85,7 +83,7 @@ class WatchedHandler:
 
     async def on_subscribe_to_task(
         self, params: SubscribeToTaskRequest, context: ServerCallContext
-    ) -> AsyncGenerator[Event, None]:
+    ) -> AsyncGenerator[Event]:
         events = self._handler.on_subscribe_to_task(params, context)
         async with contextlib.aclosing(events):
             async for event in events:

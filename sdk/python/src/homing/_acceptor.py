@@ -1,7 +1,5 @@
 """Runs a handler for each incoming stream, and lets running handlers finish."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import contextvars

@@ -3,8 +3,6 @@
 Each request has its own connection, so nothing goes stale when the daemon restarts.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -248,7 +246,7 @@ def disconnected() -> errors.Error:
 def _error_of(status: int, body: bytes) -> errors.Error:
     try:
         return errors.Error.from_json(json.loads(body))
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         kind = errors.Usage if status < 500 else errors.Internal
         why = body[:200].decode(errors="replace")
         return kind(f"the daemon responded with status {status}", why=why)

@@ -3,8 +3,6 @@
 The daemon removes forged identity headers and sets the real ones (docs/reference/services.md).
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import inspect

@@ -1,11 +1,9 @@
 """The asyncio client, and how it finds or starts its daemon."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Iterable
-from typing import Any
+from typing import Any, Self
 
 from . import errors, models
 from ._api import Api, get
@@ -79,7 +77,7 @@ class Client(
         """Closes servers gracefully, then subscriptions and streams. The daemon stays up."""
         await self.__aexit__(None)
 
-    async def __aenter__(self) -> Client:
+    async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, failed: object, *_: object) -> None:

@@ -9,11 +9,8 @@ import tempfile
 import threading
 import weakref
 from collections.abc import Callable
-from typing import TypeVar
 
 from .errors import LimitReached
-
-T = TypeVar("T")
 
 OPEN_FILES_MAX = 65_536
 TEMP_PATH_MAX = 56
@@ -93,7 +90,7 @@ def _open_descriptors() -> list[int]:
     return []
 
 
-def _raising_the_limit(create: Callable[[], T]) -> T:
+def _raising_the_limit[T](create: Callable[[], T]) -> T:
     """Opens descriptors. If the soft limit is in the way, it is raised to the hard limit."""
     with contextlib.suppress(OSError):
         return create()

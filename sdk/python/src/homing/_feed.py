@@ -1,19 +1,16 @@
 """Event streams that reconnect after a restart of the daemon."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging
 import socket
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Generator
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from . import errors
 from ._api import READ_BYTES, Api, Connection, Request, receive
 from ._tasks import Tasks, backoff, cancel, within
 
-T = TypeVar("T")
 READ_AHEAD_MAX = 64
 logger = logging.getLogger("homing")
 
@@ -71,10 +68,10 @@ async def _reopen(api: Api, request: Request) -> Connection:
             reported = error.code
 
 
-Sink = Callable[[T], Awaitable[None]]
+type Sink[T] = Callable[[T], Awaitable[None]]
 
 
-class Subscription(Generic[T]):
+class Subscription[T]:
     """An asynchronous iterator of messages or events.
 
     A plain `async for` subscribes for the length of the loop. To subscribe before the first read,

@@ -3,15 +3,13 @@
 Those scripts link to this file as `harness.py`, so it imports only the standard library.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess
 import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, Self
 
 # The variables of every daemon and command.
 VARIABLES = {
@@ -117,7 +115,7 @@ class Daemon:
         self.process.kill()
         self.process.wait()
 
-    def __enter__(self) -> Daemon:
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -36,7 +36,7 @@ class Holders:
             holder.checked = time.monotonic()
             try:
                 node_id = (await api.call(get("/v1/status", peer=name)))["peers"][0]["node_id"]
-            except (errors.NotFound, errors.AmbiguousName, errors.NameTaken):
+            except errors.NotFound, errors.AmbiguousName, errors.NameTaken:
                 node_id = None
             holder.generation += node_id != holder.node_id
             holder.node_id = node_id

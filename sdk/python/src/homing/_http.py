@@ -1,5 +1,6 @@
 """HTTP/1.1 over streams, for both `httpx` and `httpx2`."""
 
+# Without this, `inspect.signature` would fail on the names that only type checkers import.
 from __future__ import annotations
 
 import asyncio
@@ -9,7 +10,7 @@ import functools
 import importlib
 import weakref
 from collections.abc import AsyncIterable, AsyncIterator, Callable, Coroutine, Iterator, Mapping
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, Self
 
 import httpcore
 import httpx
@@ -30,7 +31,6 @@ if TYPE_CHECKING:
         """The type that clients of both libraries accept."""
 
 
-T = TypeVar("T")
 LIMITS = httpx.Limits(max_connections=1_024, max_keepalive_connections=32, keepalive_expiry=5)
 CONNECT_SECONDS = 30
 """Longer than httpx's default, because connecting may include a lookup and NAT traversal."""
@@ -79,7 +79,7 @@ def _when_dropped(owner: object, cleanup: Callable[[], object]) -> Callable[[], 
     return finalizer.detach
 
 
-async def _connecting(work: Coroutine[Any, Any, T], timeout: float | None) -> T:
+async def _connecting[T](work: Coroutine[Any, Any, T], timeout: float | None) -> T:
     """Applies the connect timeout, also while the daemon is down."""
     with _raising(httpcore.ConnectError, httpcore.ConnectTimeout):
         patience = None if timeout is None else timeout + VERDICT_SECONDS
@@ -204,7 +204,7 @@ class Transport:
             )
             try:
                 response = await self._send(request, content, where, generation)
-            except (httpcore.ReadError, httpcore.RemoteProtocolError):
+            except httpcore.ReadError, httpcore.RemoteProtocolError:
                 # A pooled stream may predate a restart (RFC 9112, section 9.3.1).
                 has_body = {"content-length", "transfer-encoding"} & request.headers.keys()
                 if has_body or request.method not in ("GET", "HEAD", "OPTIONS"):
@@ -232,7 +232,7 @@ class Transport:
     async def aclose(self) -> None:
         await self._pool.aclose()
 
-    async def __aenter__(self) -> Transport:
+    async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, *_: object) -> None:

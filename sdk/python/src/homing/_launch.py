@@ -1,7 +1,5 @@
 """Finds an agent's home and socket, and starts its daemon with `homing up`."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import stat

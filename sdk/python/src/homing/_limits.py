@@ -1,7 +1,5 @@
 """Converts the limits of a grant to the API's JSON."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Any, TypedDict
 

@@ -1,21 +1,14 @@
 """Converts between JSON and the dataclasses in `homing.models`."""
 
-from __future__ import annotations
-
 import dataclasses
 import functools
-import types
 import typing
 from collections.abc import Callable, Mapping
-from datetime import datetime, timezone
-from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
+from datetime import UTC, datetime
+from typing import Any, ClassVar, Self
 
 from .errors import VersionIncompatible
 
-if TYPE_CHECKING:
-    from typing_extensions import Self
-
-M = TypeVar("M", bound="Model")
 Decoder = Callable[[Any], Any]
 
 
@@ -61,7 +54,7 @@ def encode(value: Any) -> Any:
     if isinstance(value, Model):
         return value.to_json()
     if isinstance(value, datetime):
-        text = value.astimezone(timezone.utc).isoformat(timespec="milliseconds")
+        text = value.astimezone(UTC).isoformat(timespec="milliseconds")
         return text.replace("+00:00", "Z")
     if isinstance(value, list):
         return [encode(item) for item in value]
@@ -79,7 +72,7 @@ def _fields(model: type) -> list[tuple[str, str, Decoder]]:
 
 def _decoder(hint: Any) -> Decoder:
     origin, arguments = typing.get_origin(hint), typing.get_args(hint)
-    if origin in (types.UnionType, typing.Union):
+    if origin is typing.Union:
         present = _decoder(arguments[0])
         return lambda value: None if value is None else present(value)
     if origin is list:
@@ -98,5 +91,5 @@ def _decoder(hint: Any) -> Decoder:
 def _time(text: str) -> datetime:
     # A peer's clock may be past the year 9999, which must not make the whole inbox unreadable.
     if int(text.partition("-")[0]) > datetime.max.year:
-        return datetime.max.replace(tzinfo=timezone.utc)
-    return datetime.fromisoformat(text.replace("Z", "+00:00"))
+        return datetime.max.replace(tzinfo=UTC)
+    return datetime.fromisoformat(text)

@@ -123,7 +123,7 @@ class Host:
                 await session.carry(carrier, theirs.received)
         except ProtocolError:
             _refuse(carrier, Reason.PROTOCOL_VIOLATION)
-        except (errors.Error, asyncio.IncompleteReadError):
+        except errors.Error, asyncio.IncompleteReadError:
             pass  # The opener tries again.
         finally:
             if not carrier.is_closing():

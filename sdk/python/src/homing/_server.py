@@ -1,13 +1,12 @@
 """Services that last as long as this program holds them."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import os
 import weakref
 from collections.abc import Iterable
 from contextlib import AbstractAsyncContextManager
+from typing import Self
 
 from . import errors
 from ._acceptor import excusing_this_handler
@@ -92,7 +91,7 @@ class Server:
         async with self:
             await self.wait_closed()
 
-    async def __aenter__(self) -> Server:
+    async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, failed: object, *_: object) -> None:
@@ -162,7 +161,13 @@ class Servers:
 
         async def stop() -> None:
             stopping = asyncio.run_coroutine_threadsafe(earlier._stop(), earlier._loop)
-            await asyncio.wrap_future(stopping)
+            try:
+                await asyncio.wrap_future(stopping)
+            except asyncio.CancelledError:
+                # A loop that ends cancels its own tasks, which must not cancel our caller.
+                if (task := asyncio.current_task()) and task.cancelling():
+                    raise
+                raise _taken(offer, "its event loop ended before the server was closed") from None
 
         # An application's shutdown must not undo the startup of its successor.
         patience = earlier._offer.shutdown_timeout + CLEANUP_SECONDS

@@ -54,7 +54,7 @@ class Session(Stream):
             self.stop(violation(error), _frames.reset(Reason.PROTOCOL_VIOLATION))
         except (errors.PeerNotTrusted, errors.TrustExpired, errors.ScopeDenied) as error:
             self.stop(error)
-        except (errors.Error, asyncio.IncompleteReadError):
+        except errors.Error, asyncio.IncompleteReadError:
             pass  # The opener resumes on another stream.
         finally:
             if self._carrier is carrier:

@@ -32,7 +32,7 @@ async def program_for(api: Api, path: str) -> Path | None:
         raise errors.Usage(message, why=error.message, hint=error.hint) from None
 
 
-async def documents(program: Path, api: Api, request: Request) -> AsyncGenerator[Any, None]:
+async def documents(program: Path, api: Api, request: Request) -> AsyncGenerator[Any]:
     """Sends a request with `homing api`, and yields its progress and then its result."""
     arguments = ["-o", "jsonl", "api", request.target, "--data", json.dumps(request.body)]
     process = await asyncio.create_subprocess_exec(

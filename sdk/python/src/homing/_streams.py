@@ -1,7 +1,5 @@
 """The asyncio reader, writer and transport interface that plain and resumable streams share."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time
@@ -196,7 +194,7 @@ class StreamWriter(asyncio.StreamWriter):
         """Resets the stream, so that the peer sees an error instead of end of file."""
         self._stream.abort()
 
-    def __del__(self) -> None:
+    def __del__(self, warnings: object = None) -> None:
         """Leaves the stream to its client: closing it here could pass off a part as the whole."""
 
 

@@ -4,14 +4,12 @@ import asyncio
 import functools
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterable, Iterator
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from .errors import Timeout
 
-T = TypeVar("T")
 
-
-class Opening(Coroutine[Any, Any, T], Generic[T]):
+class Opening[T](Coroutine[Any, Any, T]):
     """A resource that is being opened. Await it, or use `async with` to close it afterwards."""
 
     def __init__(
@@ -44,7 +42,7 @@ class Opening(Coroutine[Any, Any, T], Generic[T]):
 class Tasks(set[asyncio.Task[Any]]):
     """Background tasks, which are kept alive until they end."""
 
-    def spawn(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+    def spawn[T](self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         task = asyncio.create_task(work)
         self.add(task)
         task.add_done_callback(self.discard)
@@ -60,21 +58,16 @@ async def cancel(tasks: Iterable[asyncio.Task[Any]]) -> None:
         await asyncio.gather(*others, return_exceptions=True)
 
 
-async def within(seconds: float | None, work: Coroutine[Any, Any, T], what: str) -> T:
-    """Awaits `work`, or raises `Timeout`.
-
-    Unlike `asyncio.wait_for` before Python 3.12, this never swallows a cancellation.
-    """
-    if seconds is None:
-        return await work
-    task = asyncio.create_task(work)
+async def within[T](seconds: float | None, work: Awaitable[T], what: str) -> T:
+    """Awaits `work`, or raises a `Timeout` that says what was being waited for."""
+    limit = asyncio.timeout(seconds)
     try:
-        await asyncio.wait([task], timeout=seconds)
-    finally:
-        await cancel([task])
-    if task.cancelled():
-        raise Timeout(f"timed out after {seconds:g} s waiting for {what}")
-    return task.result()
+        async with limit:
+            return await work
+    except TimeoutError:
+        if not limit.expired():
+            raise  # The work's own timeout, such as the daemon's, names the cause.
+        raise Timeout(f"timed out after {seconds:g} s waiting for {what}") from None
 
 
 def countdown(seconds: float) -> Callable[[], float]:

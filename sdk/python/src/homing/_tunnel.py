@@ -9,8 +9,6 @@ A Unix socket cannot be reset, so end of file alone does not prove a clean end:
 When descriptors are scarce, the HTTP connection itself carries the data.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -21,7 +21,7 @@ class Route:
     service: str
     target: str
     base: str
-    as_member: "Route | None" = None
+    as_member: Route | None = None
     """For a host that ends in `A.B`, the route that applies instead if B is a fleet."""
 
     @property

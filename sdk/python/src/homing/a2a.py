@@ -1,7 +1,5 @@
 """Runs the official A2A SDK's clients and servers through the tunnel. Needs the `a2a` extra."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses
@@ -21,7 +19,7 @@ from ._urls import Route, route
 from .models import PeerSummary, Target
 
 with (
-    requiring_version("homing.a2a", "a2a-sdk", "1.3"),
+    requiring_version("homing.a2a", "a2a-sdk", "1.4"),
     requiring("homing.a2a", "'a2a-sdk[http-server]' uvicorn"),
 ):
     from a2a.auth.user import User

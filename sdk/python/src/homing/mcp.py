@@ -1,7 +1,5 @@
 """Runs the official MCP SDK's clients and servers through the tunnel. Needs the `mcp` extra."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import AsyncIterator
 from typing import Any, Literal, Protocol

@@ -1,8 +1,6 @@
 # Generated from spec/openapi/local.json by `cargo xtask generate`. Do not edit.
 """The results of the local API. Newer daemons may add fields and enum values."""
 
-from __future__ import annotations
-
 import dataclasses
 from datetime import datetime
 from typing import Any, Literal

@@ -4,8 +4,6 @@ with Mesh(names=["planner", "worker"]) as mesh:
     async with mesh["planner"].connect() as me: ...
 """
 
-from __future__ import annotations
-
 import asyncio
 import atexit
 import contextlib
@@ -18,7 +16,7 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, Self
 
 from . import _binary, _client, _harness, errors, models, sync
 from ._descriptors import temporary_directory
@@ -27,7 +25,6 @@ from ._tasks import Opening, backoff
 
 __all__ = ["Agent", "Mesh"]
 
-T = TypeVar("T")
 AGENTS = 2
 WAIT_SECONDS = 60
 AGENT_SETTINGS = {"listen": "127.0.0.1:0", "gateway.listen": "127.0.0.1:0"}
@@ -202,14 +199,14 @@ class Mesh:
     def __len__(self) -> int:
         return len(self._agents)
 
-    def __enter__(self) -> Mesh:
+    def __enter__(self) -> Self:
         self.start()
         return self
 
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    async def __aenter__(self) -> Mesh:
+    async def __aenter__(self) -> Self:
         return await asyncio.to_thread(self.__enter__)
 
     async def __aexit__(self, *_: object) -> None:
@@ -222,7 +219,7 @@ class Mesh:
         return agent
 
 
-def _wait(check: Callable[[], T | None], what: str) -> T:
+def _wait[T](check: Callable[[], T | None], what: str) -> T:
     deadline, delays, why = time.monotonic() + WAIT_SECONDS, backoff(), None
     while time.monotonic() < deadline:
         try:

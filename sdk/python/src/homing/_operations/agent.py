@@ -1,10 +1,8 @@
 """This agent's identity, diagnostics, events and audit log."""
 
-from __future__ import annotations
-
 import asyncio
 import json
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import Any
 
 from .. import models
@@ -132,4 +130,4 @@ class AgentOperations(Operations):
 
 def _gap() -> models.Event:
     message = "the daemon restarted, so events may be missing"
-    return models.Event(at=datetime.now(timezone.utc), kind="lagged", message=message)
+    return models.Event(at=datetime.now(UTC), kind="lagged", message=message)

@@ -1,7 +1,5 @@
 """Attestation. A requirement is a string such as `tdx,mrtd=HEX`."""
 
-from __future__ import annotations
-
 from .. import errors, models
 from .._api import get, post
 from .base import (

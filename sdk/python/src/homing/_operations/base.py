@@ -9,16 +9,14 @@ import os
 import weakref
 from collections.abc import Awaitable, Callable, Iterable
 from pathlib import Path
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from .. import _sidecar, errors
 from .._api import Api, Request
-from .._model import M
+from .._model import Model
 from .._server import Servers
 from .._tasks import Tasks, backoff, within
 from .._tunnel import Tunnel
-
-T = TypeVar("T")
 
 
 class HasNodeId(Protocol):
@@ -49,7 +47,7 @@ class Operations:
         self._api.is_closed = True
         self._attach(api)
 
-    async def _call(self, result: type[M], request: Request) -> M:
+    async def _call[M: Model](self, result: type[M], request: Request) -> M:
         return result.from_json(await self._json(request, repeatable=request.method == "GET"))
 
     async def _json(self, request: Request, *, repeatable: bool) -> Any:
@@ -119,7 +117,7 @@ def _after_fork() -> None:
 os.register_at_fork(after_in_child=_after_fork)
 
 
-async def poll(check: Callable[[], Awaitable[T | None]], timeout: float | None, what: str) -> T:
+async def poll[T](check: Callable[[], Awaitable[T | None]], timeout: float | None, what: str) -> T:
     """Repeats `check` until it returns a result, ignoring retryable errors."""
     last: errors.Error | None = None
 

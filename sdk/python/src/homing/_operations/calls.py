@@ -1,7 +1,5 @@
 """The call log, and explanations of calls."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import json

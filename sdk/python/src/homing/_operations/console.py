@@ -1,7 +1,5 @@
 """The web console, and the data that it shows."""
 
-from __future__ import annotations
-
 from .. import models
 from .._api import get, post
 from .base import (

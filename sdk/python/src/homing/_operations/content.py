@@ -1,7 +1,5 @@
 """Files and folders stored by hash, and the references that point to them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from .. import models

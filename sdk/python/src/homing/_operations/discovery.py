@@ -1,7 +1,5 @@
 """Finding and naming agents."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterable
 

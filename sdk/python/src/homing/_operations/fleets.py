@@ -1,7 +1,5 @@
 """Fleets. `fleet` is a name or ID, and can be omitted if the agent knows only one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from .. import models

@@ -1,7 +1,5 @@
 """Working keys, and the retirement of an address."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from .. import models

@@ -1,7 +1,5 @@
 """Messages, files and topics."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 from collections import OrderedDict

@@ -1,5 +1,6 @@
 """Opening streams, and offering services to peers."""
 
+# Without this, `inspect.signature` would fail on the names that only type checkers import.
 from __future__ import annotations
 
 import asyncio

@@ -1,7 +1,5 @@
 """The MCP tools of peers."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from typing import Any

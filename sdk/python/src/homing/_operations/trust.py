@@ -1,7 +1,5 @@
 """Trust between pairs of agents."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

@@ -1,11 +1,12 @@
 """The blocking client. Its methods take their signatures and logic from the asyncio client."""
 
+# Without this, `inspect.signature` would fail on the names that only type checkers import.
 from __future__ import annotations
 
 import functools
 import inspect
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any, Self, cast
 
 from .. import _client, errors
 from .._acceptor import CALL
@@ -13,7 +14,7 @@ from .._client import Client as Async
 from .._server import SHUTDOWN_SECONDS
 from .._streams import LIMIT_BYTES
 from ._handles import Server, StreamReader, StreamWriter, wrap_events, wrap_messages, wrap_stream
-from ._portal import P, Portal, blocking, current_portal, in_thread, wrapping
+from ._portal import Portal, blocking, current_portal, in_thread, wrapping
 
 if TYPE_CHECKING:
     import httpx
@@ -28,7 +29,7 @@ class Client(_client.Identity):
     def __init__(self, inner: Async) -> None:
         self._inner, self._info = inner, inner._info
 
-    def __enter__(self) -> Client:
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, failed: object, *_: object) -> None:
@@ -249,7 +250,7 @@ class Client(_client.Identity):
     require_evidence = blocking(Async.require_evidence)
 
 
-def _connecting(open_client: Callable[P, Awaitable[Async]]) -> Callable[P, Client]:
+def _connecting[**P](open_client: Callable[P, Awaitable[Async]]) -> Callable[P, Client]:
     @functools.wraps(open_client, assigned=())
     def connect(*args: P.args, **kwargs: P.kwargs) -> Client:
         """Connects to an agent's daemon. The arguments are those of `homing.connect`."""

@@ -1,19 +1,15 @@
 """Blocking streams, servers, subscriptions and messages."""
 
-from __future__ import annotations
-
 import asyncio
 import weakref
 from collections.abc import Callable, Coroutine, Iterable, Iterator
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple, Self
 
 from .. import _feed, _server, _streams, models
 from .._operations import messages
 from .._operations.services import StreamPair, release_stream
 from .._tasks import within
 from ._portal import Portal, Wrapper, blocking
-
-T = TypeVar("T")
 
 
 class StreamReader(Wrapper[asyncio.StreamReader]):
@@ -103,7 +99,7 @@ class Stream(NamedTuple):
     reader: StreamReader
     writer: StreamWriter
 
-    def __enter__(self) -> Stream:
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, failed: object, *_: object) -> None:
@@ -138,14 +134,14 @@ class Server(Wrapper[_server.Server]):
         with self:
             self.wait_closed()
 
-    def __enter__(self) -> Server:
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, failed: object, *_: object) -> None:
         self._portal.release(lambda: self._inner.__aexit__(failed))
 
 
-class Subscription(Wrapper[_feed.Subscription[Any]], Iterator[T]):
+class Subscription[T](Wrapper[_feed.Subscription[Any]], Iterator[T]):
     """An iterator of messages or events, which is subscribed until it is closed or dropped."""
 
     def __init__(
@@ -194,5 +190,5 @@ def wrap_messages(
     return Subscription(portal, inner, convert)
 
 
-def wrap_events(portal: Portal, inner: _feed.Subscription[T]) -> Subscription[T]:
+def wrap_events[T](portal: Portal, inner: _feed.Subscription[T]) -> Subscription[T]:
     return Subscription(portal, inner, lambda event: event)

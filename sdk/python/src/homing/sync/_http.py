@@ -1,11 +1,12 @@
 """A blocking transport for httpx and httpx2, on top of the asyncio one."""
 
+# Without this, `inspect.signature` would fail on the names that only type checkers import.
 from __future__ import annotations
 
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Iterable, Iterator
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Self
 
 import httpcore
 import httpx
@@ -44,7 +45,7 @@ class Transport:
     def close(self) -> None:
         current_portal().release(self._inner.aclose)
 
-    def __enter__(self) -> Transport:
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:

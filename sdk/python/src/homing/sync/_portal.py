@@ -1,7 +1,5 @@
 """Runs the asyncio client on a background thread, and derives blocking methods from its own."""
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import contextlib
@@ -11,13 +9,9 @@ import os
 import sys
 import threading
 from collections.abc import Awaitable, Callable
-from typing import Any, Concatenate, Generic, ParamSpec, TypeVar
+from typing import Any, Concatenate
 
 from .. import errors
-
-P = ParamSpec("P")
-T = TypeVar("T")
-R = TypeVar("R")
 
 SIGNAL_CHECK_SECONDS = 0.5
 """How often the main thread interrupts a wait, so that Python can run its signal handlers.
@@ -35,7 +29,7 @@ class Portal:
         self._thread = threading.Thread(target=self._loop.run_forever, name="homing", daemon=True)
         self._thread.start()
 
-    def submit(self, work: Callable[[], Awaitable[T]]) -> concurrent.futures.Future[T]:
+    def submit[T](self, work: Callable[[], Awaitable[T]]) -> concurrent.futures.Future[T]:
         """Starts `work` on the loop."""
 
         async def run() -> T:
@@ -43,7 +37,7 @@ class Portal:
 
         return asyncio.run_coroutine_threadsafe(run(), self._loop)
 
-    def run(self, work: Callable[[], Awaitable[T]]) -> T:
+    def run[T](self, work: Callable[[], Awaitable[T]]) -> T:
         """Runs `work` on the loop. Ctrl-C cancels it."""
         if self._pid != os.getpid():
             raise errors.Usage(
@@ -57,13 +51,13 @@ class Portal:
         future = self.submit(work)
         try:
             while not future.done() and threading.current_thread() is threading.main_thread():
-                with contextlib.suppress(concurrent.futures.TimeoutError):
+                with contextlib.suppress(TimeoutError):
                     future.exception(SIGNAL_CHECK_SECONDS)
             return future.result()
         finally:
             future.cancel()
 
-    def call(self, function: Callable[[], T]) -> T:
+    def call[T](self, function: Callable[[], T]) -> T:
         """Runs a plain function on the loop."""
         return self.run(lambda: asyncio.sleep(0, function()))
 
@@ -85,7 +79,7 @@ def current_portal() -> Portal:
     return _PORTALS.get(os.getpid()) or _PORTALS.setdefault(os.getpid(), Portal())
 
 
-class Wrapper(Generic[T]):
+class Wrapper[T]:
     """The blocking counterpart of an asyncio object."""
 
     def __init__(self, portal: Portal, inner: T) -> None:
@@ -93,14 +87,14 @@ class Wrapper(Generic[T]):
         self._inner = inner
 
 
-def blocking(
+def blocking[**P, T](
     method: Callable[Concatenate[Any, P], Awaitable[T]],
 ) -> Callable[Concatenate[Any, P], T]:
     """Derives a blocking method with the same signature and documentation."""
     return wrapping(method, lambda _, result: result)
 
 
-def wrapping(
+def wrapping[**P, T, R](
     method: Callable[Concatenate[Any, P], Awaitable[T]], wrap: Callable[[Portal, T], R]
 ) -> Callable[Concatenate[Any, P], R]:
     """Works like `blocking`, and converts the result."""
@@ -112,7 +106,7 @@ def wrapping(
     return call
 
 
-async def in_thread(function: Callable[[], T]) -> T:
+async def in_thread[T](function: Callable[[], T]) -> T:
     """Runs a function on a thread of its own. A pool would limit the number of open streams."""
     future: concurrent.futures.Future[T] = concurrent.futures.Future()
 
