@@ -407,6 +407,7 @@ pub enum ReferenceError {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::time::Duration;
 
     use super::*;
@@ -459,7 +460,7 @@ mod tests {
         let content = IpnsContent { validity: validity_text(ends), ..(*record).clone() };
         let reference = Reference { record: content.sign(&key).unwrap(), binding };
         let refused = Reference::verify(&reference.to_bytes(), at(5_000));
-        assert!(matches!(refused, Err(ReferenceError::TooLong { .. })), "{refused:?}");
+        assert_matches!(refused, Err(ReferenceError::TooLong { .. }));
         // The lifetime limit does not apply to plain IPNS records.
         let plain = reference.unbound();
         assert_eq!(Reference::verify(&plain.to_bytes(), at(5_000)), Ok(plain));
@@ -471,10 +472,7 @@ mod tests {
         let bytes = reference.to_bytes();
         assert_eq!(Reference::verify(&bytes, at(5_000)), Ok(reference.clone()));
         let ended = Reference::verify(&bytes, at(10_000));
-        assert!(
-            matches!(ended, Err(ReferenceError::Record(IpnsError::Expired { .. }))),
-            "{ended:?}"
-        );
+        assert_matches!(ended, Err(ReferenceError::Record(IpnsError::Expired { .. })));
         assert_eq!(Reference::verify_expired(&bytes, at(10_000)), Ok(reference));
     }
 

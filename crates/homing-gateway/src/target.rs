@@ -304,6 +304,8 @@ fn cut(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     const ADDRESS: &str = "fd3a:91c2:77e0:4b1d:9f02:6c8a:e511:d04e";
@@ -343,7 +345,7 @@ mod tests {
             "::1",
             "2001:db8::1",
         ] {
-            assert!(matches!(Destination::of(host, 80).unwrap(), Destination::External { .. }));
+            assert_matches!(Destination::of(host, 80).unwrap(), Destination::External { .. });
         }
     }
 

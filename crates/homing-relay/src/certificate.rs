@@ -192,6 +192,8 @@ fn check_private(path: &Path) -> Result<(), RelayError> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -203,7 +205,7 @@ mod tests {
         assert!(first.is_some());
         assert_eq!(first, second);
         assert!(check(&tls, first).is_ok());
-        assert!(matches!(check(&tls, Some([0; 32])), Err(RelayError::Pin)));
+        assert_matches!(check(&tls, Some([0; 32])), Err(RelayError::Pin));
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! Tests of the journal's ordering, limits and ownership.
 
+use std::assert_matches;
+
 use super::*;
 
 fn update(n: u8) -> Update {
@@ -17,7 +19,7 @@ fn numbers_of_updates_leave_no_gap() {
     journal.enqueue_updates(0, &[update(0), update(1)], 5).unwrap();
     journal.enqueue_updates(1, &[update(1), update(2)], 6).unwrap();
     let gap = journal.enqueue_updates(4, &[update(4)], 7);
-    assert!(matches!(gap, Err(JournalError::Gap { expected: 3, got: 4 })), "{gap:?}");
+    assert_matches!(gap, Err(JournalError::Gap { expected: 3, got: 4 }));
     assert_eq!(journal.waiting(false).unwrap().since_ms, Some(5));
 }
 
@@ -71,10 +73,7 @@ fn the_journal_of_another_log_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     drop(journal(&dir));
     let other = Journal::open(&dir.path().join("anchor.db"), "another/log");
-    assert!(
-        matches!(other, Err(JournalError::Foreign { ref origin, .. }) if origin == "a/log"),
-        "{other:?}"
-    );
+    assert_matches!(other, Err(JournalError::Foreign { ref origin, .. }) if origin == "a/log");
 }
 
 #[test]
@@ -82,7 +81,7 @@ fn a_file_that_is_not_a_database_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("anchor.db"), [b'x'; 4_096]).unwrap();
     let opened = Journal::open(&dir.path().join("anchor.db"), "a/log");
-    assert!(matches!(opened, Err(JournalError::Sqlite { .. })), "{opened:?}");
+    assert_matches!(opened, Err(JournalError::Sqlite { .. }));
 }
 
 #[cfg(feature = "evm")]

@@ -2,6 +2,7 @@
 
 mod server;
 
+use std::assert_matches;
 use std::time::Duration;
 
 use homing_anchor::tsa::{TsaAnchor, TsaConfig, authorities_from_pem, checkpoint_body};
@@ -46,8 +47,9 @@ async fn a_token_is_kept_and_both_we_and_openssl_accept_it() {
         };
         assert!(name.contains("Test Authority"), "{name}");
         let unnamed = evidence.confirm_point(ORIGIN, &POINT, &[]).unwrap();
-        assert!(
-            matches!(unnamed, VerifiedAnchor::Authority { trusted: false, .. }),
+        assert_matches!(
+            unnamed,
+            VerifiedAnchor::Authority { trusted: false, .. },
             "nobody was named"
         );
 
@@ -80,10 +82,7 @@ async fn no_byte_of_a_token_can_be_changed() {
     let roots = authorities_from_pem(&std::fs::read(authority.path("ca.pem")).unwrap()).unwrap();
     let verified_anchor = evidence.confirm_point(ORIGIN, &POINT, &roots).unwrap();
     let other = Point { size: 4_712, ..POINT };
-    assert!(matches!(
-        evidence.confirm_point(ORIGIN, &other, &roots),
-        Err(EvidenceError::Subject(_))
-    ));
+    assert_matches!(evidence.confirm_point(ORIGIN, &other, &roots), Err(EvidenceError::Subject(_)));
     let bytes = evidence.to_bytes();
     let mut harmless = 0;
     for at in 0..bytes.len() {
@@ -106,7 +105,7 @@ async fn a_token_from_an_untrusted_authority_is_refused() {
     let Some(authority) = Authority::start("a foreign authority", "ec").await else { return };
     let mut journal = journal(&authority);
     let found = anchor(&authority, "other.pem").round(&mut journal, 2).await;
-    assert!(matches!(found, Err(AnchorError::Evidence(EvidenceError::Signature(_)))), "{found:?}");
+    assert_matches!(found, Err(AnchorError::Evidence(EvidenceError::Signature(_))));
     assert!(journal.evidence_of_entry(0).unwrap().is_none(), "nothing was kept");
     assert_eq!(journal.waiting(true).unwrap().entries, POINT.size, "it still waits");
 }
@@ -145,8 +144,9 @@ async fn any_certificate_of_the_chain_works_as_the_ca_file_however_it_was_saved(
         for file in [edited.into_bytes(), utf16, der] {
             let verified_anchor =
                 evidence.confirm_point(ORIGIN, &POINT, &authorities_from_pem(&file).unwrap());
-            assert!(
-                matches!(verified_anchor, Ok(VerifiedAnchor::Authority { trusted: true, .. })),
+            assert_matches!(
+                verified_anchor,
+                Ok(VerifiedAnchor::Authority { trusted: true, .. }),
                 "{name}: {verified_anchor:?}"
             );
         }

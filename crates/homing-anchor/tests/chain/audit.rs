@@ -1,5 +1,7 @@
 //! Verification by an auditor who has only the evidence and the contract's address.
 
+use std::assert_matches;
+
 use homing_anchor::evm::{Mode, block_status};
 use homing_anchor::{Evidence, EvidenceError, Point, VerifiedAnchor};
 use homing_testing::anvil::{Anvil, CHAIN_ID, binary};
@@ -32,7 +34,7 @@ async fn evidence_holds_offline_and_the_chain_agrees() {
     println!("evidence of a checkpoint: {} bytes", bytes.len());
 
     let wrong = |result: Result<VerifiedAnchor, EvidenceError>| {
-        assert!(matches!(result, Err(EvidenceError::Subject(_))))
+        assert_matches!(result, Err(EvidenceError::Subject(_)))
     };
     wrong(evidence.confirm_point("homing.example/log/2", &covered, &[]));
     wrong(evidence.confirm_point(ORIGIN, &Point { size: 999, ..covered }, &[]));

@@ -1,5 +1,7 @@
 //! Chain and worker failures at the worst possible moments.
 
+use std::assert_matches;
+
 use homing_anchor::evm::{Finality, Mode};
 use homing_anchor::{AnchorError, DeferralReason};
 use homing_testing::anvil::{Anvil, binary, number};
@@ -27,7 +29,7 @@ async fn a_chain_that_comes_back_without_its_last_blocks_gets_them_again() {
     worker.finish(&chain, false).await;
 
     chain.kill();
-    assert!(matches!(worker.round().await, Err(AnchorError::Away { .. })), "nobody answers");
+    assert_matches!(worker.round().await, Err(AnchorError::Away { .. }), "nobody answers");
     worker.journal.enqueue_updates(200, &updates(200, 100), worker.now_ms).unwrap();
     assert_eq!(
         worker.journal.waiting(false).unwrap().entries,
@@ -99,12 +101,12 @@ async fn nothing_is_sent_above_the_ceilings_and_all_of_it_below() {
     worker.journal.enqueue_updates(0, &updates(0, 100), worker.now_ms).unwrap();
     let round = worker.round().await.unwrap();
     assert_eq!(round.sent, 0);
-    assert!(matches!(round.held, Some(DeferralReason::Fee { ceiling: 1, .. })), "{:?}", round.held);
+    assert_matches!(round.held, Some(DeferralReason::Fee { ceiling: 1, .. }), "{:?}", round.held);
 
     config.max_fee = 100 * GWEI;
     config.max_gas = 25_000;
     let mut worker = Worker::new(config.clone(), &journal);
-    assert!(matches!(worker.round().await, Err(AnchorError::Gas { ceiling: 25_000, .. })));
+    assert_matches!(worker.round().await, Err(AnchorError::Gas { ceiling: 25_000, .. }));
     assert_numbers(&chain, contract, 0).await;
 
     // The limit fits only part of the batch, so the batch is split.
@@ -264,12 +266,12 @@ async fn an_old_copy_and_another_history_are_reported_and_send_nothing() {
     let mut old = Worker::new(config.clone(), &dir.path().join("b.db"));
     old.journal.enqueue_point(point(60), "", old.now_ms).unwrap();
     let found = old.round().await;
-    assert!(matches!(found, Err(AnchorError::Behind { anchored: 100, own: 60 })), "{found:?}");
+    assert_matches!(found, Err(AnchorError::Behind { anchored: 100, own: 60 }));
 
     let mut other = Worker::new(config, &dir.path().join("c.db"));
     let forked = homing_anchor::Point { size: 100, root: [1; 32] };
     other.journal.enqueue_point(forked, "", other.now_ms).unwrap();
     let found = other.round().await;
-    assert!(matches!(found, Err(AnchorError::Fork { size: 100 })), "{found:?}");
+    assert_matches!(found, Err(AnchorError::Fork { size: 100 }));
     assert_eq!(sizes(&chain, contract).await, [100]);
 }

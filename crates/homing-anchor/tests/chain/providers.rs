@@ -1,5 +1,6 @@
 //! The limits and quirks of hosted providers, and chains other than Ethereum.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -167,7 +168,7 @@ async fn no_fee_builds_on_a_transaction_that_the_node_has_not_accepted() {
     let mut fees = Vec::new();
     for _ in 0..20 {
         worker.now_ms += 240_000;
-        assert!(matches!(worker.round().await, Err(AnchorError::Unfunded { .. })));
+        assert_matches!(worker.round().await, Err(AnchorError::Unfunded { .. }));
         fees.push(worker.journal.sent(1).unwrap().unwrap().fee);
     }
     assert_eq!(fees, [fees[0]; 20]);

@@ -1,5 +1,7 @@
 //! Rejected and reverted transactions.
 
+use std::assert_matches;
+
 use homing_anchor::AnchorError;
 use homing_anchor::evm::Mode;
 use homing_testing::anvil::{Anvil, binary};
@@ -51,7 +53,7 @@ async fn a_reverted_transaction_is_reported_and_repeated() {
         chain.mine(1);
         chain.ask("anvil_setCode", json!([address, code]));
         let told = worker.round().await;
-        assert!(matches!(told, Err(AnchorError::Reverted { .. })), "{told:?}");
+        assert_matches!(told, Err(AnchorError::Reverted { .. }));
         let waiting = worker.journal.waiting(points).unwrap();
         assert_eq!((waiting.entries, waiting.reverted), (10, 1));
         chain.ask("evm_setAutomine", json!([true]));

@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use data_encoding::HEXLOWER;
 use homing_base::attestation::Requirement;
 use homing_base::root::Predecessor;
@@ -100,7 +102,7 @@ fn the_vectors_are_current() {
         "requirements": requirements,
     });
     let forged = statement().sign(&key(1));
-    assert!(matches!(Statement::parse(&forged), Err(VerifyError::Signature { .. })));
+    assert_matches!(Statement::parse(&forged), Err(VerifyError::Signature { .. }));
     let invalid =
         json!({"name": "signed by the identity", "statement": hex(&forged), "error": "Signature"});
     let vectors = json!({

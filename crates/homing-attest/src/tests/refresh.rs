@@ -1,5 +1,6 @@
 //! Refreshing the cache from a loopback server that imitates the vendors' routes.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
@@ -158,7 +159,7 @@ async fn a_bad_response_leaves_the_cache_intact_and_a_revocation_takes_effect() 
         (crl(machine.chain[2].crl(22, None)), NOW.after(30 * DAY), "is valid from"),
     ] {
         let failures = routes.refresh(now, &cache, &case).await.failures;
-        assert!(matches!(&failures[..], [only] if only.contains(reason)), "{failures:?}");
+        assert_matches!(&failures[..], [only] if only.contains(reason));
         assert_eq!(cache.load().unwrap(), before);
     }
     crl(machine.chain[2].crl(22, Some(&machine.chain[1]))).refresh(case.now, &cache, &case).await;

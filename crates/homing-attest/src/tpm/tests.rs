@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use homing_base::attestation::{Mismatch, Requirement};
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING as SCHEME, EcdsaKeyPair, KeyPair};
@@ -28,11 +30,8 @@ fn software_quote(edit: impl Fn(&mut Vec<u8>)) -> Quote {
 fn a_software_key_cannot_pose_as_a_tpm() {
     let claims = [software_quote(|_| {}).verify(&DATA).unwrap()];
     let check = |text: &str| text.parse::<Requirement>().unwrap().check(&claims);
-    assert!(matches!(check("tpm"), Err(Mismatch::UnknownKey(_))));
-    assert!(matches!(
-        check(&format!("tpm,pcr7={}", "07".repeat(32))),
-        Err(Mismatch::UnknownKey(_))
-    ));
+    assert_matches!(check("tpm"), Err(Mismatch::UnknownKey(_)));
+    assert_matches!(check(&format!("tpm,pcr7={}", "07".repeat(32))), Err(Mismatch::UnknownKey(_)));
     assert_eq!(check(&format!("tpm,ak={}", claims[0].measurements["ak"])), Ok(()));
 }
 

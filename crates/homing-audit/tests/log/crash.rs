@@ -1,5 +1,6 @@
 //! Crash recovery after truncation at any byte and after `kill -9` under load.
 
+use std::assert_matches;
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
@@ -120,7 +121,7 @@ fn what_happens_before_the_witnesses_answer_is_kept_and_logged_once() {
     assert_eq!(record(&log, 4, 5)[0].as_ref().unwrap().first, None);
     let (sender, answer) = std::sync::mpsc::channel();
     log.append(Vec::new(), move |ack| drop(sender.send(ack)));
-    assert!(matches!(answer.recv().unwrap(), Err(LogError::Refused { .. })));
+    assert_matches!(answer.recv().unwrap(), Err(LogError::Refused { .. }));
     drop(log);
     assert_eq!(Reader::open(dir.path()).unwrap().size(), 4);
 }

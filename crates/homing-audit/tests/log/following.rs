@@ -1,5 +1,7 @@
 //! Reading during writes, and proofs at every size.
 
+use std::assert_matches;
+
 use homing_audit::{LogError, Reader};
 use homing_base::{IdentityKey, Wall};
 use homing_core::audit::{Checkpoint, UnverifiedEntry};
@@ -62,12 +64,12 @@ fn entries_of_others_are_verified_and_chained_all_or_none() {
     let mut forged = bytes.clone();
     let last = forged[4].len() - 1;
     forged[4][last] ^= 1;
-    assert!(matches!(append(forged), Err(LogError::Entry(_))));
-    assert!(matches!(append(bytes[1..].to_vec()), Err(LogError::Chain(_))));
+    assert_matches!(append(forged), Err(LogError::Entry(_)));
+    assert_matches!(append(bytes[1..].to_vec()), Err(LogError::Chain(_)));
     let elsewhere = chain(&other, "homing.audit/elsewhere", 1);
-    assert!(matches!(append(vec![elsewhere[0].bytes().to_vec()]), Err(LogError::Chain(_))));
+    assert_matches!(append(vec![elsewhere[0].bytes().to_vec()]), Err(LogError::Chain(_)));
     assert_eq!(append(bytes.clone()).unwrap().size, 5);
-    assert!(matches!(append(bytes), Err(LogError::Chain(_))));
+    assert_matches!(append(bytes), Err(LogError::Chain(_)));
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Copies at a keeper, and the history that they prove.
 
+use std::assert_matches;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
@@ -193,7 +194,7 @@ fn a_changed_bundle_is_rejected_or_has_a_gap_even_if_it_is_sealed_again() {
     let unlinked = changed(|logs| logs[2].copy.as_mut().unwrap().entries.truncate(1));
     assert_eq!(gaps(&unlinked), [GapKind::Unlinked]);
     let moved = changed(|logs| logs[0].copy.as_mut().unwrap().entries[1].index = 5);
-    assert!(matches!(moved.verify(), Err(HistoryError::Log { part: "entry", .. })));
+    assert_matches!(moved.verify(), Err(HistoryError::Log { part: "entry", .. }));
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Tests the forms of a requirement and its comparison with claims.
 
+use std::assert_matches;
+
 use homing_base::attestation::{Claims, EvidenceKind, Mismatch, Requirement};
 use homing_base::cbor;
 
@@ -37,12 +39,12 @@ fn every_kind_and_name_must_match_and_equal_names_are_alternatives() {
     tpm.measure("pcr9", &[9]);
     let check = |text, nitro: &Claims| requirement(text).check(&[nitro.clone(), tpm.clone()]);
     assert_eq!(check("nitro,01,02", &nitro), Ok(()));
-    assert!(matches!(check("nitro,02", &nitro), Err(Mismatch::Value { .. })));
+    assert_matches!(check("nitro,02", &nitro), Err(Mismatch::Value { .. }));
     assert_eq!(check("nitro,nvidia", &nitro), Err(Mismatch::Missing(EvidenceKind::Nvidia)));
     assert_eq!(check("nitro,pcr9=09", &nitro), Err(Mismatch::Unmeasured("pcr9".into())));
     nitro.advisories.push("SA-1".into());
-    assert!(matches!(check("nitro", &nitro), Err(Mismatch::Advisories(_))));
+    assert_matches!(check("nitro", &nitro), Err(Mismatch::Advisories(_)));
     assert_eq!(check("nitro,allow-advisories", &nitro), Ok(()));
     nitro.problems.push("debug mode".into());
-    assert!(matches!(check("nitro,allow-advisories", &nitro), Err(Mismatch::Problem(_))));
+    assert_matches!(check("nitro,allow-advisories", &nitro), Err(Mismatch::Problem(_)));
 }

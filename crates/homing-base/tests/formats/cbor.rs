@@ -1,5 +1,7 @@
 //! Tests that non-deterministic and oversized CBOR is rejected.
 
+use std::assert_matches;
+
 use homing_base::cbor::{CborError, check_deterministic, decode, encode};
 use homing_base::limits::{CBOR_DEPTH_MAX, CBOR_ITEMS_MAX};
 use homing_base::{AgentRecord, RelayRef};
@@ -42,7 +44,7 @@ fn bytes_after_and_bytes_missing_are_refused() {
     for cut in [&[][..], &[0x18], &[0x42, 0x00], &[0x82, 0x00], &[0xa1, 0x00], &[0xd2]] {
         assert_eq!(check_deterministic(cut), Err(CborError::Truncated), "{cut:x?}");
     }
-    assert!(matches!(check_deterministic(&[0x61, 0xff]), Err(CborError::Shape(_))), "not UTF-8");
+    assert_matches!(check_deterministic(&[0x61, 0xff]), Err(CborError::Shape(_)), "not UTF-8");
 }
 
 #[test]
@@ -92,9 +94,9 @@ fn an_unknown_key_is_skipped_whatever_it_holds() {
 #[test]
 fn a_value_of_another_shape_is_refused() {
     let as_text = encode(&"https://a/");
-    assert!(matches!(decode::<RelayRef>(&as_text, 128), Err(CborError::Shape(_))));
+    assert_matches!(decode::<RelayRef>(&as_text, 128), Err(CborError::Shape(_)));
     // {2: h''}: the mandatory key 1 is missing.
-    assert!(matches!(decode::<RelayRef>(&[0xa1, 0x02, 0x40], 128), Err(CborError::Shape(_))));
+    assert_matches!(decode::<RelayRef>(&[0xa1, 0x02, 0x40], 128), Err(CborError::Shape(_)));
 }
 
 proptest! {

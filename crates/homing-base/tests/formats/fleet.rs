@@ -1,5 +1,7 @@
 //! Notices, ledgers, memberships, tokens and policies, and the vectors of `spec/20-fleets.md`.
 
+use std::assert_matches;
+
 use data_encoding::HEXLOWER;
 use homing_base::fleet::limits::NOTICES_MAX;
 use homing_base::fleet::*;
@@ -138,7 +140,7 @@ fn a_token_survives_an_editor_but_not_truncation() {
     let text = Token::new(&history().1, key(SECRET)).unwrap().to_string();
     let saved = format!("\u{feff}{}\r\n{}\r\n", &text[..70], &text[70..]);
     assert_eq!(saved.parse::<Token>().unwrap().to_string(), text);
-    assert!(matches!(text[..text.len() - 8].parse::<Token>(), Err(FleetError::Token(_))));
+    assert_matches!(text[..text.len() - 8].parse::<Token>(), Err(FleetError::Token(_)));
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Issuer rules, and the vectors of their format.
 
+use std::assert_matches;
+
 use data_encoding::HEXLOWER;
 use homing_base::fleet::limits::{INVITATIONS_LISTED, NEVER};
 use homing_base::fleet::*;
@@ -79,7 +81,7 @@ fn an_admission_serves_one_identity_and_none_is_given_after_a_closure() {
     let invitation = ledger.invitation(&key(RULE).public()).unwrap();
     let closure = Ledger::closure(invitation, std::iter::empty()).remove(0);
     sign(&mut ledger, ROOT, closure);
-    assert!(matches!(admit(&ledger), Err(FleetError::Closed { .. })));
+    assert_matches!(admit(&ledger), Err(FleetError::Closed { .. }));
     assert_eq!(ledger.check(NOW, &member), Ok(()));
 }
 
@@ -96,7 +98,7 @@ fn a_delegate_leaves_no_rule_and_no_member_behind() {
     let dismissal = own.dismissal(key(DELEGATE).public());
     sign(&mut own, ROOT, dismissal);
     assert_eq!(own.issuers().count(), 0);
-    assert!(matches!(own.check(NOW, &member), Err(FleetError::Unauthorized { .. })));
+    assert_matches!(own.check(NOW, &member), Err(FleetError::Unauthorized { .. }));
 }
 
 #[test]

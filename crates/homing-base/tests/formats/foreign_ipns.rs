@@ -1,5 +1,6 @@
 //! Interoperability tests against recorded IPNS records and, if installed, js-ipns.
 
+use std::assert_matches;
 use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
@@ -47,7 +48,7 @@ fn records_of_another_implementation_are_read_and_tampered_ones_refused() {
         assert_eq!(foreign, Err(IpnsError::Signature { name: other }));
         let late = Now { wall: record.ends(), ..now() };
         let late = IpnsRecord::verify(&bytes, &name, late);
-        assert!(matches!(late, Err(IpnsError::Expired { .. })), "{late:?}");
+        assert_matches!(late, Err(IpnsError::Expired { .. }));
         let mut refused = 0;
         for at in 0..bytes.len() {
             let mut tampered = bytes.clone();

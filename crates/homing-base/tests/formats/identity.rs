@@ -1,5 +1,7 @@
 //! Tests for valid and damaged identity files.
 
+use std::assert_matches;
+
 use homing_base::IdentityKey;
 use homing_base::identity::{IDENTITY_FILE_BYTES_MAX, IdentityError, from_json, to_json};
 use proptest::prelude::*;
@@ -27,7 +29,7 @@ fn an_empty_file_is_named_as_such() {
 fn every_truncation_is_refused() {
     let text = to_json(&key(7));
     for end in 1..text.trim_end().len() {
-        assert!(matches!(refusal(&text[..end]), IdentityError::Syntax { .. }), "cut at {end}");
+        assert_matches!(refusal(&text[..end]), IdentityError::Syntax { .. }, "cut at {end}");
     }
 }
 

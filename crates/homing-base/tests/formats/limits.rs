@@ -1,5 +1,7 @@
 //! Rules and grants that name tools, methods, paths or a rate, and what older versions read.
 
+use std::assert_matches;
+
 use data_encoding::HEXLOWER;
 use homing_base::fleet::{Action, Party, Policy, Reason, Rule, Verdict};
 use homing_base::permit::{Ask, Backend, CallLimits, ExampleRequest, Filter, GrantLimits, McpAsk};
@@ -288,7 +290,7 @@ fn limits_that_could_be_bypassed_are_not_signed() {
         (Some(&["message"][..]), "message"),
     ] {
         let refused = grant(services, limited);
-        assert!(matches!(refused, Err(StatementError::CallLimits(_))), "{services:?}");
+        assert_matches!(refused, Err(StatementError::CallLimits(_)), "{services:?}");
     }
 }
 

@@ -1,5 +1,7 @@
 //! The policy engine against a naive reference, the signed form, and conflicts between signers.
 
+use std::assert_matches;
+
 use homing_base::fleet::limits::{POLICIES_MAX, POLICY_ANCESTORS_MAX};
 use homing_base::fleet::*;
 use homing_base::{IdentityKey, Name, NodeId, Service, Wall, cbor};
@@ -138,7 +140,7 @@ fn as_read_by_old(policy: &Policy) -> Policy {
         assert!(rule.services.len() <= 16);
         for side in [&rule.from, &rule.to] {
             use Selector::{Any, Name, Node, Tag};
-            assert!(matches!(side, Any | Tag(_) | Name(_) | Node(_)), "{side}");
+            assert_matches!(side, Any | Tag(_) | Name(_) | Node(_), "{side}");
         }
         rule.services.retain(|entry| !entry.as_str().contains('-'));
     }

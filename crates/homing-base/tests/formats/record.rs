@@ -1,5 +1,6 @@
 //! Tests for the limits, validation order and precedence of agent records.
 
+use std::assert_matches;
 use std::cmp::Ordering;
 use std::time::Duration;
 
@@ -129,7 +130,7 @@ fn a_bad_signature_is_reported_before_expiry() {
     let bytes = sign1::sign(&key(4), Domain::AgentRecord, &cbor::encode(&plain(&key(3))));
     let late = at(2 * RECORD_LIFETIME_MAX);
     let verdict = UnverifiedRecord::parse(&bytes).expect("parses").verify(late);
-    assert!(matches!(verdict, Err(RecordError::Signature { .. })), "{verdict:?}");
+    assert_matches!(verdict, Err(RecordError::Signature { .. }));
 }
 
 #[test]

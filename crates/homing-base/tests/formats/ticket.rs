@@ -1,5 +1,7 @@
 //! Tests for encoding and parsing tickets.
 
+use std::assert_matches;
+
 use homing_base::Ticket;
 use homing_base::limits::{DIRECT_ADDRESSES_MAX, TICKET_CHARS_MAX};
 use homing_base::ticket::TicketError;
@@ -22,8 +24,8 @@ fn each_mistake_has_a_specific_error() {
     assert_eq!(refusal(""), TicketError::Prefix);
     assert_eq!(refusal(&text[1..]), TicketError::Prefix);
     assert_eq!(refusal("homing1not base32!"), TicketError::Base32);
-    assert!(matches!(refusal("homing1"), TicketError::Encoding(_)));
-    assert!(matches!(refusal(&text[..text.len() - 8]), TicketError::Encoding(_)), "cut");
+    assert_matches!(refusal("homing1"), TicketError::Encoding(_));
+    assert_matches!(refusal(&text[..text.len() - 8]), TicketError::Encoding(_), "cut");
     let long = "homing1".to_owned() + &"a".repeat(TICKET_CHARS_MAX);
     assert_eq!(refusal(&long), TicketError::Long { len: long.len(), max: TICKET_CHARS_MAX });
     let socket = "192.0.2.1:1".parse().expect("a socket");
@@ -35,7 +37,7 @@ fn each_mistake_has_a_specific_error() {
 fn a_ticket_with_a_forged_record_is_refused() {
     let mut forged = ticket();
     *forged.record.last_mut().expect("a signature") ^= 1;
-    assert!(matches!(refusal(&forged.to_string()), TicketError::Record(_)));
+    assert_matches!(refusal(&forged.to_string()), TicketError::Record(_));
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Tests of name precedence.
 
+use std::assert_matches;
+
 use homing_base::{Name, NodeId};
 
 use super::{Claims, Names, by_prefix};
@@ -32,10 +34,8 @@ fn an_alias_outranks_everything() {
 fn a_trusted_peer_outranks_other_claims() {
     let names = Names::default();
     assert_eq!(resolve_locally(&names, &claims(&[3], &[3, 4, 5])), Ok(Some(id(3))));
-    assert!(matches!(
-        resolve_locally(&names, &claims(&[3, 4], &[3, 4])),
-        Err(Failure::Ambiguous { claimants, .. }) if claimants == [id(3), id(4)]
-    ));
+    assert_matches!(resolve_locally(&names, &claims(&[3, 4], &[3, 4])),
+        Err(Failure::Ambiguous { claimants, .. }) if claimants == [id(3), id(4)]);
 }
 
 #[test]
@@ -44,10 +44,8 @@ fn one_claim_is_enough_only_after_asking_others_and_is_then_pinned() {
     let found = names.resolve_locally(&name("planner"), &claims(&[], &[4])).unwrap().unwrap();
     assert!(found.peer == id(4) && !found.settled && found.pin);
     assert_eq!(resolve_locally(&names, &claims(&[], &[])), Ok(None));
-    assert!(matches!(
-        resolve_locally(&names, &claims(&[], &[4, 5])),
-        Err(Failure::Ambiguous { claimants, .. }) if claimants == [id(4), id(5)]
-    ));
+    assert_matches!(resolve_locally(&names, &claims(&[], &[4, 5])),
+        Err(Failure::Ambiguous { claimants, .. }) if claimants == [id(4), id(5)]);
 }
 
 #[test]
@@ -56,10 +54,8 @@ fn a_pin_holds_against_newcomers_and_reports_a_move() {
     names.keep_pin(name("planner"), id(4));
     assert_eq!(resolve_locally(&names, &claims(&[], &[4, 5])), Ok(Some(id(4))));
     assert_eq!(resolve_locally(&names, &claims(&[], &[])), Ok(Some(id(4))));
-    assert!(matches!(
-        resolve_locally(&names, &claims(&[5], &[3, 5])),
-        Err(Failure::NameMoved { pinned, claimant, .. }) if pinned == id(4) && claimant == id(5)
-    ));
+    assert_matches!(resolve_locally(&names, &claims(&[5], &[3, 5])),
+        Err(Failure::NameMoved { pinned, claimant, .. }) if pinned == id(4) && claimant == id(5));
 }
 
 #[test]
@@ -72,5 +68,5 @@ fn a_prefix_needs_eight_digits_and_one_match() {
     let mut near = id(0xaa);
     near.0[31] = 0;
     let twins = [id(0xaa), near].into_iter();
-    assert!(matches!(by_prefix(&name("aaaaaaaa"), twins), Some(Err(Failure::Ambiguous { .. }))));
+    assert_matches!(by_prefix(&name("aaaaaaaa"), twins), Some(Err(Failure::Ambiguous { .. })));
 }

@@ -1,5 +1,7 @@
 //! Unit tests for storing and signing records.
 
+use std::assert_matches;
+
 use homing_base::{AgentRecord, IdentityKey, InstanceId, Mono, NodeId, Now, Record, Seq, Wall};
 
 use super::cache::{Freshness, RecordCache};
@@ -59,7 +61,7 @@ fn only_a_newer_record_is_news() {
     assert_eq!(known.freshness(&old), Freshness::First);
     known.keep(old.clone(), true);
     assert_eq!(known.freshness(&old), Freshness::Same);
-    assert!(matches!(known.freshness(&new), Freshness::Newer { .. }));
+    assert_matches!(known.freshness(&new), Freshness::Newer { .. });
     known.keep(new, true);
     assert_eq!(known.freshness(&old), Freshness::Older);
 }

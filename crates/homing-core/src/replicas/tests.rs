@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::collections::BTreeSet;
 
 use proptest::prelude::*;
@@ -272,7 +273,7 @@ fn calls_wait_for_the_rest_of_the_list_rather_than_share_a_replica() {
     let first = begin(&mut chooser, Mono(0));
     let second = begin(&mut chooser, Mono(0));
     assert_eq!(chooser.admission(Mono(0), first), Admission::Send);
-    assert!(matches!(chooser.admission(Mono(0), second), Admission::Wait(_)));
+    assert_matches!(chooser.admission(Mono(0), second), Admission::Wait(_));
     assert_eq!(chooser.admission(LATER, second), Admission::Send);
     chooser.set_partial(false);
     assert_eq!(chooser.admission(Mono(0), second), Admission::ChooseAgain);

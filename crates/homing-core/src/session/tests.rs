@@ -1,5 +1,6 @@
 //! Tests that random stream breaks never lose, duplicate or reorder data.
 
+use std::assert_matches;
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -244,7 +245,7 @@ fn a_program_waits_when_nothing_is_confirmed_and_goes_on_when_something_is() {
     opener.write(&vec![1; limits::REPLAY_BYTES_MAX]);
     exchange(&mut opener, &mut host);
     assert_eq!(opener.room(), 0);
-    assert!(matches!(host.poll_delivery(), Some(Delivery::Bytes(_))));
+    assert_matches!(host.poll_delivery(), Some(Delivery::Bytes(_)));
     exchange(&mut opener, &mut host);
     assert_eq!(opener.room(), limits::TRANSMIT_BYTES);
 }
@@ -314,7 +315,7 @@ fn impossible_positions_end_the_session_on_both_sides() {
     ] {
         let (mut opener, mut host) = connected();
         host.receive(Mono(2), bytes);
-        assert!(matches!(host.ending(), Some(SessionFailure::Violation(_))), "{bytes:?}");
+        assert_matches!(host.ending(), Some(SessionFailure::Violation(_)), "{bytes:?}");
         exchange(&mut opener, &mut host);
         assert_eq!(opener.ending(), Some(SessionFailure::Reset(Reason::Protocol)));
     }

@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use homing_base::statement::SignedStatement;
 use homing_base::{
     AgentRecord, IdentityKey, InstanceId, Mono, NodeId, Now, Record, RelayRef, Seq, Statement,
@@ -203,7 +205,7 @@ async fn a_store_belongs_to_one_identity() {
     drop(open(dir.path(), 1));
     let path = dir.path().join("homing.db");
     let error = Store::open(&path, key(2).node_id(), NOW).unwrap_err();
-    assert!(matches!(error, StoreError::Foreign { owner, .. } if owner == key(1).node_id()));
+    assert_matches!(error, StoreError::Foreign { owner, .. } if owner == key(1).node_id());
     assert_eq!(Store::owner(&path).unwrap(), Some(key(1).node_id()));
     drop(open(dir.path(), 1));
 }
@@ -215,7 +217,7 @@ fn a_newer_schema_is_refused_and_left_alone() {
     let path = dir.path().join("homing.db");
     Connection::open(&path).unwrap().pragma_update(None, "user_version", 99).unwrap();
     let error = Store::open(&path, key(1).node_id(), NOW).unwrap_err();
-    assert!(matches!(error, StoreError::Newer { found: 99, .. }));
+    assert_matches!(error, StoreError::Newer { found: 99, .. });
 }
 
 #[test]
@@ -224,7 +226,7 @@ fn a_file_that_is_not_a_database_is_refused() {
     let path = dir.path().join("homing.db");
     std::fs::write(&path, "this is no database, it only has its name ".repeat(50)).unwrap();
     let error = Store::open(&path, key(1).node_id(), NOW).unwrap_err();
-    assert!(matches!(error, StoreError::Sqlite { .. }), "{error:?}");
+    assert_matches!(error, StoreError::Sqlite { .. });
 }
 
 #[tokio::test]

@@ -1,5 +1,6 @@
 //! Home locking, ports and sockets already in use, and clean shutdown.
 
+use std::assert_matches;
 use std::os::unix::net::UnixListener;
 
 use homing_api::{ApiError, Code};
@@ -135,7 +136,7 @@ fn a_home_that_cannot_be_made_is_named() {
     let file = dir.path().join("file");
     std::fs::write(&file, "").unwrap();
     let error = Home::at(file.join("home")).ensure().unwrap_err();
-    assert!(matches!(error, HomeError::Directory { .. }));
+    assert_matches!(error, HomeError::Directory { .. });
     assert!(ApiError::from(&error).message.contains("home"));
 }
 

@@ -1,5 +1,6 @@
 //! `identity.json`: written atomically, never overwritten, and rejected with a reason.
 
+use std::assert_matches;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
 
@@ -42,7 +43,7 @@ fn nothing_that_exists_is_overwritten() {
     let link = dir.path().join("link.json");
     symlink(dir.path().join("nowhere"), &link).unwrap();
     let error = identity_file::create(&link, &identity_file::generate()).unwrap_err();
-    assert!(matches!(error, IdentityFileError::Exists { .. }));
+    assert_matches!(error, IdentityFileError::Exists { .. });
 }
 
 #[test]
@@ -118,11 +119,11 @@ fn whatever_is_no_identity_is_refused_without_repeating_it() {
 fn a_directory_or_a_pipe_is_no_identity() {
     let dir = tempfile::tempdir().unwrap();
     let error = identity_file::load(dir.path()).unwrap_err();
-    assert!(matches!(error, IdentityFileError::NotAFile { .. }), "{error:?}");
+    assert_matches!(error, IdentityFileError::NotAFile { .. });
     let pipe = dir.path().join("pipe");
     nix::unistd::mkfifo(&pipe, nix::sys::stat::Mode::S_IRUSR).unwrap();
     let error = identity_file::load(&pipe).unwrap_err();
-    assert!(matches!(error, IdentityFileError::NotAFile { .. }), "{error:?}");
+    assert_matches!(error, IdentityFileError::NotAFile { .. });
     let error = identity_file::load(&dir.path().join("missing")).unwrap_err();
     assert_eq!(told(&error).0, Code::NotFound);
 }
@@ -138,10 +139,7 @@ async fn a_lost_key_is_noticed_and_no_new_address_is_made() {
     let kept = dir.path().join("elsewhere.json");
     std::fs::rename(&path, &kept).unwrap();
     let error = builder().start().await.unwrap_err();
-    assert!(
-        matches!(&error, StartError::IdentityLost { owner: o, .. } if *o == owner),
-        "{error:?}"
-    );
+    assert_matches!(&error, StartError::IdentityLost { owner: o, .. } if *o == owner);
     let told = ApiError::from(&error);
     assert!(told.hint.unwrap().contains("restore"));
     assert!(!path.exists(), "no new identity was made");

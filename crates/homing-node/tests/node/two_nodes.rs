@@ -1,5 +1,6 @@
 //! Two real nodes on loopback: trust, pings, streams, restarts.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -174,7 +175,7 @@ async fn revoking_severs_live_streams_at_once() {
 
     assert_eq!(a.revoke("agent-b").await.unwrap().state, TrustState::RevokedByUs);
     let here = accepted.recv.read(&mut five).now_or_never();
-    assert!(matches!(here, Some(Err(_))), "the stream outlived the command: {here:?}");
+    assert_matches!(here, Some(Err(_)), "the stream outlived the command: {here:?}");
     let ended = tokio::time::timeout(WAIT_LIMIT, stream.recv.read(&mut five)).await.unwrap();
     assert!(ended.is_err(), "the stream must break rather than end: {ended:?}");
     let refused = b.connect("agent-a", &service("raw"), WAIT_LIMIT).await.unwrap_err();

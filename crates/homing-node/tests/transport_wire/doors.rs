@@ -1,5 +1,6 @@
 //! Links, doors and whois.
 
+use std::assert_matches;
 use std::time::{Duration, Instant};
 
 use homing_core::io::{DialId, DialTarget, Door, Input};
@@ -87,7 +88,7 @@ async fn a_taken_port_is_named() {
     let addr = taken.local_addr().unwrap();
     let config = TransportConfig { listen: vec![addr], ..TransportConfig::default() };
     let error = Transport::bind(config).await.err().unwrap();
-    assert!(matches!(error, TransportError::PortInUse { addr: a } if a == addr), "{error}");
+    assert_matches!(error, TransportError::PortInUse { addr: a } if a == addr, "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,5 +1,6 @@
 //! Tests application streams at the transport level.
 
+use std::assert_matches;
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
@@ -32,7 +33,7 @@ async fn a_stream_is_opened_refused_and_severed() {
 
     // Not admitted: no stream reaches the shell, even over UDP.
     let error = a.transport.open_stream(&target, header("mcp")).await.unwrap_err();
-    assert!(matches!(&error, StreamError::Broken(e) if e.contains("not admitted")), "{error:?}");
+    assert_matches!(&error, StreamError::Broken(e) if e.contains("not admitted"));
 
     b.admit(a.transport.main());
     let host = tokio::spawn(async move {
@@ -70,10 +71,10 @@ async fn a_stream_is_opened_refused_and_severed() {
     let (b, mut host_send, _host_recv) = host.await.unwrap();
     b.transport.expel(a.transport.main());
     let written = host_send.write(b"x").now_or_never();
-    assert!(matches!(written, Some(Err(_))), "the stream outlived the call: {written:?}");
+    assert_matches!(written, Some(Err(_)), "the stream outlived the call: {written:?}");
     recv.read_to_end(64).await.unwrap_err();
     let again = a.transport.open_stream(&target, header("mcp")).await.unwrap_err();
-    assert!(matches!(again, StreamError::Broken(_)), "{again:?}");
+    assert_matches!(again, StreamError::Broken(_));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -122,7 +123,7 @@ async fn a_slow_answer_costs_one_stream_and_no_other() {
     let second = tokio::spawn(async move { transport.open_stream(&there, header("mcp")).await });
     let unanswered = incoming(&mut b).await;
     let late = second.await.unwrap().unwrap_err();
-    assert!(matches!(late, StreamError::Broken(_)), "{late:?}");
+    assert_matches!(late, StreamError::Broken(_));
     drop(unanswered);
 
     host.send.write_all(b"still here").await.unwrap();
@@ -278,7 +279,7 @@ async fn a_link_gives_a_stranger_no_stream() {
     shared_link(&mut a, &mut b).await;
     let target = b.target(Door::Main, &[]);
     let error = a.transport.open_stream(&target, header("mcp")).await.unwrap_err();
-    assert!(matches!(&error, StreamError::Broken(e) if e.contains("not admitted")), "{error:?}");
+    assert_matches!(&error, StreamError::Broken(e) if e.contains("not admitted"));
 }
 
 async fn open_pair(a: &Peer, b: &mut Peer) -> (OpenedStream, OpenedStream) {

@@ -1,5 +1,7 @@
 //! Owner proofs and heartbeats: pinned bytes, round trips, perturbed bytes.
 
+use std::assert_matches;
+
 use homing_base::{IdentityKey, Mono, Now, Wall};
 
 use super::*;
@@ -29,9 +31,9 @@ fn a_proof_is_valid_only_for_its_agent() {
     let bytes = proof().sign(&key(1)).unwrap();
     assert_eq!(OwnerProof::verify(&bytes, &key(2).node_id(), now(HOUR + 1)), Ok(proof()));
     let stolen = OwnerProof::verify(&bytes, &key(3).node_id(), now(HOUR + 1));
-    assert!(matches!(stolen, Err(ProofError::OtherAgent { .. })), "{stolen:?}");
+    assert_matches!(stolen, Err(ProofError::OtherAgent { .. }));
     let late = OwnerProof::verify(&bytes, &key(2).node_id(), now(2 * HOUR));
-    assert!(matches!(late, Err(ProofError::Expired { .. })), "{late:?}");
+    assert_matches!(late, Err(ProofError::Expired { .. }));
     assert_eq!(proof().sign(&key(3)), Err(ProofError::Key));
 }
 
@@ -40,7 +42,7 @@ fn a_proof_does_not_live_for_ever() {
     let expires =
         Wall(HOUR).after(OWNER_PROOF_LIFETIME_MAX).after(std::time::Duration::from_secs(1));
     let refused = OwnerProof { expires, ..proof() }.sign(&key(1));
-    assert!(matches!(refused, Err(ProofError::Lifetime { .. })));
+    assert_matches!(refused, Err(ProofError::Lifetime { .. }));
 }
 
 #[test]
@@ -51,7 +53,7 @@ fn a_stale_heartbeat_is_rejected() {
     }
     for outside in [HOUR - 60_001, HOUR + 60_001] {
         let refused = Heartbeat::verify(&bytes, now(outside));
-        assert!(matches!(refused, Err(ProofError::Clock { .. })), "{refused:?}");
+        assert_matches!(refused, Err(ProofError::Clock { .. }));
     }
 }
 

@@ -1,5 +1,6 @@
 //! Tests fetching from well-behaved servers: revalidation, sharing, staleness, redirects and TLS.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -136,12 +137,12 @@ async fn a_record_gets_the_card_with_its_digest_and_no_other() {
     assert_eq!(&got.bytes[..], card.as_bytes());
     // The record has a new digest, but the URL was only just fetched and is not requested again.
     let next = record(&url, b"the next card");
-    assert!(matches!(fetcher.card_of(&next, None).await, Err(FetchError::Digest { .. })));
+    assert_matches!(fetcher.card_of(&next, None).await, Err(FetchError::Digest { .. }));
     assert_eq!(server.heads.count(), 1);
     // Without a minimum lifetime the URL is fetched again, and the digest is still enforced.
     let eager = server.fetcher(|c| c.fresh_min = Duration::ZERO);
-    assert!(matches!(eager.card_of(&next, None).await, Err(FetchError::Digest { .. })));
-    assert!(matches!(eager.card_of(&next, None).await, Err(FetchError::Digest { .. })));
+    assert_matches!(eager.card_of(&next, None).await, Err(FetchError::Digest { .. }));
+    assert_matches!(eager.card_of(&next, None).await, Err(FetchError::Digest { .. }));
     assert_eq!(server.heads.count(), 3);
     let bare = AgentRecord::new(next.public_key, InstanceId([2; 32]), Seq(1), Wall(1));
     let bare = bare.sign(&IdentityKey::from_seed([9; 32])).unwrap();
@@ -183,7 +184,7 @@ async fn tls_proves_the_host_of_the_url_at_the_checked_address() {
     assert_eq!(*resolver.asked.lock().unwrap(), ["cards.example.com"]);
     // The same server under a name that its certificate does not have.
     let error = fetcher.get(&url("evil.example.com")).await.unwrap_err();
-    assert!(matches!(&error, FetchError::Connect { why } if why.contains("TLS")), "{error}");
+    assert_matches!(&error, FetchError::Connect { why } if why.contains("TLS"), "{error}");
     // This fetcher does not trust the certificate authority.
     let strict = Fetcher::with_resolver(server.config(|_| {}), Script::new(&[&["127.0.0.1"]]));
     assert!(strict.get(&url("cards.example.com")).await.is_err());
@@ -227,10 +228,8 @@ async fn keys_are_fetched_from_the_cards_own_origin_only() {
     let keys = fetcher.keys_of(&card, Some(&home), Keys::default()).await;
     let verdict = homing_registry::cards::signature::check(&card, &keys);
     let origin = format!("http://{}", server.addr);
-    assert!(matches!(
-        verdict,
-        homing_registry::cards::signature::Verdict::Verified { by: Signer::Origin(o), .. } if o == origin
-    ));
+    assert_matches!(verdict,
+        homing_registry::cards::signature::Verdict::Verified { by: Signer::Origin(o), .. } if o == origin);
     let asked = server.heads.count();
     for jku in ["http://127.0.0.1:9/jwks.json", "https://evil.example.com/jwks.json", "/jwks.json"]
     {

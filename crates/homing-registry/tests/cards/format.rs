@@ -1,5 +1,7 @@
 //! Tests parsing, canonical JSON and linting of cards.
 
+use std::assert_matches;
+
 use homing_registry::cards::canonical::{jcs, payload};
 use homing_registry::cards::lint::lint;
 use homing_registry::cards::signature::{Keys, check, sign};
@@ -49,9 +51,9 @@ fn an_invalid_card_is_rejected_with_the_error_location() {
     assert_eq!(field(json!({ "name": "a" })), "/supportedInterfaces");
     assert_eq!(field(json!({ "name": "a", "supportedInterfaces": {} })), "/supportedInterfaces");
     assert_eq!(parse(&json!([])), Err(CardError::NoObject));
-    assert!(matches!(Card::parse(b"{\"name\": \"a\","), Err(CardError::Json { line: 1, .. })));
-    assert!(matches!(Card::parse(b"{} {}"), Err(CardError::Json { .. })));
-    assert!(matches!(Card::parse(b"\xff\xfe"), Err(CardError::Json { .. })));
+    assert_matches!(Card::parse(b"{\"name\": \"a\","), Err(CardError::Json { line: 1, .. }));
+    assert_matches!(Card::parse(b"{} {}"), Err(CardError::Json { .. }));
+    assert_matches!(Card::parse(b"\xff\xfe"), Err(CardError::Json { .. }));
 }
 
 #[test]
@@ -71,9 +73,9 @@ fn duplicate_keys_are_rejected_at_every_depth() {
 #[test]
 fn length_depth_and_number_of_values_are_bounded() {
     let long = format!(r#"{{"name":"{}","url":"https://a"}}"#, "n".repeat(CARD_BYTES_MAX));
-    assert!(matches!(Card::parse(long.as_bytes()), Err(CardError::TooLong { .. })));
+    assert_matches!(Card::parse(long.as_bytes()), Err(CardError::TooLong { .. }));
     let deep = format!(r#"{{"name":"a","url":"u","x":{}}}"#, "[".repeat(100_000));
-    assert!(matches!(Card::parse(deep.as_bytes()), Err(CardError::Json { .. })));
+    assert_matches!(Card::parse(deep.as_bytes()), Err(CardError::Json { .. }));
     let nested =
         |n: usize| format!(r#"{{"name":"a","url":"u","x":{}{}}}"#, "[".repeat(n), "]".repeat(n));
     assert!(Card::parse(nested(20).as_bytes()).is_ok());

@@ -1,5 +1,7 @@
 //! Tests which addresses and URLs may be fetched.
 
+use std::assert_matches;
+
 use homing_registry::cards::guard::{AllowedNetwork, check, special};
 use homing_registry::cards::target::{Target, TargetError};
 
@@ -154,7 +156,7 @@ fn urls_are_https_without_credentials_at_a_port_for_http() {
     let error = |text: &str| Target::parse(text, false).unwrap_err();
     for text in ["http://a.com/", "ftp://a.com/", "file:///etc/passwd", "gopher://a:70/", "data:,x"]
     {
-        assert!(matches!(error(text), TargetError::Scheme { .. }), "{text}");
+        assert_matches!(error(text), TargetError::Scheme { .. }, "{text}");
     }
     for text in ["https://user@a.com/", "https://user:pw@a.com/", "https://:pw@a.com/"] {
         assert_eq!(error(text), TargetError::Credentials, "{text}");
@@ -165,7 +167,7 @@ fn urls_are_https_without_credentials_at_a_port_for_http() {
     for text in
         ["/x", "", "https://", "https://a b/", &format!("https://a.com/{}", "x".repeat(3_000))]
     {
-        assert!(matches!(error(text), TargetError::Url { .. }), "{text}");
+        assert_matches!(error(text), TargetError::Url { .. }, "{text}");
     }
     let target = Target::parse("https://a.com:8443/x?y#z", false).unwrap();
     let parts = (target.authority(), target.path(), target.origin());

@@ -1,5 +1,6 @@
 //! Tests the fetcher against request forgery (SSRF) and malicious responses.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use homing_registry::cards::{FetchError, Fetcher, FetcherConfig};
@@ -79,7 +80,7 @@ async fn a_redirect_to_a_private_address_is_refused() {
         let header = format!("Location: {location}\r\n");
         let server = Server::start(move |_, _| status("302 Found", &header)).await;
         let error = server.fetcher(|_| {}).get(&server.url("/")).await.unwrap_err();
-        assert!(matches!(error, FetchError::Target(_)), "{location}: {error}");
+        assert_matches!(error, FetchError::Target(_), "{location}: {error}");
     }
     assert_eq!(inner.heads.count(), 0);
 }
@@ -100,11 +101,11 @@ async fn a_host_with_any_private_address_is_refused() {
         assert!(is_refused(&error), "{addresses:?}: {error}");
     }
     let none = Fetcher::with_resolver(config(), Script::new(&[&[]]));
-    assert!(matches!(none.get(&url).await, Err(FetchError::Resolve { .. })));
+    assert_matches!(none.get(&url).await, Err(FetchError::Resolve { .. }));
     let many: Vec<String> = (0..40).map(|i| format!("8.8.8.{i}")).collect();
     let many: Vec<&str> = many.iter().map(String::as_str).collect();
     let flood = Fetcher::with_resolver(config(), Script::new(&[&many]));
-    assert!(matches!(flood.get(&url).await, Err(FetchError::Resolve { .. })));
+    assert_matches!(flood.get(&url).await, Err(FetchError::Resolve { .. }));
     assert_eq!(inner.heads.count(), 0);
 }
 
@@ -142,13 +143,13 @@ async fn an_answer_longer_than_a_card_is_cut_off() {
     })
     .await;
     let error = announced.fetcher(|_| {}).get(&announced.url("/")).await.unwrap_err();
-    assert!(matches!(error, FetchError::TooLong { .. }), "{error}");
+    assert_matches!(error, FetchError::TooLong { .. }, "{error}");
     let endless = Server::start(|_, _| {
         Reply::Endless(b"HTTP/1.1 200 OK\r\n\r\n".to_vec(), vec![b'x'; 8_192])
     })
     .await;
     let error = endless.fetcher(|_| {}).get(&endless.url("/")).await.unwrap_err();
-    assert!(matches!(error, FetchError::TooLong { .. }), "{error}");
+    assert_matches!(error, FetchError::TooLong { .. }, "{error}");
     let chunked = Server::start(|_, _| {
         let head = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n".to_vec();
         Reply::Endless(
@@ -158,7 +159,7 @@ async fn an_answer_longer_than_a_card_is_cut_off() {
     })
     .await;
     let error = chunked.fetcher(|_| {}).get(&chunked.url("/")).await.unwrap_err();
-    assert!(matches!(error, FetchError::TooLong { .. }), "{error}");
+    assert_matches!(error, FetchError::TooLong { .. }, "{error}");
 }
 
 #[tokio::test]
@@ -171,7 +172,7 @@ async fn endless_headers_are_cut_off() {
         let server =
             Server::start(move |_, _| Reply::Endless(first.to_vec(), again.to_vec())).await;
         let error = server.fetcher(|_| {}).get(&server.url("/")).await.unwrap_err();
-        assert!(matches!(error, FetchError::Http { .. }), "{error}");
+        assert_matches!(error, FetchError::Http { .. }, "{error}");
     }
 }
 
@@ -183,7 +184,7 @@ async fn a_compressed_answer_is_not_unpacked() {
         let (bomb, header) = (bomb.clone(), format!("Content-Encoding: {encoding}\r\n"));
         let server = Server::start(move |_, _| ok(&header, &bomb)).await;
         let error = server.fetcher(|_| {}).get(&server.url("/")).await.unwrap_err();
-        assert!(matches!(error, FetchError::Encoding { .. }), "{error}");
+        assert_matches!(error, FetchError::Encoding { .. }, "{error}");
     }
     // Without the header, the compressed bytes are simply an invalid card.
     let server = Server::start(move |_, _| ok("", &bomb)).await;
@@ -199,7 +200,7 @@ async fn slow_servers_time_out() {
     {
         let server = Server::start(move |_, _| Reply::Silent(first.to_vec())).await;
         let error = server.fetcher(|_| {}).get(&server.url("/")).await.unwrap_err();
-        assert!(matches!(error, FetchError::Timeout { .. }), "{error}");
+        assert_matches!(error, FetchError::Timeout { .. }, "{error}");
     }
 }
 
@@ -210,7 +211,7 @@ async fn a_truncated_response_is_rejected() {
     })
     .await;
     let error = server.fetcher(|_| {}).get(&server.url("/")).await.unwrap_err();
-    assert!(matches!(error, FetchError::Http { .. }), "{error}");
+    assert_matches!(error, FetchError::Http { .. }, "{error}");
 }
 
 #[tokio::test]

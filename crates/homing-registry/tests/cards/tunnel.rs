@@ -1,5 +1,6 @@
 //! An agent without a public URL: its card comes through its tunnel.
 
+use std::assert_matches;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -66,7 +67,7 @@ async fn a_card_without_a_public_url_comes_through_the_tunnel() {
         let got = fetcher.card_of(&record, Some(node.clone())).await.unwrap();
         assert_eq!(&got.bytes[..], card.as_bytes());
         let alone = fetcher.card_of(&record, None).await.unwrap_err();
-        assert!(matches!(alone, FetchError::NoTunnel { .. }));
+        assert_matches!(alone, FetchError::NoTunnel { .. });
     }
     let peer = record("", b"").node_id();
     let expected = ["/.well-known/agent-card.json", "/other/card.json"];
@@ -74,5 +75,5 @@ async fn a_card_without_a_public_url_comes_through_the_tunnel() {
     assert_eq!(*asked.lock().unwrap(), expected, "the default path is one fetch");
     let other = record("/third", b"another card");
     let error = fetcher.card_of(&other, Some(node)).await.unwrap_err();
-    assert!(matches!(error, FetchError::Digest { .. }));
+    assert_matches!(error, FetchError::Digest { .. });
 }

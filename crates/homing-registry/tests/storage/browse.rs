@@ -1,5 +1,6 @@
 //! Sorted listings and record summaries.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use homing_registry::entity::Source;
@@ -16,7 +17,7 @@ async fn titles(store: &dyn Storage, browse: Browse) -> String {
         let Some(next) = page.next else { return titles.join(" ") };
         let other = Browse { descending: !browse.descending, ..browse.clone() };
         let foreign = store.browse(at(9), &other, Some(&next), 1).await;
-        assert!(matches!(foreign, Err(StorageError::Cursor)));
+        assert_matches!(foreign, Err(StorageError::Cursor));
         after = Some(next);
     }
     panic!("the listing does not end: {titles:?}");

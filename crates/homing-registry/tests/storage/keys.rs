@@ -1,5 +1,6 @@
 //! Records of identities whose key is replaced.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use homing_base::root::Predecessor;
@@ -31,7 +32,7 @@ pub(crate) async fn a_later_generation_wins_and_is_remembered(store: Arc<dyn Sto
     assert_eq!(put(1, signed(draft(1, 1), 1)).await, Put::Updated);
     assert_eq!(store.entity(&id).await.unwrap().unwrap().heartbeat, None);
     assert_eq!(put(2, exhausted(2).done()).await, refused(1));
-    assert!(matches!(put(2, signed(draft(1, 0), 1)).await, Put::Stale { .. }));
+    assert_matches!(put(2, signed(draft(1, 0), 1)).await, Put::Stale { .. });
 
     // The floor that an expired record leaves does not hold back a later key.
     assert_eq!(put(3, signed(exhausted(3), 1)).await, Put::Updated);

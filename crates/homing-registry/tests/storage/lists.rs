@@ -1,5 +1,6 @@
 //! Tests pages, history, changes and counts.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use homing_base::{Address, Wall};
@@ -70,7 +71,7 @@ pub(crate) async fn a_foreign_cursor_is_refused(store: Store) {
     let own = store.page(at(0), &all, None, 2).await.unwrap().next.unwrap();
     let id = key(1).node_id();
     let agents = Filter { kind: Some(EntityKind::Agent), ..Filter::default() };
-    let refused = |answer| assert!(matches!(answer, Err(StorageError::Cursor)));
+    let refused = |answer| assert_matches!(answer, Err(StorageError::Cursor));
     refused(store.page(at(0), &agents, Some(&own), 2).await.map(|_| ()));
     refused(store.history(&id, Some(&own), 2).await.map(|_| ()));
     for bytes in [vec![], vec![b'e'], vec![b'e'; 13], vec![0xff; 4_000]] {

@@ -1,5 +1,6 @@
 //! PostgreSQL-specific tests: multiple instances, lost connections and schema versions.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use homing_registry::storage::{PostgresStorage, Put, Query, Storage, StorageError};
@@ -75,7 +76,7 @@ async fn storage_reconnects_after_a_lost_connection() {
     let mut errors = 0;
     loop {
         match store.put(at(5), draft(2, 0).done()).await {
-            Ok(put) => break assert!(matches!(put, Put::Created | Put::Same)),
+            Ok(put) => break assert_matches!(put, Put::Created | Put::Same),
             Err(StorageError::Database { retryable: true, .. }) => errors += 1,
             Err(other) => panic!("{other}"),
         }
@@ -92,7 +93,7 @@ async fn a_newer_database_is_refused() {
     let mut other = PgConnection::connect(&url).await.unwrap();
     other.execute("INSERT INTO homing_schema (version) VALUES (9000)").await.unwrap();
     let refused = PostgresStorage::connect(&url).await.unwrap_err();
-    assert!(matches!(refused, StorageError::Newer { found: 9_000, .. }), "{refused}");
+    assert_matches!(refused, StorageError::Newer { found: 9_000, .. }, "{refused}");
 }
 
 #[tokio::test]

@@ -1,5 +1,6 @@
 //! PostgreSQL behind a transaction pooler and behind a connection that breaks.
 
+use std::assert_matches;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Stdio;
@@ -74,11 +75,11 @@ async fn a_commit_without_a_reply_is_reported_as_unconfirmed() {
     let store = PostgresStorage::connect(&proxy.url).await.unwrap();
     proxy.cut_next_commit.store(true, Ordering::SeqCst);
     let put = store.put(at(0), draft(1, 0).done()).await;
-    assert!(matches!(put, Err(StorageError::Unconfirmed { .. })), "{put:?}");
+    assert_matches!(put, Err(StorageError::Unconfirmed { .. }));
     assert_eq!(store.put(at(0), draft(1, 0).done()).await.unwrap(), Put::Same);
     proxy.cut_next_commit.store(true, Ordering::SeqCst);
     let beat = store.heartbeat(&key(1).node_id(), at(1).wall, b"signed").await;
-    assert!(matches!(beat, Err(StorageError::Unconfirmed { .. })), "{beat:?}");
+    assert_matches!(beat, Err(StorageError::Unconfirmed { .. }));
 }
 
 #[tokio::test]

@@ -1,5 +1,7 @@
 //! SQLite-specific tests: full, old, newer and damaged files.
 
+use std::assert_matches;
+
 use homing_registry::storage::{Hits, Put, Query, SqliteStorage, Storage, StorageError};
 use homing_testing::until_async;
 use rusqlite::Connection;
@@ -33,7 +35,7 @@ async fn a_newer_file_is_refused_and_left_alone() {
     drop(file);
     let before = std::fs::read(&path).unwrap();
     let refused = SqliteStorage::open(&path).unwrap_err();
-    assert!(matches!(refused, StorageError::Newer { found: 9_000, .. }), "{refused}");
+    assert_matches!(refused, StorageError::Newer { found: 9_000, .. }, "{refused}");
     let file = Connection::open(&path).unwrap();
     let tables: i64 =
         file.query_row("SELECT count(*) FROM sqlite_schema", [], |r| r.get(0)).unwrap();
@@ -46,7 +48,7 @@ async fn a_file_that_is_not_a_database_is_rejected() {
     let path = folder.path().join("registry.db");
     std::fs::write(&path, "not a database at all, but long enough to look at".repeat(99)).unwrap();
     let refused = SqliteStorage::open(&path).unwrap_err();
-    assert!(matches!(refused, StorageError::Database { retryable: false, .. }), "{refused}");
+    assert_matches!(refused, StorageError::Database { retryable: false, .. }, "{refused}");
     assert!(SqliteStorage::open(folder.path().join("no/such/folder")).is_err());
 }
 
@@ -126,8 +128,8 @@ async fn a_full_disk_is_reported_and_changes_nothing() {
         kept += 1;
         assert!(kept < 100, "80 pages have 320 kB");
     };
-    assert!(matches!(error, StorageError::Full), "{error}");
-    assert!(matches!(small.writable().await, Err(StorageError::Full)));
+    assert_matches!(error, StorageError::Full, "{error}");
+    assert_matches!(small.writable().await, Err(StorageError::Full));
     let at_end = small.totals(at(0)).await.unwrap();
     assert_eq!((at_end.entities, at_end.changes), (u64::from(kept), u64::from(kept)));
     assert!(small.entity(&key(kept + 1).node_id()).await.unwrap().is_none());

@@ -1,5 +1,6 @@
 //! Tests precedence and retention.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use homing_base::{Seq, Wall};
@@ -102,7 +103,7 @@ pub(crate) async fn a_sequence_above_the_maximum_is_rejected(store: Store) {
     let mut pinned = draft(1, 0);
     pinned.record.sequence = Seq(u64::MAX - 1);
     let refused = store.put(at(0), pinned.done()).await;
-    assert!(matches!(refused, Err(StorageError::Ahead { .. })), "{refused:?}");
+    assert_matches!(refused, Err(StorageError::Ahead { .. }));
 }
 
 pub(crate) async fn an_agent_whose_clock_once_ran_ahead_can_register(store: Store) {
@@ -117,13 +118,13 @@ pub(crate) async fn an_agent_whose_clock_once_ran_ahead_can_register(store: Stor
 
 pub(crate) async fn expired_and_future_records_are_rejected(store: Store) {
     let early = store.put(at(0), draft(1, HOUR).done()).await;
-    assert!(matches!(early, Err(StorageError::Record(_))), "{early:?}");
+    assert_matches!(early, Err(StorageError::Record(_)));
     let late = store.put(at(25 * HOUR), draft(1, 0).done()).await;
-    assert!(matches!(late, Err(StorageError::Record(_))), "{late:?}");
+    assert_matches!(late, Err(StorageError::Record(_)));
     assert_eq!(store.totals(at(0)).await.unwrap(), Default::default());
     let many = vec![draft(1, 0).done(), draft(2, HOUR).done(), draft(3, 0).done()];
     let answers = store.put_many(at(0), many).await.unwrap();
-    assert!(matches!(answers[..], [Ok(Put::Created), Err(_), Ok(Put::Created)]), "{answers:?}");
+    assert_matches!(answers[..], [Ok(Put::Created), Err(_), Ok(Put::Created)]);
 }
 
 pub(crate) async fn a_card_is_kept_only_if_the_record_names_it(store: Store) {

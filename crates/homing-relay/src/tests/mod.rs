@@ -3,6 +3,7 @@
 mod hostile;
 mod overload;
 
+use std::assert_matches;
 use std::time::{Duration, Instant};
 
 use futures_util::{SinkExt, StreamExt};
@@ -106,7 +107,7 @@ async fn an_upgrade_is_answered_as_in_the_websocket_standard_or_refused_with_the
         let mut response = Vec::new();
         while !String::from_utf8_lossy(&response).contains(text) {
             let read = timeout(WAIT_LIMIT, socket.read_buf(&mut response)).await;
-            assert!(matches!(read, Ok(Ok(1..))), "{text}: {}", String::from_utf8_lossy(&response));
+            assert_matches!(read, Ok(Ok(1..)), "{text}: {}", String::from_utf8_lossy(&response));
         }
         assert!(response.starts_with(format!("HTTP/1.1 {status}").as_bytes()), "{text}");
     }

@@ -1,5 +1,7 @@
 //! Tests that references spread by gossip alone, without a DHT or relays.
 
+use std::assert_matches;
+
 use homing_core::Failure;
 use homing_core::io::{Answer, Command, GossipSettings, Layer, ReferenceCommand, ReferenceKey};
 use homing_sim::{AgentIx, Mesh, NatKind};
@@ -90,6 +92,6 @@ fn a_reference_and_its_end_reach_an_agent_that_only_gossip_connects_with_the_own
     );
     world.run_for(secs(12));
     let over = resolve(&mut world, reader, owner);
-    assert!(matches!(over, Err(Failure::ReferenceOver { ends: None, .. })), "{over:?}");
+    assert_matches!(over, Err(Failure::ReferenceOver { ends: None, .. }));
     world.holds();
 }

@@ -280,6 +280,7 @@ fn give_up(inbox_dir: &InboxDir, from: NodeId, id: MessageId, verdict: Verdict) 
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[tokio::test]

@@ -1,5 +1,6 @@
 //! The daemon as a process: its orphans, its core dumps and its log when it stops.
 
+use std::assert_matches;
 use std::process::{Command, Stdio};
 
 use homing_testing::{skip, until};
@@ -71,7 +72,7 @@ fn it_dumps_no_memory_and_stops_without_logging_errors() {
     let limits = proc_file(&pid(&a), "limits");
     let core = limits.lines().find_map(|line| line.strip_prefix("Max core file size")).unwrap();
     let core: Vec<_> = core.split_whitespace().collect();
-    assert!(matches!(core[..], ["1", ..] | ["0", "0", ..]), "{core:?}");
+    assert_matches!(core[..], ["1", ..] | ["0", "0", ..]);
 
     // A peer that does not answer keeps the endpoints from closing in time.
     kill(Pid::from_raw(pid(&b).parse().unwrap()), Signal::SIGSTOP).unwrap();

@@ -1,5 +1,7 @@
 //! An approval grants what was shown, or nothing.
 
+use std::assert_matches;
+
 use homing_base::Scope;
 use homing_base::permit::{CallLimits, Filter, GrantLimits};
 
@@ -61,11 +63,11 @@ fn a_change_to_any_term_voids_an_approval_of_the_earlier_request() {
         let shown = ask(&mut world, narrow);
         let current = ask(&mut world, wide);
         for stale in [Some(&shown), None] {
-            assert!(matches!(answer(&mut world, stale), Err(Failure::RequestChanged { .. })));
+            assert_matches!(answer(&mut world, stale), Err(Failure::RequestChanged { .. }));
         }
         assert_grants(&mut world, &current);
         let repeated = answer(&mut world, Some(&current));
-        assert!(matches!(repeated, Ok(Answer::Trust { changed: false, .. })));
+        assert_matches!(repeated, Ok(Answer::Trust { changed: false, .. }));
     }
 }
 
@@ -92,7 +94,7 @@ fn a_request_for_more_is_not_shown_with_the_limits_of_the_other_direction() {
     let shown = ask(&mut world, request("mcp", None));
     assert!(shown.limits.is_empty());
     ask(&mut world, request("all", None));
-    assert!(matches!(answer(&mut world, Some(&shown)), Err(Failure::RequestChanged { .. })));
+    assert_matches!(answer(&mut world, Some(&shown)), Err(Failure::RequestChanged { .. }));
     answer(&mut world, None).unwrap();
     assert_ne!(world.view(2, 1).unwrap().trust.ours.unwrap().scope(), Scope::All);
 }

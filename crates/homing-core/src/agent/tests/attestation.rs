@@ -1,5 +1,7 @@
 //! Tests that agent 1 gives agent 2 access only while the shell reports matching evidence.
 
+use std::assert_matches;
+
 use homing_base::attestation::{Appraisal, Claims, EvidenceKind};
 
 use super::world::*;
@@ -142,9 +144,7 @@ fn evidence_is_renewed_in_time_and_closes_streams_when_it_runs_out() {
         world.events(1).iter().any(|e| matches!(e, Event::Attestation { state: "expired", .. }))
     );
     let refused = world.command(1, stream(&first));
-    assert!(
-        matches!(refused, Err(Failure::Unattested { reason, .. }) if reason.contains("expired"))
-    );
+    assert_matches!(refused, Err(Failure::Unattested { reason, .. }) if reason.contains("expired"));
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Tests that the agent card is in the record, survives restarts and is served to trusted peers.
 
+use std::assert_matches;
+
 use homing_base::Scope;
 use homing_base::record::CardRef;
 
@@ -15,8 +17,8 @@ fn the_next_record_names_the_card_and_so_do_those_of_later_runs() {
     let mut world = World::fleet(&[1]);
     let before = world.agent(1).own_record().unwrap().sequence;
     let set = Command::SetCard(card("/.well-known/agent-card.json"));
-    assert!(matches!(world.command(1, set.clone()), Ok(Answer::Done { changed: true })));
-    assert!(matches!(world.command(1, set), Ok(Answer::Done { changed: false })));
+    assert_matches!(world.command(1, set.clone()), Ok(Answer::Done { changed: true }));
+    assert_matches!(world.command(1, set), Ok(Answer::Done { changed: false }));
     world.run_for(secs(3));
     let record = world.agent(1).own_record().unwrap().clone();
     assert!(record.sequence > before);
@@ -34,7 +36,7 @@ fn a_url_that_no_record_takes_changes_nothing() {
     let mut world = World::fleet(&[1]);
     for url in ["x".repeat(257), "https://a.example.com/\n".to_owned()] {
         let refused = world.command(1, Command::SetCard(card(&url)));
-        assert!(matches!(refused, Err(Failure::Invalid(_))), "{refused:?}");
+        assert_matches!(refused, Err(Failure::Invalid(_)));
     }
     assert_eq!(world.agent(1).own_card(), None);
 }
@@ -56,8 +58,8 @@ fn a_trusted_peer_may_have_the_card_whatever_it_is_trusted_for() {
         timeout: secs(5),
     };
     let ssh = world.command(2, connect("ssh"));
-    assert!(matches!(ssh, Err(Failure::ScopeDenied { scope: Scope::Only(_), .. })), "{ssh:?}");
-    assert!(matches!(world.command(2, connect("card")), Ok(Answer::Connected { .. })));
+    assert_matches!(ssh, Err(Failure::ScopeDenied { scope: Scope::Only(_), .. }));
+    assert_matches!(world.command(2, connect("card")), Ok(Answer::Connected { .. }));
     let stranger =
         Command::Authorize { endpoint: instance(5, 1, 1), service: "card".parse().unwrap() };
     assert!(world.command(1, stranger).is_err());

@@ -1,5 +1,7 @@
 //! Tests of the DHT inside an agent.
 
+use std::assert_matches;
+
 use super::world::*;
 use crate::dht::{Body, Message as DhtMessage, wire};
 use crate::io::*;
@@ -89,7 +91,7 @@ fn what_nobody_knows_is_not_found_in_a_few_seconds() {
     world.run_for(secs(5));
     let before = world.now;
     let missing = world.command(1, resolve(PeerRef::NodeId(id(77))));
-    assert!(matches!(missing, Err(Failure::NotFound { .. })), "{missing:?}");
+    assert_matches!(missing, Err(Failure::NotFound { .. }));
     assert!(world.now.since(before) < secs(5));
 }
 
@@ -112,7 +114,7 @@ fn without_a_dht_nothing_is_said_about_it() {
     assert!(world.agent(1).dht_view(world.clock(1)).is_none());
     let key = DhtKey::NodeId(id(2));
     let asked = world.command(1, Command::DhtLookup { key, timeout: secs(1) });
-    assert!(matches!(asked, Err(Failure::Disabled { .. })), "{asked:?}");
+    assert_matches!(asked, Err(Failure::Disabled { .. }));
     // DHT requests to it go unanswered.
     let record = super::instances::record(9, 1, 1, homing_base::Wall(WALL + 30_000));
     let link = world.stranger(1, instance(9, 1, 1));
@@ -209,7 +211,7 @@ fn two_islands_that_meet_see_each_other() {
     chain(&mut world, &east);
     world.run_for(secs(120));
     let missing = world.command(2, resolve(PeerRef::NodeId(id(17))));
-    assert!(matches!(missing, Err(Failure::NotFound { .. })), "two islands: {missing:?}");
+    assert_matches!(missing, Err(Failure::NotFound { .. }), "two islands: {missing:?}");
     let added = world.command(4, Command::AddPeer(hint(14)));
     assert!(added.is_ok());
     world.run_for(secs(55));
@@ -389,7 +391,7 @@ fn a_lookup_that_takes_too_long_is_answered_once() {
     world.run_for(secs(5));
     let key = DhtKey::Target(id(99));
     let asked = world.command(1, Command::DhtLookup { key, timeout: millis(1) });
-    assert!(matches!(asked, Err(Failure::Timeout { .. })), "{asked:?}");
+    assert_matches!(asked, Err(Failure::Timeout { .. }));
     // The late result arrives now; the test world panics on a second reply.
     world.run_for(secs(10));
 }

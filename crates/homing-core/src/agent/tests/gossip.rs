@@ -1,5 +1,7 @@
 //! Gossip between whole agents.
 
+use std::assert_matches;
+
 use super::world::*;
 use crate::io::*;
 use crate::message::Message;
@@ -48,7 +50,7 @@ fn what_is_registered_at_one_end_is_resolved_at_the_other() {
     let record = stranger(&world, 77);
     let offer = Command::Offer { record: Box::new(record.clone()) };
     let told = world.command(1, offer);
-    assert!(matches!(told, Ok(Answer::Done { changed: true })), "{told:?}");
+    assert_matches!(told, Ok(Answer::Done { changed: true }));
     world.run_for(secs(2));
     let found = resolved(&mut world, 4, 77).expect("it is known there");
     assert_eq!((&found.record, found.layer), (&record, Layer::Gossip));
@@ -75,7 +77,7 @@ fn a_name_is_asked_of_neighbours_although_gossip_knows_it_and_nobody_goes_deeper
     assert_eq!(layers(&found.spent), [Layer::Local, Layer::Gossip, Layer::Neighbours]);
     let nobody = PeerRef::Name("nobody".parse().expect("a name"));
     let missed = world.command(3, Command::Resolve { peer: nobody, timeout: secs(3) });
-    assert!(matches!(missed, Err(Failure::NotFound { .. })), "{missed:?}");
+    assert_matches!(missed, Err(Failure::NotFound { .. }));
 }
 
 #[test]
@@ -86,7 +88,7 @@ fn a_late_joiner_learns_a_record_whose_origin_is_gone() {
     let record = stranger(&world, 77);
     let offer = Command::Offer { record: Box::new(record) };
     let told = world.command(1, offer);
-    assert!(matches!(told, Ok(Answer::Done { changed: true })), "{told:?}");
+    assert_matches!(told, Ok(Answer::Done { changed: true }));
     world.run_for(secs(5));
     world.kill(1);
     start(&mut world, 4, Some(3));
@@ -109,5 +111,5 @@ fn an_agent_that_does_not_gossip_sends_nothing_of_it() {
     assert!(world.agent(3).gossip_view().is_none());
     let record = Box::new(stranger(&world, 77));
     let refused = world.command(3, Command::Offer { record });
-    assert!(matches!(refused, Err(Failure::Disabled { .. })), "{refused:?}");
+    assert_matches!(refused, Err(Failure::Disabled { .. }));
 }

@@ -1,5 +1,7 @@
 //! Tests of granting, rejecting, revoking and recovering trust.
 
+use std::assert_matches;
+
 use super::world::*;
 use crate::io::*;
 use crate::message::{EchoReply, Message, Refusal, TrustSync};
@@ -27,11 +29,11 @@ fn request(from: u8, to: u8, sequence: u64) -> Vec<u8> {
 fn a_request_and_its_approval_make_trust_mutual_on_both_sides() {
     let mut world = World::pair();
     let asked = world.command(1, handshake(2)).unwrap();
-    assert!(matches!(asked, Answer::Trust { state: Requested, changed: true, .. }));
+    assert_matches!(asked, Answer::Trust { state: Requested, changed: true, .. });
     world.run_for(millis(100));
     assert_eq!(world.states(1, 2), (Requested, Pending));
     let given = world.command(2, approve(1)).unwrap();
-    assert!(matches!(given, Answer::Trust { state: Mutual, changed: true, .. }));
+    assert_matches!(given, Answer::Trust { state: Mutual, changed: true, .. });
     world.run_for(millis(100));
     assert_eq!(world.states(1, 2), (Mutual, Mutual));
     let view = world.view(2, 1).unwrap();
@@ -60,11 +62,11 @@ fn persists_before_it_tells_anybody() {
 fn commands_may_be_repeated() {
     let mut world = World::friends();
     let again = world.command(1, handshake(2)).unwrap();
-    assert!(matches!(again, Answer::Trust { state: Mutual, changed: false, .. }));
+    assert_matches!(again, Answer::Trust { state: Mutual, changed: false, .. });
     let again = world.command(2, approve(1)).unwrap();
-    assert!(matches!(again, Answer::Trust { state: Mutual, changed: false, .. }));
-    assert!(matches!(world.command(1, revoke(2)), Ok(Answer::Trust { changed: true, .. })));
-    assert!(matches!(world.command(1, revoke(2)), Ok(Answer::Trust { changed: false, .. })));
+    assert_matches!(again, Answer::Trust { state: Mutual, changed: false, .. });
+    assert_matches!(world.command(1, revoke(2)), Ok(Answer::Trust { changed: true, .. }));
+    assert_matches!(world.command(1, revoke(2)), Ok(Answer::Trust { changed: false, .. }));
 }
 
 #[test]
@@ -78,7 +80,7 @@ fn a_request_that_is_repeated_reaches_a_peer_that_has_lost_it() {
     world.run_for(secs(60));
     world.disks.remove(&2);
     let again = world.command(1, handshake(2)).unwrap();
-    assert!(matches!(again, Answer::Trust { state: Requested, changed: false, .. }));
+    assert_matches!(again, Answer::Trust { state: Requested, changed: false, .. });
     assert!(world.view(1, 2).unwrap().undelivered);
     world.start(2, settings(2, 2));
     world.run_for(secs(60));
@@ -99,14 +101,14 @@ fn nonsense_is_refused_by_name() {
     let mut world = World::pair();
     assert_eq!(world.command(1, handshake(1)).unwrap_err(), Failure::Myself);
     assert_eq!(world.command(1, approve(1)).unwrap_err(), Failure::Myself);
-    assert!(matches!(world.command(1, approve(2)), Err(Failure::NoRequest { .. })));
-    assert!(matches!(world.command(1, approve(77)), Err(Failure::NoRequest { .. })));
-    assert!(matches!(world.command(1, revoke(77)), Err(Failure::NotFound { .. })));
-    assert!(matches!(world.command(1, handshake(77)), Err(Failure::NotFound { .. })));
+    assert_matches!(world.command(1, approve(2)), Err(Failure::NoRequest { .. }));
+    assert_matches!(world.command(1, approve(77)), Err(Failure::NoRequest { .. }));
+    assert_matches!(world.command(1, revoke(77)), Err(Failure::NotFound { .. }));
+    assert_matches!(world.command(1, handshake(77)), Err(Failure::NotFound { .. }));
     let peer = PeerRef::NodeId(id(2));
     let wordy =
         Command::Handshake { peer, reason: Some("x".repeat(281)), services: None, lifetime: None };
-    assert!(matches!(world.command(1, wordy), Err(Failure::Invalid(_))));
+    assert_matches!(world.command(1, wordy), Err(Failure::Invalid(_)));
     assert_eq!(world.states(1, 2), (Nothing, Nothing));
 }
 
@@ -134,7 +136,7 @@ fn approve_takes_an_address_a_name_or_a_prefix() {
         world.command(1, handshake(2)).unwrap();
         world.run_for(millis(100));
         let given = world.command(2, Command::Approve { peer, services: None, lifetime: None });
-        assert!(matches!(given, Ok(Answer::Trust { state: Mutual, .. })), "{given:?}");
+        assert_matches!(given, Ok(Answer::Trust { state: Mutual, .. }));
     }
 }
 
@@ -144,7 +146,7 @@ fn an_offline_peer_gets_the_request_when_it_returns() {
     world.kill(2);
     world.run_for(secs(5));
     let asked = world.command(1, handshake(2)).unwrap();
-    assert!(matches!(asked, Answer::Trust { state: Requested, changed: true, .. }));
+    assert_matches!(asked, Answer::Trust { state: Requested, changed: true, .. });
     world.run_for(secs(60));
     world.start(2, settings(2, 2));
     world.run_for(secs(40));
@@ -163,15 +165,15 @@ fn a_revocation_is_durable_then_severs_then_is_told() {
         batch.iter().any(|w| matches!(w, Write::Statement(s) if s.kind == StatementKind::Revoke))
     );
     assert!(batch.iter().any(|w| matches!(w, Write::OwnRecord(r) if r.trust_floor.is_some())));
-    assert!(matches!(mine[1], Output::Audit { .. }));
-    assert!(matches!(mine[2], Output::Sever { .. }));
-    assert!(matches!(mine[3], Output::Expel { .. }));
+    assert_matches!(mine[1], Output::Audit { .. });
+    assert_matches!(mine[2], Output::Sever { .. });
+    assert_matches!(mine[3], Output::Expel { .. });
     world.run_for(secs(2));
     assert_eq!(world.states(1, 2), (RevokedByUs, RevokedByPeer));
-    assert!(matches!(
+    assert_matches!(
         world.command(2, ping(1)),
         Err(Failure::NotTrusted { state: RevokedByPeer, .. })
-    ));
+    );
 }
 
 #[test]
@@ -226,7 +228,7 @@ fn an_agent_that_lost_its_store_gets_its_statements_back() {
     world.run_for(secs(3));
     assert_eq!(world.states(1, 2), (Mutual, Mutual));
     assert!(world.events(1).iter().any(|e| matches!(e, Event::TrustRestored { .. })));
-    assert!(matches!(world.command(2, ping(1)), Ok(Answer::Pinged { .. })));
+    assert_matches!(world.command(2, ping(1)), Ok(Answer::Pinged { .. }));
 }
 
 #[test]
@@ -266,7 +268,7 @@ fn an_expired_grant_behaves_as_revoked() {
     let service = "ssh".parse().unwrap();
     let may = world.command(2, Command::Authorize { endpoint, service });
     assert!(may.is_err());
-    assert!(matches!(world.command(1, ping(2)), Err(Failure::NotTrusted { state: Expired, .. })));
+    assert_matches!(world.command(1, ping(2)), Err(Failure::NotTrusted { state: Expired, .. }));
     world.shake_hands(1, 2);
 }
 
@@ -283,15 +285,15 @@ fn a_scope_covers_what_it_names_and_nothing_else() {
     world.run_for(secs(1));
     let endpoint = world.nodes[&1].settings.instance;
     let may = world.command(2, Command::Authorize { endpoint, service: mcp.clone() });
-    assert!(matches!(may, Ok(Answer::Authorized { peer }) if peer == id(1)));
+    assert_matches!(may, Ok(Answer::Authorized { peer }) if peer == id(1));
     let may = world.command(2, Command::Authorize { endpoint, service: ssh.clone() });
-    assert!(matches!(may, Err(Failure::ScopeDenied { .. })));
+    assert_matches!(may, Err(Failure::ScopeDenied { .. }));
     let connect = |service| {
         let peer = PeerRef::NodeId(id(2));
         Command::Connect { peer, service, timeout: secs(2) }
     };
-    assert!(matches!(world.command(1, connect(ssh)), Err(Failure::ScopeDenied { .. })));
-    assert!(matches!(world.command(1, connect(mcp.clone())), Ok(Answer::Connected { .. })));
+    assert_matches!(world.command(1, connect(ssh)), Err(Failure::ScopeDenied { .. }));
+    assert_matches!(world.command(1, connect(mcp.clone())), Ok(Answer::Connected { .. }));
     // The narrower grant is persisted first; then streams outside it are closed.
     world.log.clear();
     let peer = PeerRef::NodeId(id(1));
@@ -302,18 +304,15 @@ fn a_scope_covers_what_it_names_and_nothing_else() {
     let confined = at(|o| matches!(o, Output::Confine { scope, .. } if scope.to_string() == "web"));
     assert!(at(|o| matches!(o, Output::Persist(_))) < confined);
     let may = world.command(2, Command::Authorize { endpoint, service: mcp.clone() });
-    assert!(matches!(may, Err(Failure::ScopeDenied { .. })));
+    assert_matches!(may, Err(Failure::ScopeDenied { .. }));
     // Ping is scoped like any other service.
     let refusal = crate::message::Refusal::ScopeDenied;
     let pinged = world.command(1, ping(2));
-    assert!(
-        matches!(&pinged, Err(Failure::Refused { refusal: r, .. }) if *r == refusal),
-        "{pinged:?}"
-    );
-    assert!(matches!(world.command(2, ping(1)), Ok(Answer::Pinged { .. })));
+    assert_matches!(&pinged, Err(Failure::Refused { refusal: r, .. }) if *r == refusal);
+    assert_matches!(world.command(2, ping(1)), Ok(Answer::Pinged { .. }));
     let endpoint = instance(9, 1, 1);
     let may = world.command(2, Command::Authorize { endpoint, service: mcp });
-    assert!(matches!(may, Err(Failure::Unproven { endpoint: e }) if e == endpoint), "{may:?}");
+    assert_matches!(may, Err(Failure::Unproven { endpoint: e }) if e == endpoint);
 }
 
 #[test]

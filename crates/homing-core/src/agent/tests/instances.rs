@@ -1,5 +1,7 @@
 //! Tests of one identity's record across moves, duplicate instances and clock changes.
 
+use std::assert_matches;
+
 use super::world::*;
 use crate::io::*;
 use crate::message::{ByeReason, Hello, Message};
@@ -70,7 +72,7 @@ fn a_lost_store_and_a_clock_set_back_heal_within_the_grace() {
     world.run_for(secs(3));
     assert!(world.agent(1).own_record().unwrap().sequence > before);
     assert_eq!(world.agent(1).superseded_by(), None);
-    assert!(matches!(world.command(2, ping(1)), Ok(Answer::Pinged { .. })));
+    assert_matches!(world.command(2, ping(1)), Ok(Answer::Pinged { .. }));
 }
 
 #[test]
@@ -86,7 +88,7 @@ fn a_peer_follows_eleven_moves_without_being_told() {
         let started = world.now;
         let pinged = world.command(2, ping(1));
         let took = world.now.since(started);
-        assert!(matches!(pinged, Ok(Answer::Pinged { .. })), "move {run}: {pinged:?}");
+        assert_matches!(pinged, Ok(Answer::Pinged { .. }), "move {run}: {pinged:?}");
         assert!(took < millis(500), "move {run} took {took:?}");
         assert_eq!(world.state(2, 1), TrustState::Mutual);
     }
@@ -277,7 +279,7 @@ fn commands_wait_for_trust_recovery_after_a_lost_store() {
             world.run_for(millis(200));
             for request in requests {
                 let answer = world.replies.get(&request);
-                assert!(matches!(answer, Some(Ok(_))), "after {after} ms: {answer:?}");
+                assert_matches!(answer, Some(Ok(_)), "after {after} ms: {answer:?}");
             }
         }
     }
@@ -343,10 +345,10 @@ fn an_instance_stays_superseded_after_its_successor_revoked_a_peer() {
         *n == 1 && matches!(o, Output::Dial { .. } | Output::Notify(Event::Published { .. }))
     });
     assert!(!fights);
-    assert!(matches!(
+    assert_matches!(
         world.command(1, ping(2)),
         Err(Failure::NotTrusted { .. } | Failure::Superseded { .. })
-    ));
+    );
     assert_eq!(world.links(1, 2), 0);
 }
 
@@ -360,5 +362,5 @@ fn a_superseded_instance_resumes_only_while_its_own_network_works() {
     world.dark.clear();
     world.run_for(secs(12));
     assert_eq!(world.agent(1).superseded_by(), None);
-    assert!(matches!(world.command(2, ping(1)), Ok(Answer::Pinged { .. })));
+    assert_matches!(world.command(2, ping(1)), Ok(Answer::Pinged { .. }));
 }

@@ -1,5 +1,7 @@
 //! Tests of link authentication, duplicates, liveness, rate limits and upgrades.
 
+use std::assert_matches;
+
 use super::instances::{hello, record};
 use super::world::*;
 use crate::io::*;
@@ -51,12 +53,10 @@ fn a_stream_has_a_target_and_a_permission_as_soon_as_the_main_door_stands() {
     let connect = Command::Connect { peer, service: service.clone(), timeout: secs(2) };
     let Ok(Answer::Connected { target, .. }) = world.command(1, connect) else { panic!() };
     let main = world.nodes[&2].settings.main;
-    assert!(
-        matches!(target, DialTarget::Endpoint { endpoint, from: Door::Main, .. } if endpoint == main)
-    );
+    assert_matches!(target, DialTarget::Endpoint { endpoint, from: Door::Main, .. } if endpoint == main);
     let endpoint = world.nodes[&1].settings.main;
     let may = world.command(2, Command::Authorize { endpoint, service: service.clone() });
-    assert!(matches!(may, Ok(Answer::Authorized { .. })));
+    assert_matches!(may, Ok(Answer::Authorized { .. }));
     world.command(2, revoke(1)).unwrap();
     let may = world.command(2, Command::Authorize { endpoint, service });
     assert!(may.is_err());
@@ -137,7 +137,7 @@ fn the_unproven_cannot_crowd_out_the_rest() {
         last = world.stranger(1, instance(100, n as u64, 1));
     }
     assert_eq!(world.was_closed(1, last), Some(ByeReason::Overload));
-    assert!(matches!(world.command(1, ping(2)), Ok(Answer::Pinged { .. })));
+    assert_matches!(world.command(1, ping(2)), Ok(Answer::Pinged { .. }));
 }
 
 #[test]
@@ -235,7 +235,7 @@ fn peers_that_know_each_others_last_addresses_meet_without_anybody_else() {
     world.start(1, settings(1, 2));
     world.start(2, settings(2, 2));
     world.run_for(secs(2));
-    assert!(matches!(world.command(1, ping(2)), Ok(Answer::Pinged { .. })));
+    assert_matches!(world.command(1, ping(2)), Ok(Answer::Pinged { .. }));
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Tests of name resolution, neighbour lookups and their errors.
 
+use std::assert_matches;
+
 use super::instances::record;
 use super::world::*;
 use crate::io::*;
@@ -33,7 +35,7 @@ fn an_unknown_name_is_asked_of_neighbours_and_pinned() {
         1,
         Command::Handshake { peer: name("agent-2"), reason: None, services: None, lifetime: None },
     );
-    assert!(matches!(asked, Ok(Answer::Trust { peer, .. }) if peer == id(2)));
+    assert_matches!(asked, Ok(Answer::Trust { peer, .. }) if peer == id(2));
 }
 
 #[test]
@@ -41,7 +43,7 @@ fn an_address_is_found_like_a_node_id() {
     let mut world = World::fleet(&[1, 2]);
     let address = homing_base::Address::of(&id(2));
     let found = world.command(1, resolve(PeerRef::Address(address)));
-    assert!(matches!(found, Ok(Answer::Resolved(r)) if r.record.node_id() == id(2)));
+    assert_matches!(found, Ok(Answer::Resolved(r)) if r.record.node_id() == id(2));
 }
 
 #[test]
@@ -54,7 +56,7 @@ fn two_claimants_are_ambiguous_until_an_alias_decides() {
         panic!()
     };
     assert_eq!(claimants.len(), 2);
-    assert!(matches!(
+    assert_matches!(
         world.command(
             1,
             Command::Handshake {
@@ -65,14 +67,14 @@ fn two_claimants_are_ambiguous_until_an_alias_decides() {
             }
         ),
         Err(Failure::Ambiguous { .. })
-    ));
+    );
     let alias = |peer| Command::Alias { name: "agent-2".parse().unwrap(), peer };
     let set = world.command(1, alias(Some(PeerRef::NodeId(id(2)))));
-    assert!(matches!(set, Ok(Answer::Done { changed: true })));
+    assert_matches!(set, Ok(Answer::Done { changed: true }));
     let found = world.command(1, resolve(name("agent-2")));
-    assert!(matches!(found, Ok(Answer::Resolved(r)) if r.record.node_id() == id(2)));
+    assert_matches!(found, Ok(Answer::Resolved(r)) if r.record.node_id() == id(2));
     let again = world.command(1, alias(Some(PeerRef::NodeId(id(2)))));
-    assert!(matches!(again, Ok(Answer::Done { changed: false })));
+    assert_matches!(again, Ok(Answer::Done { changed: false }));
 }
 
 #[test]
@@ -90,10 +92,7 @@ fn a_pinned_name_that_moves_is_an_error_and_not_a_redirect() {
     let link = world.stranger(1, usurper.instance);
     world.inject(1, link, super::instances::hello(&usurper));
     let moved = world.command(1, resolve(name("agent-2")));
-    assert!(
-        matches!(moved, Err(Failure::NameMoved { pinned, .. }) if pinned == id(2)),
-        "{moved:?}"
-    );
+    assert_matches!(moved, Err(Failure::NameMoved { pinned, .. }) if pinned == id(2));
     assert!(world.events(1).iter().any(|e| matches!(e, Event::NameMoved { .. })));
 }
 
@@ -101,11 +100,11 @@ fn a_pinned_name_that_moves_is_an_error_and_not_a_redirect() {
 fn a_key_that_nobody_knows_is_not_found_naming_how_many_were_asked() {
     let mut world = World::fleet(&[1, 2]);
     let missing = world.command(1, resolve(PeerRef::NodeId(id(77))));
-    assert!(matches!(missing, Err(Failure::NotFound { asked: 1, .. })), "{missing:?}");
+    assert_matches!(missing, Err(Failure::NotFound { asked: 1, .. }));
     world.log.clear();
     // The miss is cached, so no neighbour is asked again.
     let missing = world.command(1, resolve(PeerRef::NodeId(id(77))));
-    assert!(matches!(missing, Err(Failure::NotFound { .. })));
+    assert_matches!(missing, Err(Failure::NotFound { .. }));
     assert!(
         !world.log.iter().any(|(_, o)| matches!(o, Output::Send { message: Message::Ask(_), .. }))
     );
@@ -199,10 +198,10 @@ fn a_friend_whose_new_link_is_closed_again_is_offline_and_has_a_route() {
 #[test]
 fn nobody_pings_a_stranger_or_themselves() {
     let mut world = World::pair();
-    assert!(matches!(
+    assert_matches!(
         world.command(1, ping(2)),
         Err(Failure::NotTrusted { state: TrustState::None, .. })
-    ));
+    );
     assert_eq!(world.command(1, ping(1)).unwrap_err(), Failure::Myself);
 }
 
@@ -216,8 +215,9 @@ fn a_ping_in_the_middle_of_a_move_is_answered() {
     world.run_for(secs(1));
     world.start(1, member(1, 2));
     world.run_for(secs(1));
-    assert!(
-        matches!(world.replies[&request], Ok(Answer::Pinged { .. })),
+    assert_matches!(
+        world.replies[&request],
+        Ok(Answer::Pinged { .. }),
         "{:?}",
         world.replies[&request]
     );

@@ -1,5 +1,7 @@
 //! Tests that work queues, and that a busy peer is told from a dead one.
 
+use std::assert_matches;
+
 use homing_base::{AgentRecord, Mono, Seq};
 
 use super::world::*;
@@ -41,7 +43,7 @@ fn a_peer_whose_transport_responds_keeps_its_link_but_not_for_ever() {
     };
     let request = world.begin(1, ping(2));
     acknowledge_for(&mut world, 20);
-    assert!(matches!(world.replies[&request], Err(Failure::Busy { .. })));
+    assert_matches!(world.replies[&request], Err(Failure::Busy { .. }));
     assert_eq!(world.links(1, 2), 1);
     acknowledge_for(&mut world, BUSY_MAX.as_secs());
     assert_eq!(world.links(1, 2), 0);
@@ -105,8 +107,8 @@ fn a_peer_is_offline_only_once_this_agent_has_caught_up() {
     world.run_for(secs(1));
     world.note_backlog(1);
     world.run_for(secs(1));
-    assert!(matches!(world.replies[&request], Err(Failure::Busy { .. })));
-    assert!(matches!(world.command(1, ping(2)), Err(Failure::Offline { .. })));
+    assert_matches!(world.replies[&request], Err(Failure::Busy { .. }));
+    assert_matches!(world.command(1, ping(2)), Err(Failure::Offline { .. }));
 }
 
 #[test]
@@ -158,13 +160,13 @@ fn a_command_waits_for_a_relay_that_is_slow_to_link() {
     world.start(1, member(1, 1));
     world.run_for(millis(10));
     world.dark.clear();
-    assert!(matches!(world.command(1, ping(2)), Err(Failure::Busy { .. })));
+    assert_matches!(world.command(1, ping(2)), Err(Failure::Busy { .. }));
     let request = world.begin(1, Command::Resolve { peer: name("agent-2"), timeout: secs(10) });
     world.run_for(secs(3));
     assert!(!world.replies.contains_key(&request));
     world.command(1, Command::NetworkChanged).unwrap();
     world.run_for(secs(1));
-    assert!(matches!(world.replies[&request], Ok(Answer::Resolved(_))));
+    assert_matches!(world.replies[&request], Ok(Answer::Resolved(_)));
 }
 
 #[test]

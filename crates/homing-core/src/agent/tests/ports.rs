@@ -1,5 +1,6 @@
 //! Tests of when and over which link two agents try port prediction.
 
+use std::assert_matches;
 use std::net::{Ipv4Addr, SocketAddrV4};
 
 use super::world::*;
@@ -68,12 +69,12 @@ fn an_easy_and_a_symmetric_side_find_each_other() {
     let found = Some((outside(1), [5; 32]));
     world.input(1, Input::Ports(PortEvent::Measured { attempt, found }));
     world.run_for(millis(100));
-    assert!(matches!(orders(&world, 2)[..], [PortRequest::Fan { at, .. }] if at == outside(1)));
+    assert_matches!(orders(&world, 2)[..], [PortRequest::Fan { at, .. }] if at == outside(1));
     let ip = Some(*outside(2).ip());
     world.input(2, Input::Ports(PortEvent::Fanned { attempt, ip }));
     world.run_for(millis(100));
     let knock = orders(&world, 1).pop();
-    assert!(matches!(knock, Some(PortRequest::Knock { ip, .. }) if ip == *outside(2).ip()));
+    assert_matches!(knock, Some(PortRequest::Knock { ip, .. }) if ip == *outside(2).ip());
     for n in [1, 2] {
         let entry = SocketAddrV4::new(Ipv4Addr::new(127, n, n, n), 40_000);
         world.input(n, Input::Ports(PortEvent::Through { attempt, entry }));
@@ -129,5 +130,5 @@ fn a_revoked_peer_is_not_probed_for() {
     world.input(1, Input::Ports(PortEvent::Measured { attempt, found }));
     world.run_for(secs(10));
     assert!(orders(&world, 2).is_empty());
-    assert!(matches!(orders(&world, 1).last(), Some(PortRequest::Drop { .. })));
+    assert_matches!(orders(&world, 1).last(), Some(PortRequest::Drop { .. }));
 }

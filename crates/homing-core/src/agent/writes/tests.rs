@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::time::Duration;
 
 use homing_base::statement::SignedStatement;
@@ -155,7 +156,7 @@ fn a_link_that_opens_in_an_outage_gets_a_trust_floor_only_once_it_is_saved() {
     assert!(queue.filter(hello(&first), None).is_none());
     queue.begin(NOW.mono);
     let released = queue.on_failed(NOW.mono, StorageFault::Full, Vec::new());
-    assert!(matches!(&released[..], [Held::Output(it)] if shows(it, &earlier)));
+    assert_matches!(&released[..], [Held::Output(it)] if shows(it, &earlier));
     queue.add(NOW.mono, vec![Write::OwnRecord(second.clone())]);
     assert!(shows(&queue.filter(hello(&second), None).unwrap(), &earlier));
 

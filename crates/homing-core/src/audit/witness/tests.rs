@@ -2,6 +2,8 @@
 
 mod theft;
 
+use std::assert_matches;
+
 use super::*;
 use crate::audit::PURPOSE_LOG;
 use crate::audit::tree::{Frontier, Hash, consistency_proof};
@@ -306,7 +308,7 @@ fn a_submission_needs_the_owner_and_a_valid_proof() {
         }
     }
     nodes[1].machine.on_message(later(6), owner, WitnessMessage::Submit(good));
-    assert!(matches!(nodes[1].machine.poll_output(), Some(WitnessOutput::Persist(_))));
+    assert_matches!(nodes[1].machine.poll_output(), Some(WitnessOutput::Persist(_)));
 }
 
 /// Delegates `owner`'s log key under an origin that belongs to `named`.
@@ -335,7 +337,7 @@ fn a_log_named_after_another_identity_is_rejected() {
     nodes[1].machine.on_message(START, owner, WitnessMessage::Submit(foreign));
     assert_eq!(nodes[1].machine.poll_output(), None, "a log under another's name");
     nodes[1].machine.on_message(START, owner, WitnessMessage::Submit(own));
-    assert!(matches!(nodes[1].machine.poll_output(), Some(WitnessOutput::Persist(_))));
+    assert_matches!(nodes[1].machine.poll_output(), Some(WitnessOutput::Persist(_)));
 }
 
 #[test]
@@ -397,7 +399,7 @@ fn a_cosignature_counts_for_the_witness_that_it_was_asked_of() {
         assert_eq!(nodes[0].machine.poll_output(), None, "said by {from}");
     }
     nodes[0].machine.on_message(later(5), witness, said);
-    assert!(matches!(nodes[0].machine.poll_output(), Some(WitnessOutput::Cosigned(..))));
+    assert_matches!(nodes[0].machine.poll_output(), Some(WitnessOutput::Cosigned(..)));
 }
 
 #[test]

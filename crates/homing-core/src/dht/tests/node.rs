@@ -1,5 +1,7 @@
 //! Tests a single node against scripted peers.
 
+use std::assert_matches;
+
 use super::*;
 
 fn store(n: u16, value: &Record) -> WireMessage {
@@ -11,7 +13,7 @@ fn a_request_is_answered_and_causes_nothing_else() {
     let mut dht = joined(0, 1..30);
     for from in 100..300 {
         let answers = says(&mut dht, from, request(1, Body::FindNode { target: id(5) }), at(1));
-        assert!(matches!(&answers[..], [Message { body: Body::Nodes { .. }, .. }]));
+        assert_matches!(&answers[..], [Message { body: Body::Nodes { .. }, .. }]);
     }
 }
 
@@ -183,12 +185,10 @@ fn a_value_lookup_ends_at_the_first_verified_value_and_tells_of_a_newer_one() {
     let message = answer(&asked[0].1, &old);
     dht.handle(at(1), DhtInput::Message { from: asked[0].0.clone(), message });
     let done = dht.poll_output();
-    assert!(
-        matches!(done, Some(DhtOutput::Done { outcome: Outcome::Values(v), .. }) if v == [old])
-    );
+    assert_matches!(done, Some(DhtOutput::Done { outcome: Outcome::Values(v), .. }) if v == [old]);
     let message = answer(&asked[1].1, &new);
     dht.handle(at(1), DhtInput::Message { from: asked[1].0.clone(), message });
-    assert!(matches!(dht.poll_output(), Some(DhtOutput::Newer { value, .. }) if value == new));
+    assert_matches!(dht.poll_output(), Some(DhtOutput::Newer { value, .. }) if value == new);
     let message = answer(&asked[2].1, &new);
     dht.handle(at(1), DhtInput::Message { from: asked[2].0.clone(), message });
     let repair = sent(&mut dht);

@@ -1,5 +1,6 @@
 //! Tests the wire format.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use proptest::prelude::*;
@@ -97,7 +98,7 @@ fn a_wider_k_has_a_wider_answer() {
         dht.table.admit(&contact(n), at(0).mono);
     }
     let answer = says(&mut dht, 99, request(1, Body::FindNode { target: id(500) }), at(1));
-    assert!(matches!(&answer[0].body, Body::Nodes { contacts } if contacts.len() == 40));
+    assert_matches!(&answer[0].body, Body::Nodes { contacts } if contacts.len() == 40);
     assert_eq!(decode(&encode(&answer[0])).as_ref(), Ok(&answer[0]));
 }
 

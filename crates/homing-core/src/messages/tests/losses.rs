@@ -1,5 +1,7 @@
 //! Tests of the copies that outlast a recipient's disk.
 
+use std::assert_matches;
+
 use super::*;
 
 impl Pair {
@@ -76,7 +78,7 @@ fn a_copy_needs_no_timer_but_its_expiry_and_ends_without_a_failure() {
     assert!(!pair.ends[0].cancel(sent));
     pair.wait(LIFETIME.as_secs());
     assert_eq!(pair.copies(), 0);
-    assert!(matches!(pair.events[0][..], [MessageEvent::Delivered { id, .. }] if id == sent));
+    assert_matches!(pair.events[0][..], [MessageEvent::Delivered { id, .. }] if id == sent);
 }
 
 #[test]
@@ -131,7 +133,7 @@ fn an_older_sender_gets_no_reports() {
     // It deletes the message on its receipt, and never asks.
     pair.step();
     assert_eq!(pair.take(1).len(), 1);
-    assert!(matches!(pair.wire.make_contiguous(), [(1, Mail::Receipts(_))]));
+    assert_matches!(pair.wire.make_contiguous(), [(1, Mail::Receipts(_))]);
 }
 
 /// Sends and reads while both sides crash, and checks what programs were given.

@@ -3,6 +3,7 @@
 mod losses;
 mod replicas;
 
+use std::assert_matches;
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -165,7 +166,7 @@ fn a_message_is_durable_before_it_leaves_and_before_its_receipt() {
     let mut pair = Pair::new();
     pair.ends[0].send(pair.now, id(1), draft("hi")).unwrap();
     let first = pair.ends[0].poll_output();
-    assert!(matches!(first, Some(MessagesOutput::Persist(MessageWrite::Outgoing(_)))));
+    assert_matches!(first, Some(MessagesOutput::Persist(MessageWrite::Outgoing(_))));
     let Some(MessagesOutput::Send { mail, .. }) = pair.ends[0].poll_output() else { panic!() };
     pair.ends[1].handle(pair.now, MessagesInput::Mail { from: id(0), mail, rights: ALL });
     let order: Vec<_> = std::iter::from_fn(|| pair.ends[1].poll_output()).collect();
@@ -274,7 +275,7 @@ fn a_file_is_shown_when_it_was_fetched_and_does_not_hold_up_the_rest() {
     let mut pair = Pair::new();
     let sent = pair.send(file(10)).unwrap();
     pair.send(draft("after")).unwrap();
-    assert!(matches!(pair.events[1][0], MessageEvent::Offered { id, .. } if id == sent));
+    assert_matches!(pair.events[1][0], MessageEvent::Offered { id, .. } if id == sent);
     let shown: Vec<_> = pair.ends[1].inbox().filter(|m| m.is_complete()).collect();
     assert_eq!(shown.len(), 1);
     assert_eq!(pair.ends[0].outgoing(sent).unwrap().1, OutgoingState::Fetching);
@@ -316,7 +317,7 @@ fn events_reach_live_and_persistent_subscribers() {
     assert_eq!(pair.ends[1].listen(vec![topic("t")]), Ok(true));
     pair.settle();
     assert_eq!(publish(&mut pair, "live"), 1);
-    assert!(matches!(&pair.events[1][..], [MessageEvent::Arrived(m)] if m.parcel.body == b"live"));
+    assert_matches!(&pair.events[1][..], [MessageEvent::Arrived(m)] if m.parcel.body == b"live");
     assert!(pair.inbox().is_empty(), "nobody keeps it");
     assert_eq!(pair.ends[1].listen(vec![]), Ok(true));
     pair.settle();

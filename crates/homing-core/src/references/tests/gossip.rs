@@ -1,5 +1,7 @@
 //! Tests of reference gossip between trusted peers.
 
+use std::assert_matches;
+
 use super::super::gossip::update;
 use super::*;
 
@@ -77,7 +79,7 @@ fn gossip_carries_news_and_tombstones_over_peers_that_know_nothing_of_each_other
     assert_eq!(row.last(at(1)).unwrap().0, "/b");
     row.0[0].1.command(at(2), ReferenceCommand::Withdraw(name())).unwrap();
     row.talk(at(2));
-    assert!(matches!(row.last(at(2)), Err(Failure::ReferenceOver { ends: None, .. })));
+    assert_matches!(row.last(at(2)), Err(Failure::ReferenceOver { ends: None, .. }));
 }
 
 /// Builds a chain of three agents that know `/a`, and a fourth that does not.

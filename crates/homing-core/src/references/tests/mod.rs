@@ -5,6 +5,8 @@ mod lasting;
 mod merge;
 mod restores;
 
+use std::assert_matches;
+
 use homing_base::reference::Binding;
 use homing_base::{IdentityKey, ReferenceName, Seq};
 
@@ -250,13 +252,13 @@ fn the_newest_wins_over_more_replicas_of_an_older_one() {
     let new = view(&owner, at(0)).reference.unwrap();
     resolve(&mut reader, at(0), of(1));
     reader.handle(at(0), found(of(1).slot(), vec![old.clone(), new], 1));
-    assert!(matches!(reply(&mut reader), Ok(Answer::ReferenceResolved(r))
-        if r.reference.record.value_text() == "/b" && r.agreed == 1));
+    assert_matches!(reply(&mut reader), Ok(Answer::ReferenceResolved(r))
+        if r.reference.record.value_text() == "/b" && r.agreed == 1);
     // The older version is now rejected, however many replicas return it.
     resolve(&mut reader, at(1), of(1));
     reader.handle(at(1), found(of(1).slot(), vec![old], 5));
-    assert!(matches!(reply(&mut reader), Ok(Answer::ReferenceResolved(r))
-        if r.reference.record.value_text() == "/b" && r.agreed == 0 && r.replicas == 5));
+    assert_matches!(reply(&mut reader), Ok(Answer::ReferenceResolved(r))
+        if r.reference.record.value_text() == "/b" && r.agreed == 0 && r.replicas == 5);
 }
 
 #[test]
@@ -271,7 +273,7 @@ fn an_expired_record_is_refused_with_its_expiry_time() {
     resolve(&mut reader, late, of(1));
     reader.handle(late, found(of(1).slot(), Vec::new(), 0));
     let ends = Some(reference.record.ends());
-    assert!(matches!(reply(&mut reader), Err(Failure::ReferenceOver { ends: e, .. }) if e == ends));
+    assert_matches!(reply(&mut reader), Err(Failure::ReferenceOver { ends: e, .. }) if e == ends);
 }
 
 #[test]
@@ -284,7 +286,7 @@ fn a_withdrawn_reference_is_republished_under_a_new_key() {
     assert!(tombstone.precedence(&first).is_gt() && tombstone.record.ends() > first.record.ends());
     resolve(&mut reader, at(1), of(1));
     reader.handle(at(1), found(of(1).slot(), vec![first.clone(), tombstone.clone()], 1));
-    assert!(matches!(reply(&mut reader), Err(Failure::ReferenceOver { ends: None, .. })));
+    assert_matches!(reply(&mut reader), Err(Failure::ReferenceOver { ends: None, .. }));
     owner.command(at(2), publish("/b", &[])).unwrap();
     let again = view(&owner, at(2)).reference.unwrap();
     assert!(again.precedence(&tombstone).is_gt());
@@ -333,7 +335,7 @@ fn a_keeper_announces_the_newest_that_the_network_has() {
     let put = |o: &ReferencesOutput| matches!(o, ReferencesOutput::Put(r) if **r == newest);
     assert!(outputs(&mut keeper).iter().any(put));
     let stop = ReferenceCommand::Keep { key: of(1), keep: false };
-    assert!(matches!(keeper.command(at(1), stop), Ok(Answer::Done { changed: true })));
+    assert_matches!(keeper.command(at(1), stop), Ok(Answer::Done { changed: true }));
     assert!(keeper.views(at(1)).is_empty() && keeper.next_wakeup().is_none());
 }
 
@@ -371,7 +373,7 @@ fn bounds_are_refused_and_change_nothing() {
         keepers: None,
     };
     for bad in [command("x", 3_600), command("/x", 1), command("/x", 400 * 86_400)] {
-        assert!(matches!(owner.command(at(0), bad), Err(Failure::Invalid(_))));
+        assert_matches!(owner.command(at(0), bad), Err(Failure::Invalid(_)));
     }
     assert!(owner.views(at(0)).is_empty() && owner.poll_output().is_none());
     assert!(owner.command(at(0), ReferenceCommand::Renew(name())).is_err());
@@ -495,7 +497,7 @@ fn whatever_can_be_published_can_be_logged() {
     assert!(homing_base::cbor::encode(&fact).len() + 512 < ENTRY_BYTES_MAX);
     // And what cannot be logged cannot be published.
     for bad in ["/a\nb".to_owned(), long('c') + "c"] {
-        assert!(matches!(owner.command(at(0), publish(&bad, &[])), Err(Failure::Invalid(_))));
+        assert_matches!(owner.command(at(0), publish(&bad, &[])), Err(Failure::Invalid(_)));
     }
 }
 

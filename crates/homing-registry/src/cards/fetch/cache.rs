@@ -137,6 +137,7 @@ impl Cache {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     fn entry(len: usize) -> Outcome {

@@ -1,5 +1,7 @@
 //! Tests the verdicts on modelled connections.
 
+use std::assert_matches;
+
 use super::*;
 
 fn at(ms: u64) -> Mono {
@@ -59,7 +61,7 @@ fn a_connection_that_only_receives_is_stalled() {
 fn only_a_connection_that_is_both_late_and_slow_is_throttled() {
     for rtt_ms in [100, 5_000] {
         let fault = first_fault(connected(), 1_200, rtt_ms);
-        assert!(matches!(fault, Some((2, Verdict::Throttled(_)))), "{fault:?}");
+        assert_matches!(fault, Some((2, Verdict::Throttled(_))));
     }
     assert_eq!(first_fault(connected(), 1_200, 20), None);
     assert_eq!(first_fault(connected(), 60_000, 100), None);
@@ -70,5 +72,5 @@ fn a_relay_that_keeps_losing_is_left_alone_for_longer() {
     let mut judge = connected();
     judge.on_outrun(at(10));
     judge.on_outrun(at(10));
-    assert!(matches!(first_fault(judge, 1_200, 100), Some((20..=22, _))));
+    assert_matches!(first_fault(judge, 1_200, 100), Some((20..=22, _)));
 }

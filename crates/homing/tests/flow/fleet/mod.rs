@@ -56,6 +56,7 @@ mod versions;
 mod warnings;
 mod years;
 
+use std::assert_matches;
 use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::os::unix::net::UnixStream;
@@ -191,7 +192,7 @@ pub(super) fn echoes(mut stream: &UnixStream) -> bool {
 #[track_caller]
 pub(super) fn wait_until_closed(mut stream: &UnixStream) {
     let end = stream.read(&mut [0]).map_err(|error| error.kind());
-    assert!(matches!(end, Ok(0) | Err(std::io::ErrorKind::ConnectionReset)), "{end:?}");
+    assert_matches!(end, Ok(0) | Err(std::io::ErrorKind::ConnectionReset));
 }
 
 /// Waits until a stream is refused with `code`.

@@ -1,5 +1,7 @@
 //! Members that are away for longer than their memberships last.
 
+use std::assert_matches;
+
 use super::*;
 use crate::messages::limits::LIFETIME;
 
@@ -31,10 +33,7 @@ impl Fleet {
     #[track_caller]
     fn assert_database_is_offline(&mut self, n: u8, name: &str) {
         let outcome = self.connect(n, name, "ping");
-        assert!(
-            matches!(outcome, Err(Failure::Offline { peer, .. }) if peer == id(DB)),
-            "{outcome:?}"
-        );
+        assert_matches!(outcome, Err(Failure::Offline { peer, .. }) if peer == id(DB));
     }
 }
 
@@ -105,7 +104,7 @@ fn a_new_relay_is_in_doubt_across_restarts_if_every_member_has_been_off() {
     assert_refused(fleet.world.command(3, resolve()), "incomplete");
     fleet.command(9, FleetCommand::DeclareComplete(fleet.ledger.id())).unwrap();
     fleet.skip(1, &[3]);
-    assert!(matches!(fleet.world.command(3, resolve()), Err(Failure::NotFound { .. })));
+    assert_matches!(fleet.world.command(3, resolve()), Err(Failure::NotFound { .. }));
 }
 
 #[test]
@@ -144,9 +143,9 @@ fn a_cached_member_that_has_since_left_gives_up_its_name() {
 fn a_name_is_not_called_unknown_while_the_relay_is_down() {
     let (mut fleet, ..) = Fleet::new(member);
     let resolve = || Command::Resolve { peer: name("nobody"), timeout: secs(5) };
-    assert!(matches!(fleet.world.command(WORKER, resolve()), Err(Failure::NotFound { .. })));
+    assert_matches!(fleet.world.command(WORKER, resolve()), Err(Failure::NotFound { .. }));
     fleet.world.kill(9);
     fleet.world.run_for(secs(90));
     let outcome = fleet.world.command(WORKER, resolve());
-    assert!(matches!(outcome, Err(Failure::Timeout { .. })), "{outcome:?}");
+    assert_matches!(outcome, Err(Failure::Timeout { .. }));
 }

@@ -1,5 +1,7 @@
 //! Many members at once, and many that come and go.
 
+use std::assert_matches;
+
 use super::*;
 use crate::fleets::limits::{CONTACTS_MAX, FIND_TIMEOUT, FINDS_RUNNING_MAX, TWINS_GONE_MAX};
 use crate::fleets::wire::{Exchange, FleetHello, FleetMessage, REVISION, Summary};
@@ -254,14 +256,14 @@ fn a_late_answer_settles_a_name_as_a_timely_one_does() {
 fn a_member_is_unknown_only_once_the_relay_has_said_so() {
     let (mut fleet, token) = Fleet::for_jobs();
     let unknown = fleet.connect(WORKER, "nobody.research", "5432");
-    assert!(matches!(unknown, Err(Failure::NotFound { .. })), "{unknown:?}");
+    assert_matches!(unknown, Err(Failure::NotFound { .. }));
     fleet.world.dark.insert(JOB);
     fleet.start(JOB, "job");
     fleet.join(JOB, &token).unwrap();
     let patient = fleet.begin_resolving(JOB, "postgres.research");
     for _ in 0..4 {
         let early = fleet.connect(JOB, "postgres.research", "5432");
-        assert!(matches!(early, Err(Failure::Busy { .. })), "{early:?}");
+        assert_matches!(early, Err(Failure::Busy { .. }));
     }
     fleet.world.dark.clear();
     fleet.world.command(JOB, Command::NetworkChanged).unwrap();
@@ -280,7 +282,7 @@ fn a_relay_vouches_for_a_member_until_it_fails_a_check() {
     assert!(is_vouched_for(&fleet));
     fleet.world.run_for(millis(1_750));
     assert!(!is_vouched_for(&fleet));
-    assert!(matches!(fleet.world.replies[&request], Err(Failure::Offline { .. })));
+    assert_matches!(fleet.world.replies[&request], Err(Failure::Offline { .. }));
 }
 
 #[test]
@@ -417,7 +419,7 @@ fn a_hub_that_has_stopped_is_left_alone_until_it_is_back_or_overdue() {
     for is_back in [true, false] {
         let mut fleet = after_hub_has_said(ByeReason::Stopping);
         let early = fleet.connect(WORKER, "postgres.research", "5432");
-        assert!(matches!(early, Err(Failure::Busy { .. })), "{early:?}");
+        assert_matches!(early, Err(Failure::Busy { .. }));
         let asks_relay = |output: &Output| {
             matches!(
                 output,
@@ -431,7 +433,7 @@ fn a_hub_that_has_stopped_is_left_alone_until_it_is_back_or_overdue() {
         } else {
             fleet.world.run_for(crate::limits::SUCCESSOR_WAIT);
             let late = fleet.connect(WORKER, "postgres.research", "5432");
-            assert!(matches!(late, Err(Failure::Offline { .. })), "{late:?}");
+            assert_matches!(late, Err(Failure::Offline { .. }));
         }
     }
 }

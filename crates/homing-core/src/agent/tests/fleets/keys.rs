@@ -1,5 +1,7 @@
 //! What becomes of memberships when a key is replaced.
 
+use std::assert_matches;
+
 use super::*;
 
 const THIEF: u8 = 7;
@@ -131,7 +133,7 @@ fn a_member_that_gets_a_new_key_and_disk_while_it_is_removed_returns_with_its_as
     fleet.world.disks.remove(&DB);
     fleet.world.issue(DB, false);
     fleet.add(DB, "postgres", &token);
-    assert!(matches!(fleet.validity(DB), Err(FleetError::Removed { .. })));
+    assert_matches!(fleet.validity(DB), Err(FleetError::Removed { .. }));
     fleet.restart_relay();
     fleet.world.run_for(secs(30));
     fleet.publish(Body::Readmission { members: vec![id(DB)] });

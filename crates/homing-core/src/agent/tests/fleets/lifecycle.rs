@@ -1,5 +1,7 @@
 //! Joining, renewal, moves and removal.
 
+use std::assert_matches;
+
 use homing_base::fleet::UseLimit;
 
 use super::*;
@@ -81,7 +83,7 @@ fn a_moved_member_recovers_and_renews_until_the_invitation_ends() {
     assert_eq!(fleet.connect(WORKER, "worker-3.research", "ping"), Ok(id(3)));
     fleet.world.run_for(secs(30));
     assert!(fleet.has_severed(DB, 3));
-    assert!(matches!(fleet.validity(3), Err(FleetError::InvitationExpired { .. })));
+    assert_matches!(fleet.validity(3), Err(FleetError::InvitationExpired { .. }));
 }
 
 #[test]

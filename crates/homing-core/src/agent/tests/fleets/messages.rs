@@ -1,5 +1,7 @@
 //! Messages to a member whose successor has only the key, and messages that a new policy denies.
 
+use std::assert_matches;
+
 use super::*;
 use crate::messages::limits::LIFETIME;
 
@@ -41,7 +43,7 @@ impl Fleet {
         let worker = self.world.agent(WORKER);
         let now = self.world.clock(WORKER);
         let held: Vec<_> = worker.outbox().map(|(it, _)| worker.obstacle(now, it)).collect();
-        assert!(matches!(held[..], [Some(Obstacle::PolicyDenied)]), "{held:?}");
+        assert_matches!(held[..], [Some(Obstacle::PolicyDenied)]);
         let mut events = self.world.events(DB).into_iter();
         assert!(!events.any(|it| matches!(it, Event::Message(MessageEvent::Refused { .. }))));
     }

@@ -1,5 +1,7 @@
 //! Names and the roster.
 
+use std::assert_matches;
+
 use super::*;
 use crate::fleets::wire::{FleetHello, FleetMessage};
 use crate::message::Message;
@@ -13,9 +15,7 @@ fn a_replacement_takes_over_a_name_and_the_commands_waiting_for_it() {
     let waiting =
         fleet.world.begin(WORKER, Command::Ping { peer: name("postgres"), timeout: secs(10) });
     fleet.add(3, "postgres", &db);
-    assert!(
-        matches!(fleet.world.replies[&waiting], Ok(Answer::Pinged { peer, .. }) if peer == id(3))
-    );
+    assert_matches!(fleet.world.replies[&waiting], Ok(Answer::Pinged { peer, .. }) if peer == id(3));
     assert!(fleet.has_severed(WORKER, DB));
     fleet.world.dark.clear();
     fleet.add(DB, "postgres", &db);

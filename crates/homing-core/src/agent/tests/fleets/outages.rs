@@ -1,5 +1,6 @@
 //! Members that have never met, after the loss of their only relay.
 
+use std::assert_matches;
 use std::ops::Range;
 
 use super::*;
@@ -231,7 +232,7 @@ fn a_name_passes_to_its_standby_without_the_relay() {
     fleet.lose_only_relay();
     fleet.world.kill(21);
     let answer = fleet.world.command(14, Command::Ping { peer: name("cache"), timeout: secs(9) });
-    assert!(matches!(answer, Ok(Answer::Pinged { peer, .. }) if peer == id(20)), "{answer:?}");
+    assert_matches!(answer, Ok(Answer::Pinged { peer, .. }) if peer == id(20));
 }
 
 #[test]
@@ -408,7 +409,7 @@ fn a_caller_of_an_absent_name_keeps_no_bystander_busy() {
     fleet.lose_only_relay();
     for _ in 0..10 {
         let outcome = fleet.world.command(33, Command::Ping { peer: name("x"), timeout: secs(2) });
-        assert!(matches!(outcome, Err(Failure::Timeout { .. })), "{outcome:?}");
+        assert_matches!(outcome, Err(Failure::Timeout { .. }));
     }
     let is_bystander = |n: u8| n != 33 && !STAND_INS.contains(&n);
     let has_sent = |(n, it): &(u8, Output)| is_bystander(*n) && matches!(it, Output::Send { .. });

@@ -1,5 +1,7 @@
 //! Names that come from the machine, and names that change in the settings.
 
+use std::assert_matches;
+
 use super::*;
 
 impl Fleet {
@@ -59,7 +61,7 @@ fn a_member_follows_its_configured_name_or_says_why_not() {
     assert!(fleet.connect(DB, "worker-1.research", "ping").is_err());
     assert_eq!(fleet.connect(DB, "builder.research", "ping"), Ok(id(WORKER)));
 
-    assert!(matches!(fleet.restart_as(WORKER, "postgres"), Some(NameObstacle::Held(..))));
+    assert_matches!(fleet.restart_as(WORKER, "postgres"), Some(NameObstacle::Held(..)));
     fleet.set_policy(
         r#"{"default": "allow", "rule": [
         {"from": "*", "to": "builder", "services": [22], "action": "deny"}]}"#,

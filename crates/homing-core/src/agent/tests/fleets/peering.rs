@@ -1,5 +1,7 @@
 //! Members on different relays, none of which gossips with another.
 
+use std::assert_matches;
+
 use homing_base::fleet::Membership;
 
 use super::*;
@@ -115,7 +117,7 @@ fn a_replacement_on_another_relay_takes_over_a_waiting_command() {
         fleet.world.begin(WORKER, Command::Ping { peer: name("postgres"), timeout: secs(10) });
     add_at(&mut fleet, 3, "postgres", THIRD, &db);
     let reply = &fleet.world.replies[&waiting];
-    assert!(matches!(reply, Ok(Answer::Pinged { peer, .. }) if *peer == id(3)), "{reply:?}");
+    assert_matches!(reply, Ok(Answer::Pinged { peer, .. }) if *peer == id(3));
 }
 
 #[test]
@@ -220,7 +222,7 @@ fn calls_and_ephemeral_members_outlast_the_gap_after_a_relay_dies() {
     fleet.world.run_for(millis(500));
     for request in [pending, later] {
         let reply = &fleet.world.replies[&request];
-        assert!(matches!(reply, Ok(Answer::Pinged { peer, .. }) if *peer == id(DB)), "{reply:?}");
+        assert_matches!(reply, Ok(Answer::Pinged { peer, .. }) if *peer == id(DB));
     }
     fleet.world.run_for(secs(12));
     assert!(is_listed_online(&mut fleet, ADMIN, 21));
@@ -265,7 +267,7 @@ fn an_idle_member_sends_one_small_fleet_message_a_minute() {
         _ => None,
     });
     let sizes: Vec<_> = sizes.collect();
-    assert!(matches!(sizes[..], [size] if size < 100), "{sizes:?}");
+    assert_matches!(sizes[..], [size] if size < 100);
 }
 
 #[test]

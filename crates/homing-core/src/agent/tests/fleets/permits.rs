@@ -1,5 +1,7 @@
 //! The tools and rates that rules and grants leave to a caller.
 
+use std::assert_matches;
+
 use homing_base::permit::{Ask, CallLimits, Filter, GrantLimits, McpAsk};
 
 use super::*;
@@ -78,7 +80,7 @@ fn a_grants_limits_are_audited_and_stay_until_they_are_removed() {
     assert_eq!(denial(&world, "mcp", "delete").unwrap(), "grant");
     let services = Some(vec!["all".parse().unwrap()]);
     let widen = Command::Approve { peer, services, lifetime: None };
-    assert!(matches!(world.command(DB, widen), Err(Failure::Invalid(_))));
+    assert_matches!(world.command(DB, widen), Err(Failure::Invalid(_)));
 
     world.command(DB, revoke(WORKER)).unwrap();
     world.run_for(secs(3));

@@ -1,5 +1,7 @@
 //! Calls that cross the restart of their host.
 
+use std::assert_matches;
+
 use super::*;
 
 const RELAY: u8 = 9;
@@ -35,9 +37,9 @@ fn a_new_instance_is_busy_at_first_and_offline_if_it_stays_silent() {
         }
     }
     fleet.world.dark.insert(DB);
-    assert!(matches!(call(&mut fleet), Err(Failure::Busy { .. })));
+    assert_matches!(call(&mut fleet), Err(Failure::Busy { .. }));
     fleet.world.run_for(secs(3));
-    assert!(matches!(call(&mut fleet), Err(Failure::Offline { .. })));
+    assert_matches!(call(&mut fleet), Err(Failure::Offline { .. }));
 }
 
 #[test]
@@ -50,7 +52,7 @@ fn a_dead_host_is_offline_at_the_first_call_whatever_its_relay_has_noticed() {
         fleet.world.begin(3, ping(DB));
         fleet.world.run_for(millis(delay));
         let outcome = call(&mut fleet);
-        assert!(matches!(outcome, Err(Failure::Offline { .. })), "{delay} ms: {outcome:?}");
+        assert_matches!(outcome, Err(Failure::Offline { .. }), "{delay} ms: {outcome:?}");
     }
 }
 

@@ -1,5 +1,7 @@
 //! A relay whose node is slow while its connection holds, and a caller that is slow itself.
 
+use std::assert_matches;
+
 use super::*;
 
 const RELAY: u8 = 9;
@@ -27,7 +29,7 @@ fn with_silent_relay() -> (Fleet, LinkId) {
 fn assert_calls_wait(fleet: &mut Fleet, seconds: u64) {
     for second in 0..seconds {
         let outcome = fleet.connect(WORKER, "postgres.research", "5432");
-        assert!(matches!(outcome, Err(Failure::Busy { .. })), "after {second} s: {outcome:?}");
+        assert_matches!(outcome, Err(Failure::Busy { .. }), "after {second} s: {outcome:?}");
     }
 }
 
@@ -51,7 +53,7 @@ fn a_tag_is_not_empty_because_the_relay_is_late_with_its_list() {
         let tag = "tag:other".parse().unwrap();
         let outcome =
             fleet.world.command(WORKER, Command::Replicas { tag, service: None, timeout: secs(1) });
-        assert!(matches!(outcome, Err(Failure::Busy { .. })), "{round}: {outcome:?}");
+        assert_matches!(outcome, Err(Failure::Busy { .. }), "{round}: {outcome:?}");
         fleet.world.run_for(millis(200));
     }
 }
@@ -72,11 +74,11 @@ fn a_known_member_is_not_offline_while_a_crowded_relay_owes_an_answer() {
     fleet.world.dark.insert(RELAY);
     for _ in 0..3 {
         let outcome = call(&mut fleet);
-        assert!(matches!(outcome, Err(Failure::Busy { .. })), "{outcome:?}");
+        assert_matches!(outcome, Err(Failure::Busy { .. }));
     }
     fleet.world.dark.clear();
     fleet.world.run_for(secs(60));
-    assert!(matches!(call(&mut fleet), Err(Failure::Offline { .. })));
+    assert_matches!(call(&mut fleet), Err(Failure::Offline { .. }));
 }
 
 #[test]
@@ -98,11 +100,11 @@ fn a_new_member_calls_neither_a_name_nor_a_tag_unknown_before_its_relay_has_spok
     fleet.join(5, &token).unwrap();
     for round in 0..5 {
         let by_name = fleet.connect(5, "postgres.research", "5432");
-        assert!(matches!(by_name, Err(Failure::Busy { .. })), "{round}: {by_name:?}");
+        assert_matches!(by_name, Err(Failure::Busy { .. }), "{round}: {by_name:?}");
         let tag = "tag:db".parse().unwrap();
         let by_tag =
             fleet.world.command(5, Command::Replicas { tag, service: None, timeout: secs(1) });
-        assert!(matches!(by_tag, Err(Failure::Busy { .. })), "{round}: {by_tag:?}");
+        assert_matches!(by_tag, Err(Failure::Busy { .. }), "{round}: {by_tag:?}");
     }
 }
 
@@ -191,14 +193,14 @@ fn a_crowded_relay_may_take_back_its_verdict_while_an_introduction_is_under_way(
         let connect = Command::Connect { peer, service, timeout: millis(1_700) };
         let early = fleet.world.command(WORKER, connect);
         assert!(fleet.world.agent(WORKER).state.fleets.machine.is_reported_stopped(id(DB)));
-        assert!(matches!(early, Err(Failure::Busy { .. })), "{early:?}");
+        assert_matches!(early, Err(Failure::Busy { .. }));
         if is_back {
             fleet.world.dark.clear();
             fleet.world.run_for(secs(3));
             fleet.open_stream(WORKER);
         } else {
             let late = fleet.connect(WORKER, "postgres.research", "5432");
-            assert!(matches!(late, Err(Failure::Offline { .. })), "{late:?}");
+            assert_matches!(late, Err(Failure::Offline { .. }));
         }
     }
 }

@@ -1,5 +1,7 @@
 //! Confirmations, extensions, closures and compaction, over months and years.
 
+use std::assert_matches;
+
 use homing_base::fleet::{Membership, Notice, Terms, UseLimit};
 
 use super::*;
@@ -71,11 +73,11 @@ fn confirmed_members_outlast_their_token_which_then_admits_nobody() {
     assert_eq!((fleet.view(WORKER).ends, fleet.view(ADMIN).endings), (None, Vec::new()));
     fleet.skip(400, &[DB, WORKER, 3]);
     fleet.open_stream(WORKER);
-    assert!(matches!(fleet.join(WORKER, &worker), Ok(Answer::Done { changed: false })));
+    assert_matches!(fleet.join(WORKER, &worker), Ok(Answer::Done { changed: false }));
     // A stranger asks the fleet whether the invitation has been extended, and stays out.
     assert!(fleet.join(3, &worker).is_ok());
     fleet.world.run_for(secs(5));
-    assert!(matches!(fleet.view(3).validity, Some(Err(FleetError::InvitationExpired { .. }))));
+    assert_matches!(fleet.view(3).validity, Some(Err(FleetError::InvitationExpired { .. })));
     assert!(fleet.roster(DB).iter().all(|entry| entry.membership.node_id() != id(3)));
 }
 
@@ -128,7 +130,7 @@ fn an_invitation_with_an_expiry_gets_no_confirmations_until_it_is_made_to_last()
     fleet.extend(&db, 30, false);
     fleet.skip(10, &[ADMIN, DB, WORKER]);
     assert_eq!(fleet.validity(DB), Ok(()));
-    assert!(matches!(fleet.validity(WORKER), Err(FleetError::InvitationExpired { .. })));
+    assert_matches!(fleet.validity(WORKER), Err(FleetError::InvitationExpired { .. }));
     fleet.extend(&worker, 1, true);
     assert_eq!(fleet.confirm().len(), 1);
     fleet.skip(10, &[ADMIN, DB, WORKER]);
@@ -157,12 +159,12 @@ fn a_closed_invitation_keeps_its_members_and_refuses_even_a_backdated_one() {
     }
     assert!(!fleet.has_severed(DB, WORKER));
     fleet.add(3, "late", &worker);
-    assert!(matches!(fleet.validity(3), Err(FleetError::Closed { .. })));
+    assert_matches!(fleet.validity(3), Err(FleetError::Closed { .. }));
     let terms = Terms::new(joined, key(4).public(), worker.invitation());
     let backdated =
         Membership::issue(joined, &key(4), worker.notice(), worker.secret(), terms).unwrap();
     let verdict = fleet.view(DB).ledger.check(fleet.world.clock(DB).wall, &backdated);
-    assert!(matches!(verdict, Err(FleetError::Closed { .. })));
+    assert_matches!(verdict, Err(FleetError::Closed { .. }));
 }
 
 #[test]
@@ -183,9 +185,9 @@ fn an_older_token_does_not_undo_a_newer_one() {
     let (mut fleet, _, older) = Fleet::new(member);
     let newer = fleet.invite("other", |_| {});
     fleet.join(WORKER, &newer).unwrap();
-    assert!(matches!(fleet.join(WORKER, &older), Ok(Answer::Done { changed: false })));
+    assert_matches!(fleet.join(WORKER, &older), Ok(Answer::Done { changed: false }));
     fleet.publish(Body::Revocation { invitation: newer.invitation().key });
-    assert!(matches!(fleet.join(WORKER, &older), Ok(Answer::Done { changed: true })));
+    assert_matches!(fleet.join(WORKER, &older), Ok(Answer::Done { changed: true }));
 }
 
 #[test]
@@ -198,7 +200,7 @@ fn a_rotation_keeps_only_the_confirmations_that_were_retained() {
     }
     fleet.publish(fleet.ledger.rotation(key(102).public()));
     assert_eq!(fleet.validity(DB), Ok(()));
-    assert!(matches!(fleet.validity(WORKER), Err(FleetError::Unauthorized { .. })));
+    assert_matches!(fleet.validity(WORKER), Err(FleetError::Unauthorized { .. }));
 }
 
 #[test]
@@ -228,10 +230,10 @@ fn a_confirmer_confirms_its_tags_and_signs_nothing_else() {
     fleet.confirm();
     assert_eq!((fleet.is_confirmed(WORKER), fleet.is_confirmed(DB)), (true, false));
     let (now, removal) = (fleet.world.clock(ADMIN).wall, Body::Exclusion { members: vec![id(DB)] });
-    assert!(matches!(
+    assert_matches!(
         fleet.ledger.sign(now, &key(101), removal),
         Err(FleetError::Unauthorized { .. })
-    ));
+    );
 }
 
 #[test]
@@ -264,7 +266,7 @@ fn a_running_ephemeral_member_is_confirmed_for_a_limited_time() {
     fleet.skip(60, &[DB, 3]);
     fleet.open_stream(3);
     fleet.skip(60, &[3]);
-    assert!(matches!(fleet.validity(3), Err(FleetError::InvitationExpired { .. })));
+    assert_matches!(fleet.validity(3), Err(FleetError::InvitationExpired { .. }));
 }
 
 /// Makes and revokes a token and removes a member every half hour, while `postgres` is away.
@@ -304,7 +306,7 @@ fn turnover_keeps_the_ledger_small_and_lets_no_removed_key_return() {
     assert!((1..count).all(|n| ledger.removal(NodeId(bytes(n, 2))).is_some()));
     assert!((0..count).all(|n| ledger.is_revoked(&homing_base::PublicKey(bytes(n, 1)))));
     let renewed = stolen.renew(now, &key(WORKER)).unwrap();
-    assert!(matches!(ledger.check(now, &renewed), Err(FleetError::Removed { .. })));
+    assert_matches!(ledger.check(now, &renewed), Err(FleetError::Removed { .. }));
     assert_eq!(fleet.validity(DB), Ok(()));
     assert!(fleet.join(WORKER, &worker).is_err() && !fleet.authorizes(DB, WORKER, "5432"));
 }

@@ -1,5 +1,7 @@
 //! How peers learn and remember which key is in force.
 
+use std::assert_matches;
+
 use homing_base::{RootKey, Wall};
 
 use super::*;
@@ -71,7 +73,7 @@ fn no_key_outranks_a_retirement() {
     world.disks.remove(&OWNER);
     rotate(&mut world, true);
     assert!(world.agent(OWNER).key().replaced_by.unwrap().is_retirement());
-    assert!(matches!(world.command(PEER, ping(OWNER)), Err(Failure::Retired { .. })));
+    assert_matches!(world.command(PEER, ping(OWNER)), Err(Failure::Retired { .. }));
     let by_root = last_record(&world, &key(OWNER), instance(THIEF, 1, 1));
     assert_turned_away(&mut world, PEER, &by_root);
 }

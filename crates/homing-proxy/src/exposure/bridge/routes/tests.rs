@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use homing_mcp::wire::LISTEN;
 use serde_json::Value;
 use tokio::sync::mpsc::channel;
@@ -49,7 +51,7 @@ fn stateless_clients_that_use_the_same_id_and_token_get_their_own_messages() {
     assert_eq!(routes.release(START, 1)[0].to_value()["params"]["requestId"], sent[0]["id"]);
     assert!(routes.release(START, 2).is_empty(), "an answered request is not cancelled");
     let request = Message::new(&json!({ "id": 1, "method": "roots/list" }));
-    assert!(matches!(routes.on_output(request), Some(Delivery::Server(_))));
+    assert_matches!(routes.on_output(request), Some(Delivery::Server(_)));
 }
 
 #[test]
