@@ -372,17 +372,21 @@ fn install_once(
 
 fn install_python(root: &Path, environment: &Environment) -> PathBuf {
     let folder = run::target_dir(root).join(environment.name);
-    // An environment works only with the version of Python that made it.
-    if let Ok(python) = run::program(root, "python3", &["--version"]).text() {
-        let pins = python + &environment.packages.join("\n");
-        let install = || pip_install(root, &folder, environment.packages);
-        install_once(&root.join(&folder), "pip", &pins, install);
-    }
+    let pins = environment.packages.join("\n");
+    pip_install_once(root, &root.join(&folder), &pins, environment.packages);
     folder
 }
 
+/// Makes `folder` a virtual environment of `packages`, unless it was made for the same `pins`.
+/// Returns whether they are installed.
+pub fn pip_install_once(root: &Path, folder: &Path, pins: &str, packages: &[&str]) -> bool {
+    // An environment works only with the version of Python that made it.
+    let Ok(python) = run::program(root, "python3", &["--version"]).text() else { return false };
+    install_once(folder, "pip", &(python + pins), || pip_install(root, folder, packages))
+}
+
 /// Replaces `folder` with a virtual environment of `packages`, and returns whether that worked.
-pub fn pip_install(root: &Path, folder: &Path, packages: &[&str]) -> bool {
+fn pip_install(root: &Path, folder: &Path, packages: &[&str]) -> bool {
     let venv = run::program(root, "python3", &["-m", "venv", "--clear"]).arg(folder);
     let pip = folder.join("bin/pip").to_string_lossy().into_owned();
     // Compiling every module would take longer than the installation; the tests import only a few.

@@ -208,11 +208,9 @@ pub fn install_python(root: &Path) -> Option<PathBuf> {
         return std::path::absolute(folder).ok();
     }
     let folder = root.join(run::target_dir(root)).join("sdk-tools");
-    let (wanted, mark) = (fs::read(root.join(REQUIREMENTS)).ok()?, folder.join("installed.txt"));
-    let is_ready = fs::read(&mark).is_ok_and(|installed| installed == wanted)
-        || (foreign::pip_install(root, &folder, &["--requirement", REQUIREMENTS])
-            && fs::write(&mark, wanted).is_ok());
-    is_ready.then_some(folder)
+    let pins = fs::read_to_string(root.join(REQUIREMENTS)).ok()?;
+    foreign::pip_install_once(root, &folder, &pins, &["--requirement", REQUIREMENTS])
+        .then_some(folder)
 }
 
 /// Fills Go's cache with its HTTP library. A test that compiles a client would otherwise spend its
