@@ -254,10 +254,10 @@ asyncio.run(main())";
 
     let aiohttp = include_str!("../clients/aiohttp_websocket.py");
     let mut clients = vec![[python, "-c", aiohttp]];
-    if node().is_some_and(|major| major >= 24) {
+    if has_node() {
         clients.push(["node", "-e", include_str!("../clients/websocket.js")]);
     } else {
-        skip("Node.js WebSocket", "there is no Node.js from version 24 on");
+        skip("Node.js WebSocket", "`node` is missing");
     }
     for [program, flag, source] in clients {
         is_answer(&world.plain(program, &[flag, source, &ws("url")]), twice);
@@ -308,16 +308,14 @@ fn python_grpc() {
 
 const FETCH: &str = include_str!("../clients/fetch.js");
 
-/// Returns the installed major version of Node.js.
-fn node() -> Option<u32> {
-    let version = Command::new("node").arg("--version").output().ok()?;
-    String::from_utf8(version.stdout).ok()?.trim_start_matches('v').split('.').next()?.parse().ok()
+fn has_node() -> bool {
+    Command::new("node").arg("--version").output().is_ok()
 }
 
 #[test]
 fn node_fetch_by_path() {
-    if node().is_none_or(|major| major < 18) {
-        skip("Node.js fetch", "there is no Node.js from version 18 on");
+    if !has_node() {
+        skip("Node.js fetch", "`node` is missing");
         return;
     }
     let Some(world) = World::new("Node.js fetch") else { return };
@@ -326,8 +324,8 @@ fn node_fetch_by_path() {
 
 #[test]
 fn node_fetch_by_name() {
-    if node().is_none_or(|major| major < 24) {
-        skip("Node.js fetch through a proxy", "there is no Node.js from version 24 on");
+    if !has_node() {
+        skip("Node.js fetch through a proxy", "`node` is missing");
         return;
     }
     let Some(world) = World::new("Node.js fetch through a proxy") else { return };

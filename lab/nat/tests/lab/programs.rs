@@ -133,8 +133,8 @@ fn programs(notes: &mut Notes) -> Result<()> {
         ("Python requests", |pair| pair.python("requests", "clients/requests_client.py")),
         ("Python httpx", |pair| pair.python("httpx", "clients/httpx_client.py")),
         ("Python aiohttp", |pair| pair.python("aiohttp", "clients/aiohttp_client.py")),
-        ("Node.js fetch", |pair| node(pair, 18, false)),
-        ("Node.js fetch by name", |pair| node(pair, 24, true)),
+        ("Node.js fetch", |pair| node(pair, false)),
+        ("Node.js fetch by name", |pair| node(pair, true)),
         ("Go net/http", go),
         ("gRPC (Python)", grpc),
         ("A2A 1.0 (Python SDK)", a2a),
@@ -229,15 +229,9 @@ fn curl(pair: &mut Pair) -> Row {
     Ok(Ok("by path, by name, by proxy and by SOCKS".to_owned()))
 }
 
-fn node(pair: &mut Pair, version_min: u32, named: bool) -> Row {
-    let mut version = Command::new("node");
-    version.arg("--version");
-    let version = exec::run(version, "", WAIT_LIMIT);
-    let major = version.ok().and_then(|done| {
-        done.stdout.trim_start_matches('v').split('.').next()?.parse::<u32>().ok()
-    });
-    if major.is_none_or(|major| major < version_min) {
-        return Ok(Err(format!("there is no Node.js from version {version_min} on")));
+fn node(pair: &mut Pair, named: bool) -> Row {
+    if !is_there("node", "--version") {
+        return Ok(Err("`node` is missing".into()));
     }
     pair.posts(&["node", &source("clients/fetch.js")], named)?;
     Ok(Ok(if named { "by name" } else { "by path" }.to_owned()))
