@@ -218,7 +218,7 @@ impl Copies {
         let bytes = upload.entries.iter().map(|it| it.len() as u64 + ENTRY_OVERHEAD_BYTES);
         let bytes = bytes.sum::<u64>() + COPY_OVERHEAD_BYTES;
         let has_quota = self.has_quota(owner, epoch_of(&upload.delegation), bytes);
-        let among = Some(owner).filter(|_| !has_quota);
+        let among = (!has_quota).then_some(owner);
         self.searched.retain(|_, at| now.mono.since(*at) < RECOUNT_AFTER);
         if self.searched.contains_key(&among) {
             return false;

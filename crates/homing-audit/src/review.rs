@@ -293,7 +293,8 @@ impl Levels {
                 }
             }
             debug_assert_eq!(partial_width(level, size), row.len() as u64 % TILE_WIDTH);
-            row = row.chunks_exact(TILE_WIDTH as usize).map(subtree).collect();
+            let (full_tiles, _) = row.as_chunks::<{ TILE_WIDTH as usize }>();
+            row = full_tiles.iter().map(|tile| subtree(tile)).collect();
         }
         Ok(())
     }

@@ -151,7 +151,7 @@ fn parse_rfc_3339(text: &str) -> Option<u64> {
     let (clock, fraction) = time.split_once('.').unwrap_or((time, "0"));
     let [day, month, year] = numbers(date.rsplitn(3, '-'), [2..=2, 2..=2, 4..=9])?;
     let [second, minute, hour] = numbers(clock.rsplitn(3, ':'), [2..=2, 2..=2, 2..=2])?;
-    let [parts] = numbers(std::iter::once(fraction), [1..=3])?;
+    let parts = number(fraction, 1..=3)?;
     if hour > 23 || minute > 59 || second > 59 {
         return None;
     }
@@ -167,11 +167,18 @@ fn numbers<'t, const N: usize>(
     lens: [RangeInclusive<usize>; N],
 ) -> Option<[u64; N]> {
     let mut found = [0; N];
-    for (number, len) in found.iter_mut().zip(lens) {
-        let digits = parts.next().filter(|p| len.contains(&p.len()))?;
-        *number = digits.bytes().all(|b| b.is_ascii_digit()).then(|| digits.parse().ok())??;
+    for (field, len) in found.iter_mut().zip(lens) {
+        *field = number(parts.next()?, len)?;
     }
     parts.next().is_none().then_some(found)
+}
+
+/// Reads a decimal number whose count of digits is within `len`.
+fn number(digits: &str, len: RangeInclusive<usize>) -> Option<u64> {
+    if !len.contains(&digits.len()) || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
+        return None;
+    }
+    digits.parse().ok()
 }
 
 #[cfg(test)]

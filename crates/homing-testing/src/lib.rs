@@ -19,6 +19,9 @@ pub mod web;
 
 use std::io::Write;
 
+// These dependencies only turn on features; see `Cargo.toml`.
+use {regex_syntax as _, zerocopy as _};
+
 pub use polling::{Outcome, WAIT_LIMIT, until, until_async, within};
 pub use port::{ReservedPort, tcp_socket};
 

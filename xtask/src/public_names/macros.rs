@@ -26,9 +26,9 @@ pub fn expand(rules: &TokenStream, input: &TokenStream) -> Option<TokenStream> {
         Part::Group(_, parts) => Some(parts),
         _ => None,
     });
-    sides.collect::<Vec<_>>().chunks_exact(2).find_map(|rule| {
-        let matcher = |input: ParseStream| capture(&rule[0], input, &[]);
-        Some(substitute(&rule[1], &matcher.parse2(input.clone()).ok()?, &[]))
+    sides.collect::<Vec<_>>().as_chunks().0.iter().find_map(|[pattern, body]| {
+        let matcher = |input: ParseStream| capture(pattern, input, &[]);
+        Some(substitute(body, &matcher.parse2(input.clone()).ok()?, &[]))
     })
 }
 

@@ -128,7 +128,7 @@ impl Edges {
 pub fn subtree(hashes: &[Hash]) -> Hash {
     let mut row = hashes.to_vec();
     while row.len() > 1 {
-        row = row.chunks_exact(2).map(|pair| Hash::node(&pair[0], &pair[1])).collect();
+        row = row.as_chunks().0.iter().map(|[left, right]| Hash::node(left, right)).collect();
     }
     row.first().copied().unwrap_or_else(Hash::empty)
 }
@@ -142,9 +142,9 @@ pub fn tile_bytes(hashes: &[Hash]) -> Vec<u8> {
 /// Decodes a tile, or returns `None` if it is truncated or has more than 256 hashes.
 #[must_use]
 pub fn parse_tile(bytes: &[u8]) -> Option<Vec<Hash>> {
-    let whole = bytes.len().is_multiple_of(32) && bytes.len() as u64 <= TILE_WIDTH * 32;
-    let hash = |chunk: &[u8]| Hash(chunk.try_into().expect("chunks of 32 bytes"));
-    whole.then(|| bytes.chunks_exact(32).map(hash).collect())
+    let (hashes, rest) = bytes.as_chunks();
+    let whole = rest.is_empty() && hashes.len() as u64 <= TILE_WIDTH;
+    whole.then(|| hashes.iter().copied().map(Hash).collect())
 }
 
 /// Appends an entry to a bundle. Entries are at most 4 096 bytes.

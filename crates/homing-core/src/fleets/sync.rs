@@ -193,7 +193,9 @@ impl Fleets {
             }
             own.extend(fleet.directory.member(self.me).map(|member| &member.membership));
             if let Some(theirs) = theirs.filter(|_| kind == HelloKind::Reply) {
-                lost.extend(Some(&theirs.membership).filter(|_| !followed || self.public));
+                if !followed || self.public {
+                    lost.extend([&theirs.membership]);
+                }
                 lost.extend(&theirs.displaced);
             }
         }

@@ -58,7 +58,8 @@ fn take_field<'a>(rest: &mut &'a [u8]) -> Option<Field<'a>> {
         5 => 4,
         _ => return None,
     };
-    let content = Some(rest.split_off(..length)?).filter(|_| key & 7 == 2).unwrap_or_default();
+    let value = rest.split_off(..length)?;
+    let content = if key & 7 == 2 { value } else { &[] };
     Some(Field { number: key >> 3, content, bytes: &start[..start.len() - rest.len()] })
 }
 

@@ -219,7 +219,7 @@ impl Outgoing {
             let because = flow_task.run().await;
             // Back off after a flow that ends immediately, to avoid a busy loop.
             let brief = clock.mono().since(began) < limits::FAILURE_LASTS;
-            let failed = Some((Unreachable::Address, limits::FAILURE_LASTS)).filter(|_| brief);
+            let failed = brief.then_some((Unreachable::Address, limits::FAILURE_LASTS));
             FlowEnd { peer, because: because.or(failed) }
         });
         self.flows.insert(peer, Flow { queue, closed: None });

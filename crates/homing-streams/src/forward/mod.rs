@@ -122,7 +122,7 @@ struct Shared {
 impl Shared {
     async fn accept(self: Arc<Self>, listener: SharedListener) {
         let acceptor = Acceptor::new(CONNECTIONS_MAX, ACCEPT_BACKOFF);
-        for id in 1.. {
+        for id in 1..=u64::MAX {
             let ((local, from), permit) = acceptor.next(|| listener.accept()).await;
             let connection = Connection {
                 shared: self.clone(),

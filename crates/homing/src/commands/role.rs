@@ -43,7 +43,8 @@ pub(super) async fn serve(
         if let Ok(client) = started.await
             && let Err(error) = announce(&session, &client, join, announcement).await
         {
-            output::fail(&error, session.out.format);
+            // The role goes on serving, so its own end gives the exit code.
+            let _ = output::fail(&error, session.out.format);
         }
     };
     let serving = daemon_run::serve(&session, serving, |client| drop(ready.send(client)));

@@ -120,7 +120,7 @@ fn watchdog(limit: Duration, error: ApiError, format: Format) -> mpsc::Sender<()
     std::thread::spawn(move || {
         let waited = finished.recv_timeout(limit.saturating_add(CLEANUP_MAX));
         if waited == Err(RecvTimeoutError::Timeout) {
-            output::fail(&error, format);
+            let _ = output::fail(&error, format);
             std::process::exit(error.exit.into());
         }
     });

@@ -12,7 +12,7 @@ use crate::support::Running;
 pub(crate) fn python() -> Option<PathBuf> {
     let folder = PathBuf::from(std::env::var_os("HOMING_AGENT_TOOLS")?);
     let whole = ["bin/mcp", "bin/uvicorn", "bin/a2a-db"].iter().all(|f| folder.join(f).is_file());
-    Some(folder.join("bin/python")).filter(|_| whole)
+    whole.then(|| folder.join("bin/python"))
 }
 
 /// Reports a test that needs the SDKs as skipped.
