@@ -285,7 +285,7 @@ fn uses_vlek(report: &AttestationReport) -> bool {
 
 /// Returns the patch levels in the order of [`TCB_PARTS`].
 fn tcb_parts(tcb: &TcbVersion) -> [Option<u8>; 5] {
-    [tcb.fmc, Some(tcb.bootloader), Some(tcb.tee), Some(tcb.snp), Some(tcb.microcode)]
+    [tcb.fmc, tcb.bootloader, Some(tcb.tee), Some(tcb.snp), tcb.microcode]
 }
 
 /// Returns the products that a report can come from. Version 2 does not name the processor.

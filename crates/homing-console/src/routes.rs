@@ -5,9 +5,9 @@ use axum::extract::Request;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
-use axum::response::{Html, IntoResponse, Redirect, Response};
+use axum::response::{IntoResponse, Redirect, Response};
 use homing_api::{ApiError, Code, operations as op};
-use maud::Markup;
+use maud::Html;
 
 use crate::guard::{self, denied};
 use crate::limits::{BODY_BYTES_MAX, REQUEST_TIMEOUT};
@@ -184,8 +184,8 @@ fn status_of(error: &ApiError) -> StatusCode {
     StatusCode::from_u16(error.code.http_status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
 }
 
-pub(crate) fn html(status: StatusCode, page: Markup) -> Response {
-    (status, Html(page.into_string())).into_response()
+pub(crate) fn html(status: StatusCode, page: Html) -> Response {
+    (status, axum::response::Html(page.into_string())).into_response()
 }
 
 fn json(status: StatusCode, body: Vec<u8>) -> Response {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use data_encoding::BASE64URL_NOPAD;
 use homing_api::ApiError;
-use maud::Markup;
+use maud::Html;
 use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 use ring::rand::{SecureRandom, SystemRandom};
@@ -37,7 +37,7 @@ pub(crate) struct Session {
 }
 
 /// The results of one action, as reports or errors.
-pub(crate) type Notice = Vec<Result<Markup, ApiError>>;
+pub(crate) type Notice = Vec<Result<Html, ApiError>>;
 
 /// Carries an action's results across the redirect that follows it.
 #[derive(Default)]

@@ -5,7 +5,7 @@ use homing_api::attestation::AttestationStatus;
 use homing_api::documents::{Pending, PendingRequest};
 use homing_api::{ApiError, operations as op};
 use homing_base::NodeId;
-use maud::Markup;
+use maud::Html;
 use serde::de::DeserializeOwned;
 use url::form_urlencoded;
 
@@ -99,7 +99,7 @@ pub(crate) struct Screen {
     pub(crate) title: String,
     /// A one-sentence summary of the screen.
     pub(crate) summary: String,
-    pub(crate) body: Markup,
+    pub(crate) body: Html,
     /// The equivalent commands, each with the API path of its JSON, which may be empty.
     pub(crate) sources: Vec<(String, String)>,
     /// Whether the browser should keep the screen up to date.
@@ -107,7 +107,7 @@ pub(crate) struct Screen {
 }
 
 impl Screen {
-    pub(crate) fn new(title: &str, summary: &str, body: Markup) -> Self {
+    pub(crate) fn new(title: &str, summary: &str, body: Html) -> Self {
         Self { title: title.into(), summary: summary.into(), body, sources: Vec::new(), live: true }
     }
 

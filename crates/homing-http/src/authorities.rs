@@ -12,7 +12,7 @@ use data_encoding::BASE64;
 use parking_lot::Mutex;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{self, WebPkiSupportedAlgorithms, ring};
+use rustls::crypto::{self, WebPkiSupportedAlgorithms};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{
     CertificateError, DigitallySignedStruct, Error, OtherError, RootCertStore, SignatureScheme,
@@ -65,7 +65,7 @@ impl Authorities {
             is_saved: variables.saved().any(|name| name == CERT_FILE),
             dirs: variables.value(CERT_DIR).into_iter().flat_map(std::env::split_paths).collect(),
             added: Vec::new(),
-            algorithms: ring::default_provider().signature_verification_algorithms,
+            algorithms: crate::tls::provider().signature_verification_algorithms,
             loaded: Mutex::default(),
         }
     }
@@ -125,7 +125,7 @@ impl Authorities {
         }
         let mut roots = RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() };
         roots.add_parsable_certificates(self.local());
-        let provider = Arc::new(ring::default_provider());
+        let provider = Arc::new(crate::tls::provider());
         let builder = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider);
         let verifier = builder.build().expect("Mozilla's list is not empty");
         loaded.insert((Instant::now(), verifier)).1.clone()

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use rustls::client::danger::ServerCertVerifier;
-use rustls::crypto::ring::default_provider;
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::ServerName;
 use rustls::server::ResolvesServerCert;
 use rustls::{ClientConfig, ServerConfig};
@@ -13,10 +13,17 @@ use tokio_rustls::client::TlsStream;
 
 use crate::Stream;
 
+/// Returns ring's algorithms, with which every TLS and QUIC connection starts.
+#[must_use]
+#[expect(deprecated, reason = "it has no post-quantum key exchange, but iroh is built on ring too")]
+pub fn provider() -> CryptoProvider {
+    rustls::crypto::ring::default_provider()
+}
+
 /// Builds a client configuration that trusts `verifier` and offers `protocols` through ALPN.
 #[must_use]
 pub fn client_config(verifier: Arc<dyn ServerCertVerifier>, protocols: &[&[u8]]) -> ClientConfig {
-    let mut config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+    let mut config = ClientConfig::builder_with_provider(Arc::new(provider()))
         .with_safe_default_protocol_versions()
         .expect("ring supports the default protocol versions")
         .dangerous()
@@ -29,7 +36,7 @@ pub fn client_config(verifier: Arc<dyn ServerCertVerifier>, protocols: &[&[u8]])
 /// Builds a server configuration that presents the certificate from `resolver`.
 #[must_use]
 pub fn server_config(resolver: impl ResolvesServerCert + 'static) -> Arc<ServerConfig> {
-    let config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+    let config = ServerConfig::builder_with_provider(Arc::new(provider()))
         .with_safe_default_protocol_versions()
         .expect("ring supports the default protocol versions")
         .with_no_client_auth()

@@ -13,7 +13,6 @@ use homing_base::Wall;
 use homing_http::tls::server_config;
 use homing_system::clock::wall;
 use parking_lot::Mutex;
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{ClientHello, ResolvesServerCert};
@@ -148,7 +147,7 @@ fn certified_key(chain: &Path, key: &Path) -> Result<Arc<CertifiedKey>, RelayErr
     }
     let key = PrivateKeyDer::from_pem_file(key)
         .map_err(|e| refused(key, format!("no private key: {e}")))?;
-    let certified = CertifiedKey::from_der(certificates, key, &default_provider());
+    let certified = CertifiedKey::from_der(certificates, key, &homing_http::tls::provider());
     certified.map(Arc::new).map_err(|e| refused(chain, e))
 }
 

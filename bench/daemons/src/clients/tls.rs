@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use iroh::SecretKey;
+use iroh_relay::tls::default_provider;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{AlwaysResolvesClientRawPublicKeys, Resumption, WantsClientCert};
 use rustls::crypto::ring;
@@ -38,7 +39,7 @@ pub fn for_link(key: &SecretKey) -> Result<ClientConfig> {
 }
 
 fn builder(verifier: Trusting) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>> {
-    Ok(ClientConfig::builder_with_provider(ring::default_provider().into())
+    Ok(ClientConfig::builder_with_provider(default_provider())
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier)))
@@ -80,7 +81,7 @@ impl ServerCertVerifier for Trusting {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        ring::default_provider().signature_verification_algorithms.supported_schemes()
+        default_provider().signature_verification_algorithms.supported_schemes()
     }
 
     fn requires_raw_public_keys(&self) -> bool {

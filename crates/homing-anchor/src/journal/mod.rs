@@ -453,7 +453,7 @@ fn sqlite(path: &Path, source: rusqlite::Error) -> JournalError {
     // SQLite reports a full disk as a generic I/O error when it cannot grow its index file.
     if source
         .sqlite_error()
-        .is_some_and(|e| matches!(e.extended_code, SQLITE_FULL | SQLITE_IOERR_SHMSIZE))
+        .is_some_and(|e| matches!(e.extended_code.get(), SQLITE_FULL | SQLITE_IOERR_SHMSIZE))
     {
         return JournalError::DiskFull { path: path.into() };
     }

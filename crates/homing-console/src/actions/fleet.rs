@@ -7,7 +7,7 @@ use homing_api::fleets::{FleetChange, Invitation};
 use homing_api::words::count;
 use homing_api::{ApiError, operations as op};
 use homing_base::fleet::limits::NEVER;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 
 use super::{invalid, seconds};
@@ -57,7 +57,7 @@ pub(super) async fn extend(backend: &Backend, form: &Fields) -> Result<Notice, A
     Ok(vec![Ok(signed(&title, change))])
 }
 
-pub(super) async fn close(backend: &Backend, fleet: &str, id: &str) -> Result<Markup, ApiError> {
+pub(super) async fn close(backend: &Backend, fleet: &str, id: &str) -> Result<Html, ApiError> {
     let request = json!({"fleet": fleet, "invitation": id});
     let change: FleetChange = parse(&backend.post(op::FLEET_CLOSE, request).await?)?;
     let verb = if change.changed { "Closed" } else { "Already closed:" };
@@ -109,7 +109,7 @@ pub(super) async fn remove(backend: &Backend, form: &Fields) -> Result<Notice, A
 }
 
 /// Reports a change. It counts as a success only if another node has received it.
-pub(crate) fn signed(title: &str, change: &FleetChange) -> Markup {
+pub(crate) fn signed(title: &str, change: &FleetChange) -> Html {
     if !change.changed {
         return ui::callout(Tone::Info, title, html! {});
     }
@@ -164,7 +164,7 @@ mod tests {
                 "schema": "homing.fleet_change/v1", "fleet": "lab", "changed": true, "removed": [],
                 "published": published, "confirmed_by": confirmed_by, "update": "",
             });
-            signed("Done", &serde_json::from_value(change).unwrap()).0
+            signed("Done", &serde_json::from_value(change).unwrap()).into_string()
         };
         assert!(report(true, 1).contains("callout good"));
         assert!(report(true, 0).contains("callout warn"));

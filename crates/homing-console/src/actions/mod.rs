@@ -10,7 +10,7 @@ use homing_api::trust::TrustFacts;
 use homing_api::{ApiError, Code, operations as op};
 use homing_base::Service;
 use homing_base::time::parse_duration;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 
 use crate::backend::Backend;
@@ -42,7 +42,7 @@ pub(crate) async fn perform(backend: &Backend, path: &str, form: &Fields) -> Not
 }
 
 /// Confirms an action, and says what the changes of trust among its `answers` have opened.
-fn opened(message: &str, answers: &[Vec<u8>]) -> Markup {
+fn opened(message: &str, answers: &[Vec<u8>]) -> Html {
     let changes =
         answers.iter().filter_map(|json| serde_json::from_slice::<TrustChange>(json).ok());
     let lines = changes.flat_map(|it| Opening::lines(it.opens.as_deref(), &it.peer.label()));
@@ -119,7 +119,7 @@ async fn check_access(backend: &Backend, form: &Fields) -> Result<(), ApiError> 
     Err(ApiError::new(Code::StaleSequence, message).hint("review it, then try again"))
 }
 
-async fn change(backend: &Backend, path: &str, form: &Fields) -> Result<Markup, ApiError> {
+async fn change(backend: &Backend, path: &str, form: &Fields) -> Result<Html, ApiError> {
     let (peer, name) = (form.text("peer"), form.text("name"));
     let (operation, body, message) = match path {
         "/grant" if form.optional("services").or(form.optional("expiry")).is_none() => {

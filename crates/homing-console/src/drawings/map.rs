@@ -2,7 +2,7 @@
 
 use homing_api::directory::{KnownAgent, is_trusted};
 use homing_api::peers::PathKind;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Point, figure, line};
 use crate::ui::format::truncate;
@@ -16,7 +16,7 @@ const LABELS_MAX: usize = 24;
 const RIM: f64 = 165.0;
 
 /// Draws the trusted agents that have a link.
-pub(crate) fn draw(visit: &Visit, agents: &[KnownAgent]) -> Markup {
+pub(crate) fn draw(visit: &Visit, agents: &[KnownAgent]) -> Html {
     let me = visit.label();
     let trusted = agents.iter().filter(|agent| is_trusted(agent.trust, !agent.fleets.is_empty()));
     let mut linked: Vec<_> = trusted.filter_map(|a| Some((a, a.path.as_ref()?.kind))).collect();
@@ -60,7 +60,7 @@ fn radius(ms: f64) -> f64 {
     RIM - 32.0 * (3.0 - ms.clamp(0.3, 1_000.0).log10())
 }
 
-fn spoke(turn: f64, radius: f64, kind: PathKind) -> Markup {
+fn spoke(turn: f64, radius: f64, kind: PathKind) -> Html {
     let (peer, relay) = (Point::polar(turn, radius), Point::polar(turn + 0.05, radius * 0.6));
     html! {
         (line("guide", &format!("M{peer}L{}", Point::polar(turn, RIM + 8.0))))

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Point, figure, line};
 use crate::ui::Tone;
@@ -29,7 +29,7 @@ pub(crate) fn describe(entries: &Range<u64>) -> String {
     }
 }
 
-pub(crate) fn draw(index: u64, siblings: &[Range<u64>]) -> Markup {
+pub(crate) fn draw(index: u64, siblings: &[Range<u64>]) -> Html {
     let step = (110 / siblings.len().max(1) as i32).min(40);
     let (mut node, mut levels) = (Point(0, 0), Vec::new());
     for entries in siblings {

@@ -10,7 +10,7 @@ pub(crate) mod traffic;
 use std::f64::consts::TAU;
 use std::fmt;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::ui::Tone;
 
@@ -25,21 +25,21 @@ impl Point {
         Self((sin * radius).round() as i32, (-cos * radius).round() as i32)
     }
 
-    fn dot(self, class: &str, radius: i32) -> Markup {
+    fn dot(self, class: &str, radius: i32) -> Html {
         html! { circle class=(class) cx=(self.0) cy=(self.1) r=(radius) {} }
     }
 
-    fn text(self, class: &str, text: &str) -> Markup {
+    fn text(self, class: &str, text: &str) -> Html {
         html! { text class=(class) x=(self.0) y=(self.1) { (text) } }
     }
 
     /// Draws an agent as a dot with a halo.
-    fn node(self, radius: i32) -> Markup {
+    fn node(self, radius: i32) -> Html {
         html! { (self.dot("halo", radius * 2)) (self.dot("dot", radius)) }
     }
 
     /// Writes a label next to the point, on the side that faces away from the centre.
-    fn outer_label(self, text: &str) -> Markup {
+    fn outer_label(self, text: &str) -> Html {
         match self {
             Self(x, y) if x.abs() * 4 < y.abs() => Self(x, y + 22 * y.signum()).text("label", text),
             Self(x, y) if x < 0 => Self(x - 15, y).text("label end", text),
@@ -54,14 +54,14 @@ impl fmt::Display for Point {
     }
 }
 
-fn line(class: &str, path: &str) -> Markup {
+fn line(class: &str, path: &str) -> Html {
     html! { path class=(class) d=(path) {} }
 }
 
-fn figure(label: &str, view: &str, shapes: Markup, key: &[(Tone, &str)]) -> Markup {
+fn figure(label: &str, view: &str, shapes: Html, key: &[(Tone, &str)]) -> Html {
     html! { figure { svg.drawing viewBox=(view) role="img" aria-label=(label) { (shapes) } (legend(key)) } }
 }
 
-fn legend(key: &[(Tone, &str)]) -> Markup {
+fn legend(key: &[(Tone, &str)]) -> Html {
     html! { @if !key.is_empty() { figcaption { @for (tone, text) in key { span.key.(tone) { (text) } } } } }
 }

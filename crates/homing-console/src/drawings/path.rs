@@ -4,7 +4,7 @@ use homing_api::documents::AgentDetails;
 use homing_api::network::NetworkFacts;
 use homing_api::peers::Presence;
 use homing_api::words;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Point, figure, line};
 use crate::ui::format::{capitalize, truncate};
@@ -18,7 +18,7 @@ pub(crate) fn draw(
     ours: &NetworkFacts,
     agent: &AgentDetails,
     presence: Presence,
-) -> Markup {
+) -> Html {
     let status = &agent.status;
     let (tone, word) = (peers::tone(presence), capitalize(words::presence(presence)));
     let caption =
@@ -44,7 +44,7 @@ pub(crate) fn draw(
 }
 
 /// Draws an agent and the edge of its network, on the left (-1) or right (1).
-fn end(side: i32, name: &str, network: Option<&NetworkFacts>) -> Markup {
+fn end(side: i32, name: &str, network: Option<&NetworkFacts>) -> Html {
     let (tone, text) = peers::network(network);
     html! {
         (Point(220 * side, 0).node(11))

@@ -2,7 +2,7 @@
 
 use homing_api::dht::{DhtLookup, DhtPeer, DhtPeerState};
 use homing_base::NodeId;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Point, figure, line};
 use crate::ui::Tone;
@@ -12,7 +12,7 @@ const RADIUS: f64 = 170.0;
 /// The smallest horizontal or vertical distance between two labelled nodes.
 const LABEL_GAP: Point = Point(110, 24);
 
-pub(crate) fn draw(me: NodeId, contacts: &[DhtPeer], lookup: Option<&DhtLookup>) -> Markup {
+pub(crate) fn draw(me: NodeId, contacts: &[DhtPeer], lookup: Option<&DhtLookup>) -> Html {
     let shapes = html! {
         (Point(0, 0).dot("track", RADIUS as i32))
         (scale())
@@ -53,7 +53,7 @@ fn at(id: NodeId, radius: f64) -> Point {
 }
 
 /// Marks the first byte of the key around the ring.
-fn scale() -> Markup {
+fn scale() -> Html {
     html! { @for byte in (0..256).step_by(4) {
         @let point = |inset: f64| Point::polar(f64::from(byte) / 256.0, RADIUS - inset);
         (line("guide", &format!("M{}L{}", point(10.0), point(if byte % 32 == 0 { 20.0 } else { 14.0 }))))
@@ -61,12 +61,12 @@ fn scale() -> Markup {
     } }
 }
 
-fn chord(class: &str, from: NodeId, to: NodeId) -> Markup {
+fn chord(class: &str, from: NodeId, to: NodeId) -> Html {
     let (from, to) = (at(from, RADIUS), at(to, RADIUS));
     line(class, &format!("M{from}Q{} {to}", Point((from.0 + to.0) / 3, (from.1 + to.1) / 3)))
 }
 
-fn trace(me: NodeId, lookup: &DhtLookup) -> Markup {
+fn trace(me: NodeId, lookup: &DhtLookup) -> Html {
     html! {
         g.info { (line("link dashed", &format!("M0 0L{}", at(lookup.target, RADIUS + 14.0)))) }
         (Point(0, 0).text("label strong", &format!("key {}", lookup.target.fmt_short())))
@@ -82,7 +82,7 @@ fn trace(me: NodeId, lookup: &DhtLookup) -> Markup {
 }
 
 /// Names as many nodes as fit, starting with the most relevant.
-fn labels(me: NodeId, contacts: &[DhtPeer], lookup: Option<&DhtLookup>) -> Markup {
+fn labels(me: NodeId, contacts: &[DhtPeer], lookup: Option<&DhtLookup>) -> Html {
     let asked = lookup.iter().flat_map(|lookup| &lookup.steps).map(|step| &step.peer);
     let mut shown = vec![(me, "this node".to_owned())];
     for peer in asked.chain(contacts.iter().map(|contact| &contact.peer)) {

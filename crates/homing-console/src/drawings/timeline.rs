@@ -2,7 +2,7 @@
 
 use homing_api::words::relative;
 use homing_base::Wall;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::ui::Tone;
 
@@ -18,7 +18,7 @@ pub(crate) struct Mark<'a> {
 }
 
 /// Draws the time from the first mark to `end`.
-pub(crate) fn draw(label: &str, marks: &[Mark<'_>], end: Wall) -> Markup {
+pub(crate) fn draw(label: &str, marks: &[Mark<'_>], end: Wall) -> Html {
     let Some(start) = marks.iter().map(|mark| mark.start).min() else { return html! {} };
     let span = end.since(start).max(std::time::Duration::from_secs(1));
     let share = |from: Wall, to: Wall| (to.since(from).div_duration_f64(span) * 100.0).min(100.0);

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use homing_api::call_map::{CallEdge, MapAgent};
 use homing_api::words::{count, number};
 use homing_base::NodeId;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Point, legend};
 use crate::ui::Tone;
@@ -96,7 +96,7 @@ struct Line {
     explanation: Option<String>,
 }
 
-pub(crate) fn draw(edges: &[&CallEdge], context: &Context<'_>) -> Markup {
+pub(crate) fn draw(edges: &[&CallEdge], context: &Context<'_>) -> Html {
     let mut callers = Side::new(edges, context.opened, |edge| (&edge.from, ""));
     let mut hosts = Side::new(edges, context.opened, |edge| (&edge.to, edge.service.as_str()));
     hosts.align_with(&callers);
@@ -241,7 +241,7 @@ impl Side {
         TOP + height * (2 * index as i32 + 1) / (2 * self.rows.len() as i32)
     }
 
-    fn draw(&self, frame: Frame, x: i32, height: i32, search: &dyn Fn(&str) -> String) -> Markup {
+    fn draw(&self, frame: Frame, x: i32, height: i32, search: &dyn Fn(&str) -> String) -> Html {
         let (label_x, anchor) = if x == frame.left { (x - 14, "end") } else { (x + 14, "start") };
         html! { @for (index, (row, agents)) in self.rows.iter().enumerate() {
             @let y = self.y(index, height);
@@ -290,7 +290,7 @@ fn printable(text: &str) -> String {
 
 impl Frame {
     /// Draws the lines with the most urgent on top, and all counts above them.
-    fn draw(self, lines: &[Line]) -> Markup {
+    fn draw(self, lines: &[Line]) -> Html {
         let busiest = lines.iter().map(|line| line.calls).fold(100, u64::max);
         let mut taken = Vec::new();
         let mut curves = Vec::new();
@@ -329,13 +329,7 @@ impl Frame {
 
     /// Writes a count on a line, at the free place that the other lines cover least. Without a free
     /// place, it is left to the table.
-    fn mark(
-        self,
-        ends: Ends,
-        others: &[Ends],
-        text: &str,
-        taken: &mut Vec<Point>,
-    ) -> Option<Markup> {
+    fn mark(self, ends: Ends, others: &[Ends], text: &str, taken: &mut Vec<Point>) -> Option<Html> {
         let half = 8 + 7 * text.chars().count() as i32 / 2;
         let at = |(from, to): Ends, t: f64| {
             let across = 1.5 * t * (1.0 - t) + t.powi(3);
@@ -398,7 +392,7 @@ mod tests {
             explain_failure: &explain,
             search: &|text| format!("?{text}"),
         };
-        draw(&edges.iter().collect::<Vec<_>>(), &context).0
+        draw(&edges.iter().collect::<Vec<_>>(), &context).into_string()
     }
 
     #[test]

@@ -6,7 +6,7 @@ use homing_api::documents::{FleetMember, FleetMembers};
 use homing_api::fleets::Fleet;
 use homing_api::words::count;
 use homing_api::{ApiError, operations as op};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::rosters::source;
 use super::{confirmation, fleets};
@@ -20,7 +20,7 @@ use crate::visit::{Screen, Visit};
 const PATH: &str = "/fleet/away";
 
 /// Asks for the number of days, and leads to the list.
-pub(super) fn form(fleet: &Fleet, days: &str) -> Markup {
+pub(super) fn form(fleet: &Fleet, days: &str) -> Html {
     html! { form.toolbar action=(PATH) {
         (forms::hidden("fleet", &fleet.id))
         (forms::field("Days away", "days", days, "30"))
@@ -41,7 +41,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
     Ok(Screen { live: false, ..screen })
 }
 
-async fn review(visit: &Visit, fleet: &Fleet) -> Result<Markup, ApiError> {
+async fn review(visit: &Visit, fleet: &Fleet) -> Result<Html, ApiError> {
     let (days, away_s) = absence(&visit.query)?;
     let plan = confirmation::preview(visit, fleet, "away_s", away_s).await?;
     if plan.removed.is_empty() {
@@ -74,7 +74,7 @@ async fn review(visit: &Visit, fleet: &Fleet) -> Result<Markup, ApiError> {
     Ok(forms::action(visit, PATH, &values, controls))
 }
 
-fn row(visit: &Visit, member: &FleetMember) -> Markup {
+fn row(visit: &Visit, member: &FleetMember) -> Html {
     cells(&[
         &html! { span.name { (fleets::summary(member).label()) } },
         &State::of_member(visit, member),

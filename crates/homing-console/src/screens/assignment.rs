@@ -1,11 +1,11 @@
 //! The fields and explanations with which a member is renamed or retagged.
 
 use homing_api::documents::FleetMember;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::ui::{self, forms};
 
-pub(super) fn renaming(member: &FleetMember) -> Markup {
+pub(super) fn renaming(member: &FleetMember) -> Html {
     let membership = &member.membership;
     let name = membership.name.as_ref().map_or("", |name| name.as_str());
     html! {
@@ -20,7 +20,7 @@ pub(super) fn renaming(member: &FleetMember) -> Markup {
     }
 }
 
-pub(super) fn retagging(member: &FleetMember) -> Markup {
+pub(super) fn retagging(member: &FleetMember) -> Html {
     html! {
         p { "These tags replace its present ones, which changes the rules that apply to it. It keeps its name." }
         @if member.is_self { p { b { "This is the agent whose console you are using." } } }
@@ -29,6 +29,6 @@ pub(super) fn retagging(member: &FleetMember) -> Markup {
     }
 }
 
-fn timing(member: &FleetMember) -> Markup {
+fn timing(member: &FleetMember) -> Html {
     html! { @if !member.online && !member.is_self { p { "It is away, and takes the change when it returns." } } }
 }

@@ -3,14 +3,14 @@
 use homing_api::attestation::{PeerAttestation, VerdictState, used_measurements};
 use homing_base::NodeId;
 use homing_base::attestation::EvidenceKind;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::ui::format::{NONE, time_or, untrusted};
 use crate::ui::{self, Tone, card, cells};
 use crate::visit::Visit;
 
 /// Shows the verdict on one peer with its measurements, if there is one.
-pub(super) fn of_peer(visit: &Visit, id: NodeId) -> Markup {
+pub(super) fn of_peer(visit: &Visit, id: NodeId) -> Html {
     let Some(peer) = visit.attestation.verdict_on(id) else { return html! {} };
     let rows = html! { @for claims in &peer.claims { @for (name, value) in used_measurements(claims) {
         tr { (cells(&[&claims.kind.as_str(), &untrusted(name), &ui::identifier(value)])) }
@@ -33,7 +33,7 @@ pub(super) fn of_peer(visit: &Visit, id: NodeId) -> Markup {
     )
 }
 
-pub(super) fn verdict(peer: &PeerAttestation) -> Markup {
+pub(super) fn verdict(peer: &PeerAttestation) -> Html {
     let hardware = || peer.claims.iter().filter(|claims| claims.kind != EvidenceKind::Software);
     // A TPM's key is pinned only by a requirement.
     let is_proven = hardware().any(|claims| {

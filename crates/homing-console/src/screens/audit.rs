@@ -8,7 +8,7 @@ use homing_api::references::ReferenceList;
 use homing_api::words::count;
 use homing_api::{ApiError, Stamp, operations as op};
 use homing_base::Wall;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::rosters;
 use crate::drawings::timeline::{self, Mark};
@@ -52,7 +52,7 @@ impl Names {
     }
 
     /// Shows an entry's subject. The name is not signed, so the identifier stays next to it.
-    pub(super) fn subject(&self, entry: &AuditEntry) -> Markup {
+    pub(super) fn subject(&self, entry: &AuditEntry) -> Html {
         let id = entry.subject.as_str();
         let is_invitation = field(entry, "kind") == "fleet"
             && matches!(field(entry, "event"), "invited" | "revoked" | "extended" | "closed");
@@ -65,7 +65,7 @@ impl Names {
     }
 
     /// Names who caused an entry, as far as the kind of change tells.
-    pub(super) fn actor(&self, entry: &AuditEntry) -> Markup {
+    pub(super) fn actor(&self, entry: &AuditEntry) -> Html {
         let name = |id: &str| self.0.get(id).cloned().unwrap_or_else(|| format!("{id:.10}"));
         let (from, to) = (field(entry, "from"), field(entry, "to"));
         let actor = match (field(entry, "kind"), field(entry, "event")) {
@@ -144,13 +144,13 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
 }
 
 /// Says why a list may be incomplete.
-pub(super) fn incomplete(problems: &[String]) -> Markup {
+pub(super) fn incomplete(problems: &[String]) -> Html {
     html! { @for problem in problems {
         p { (ui::badge(Tone::Warn, "May be incomplete")) " " (untrusted(problem)) }
     } }
 }
 
-fn toolbar(visit: &Visit) -> Markup {
+fn toolbar(visit: &Visit) -> Html {
     html! { form.toolbar role="search" {
         (forms::field("Subject", "subject", visit.query.text("subject"), "name or node ID"))
         (forms::field("Since", "since", visit.query.text("since"), "24h or 2026-11-21"))
@@ -163,7 +163,7 @@ fn toolbar(visit: &Visit) -> Markup {
     } }
 }
 
-fn chart(entries: &[AuditEntry]) -> Markup {
+fn chart(entries: &[AuditEntry]) -> Html {
     let mark = |entry: &AuditEntry| {
         let (lane, tone) = KINDS.into_iter().find(|(name, _)| *name == field(entry, "kind"))?;
         Some(Mark { lane, tone, start: entry.time.0, end: None })
@@ -176,7 +176,7 @@ fn chart(entries: &[AuditEntry]) -> Markup {
     )
 }
 
-fn table(visit: &Visit, names: &Names, entries: &[AuditEntry]) -> Markup {
+fn table(visit: &Visit, names: &Names, entries: &[AuditEntry]) -> Html {
     let rows = html! { @for entry in entries {
         @let index = entry.index.to_string();
         @let link = html! { a.name href={ "/audit/" (index) } { "Entry " (index) } };
@@ -200,7 +200,7 @@ pub(super) fn field<'e>(entry: &'e AuditEntry, name: &str) -> &'e str {
 }
 
 /// Describes an entry's fact.
-pub(super) fn change(entry: &AuditEntry) -> Markup {
+pub(super) fn change(entry: &AuditEntry) -> Html {
     let text = |name| signed(name, field(entry, name));
     let short =
         |name| signed_as(name, field(entry, name), ui::code(&abbreviate(field(entry, name))));

@@ -4,7 +4,7 @@ use homing_api::calls::{Call, CallList, CallOutcome, Direction, one_row_each};
 use homing_api::client::with_query;
 use homing_api::words::{self, count};
 use homing_api::{ApiError, Code, operations as op};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::explain;
 use crate::limits::{CALLS_READ_MAX, PAGE_ROWS};
@@ -57,7 +57,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
     Ok(Screen::new("Calls", &summary, body).source(&format!("homing calls{flags}"), &path))
 }
 
-fn table(visit: &Visit, list: &CallList, is_filtered: bool) -> Markup {
+fn table(visit: &Visit, list: &CallList, is_filtered: bool) -> Html {
     let shown = one_row_each(&list.calls);
     let calls = shown.iter().rev().take(PAGE_ROWS);
     let rows = html! { @for call in calls { tr id={ "call-" (call.id) } { (row(visit, call)) } } };
@@ -74,7 +74,7 @@ fn table(visit: &Visit, list: &CallList, is_filtered: bool) -> Markup {
     }
 }
 
-fn row(visit: &Visit, call: &Call) -> Markup {
+fn row(visit: &Visit, call: &Call) -> Html {
     let name = call.peer_name.clone().or_else(|| call.peer.map(|id| id.fmt_short()));
     let name = untrusted(name.as_deref().unwrap_or("unknown"));
     let tone = match call.outcome {

@@ -5,7 +5,7 @@ use homing_api::fleet_preview::FleetPreview;
 use homing_api::fleets::Fleet;
 use homing_api::words::count;
 use homing_api::{ApiError, Code, operations as op};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 
 use super::rosters::source;
@@ -76,7 +76,7 @@ pub(super) async fn preview(
     parse(&visit.session.backend.post(op::FLEET_PREVIEW, request).await?)
 }
 
-pub(super) fn remarks(preview: &FleetPreview) -> Markup {
+pub(super) fn remarks(preview: &FleetPreview) -> Html {
     html! {
         @for warning in &preview.warnings { (ui::callout(Tone::Warn, "Warning", html! { p { (ui::hint(warning)) } })) }
         @for note in &preview.notes { (ui::callout(Tone::Quiet, "Note", html! { p { (ui::hint(note)) } })) }
@@ -87,14 +87,14 @@ async fn assigning(
     visit: &Visit,
     fleet: &Fleet,
     id: &str,
-    fields: fn(&FleetMember) -> Markup,
-) -> Result<(String, Markup), ApiError> {
+    fields: fn(&FleetMember) -> Html,
+) -> Result<(String, Html), ApiError> {
     let roster: FleetMembers = visit.fetch(&source(op::FLEET_MEMBERS, fleet)).await?;
     let member = member(&roster, fleet, id)?;
     Ok((fleets::summary(member).label(), fields(member)))
 }
 
-async fn removal(visit: &Visit, fleet: &Fleet, id: &str) -> Result<(String, Markup), ApiError> {
+async fn removal(visit: &Visit, fleet: &Fleet, id: &str) -> Result<(String, Html), ApiError> {
     let roster: FleetMembers = visit.fetch(&source(op::FLEET_MEMBERS, fleet)).await?;
     let label = fleets::summary(member(&roster, fleet, id)?).label();
     let is_local = visit.session.backend.is_local();
@@ -120,7 +120,7 @@ async fn removal(visit: &Visit, fleet: &Fleet, id: &str) -> Result<(String, Mark
     Ok((label, effects))
 }
 
-async fn revocation(visit: &Visit, fleet: &Fleet, id: &str) -> Result<(String, Markup), ApiError> {
+async fn revocation(visit: &Visit, fleet: &Fleet, id: &str) -> Result<(String, Html), ApiError> {
     let details: FleetDetails = visit.fetch(&source(op::FLEET_DETAILS, fleet)).await?;
     if details.delegates.iter().any(|it| it.is_relay() && it.name.as_str() == id) {
         return Ok((format!("relay {id}"), relay_revocation()));
@@ -138,7 +138,7 @@ async fn revocation(visit: &Visit, fleet: &Fleet, id: &str) -> Result<(String, M
     Ok((label(&status), effects))
 }
 
-fn relay_revocation() -> Markup {
+fn relay_revocation() -> Html {
     html! {
         p { "It confirms nobody else. The members that it has confirmed stay, and it still relays." }
         label.check { input type="checkbox" name="stolen"; "Its key was stolen" }
@@ -149,7 +149,7 @@ fn relay_revocation() -> Markup {
     }
 }
 
-fn closure(status: &InvitationStatus) -> (String, Markup) {
+fn closure(status: &InvitationStatus) -> (String, Html) {
     let effects = html! {
         (terms(status))
         p { "Its token admits nobody else. This cannot be undone." }
@@ -158,7 +158,7 @@ fn closure(status: &InvitationStatus) -> (String, Markup) {
     (label(status), effects)
 }
 
-fn extension(status: &InvitationStatus) -> (String, Markup) {
+fn extension(status: &InvitationStatus) -> (String, Html) {
     let effects = html! {
         (terms(status))
         p {
@@ -175,7 +175,7 @@ fn extension(status: &InvitationStatus) -> (String, Markup) {
 }
 
 /// Names the members that a change removes.
-fn losses(plan: &FleetPreview, roster: &FleetMembers) -> Markup {
+fn losses(plan: &FleetPreview, roster: &FleetMembers) -> Html {
     let lost: Vec<_> =
         roster.members.iter().filter(|m| plan.removed.contains(&m.node_id)).collect();
     if lost.is_empty() {
@@ -208,7 +208,7 @@ fn label(status: &InvitationStatus) -> String {
     format!("invitation {:.10}", status.invitation.id)
 }
 
-fn terms(status: &InvitationStatus) -> Markup {
+fn terms(status: &InvitationStatus) -> Html {
     let tags = &status.invitation.tags;
     html! { p { "This invitation gives " @if tags.is_empty() { "no tags." } @else { (ui::tags(tags)) } } }
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use homing_api::call_map::{CallEdge, CallMap};
 use homing_api::client::with_query;
 use homing_api::words::count;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::explain;
 use crate::ui::format::{tagged, untrusted};
@@ -59,8 +59,8 @@ pub(super) fn grouped<'m>(denials: &[Denial<'m>]) -> Vec<Vec<Denial<'m>>> {
 pub(super) fn table<'g, 'm: 'g>(
     visit: &Visit,
     groups: impl Iterator<Item = &'g Vec<Denial<'m>>>,
-    otherwise: Markup,
-) -> Markup {
+    otherwise: Html,
+) -> Html {
     let rows = html! { @for group in groups { @if let Some(first) = group.first() {
         tr { (ui::cells(&[
             &sentence(visit, first, group),
@@ -71,7 +71,7 @@ pub(super) fn table<'g, 'm: 'g>(
     ui::table("Denied calls", &["Call", "Times", "Why"], rows, otherwise)
 }
 
-fn sentence(visit: &Visit, first: &Denial<'_>, group: &[Denial<'_>]) -> Markup {
+fn sentence(visit: &Visit, first: &Denial<'_>, group: &[Denial<'_>]) -> Html {
     let CallEdge { from, to, service, rule, .. } = first.edge;
     let has_one_host = group.iter().all(|denial| denial.edge.to.node_id == to.node_id);
     let callers = if from.tags.is_empty() { peers::label(from) } else { tagged(&from.tags) };

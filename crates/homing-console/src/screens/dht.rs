@@ -4,7 +4,7 @@ use homing_api::dht::{DhtLookup, DhtPeer, DhtPeers, DhtStats};
 use homing_api::words::{count, number};
 use homing_api::{ApiError, operations as op};
 use homing_base::NodeId;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::json;
 
 use crate::backend::parse;
@@ -72,7 +72,7 @@ fn summary(stats: &DhtStats) -> &'static str {
     }
 }
 
-fn figures(stats: &DhtStats) -> Markup {
+fn figures(stats: &DhtStats) -> Html {
     let size = stats.size_estimate.map_or(NONE.to_owned(), |size| format!("≈ {}", number(size)));
     ui::tiles(&[
         ("Contacts", &stats.brief.contacts, &format!("{} suspect", stats.suspects)),
@@ -86,7 +86,7 @@ fn figures(stats: &DhtStats) -> Markup {
     ])
 }
 
-fn routing_table(contacts: &[DhtPeer]) -> Markup {
+fn routing_table(contacts: &[DhtPeer]) -> Html {
     let rows = html! { @for contact in contacts {
         @let (tone, state) = ring::status(contact);
         tr { (cells(&[
@@ -104,7 +104,7 @@ fn routing_table(contacts: &[DhtPeer]) -> Markup {
     ui::table("Contacts", &["Node", "State", "Position", "Bucket", "Round trip"], rows, none)
 }
 
-fn steps(lookup: &DhtLookup) -> Markup {
+fn steps(lookup: &DhtLookup) -> Html {
     let rows = html! { @for (index, step) in lookup.steps.iter().enumerate() {
         @let tone = if step.answered { Tone::Warn } else { Tone::Bad };
         tr {

@@ -5,7 +5,7 @@ use homing_api::client::with_query;
 use homing_api::explain::{Explanation, StepState};
 use homing_api::{ApiError, operations as op};
 use homing_base::NodeId;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Map, Value};
 
 use super::rosters::{self, Roster};
@@ -88,7 +88,7 @@ fn member_name(rosters: &[Roster], id: &str) -> Option<String> {
     members.find(|member| member.node_id == id)?.membership.full_name()
 }
 
-fn steps(explanation: &Explanation) -> Markup {
+fn steps(explanation: &Explanation) -> Html {
     let first = |state: StepState| explanation.steps.iter().find(|step| step.state == state);
     // A rule that passes has a hint only if it covers some of the service's requests.
     let is_partial = explanation
@@ -119,7 +119,7 @@ fn steps(explanation: &Explanation) -> Markup {
     }
 }
 
-fn state(state: StepState) -> Markup {
+fn state(state: StepState) -> Html {
     match state {
         StepState::Ok => ui::badge(Tone::Good, "OK"),
         StepState::Failed => ui::badge(Tone::Bad, "Failed"),

@@ -6,7 +6,7 @@ use homing_api::fleets::{Fleet, FleetList};
 use homing_api::peers::PeerSummary;
 use homing_api::{ApiError, Code, Stamp, operations as op};
 use homing_base::fleet::limits::NEVER;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::rosters::source;
 use crate::backend::local_only;
@@ -15,7 +15,7 @@ use crate::ui::{self, Tone};
 use crate::visit::{Screen, Visit};
 
 /// Finds the fleet that the parameter `fleet` names, or else the first, with links to the others.
-pub(super) async fn choose(visit: &Visit) -> Result<Option<(Fleet, Markup)>, ApiError> {
+pub(super) async fn choose(visit: &Visit) -> Result<Option<(Fleet, Html)>, ApiError> {
     let fleets = visit.fetch::<FleetList>(op::FLEETS).await?.fleets;
     let chosen = match visit.query.optional("fleet") {
         Some(wanted) => Some(find(&fleets, wanted)?),
@@ -63,7 +63,7 @@ pub(super) fn check_signer(visit: &Visit, fleet: &Fleet) -> Result<(), ApiError>
 }
 
 /// Shows the controls, or in their place why this user has none.
-pub(super) fn for_signer(visit: &Visit, fleet: &Fleet, verb: &str, controls: Markup) -> Markup {
+pub(super) fn for_signer(visit: &Visit, fleet: &Fleet, verb: &str, controls: Html) -> Html {
     let Err(error) = check_signer(visit, fleet) else { return controls };
     let details = html! {
         @if let Some(why) = &error.why { p { (capitalize(why)) "." } }
@@ -84,7 +84,7 @@ pub(super) fn expiry(member: &FleetMember) -> Option<Stamp> {
 }
 
 /// Links to the screen that confirms a change to the member or invitation `id`.
-pub(super) fn change_link(fleet: &Fleet, verb: &str, id: &str, object: &str) -> Markup {
+pub(super) fn change_link(fleet: &Fleet, verb: &str, id: &str, object: &str) -> Html {
     let query = [("fleet", Some(fleet.id.as_str())), ("id", Some(id))];
     let target = with_query(&format!("/fleet/{}", verb.to_lowercase()), &query);
     html! { a.button href=(target) aria-label={ (verb) " " (object) } { (verb) "…" } }

@@ -6,7 +6,7 @@ use homing_api::fleet_upkeep::{FleetHistory, SignedChange};
 use homing_api::fleets::Fleet;
 use homing_api::words::count;
 use homing_api::{ApiError, Code, operations as op};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::rosters::source;
 use super::{fleets, policy_editor};
@@ -59,7 +59,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
 }
 
 /// Links to the editor with the change's policy, if it has one, as the draft.
-fn return_link(fleet: &Fleet, change: &SignedChange) -> Markup {
+fn return_link(fleet: &Fleet, change: &SignedChange) -> Html {
     html! { @if let (Some(version), Some(text)) = (change.policy_version, &change.policy) {
         @let fingerprint = hash(text);
         @let query = [("fleet", Some(fleet.id.as_str())), ("earlier", Some(fingerprint.as_str()))];

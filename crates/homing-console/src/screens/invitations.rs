@@ -8,7 +8,7 @@ use homing_api::fleets::{Fleet, Invitation};
 use homing_api::words::number;
 use homing_api::{Stamp, operations as op};
 use homing_base::fleet::limits::NEVER;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::fleets::{change_link, check_signer, for_signer, summary};
 use super::rosters::{Roster, source};
@@ -18,7 +18,7 @@ use crate::ui::format::{NONE, tagged, time, untrusted};
 use crate::ui::{self, Tone, forms};
 use crate::visit::Visit;
 
-pub(super) async fn render(visit: &Visit, roster: Option<&Roster>, switcher: Markup) -> Markup {
+pub(super) async fn render(visit: &Visit, roster: Option<&Roster>, switcher: Html) -> Html {
     let Some(Roster { fleet, members, .. }) = roster else {
         return ui::card("Invitations", first_steps());
     };
@@ -37,7 +37,7 @@ pub(super) async fn render(visit: &Visit, roster: Option<&Roster>, switcher: Mar
     }
 }
 
-pub(super) fn first_steps() -> Markup {
+pub(super) fn first_steps() -> Html {
     let text = "Lend a service to another owner under Services, or invite your agents to a fleet:";
     ui::empty(text, "homing fleet create NAME")
 }
@@ -52,7 +52,7 @@ pub(super) fn label(invitation: &Invitation) -> String {
     }
 }
 
-fn form(visit: &Visit, fleet: &Fleet) -> Markup {
+fn form(visit: &Visit, fleet: &Fleet) -> Html {
     let controls = html! { div.stack {
         div.toolbar {
             (forms::field("Tags", "tags", "", "worker, gpu"))
@@ -67,7 +67,7 @@ fn form(visit: &Visit, fleet: &Fleet) -> Markup {
 }
 
 /// Asks how long an invitation admits agents, and whether its members end with it.
-pub(super) fn period(members_end: bool) -> Markup {
+pub(super) fn period(members_end: bool) -> Html {
     html! {
         (forms::field("Valid for", "validity", "30d", "12h, 30d or never"))
         label.check { input type="checkbox" name="members_end" checked[members_end]; "Members expire with it" }
@@ -99,7 +99,7 @@ fn table(
     fleet: &Fleet,
     invitations: &[InvitationStatus],
     members: &[FleetMember],
-) -> Markup {
+) -> Html {
     let own = invitations.iter().find_map(|status| Some((status, status.creator(members)?)));
     let mut sorted: Vec<_> = invitations.iter().collect();
     sorted.retain(|status| own.is_none_or(|(own, _)| own != *status));
@@ -125,7 +125,7 @@ fn table(
     }
 }
 
-fn row(fleet: &Fleet, status: &InvitationStatus) -> Markup {
+fn row(fleet: &Fleet, status: &InvitationStatus) -> Html {
     let (invitation, (tone, word)) = (&status.invitation, state(status));
     let uses = match (status.used, invitation.uses) {
         (_, None) => "unlimited".to_owned(),
@@ -155,7 +155,7 @@ fn row(fleet: &Fleet, status: &InvitationStatus) -> Markup {
     ])
 }
 
-fn changes(fleet: &Fleet, status: &InvitationStatus) -> Markup {
+fn changes(fleet: &Fleet, status: &InvitationStatus) -> Html {
     let invitation = &status.invitation;
     let object = format!("invitation {:.10}", invitation.id);
     let link = |verb: &str| change_link(fleet, verb, &invitation.id, &object);
@@ -166,7 +166,7 @@ fn changes(fleet: &Fleet, status: &InvitationStatus) -> Markup {
     } } }
 }
 
-fn upkeep(visit: &Visit, fleet: &Fleet, delegates: &[FleetDelegate]) -> Markup {
+fn upkeep(visit: &Visit, fleet: &Fleet, delegates: &[FleetDelegate]) -> Html {
     html! {
         @if check_signer(visit, fleet).is_ok() {
             p { "Remove the members that have been away for a long time. You see who they are first." }

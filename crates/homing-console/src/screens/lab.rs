@@ -2,7 +2,7 @@
 
 use homing_api::lab::{PlanRequest, PlanRun};
 use homing_api::{ApiError, Code, operations as op};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 
 use crate::ui::format::{self, millis};
@@ -55,7 +55,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
     ))
 }
 
-fn form(request: &PlanRequest) -> Markup {
+fn form(request: &PlanRequest) -> Html {
     let options = [
         ("audit", "Needs an audit trail", request.audit),
         ("content", "Shares content", request.content),
@@ -87,7 +87,7 @@ fn exact(seconds: u64) -> String {
     format!("{}{unit}", seconds / size)
 }
 
-fn report(plan: &Value) -> Markup {
+fn report(plan: &Value) -> Html {
     let (advice, config) = (&plan["advice"], text(&plan["config"]));
     let expected = &advice["expected"];
     let basis = if expected["extrapolated"] == true { "extrapolated" } else { "simulated" };
@@ -113,7 +113,7 @@ fn report(plan: &Value) -> Markup {
 }
 
 /// Compares the DHT's modes. References are simulated too, but they are not a mode.
-fn evidence(advice: &Value) -> Markup {
+fn evidence(advice: &Value) -> Html {
     let is_chosen = |candidate: &Value| candidate["strategy"] == advice["strategy"];
     let (references, mut modes): (Vec<&Value>, Vec<&Value>) =
         items(&advice["candidates"]).iter().partition(|c| text(&c["strategy"]).starts_with("ipns"));
@@ -139,7 +139,7 @@ fn evidence(advice: &Value) -> Markup {
     }
 }
 
-fn scores(candidate: &Value) -> Markup {
+fn scores(candidate: &Value) -> Html {
     let rows = html! { @for item in items(&candidate["scores"]) {
         @let is_bound = item["criterion"] == "churn resistance";
         tr { (cells(&[
@@ -152,7 +152,7 @@ fn scores(candidate: &Value) -> Markup {
     ui::table(text(&candidate["strategy"]), &columns, rows, html! {})
 }
 
-fn score(points: &Value) -> Markup {
+fn score(points: &Value) -> Html {
     html! { span.gauge { (ui::bar(Tone::Info, number(points) / 10.0)) (format!("{:.1}", number(points))) } }
 }
 

@@ -8,7 +8,7 @@ use homing_api::client::with_query;
 use homing_api::fleets::Fleet;
 use homing_api::words::{self, count, number};
 use homing_api::{ApiError, operations as op};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{explain, fleets};
 use crate::drawings::traffic;
@@ -124,7 +124,7 @@ fn tag_of(word: &str) -> &str {
 }
 
 /// Shows the search and the periods, with a screen's `own` filters between them.
-pub(super) fn filters(visit: &Visit, example: &str, own: Markup) -> Markup {
+pub(super) fn filters(visit: &Visit, example: &str, own: Html) -> Html {
     html! { form.toolbar role="search" data-instant {
         (forms::field("Search", "q", visit.query.text("q"), example))
         @for name in ["fleet", "window"] { (forms::hidden(name, visit.query.text(name))) }
@@ -134,7 +134,7 @@ pub(super) fn filters(visit: &Visit, example: &str, own: Markup) -> Markup {
     } }
 }
 
-fn outcomes(visit: &Visit) -> Markup {
+fn outcomes(visit: &Visit) -> Html {
     html! {
         (forms::hidden("only", outcome(visit)))
         div.chips { @for value in ["all", "denied", "failed"] {
@@ -144,7 +144,7 @@ fn outcomes(visit: &Visit) -> Markup {
     }
 }
 
-fn table(visit: &Visit, edges: &[Edge<'_>], why: &dyn Fn(&CallEdge) -> String) -> Markup {
+fn table(visit: &Visit, edges: &[Edge<'_>], why: &dyn Fn(&CallEdge) -> String) -> Html {
     let end = |agent: &MapAgent| html! { (peers::few(visit, [agent])) " " (ui::tags(&agent.tags)) };
     let rows = html! { @for (edge, tools) in edges.iter().skip(visit.offset("offset")).take(PAGE_ROWS) {
         tr { (ui::cells(&[
@@ -178,7 +178,7 @@ fn table(visit: &Visit, edges: &[Edge<'_>], why: &dyn Fn(&CallEdge) -> String) -
 }
 
 /// Says which calls the map lacks. Without a fleet, it is a map of peers, and has no policy.
-pub(super) fn gaps(visit: &Visit, map: &CallMap, has_fleet: bool) -> Markup {
+pub(super) fn gaps(visit: &Visit, map: &CallMap, has_fleet: bool) -> Html {
     let title = if has_fleet { "Members without a summary" } else { "Peers without a summary" };
     html! {
         @if map.truncated { (ui::callout(Tone::Warn, "There are too many edges, so some are left out", html! {})) }
@@ -186,7 +186,7 @@ pub(super) fn gaps(visit: &Visit, map: &CallMap, has_fleet: bool) -> Markup {
     }
 }
 
-fn missing(visit: &Visit, missing: &[MissingSummary], has_fleet: bool) -> Markup {
+fn missing(visit: &Visit, missing: &[MissingSummary], has_fleet: bool) -> Html {
     let mut by_reason = BTreeMap::<&str, Vec<String>>::new();
     for summary in missing {
         by_reason.entry(summary.reason.as_str()).or_default().push(label(&summary.agent));

@@ -6,7 +6,7 @@ use homing_api::documents::{Netcheck, PeerStatus, Status};
 use homing_api::peers::PathKind;
 use homing_api::trust::TrustState;
 use homing_api::{ApiError, operations as op};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::drawings::map;
 use crate::limits::PAGE_ROWS;
@@ -88,7 +88,7 @@ fn is_obstacle(peer: &PeerStatus) -> bool {
         && !["punching", "connecting", "relay_forced"].contains(&code)
 }
 
-fn obstacles(visit: &Visit, relayed: &[PeerStatus]) -> Markup {
+fn obstacles(visit: &Visit, relayed: &[PeerStatus]) -> Html {
     let rows = html! { @for peer in relayed.iter().skip(visit.offset("offset")).take(PAGE_ROWS) { tr { (cells(&[
         &peers::link(&peer.peer),
         &millis(peer.rtt_ms),
@@ -106,7 +106,7 @@ fn obstacles(visit: &Visit, relayed: &[PeerStatus]) -> Markup {
     }
 }
 
-fn relays(relays: &[RelayLink]) -> Markup {
+fn relays(relays: &[RelayLink]) -> Html {
     let slowest = relays.iter().filter_map(|relay| relay.latency_ms).fold(100.0, f64::max);
     let rows = html! { @for relay in relays { tr {
         td { (ui::code(&relay.label)) @if relay.home { " " span.tag { "home" } } }

@@ -3,7 +3,7 @@
 use homing_api::documents::{FleetPolicy, PolicyRule};
 use homing_api::words::count;
 use homing_api::{ApiError, operations as op};
-use maud::{Markup, html};
+use maud::{Html, html};
 use toml::{Table, Value};
 
 use super::rosters::source;
@@ -46,7 +46,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
         .source(&format!("homing fleet policy edit {name}"), ""))
 }
 
-fn table(policy: &FleetPolicy) -> Markup {
+fn table(policy: &FleetPolicy) -> Html {
     let (details, none) = (details(&policy.text), Details::default());
     let rows = html! {
         @for (index, rule) in policy.rules.iter().enumerate() {
@@ -59,7 +59,7 @@ fn table(policy: &FleetPolicy) -> Markup {
     ui::table("Policy", &["Rule", "Action", "From", "To", "Services", "Comment"], rows, html! {})
 }
 
-fn row(rule: &PolicyRule, details: &Details) -> Markup {
+fn row(rule: &PolicyRule, details: &Details) -> Html {
     let services = html! {
         (peers::scope(rule.services.as_deref()))
         @if !rule.also_services.is_empty() {
@@ -81,7 +81,7 @@ fn row(rule: &PolicyRule, details: &Details) -> Markup {
     ])
 }
 
-fn action(text: &str) -> Markup {
+fn action(text: &str) -> Html {
     ui::badge(if text == "allow" { Tone::Good } else { Tone::Bad }, &capitalize(text))
 }
 

@@ -8,7 +8,7 @@ use homing_api::fleet_preview::FleetPreview;
 use homing_api::fleets::{Fleet, FleetChange, FleetList};
 use homing_api::words::count;
 use homing_api::{ApiError, operations as op};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::json;
 
 use super::rosters::source;
@@ -29,7 +29,7 @@ const CONTEXT_LINES: usize = 4;
 /// What follows a submitted draft.
 pub(crate) enum Outcome {
     /// It was signed; `next` is the screen on which to say so.
-    Signed { notice: Markup, next: String },
+    Signed { notice: Html, next: String },
     /// The editor, with the draft still in it.
     Editing(Screen),
 }
@@ -102,7 +102,7 @@ async fn advance(visit: &Visit, form: &Fields, draft: &Draft<'_>) -> Result<Outc
 }
 
 /// Shows what a text changes, and either the button that signs it or why it cannot be signed.
-async fn review(visit: &Visit, fleet: &Fleet, current: &FleetPolicy, text: &str) -> Markup {
+async fn review(visit: &Visit, fleet: &Fleet, current: &FleetPolicy, text: &str) -> Html {
     let preview = confirmation::preview(visit, fleet, "policy", text).await;
     html! {
         (changes(current, text))
@@ -123,7 +123,7 @@ fn revision(policy: &FleetPolicy) -> String {
     hash(&format!("{} {}", policy.version, policy.text))
 }
 
-fn editor(visit: &Visit, draft: &Draft<'_>, review: Markup) -> Screen {
+fn editor(visit: &Visit, draft: &Draft<'_>, review: Html) -> Screen {
     let back = homing_api::client::with_query("/policy", &[("fleet", Some(draft.fleet))]);
     let text = html! {
         // A parser drops the line break that follows the start tag.
@@ -140,7 +140,7 @@ fn editor(visit: &Visit, draft: &Draft<'_>, review: Markup) -> Screen {
     Screen { live: false, ..screen }
 }
 
-fn overtaken(current: &FleetPolicy, revision: &str) -> Markup {
+fn overtaken(current: &FleetPolicy, revision: &str) -> Html {
     let details = html! {
         p {
             "Nothing was signed. Version " (current.version) " is in force, and the removed lines "
@@ -151,7 +151,7 @@ fn overtaken(current: &FleetPolicy, revision: &str) -> Markup {
     ui::callout(Tone::Bad, "The policy changed while you were editing", details)
 }
 
-fn approval(preview: &FleetPreview, fingerprint: &str) -> Markup {
+fn approval(preview: &FleetPreview, fingerprint: &str) -> Html {
     html! {
         @if preview.tests == 0 {
             (ui::callout(Tone::Quiet, "The policy is untested", html! {}))
@@ -165,12 +165,12 @@ fn approval(preview: &FleetPreview, fingerprint: &str) -> Markup {
 }
 
 /// Shows why a draft cannot be signed, without the hint for the command line.
-fn rejection(error: &ApiError) -> Markup {
+fn rejection(error: &ApiError) -> Html {
     let why = html! { @if let Some(why) = &error.why { p { (untrusted(why)) } } };
     ui::callout(Tone::Bad, &error.message, why)
 }
 
-fn changes(current: &FleetPolicy, draft: &str) -> Markup {
+fn changes(current: &FleetPolicy, draft: &str) -> Html {
     let lines = diff::lines(&current.text, draft);
     let total = |wanted: Edit| lines.iter().filter(|(edit, _)| *edit == wanted).count();
     let (added, removed) = (total(Edit::Added), total(Edit::Removed));
@@ -194,7 +194,7 @@ fn changes(current: &FleetPolicy, draft: &str) -> Markup {
 }
 
 /// Shows a line of a policy as untrusted text, but in full.
-pub(super) fn line(text: &str) -> Markup {
+pub(super) fn line(text: &str) -> Html {
     let chars: Vec<_> = text.chars().collect();
     html! { @for part in chars.chunks(TEXT_CHARS_MAX) { (untrusted(&part.iter().collect::<String>())) } }
 }

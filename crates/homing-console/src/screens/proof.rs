@@ -3,7 +3,7 @@
 use homing_api::documents::AuditLog;
 use homing_api::{ApiError, Code, Stamp, operations as op};
 use homing_base::Wall;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 
 use super::audit::{Names, change, field};
@@ -72,7 +72,7 @@ pub(super) fn render_blank() -> Screen {
     Screen { live: false, ..screen.source("homing verify FILE", "") }
 }
 
-fn editor(label: &str, text: &str) -> Markup {
+fn editor(label: &str, text: &str) -> Html {
     html! {
         div.field {
             label for="bundle" { (label) }
@@ -82,7 +82,7 @@ fn editor(label: &str, text: &str) -> Markup {
 }
 
 /// Illustrates a C2SP tlog-proof.
-fn inclusion(index: u64, proof: &str) -> Markup {
+fn inclusion(index: u64, proof: &str) -> Html {
     let (path, checkpoint) = proof.split_once("\n\n").unwrap_or_default();
     let size = checkpoint.lines().nth(1).and_then(|size| size.parse().ok()).unwrap_or(0);
     let siblings = merkle::siblings(index, size);
@@ -92,7 +92,7 @@ fn inclusion(index: u64, proof: &str) -> Markup {
     html! { (merkle::draw(index, &siblings)) (ui::table("Hashes of the proof", &["Covers", "Hash"], rows, html! {})) }
 }
 
-fn anchors(bundle: &Value) -> Markup {
+fn anchors(bundle: &Value) -> Html {
     let row = |anchor: &Value| {
         let number = |name: &str| anchor["body"][name].as_str()?.parse::<u64>().ok();
         let place = match number("chain") {

@@ -7,7 +7,7 @@ use homing_api::references::{Reference, ReferenceList, ReferenceState};
 use homing_api::words::{bytes, count};
 use homing_api::{ApiError, Code, Stamp, operations as op};
 use homing_base::Wall;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::audit::incomplete;
 use crate::drawings::timeline::{self, Mark};
@@ -100,7 +100,7 @@ pub(super) async fn render_one(visit: &Visit, name: &str) -> Result<Screen, ApiE
         .source(&format!("homing resolve {}", format::argument(name)), &export(reference)))
 }
 
-pub(super) fn link(reference: &Reference) -> Markup {
+pub(super) fn link(reference: &Reference) -> Html {
     html! { a.name href={ "/references/" (reference.reference) } { (reference.reference) } }
 }
 
@@ -108,7 +108,7 @@ fn export(reference: &Reference) -> String {
     with_query(op::REFERENCE_EXPORT, &[("reference", Some(&reference.reference))])
 }
 
-fn row(visit: &Visit, reference: &Reference) -> Markup {
+fn row(visit: &Visit, reference: &Reference) -> Html {
     // A sequence is the time of publication.
     let since = reference.sequence.map(|it| Stamp(Wall(it)).min(Stamp::now()));
     let version = format!("{:?}{:?}", reference.sequence, reference.expires);
@@ -127,7 +127,7 @@ fn row(visit: &Visit, reference: &Reference) -> Markup {
 }
 
 /// Shows the name for the browser to check against the owner's binding, or else the IPNS key.
-fn signed_name(visit: &Visit, reference: &Reference) -> Markup {
+fn signed_name(visit: &Visit, reference: &Reference) -> Html {
     let owner = reference.owner.as_ref().map(|owner| owner.node_id);
     let (field, value) = match owner.zip(reference.name.as_ref()) {
         _ if reference.own => ("binding", format!("{}/{}", visit.node_id(), reference.reference)),
@@ -137,7 +137,7 @@ fn signed_name(visit: &Visit, reference: &Reference) -> Markup {
     proofs::signed_as(field, &value, link(reference))
 }
 
-fn signed(field: &str, value: Option<&str>) -> Markup {
+fn signed(field: &str, value: Option<&str>) -> Html {
     value.map_or_else(
         || html! { (NONE) },
         |value| proofs::signed_as(field, value, identifier(value)),
@@ -154,7 +154,7 @@ fn tone(reference: &Reference) -> Tone {
     }
 }
 
-fn state(reference: &Reference) -> Markup {
+fn state(reference: &Reference) -> Html {
     let text = match reference.state {
         ReferenceState::Ok => "healthy",
         ReferenceState::Alone => "no replicas",
@@ -163,7 +163,7 @@ fn state(reference: &Reference) -> Markup {
     ui::badge(tone(reference), &format::capitalize(text))
 }
 
-fn keepers(reference: &Reference) -> Markup {
+fn keepers(reference: &Reference) -> Html {
     html! {
         @for keeper in &reference.keepers {
             p { (peers::link(&keeper.peer)) @if keeper.holds_until.is_none() { " (unconfirmed)" } }
@@ -172,19 +172,19 @@ fn keepers(reference: &Reference) -> Markup {
     }
 }
 
-fn remaining(reference: &Reference) -> Markup {
+fn remaining(reference: &Reference) -> Html {
     let share = (reference.remaining_s as f64 / reference.lifetime_s.max(1) as f64).min(1.0);
     html! { span.gauge { (ui::bar(tone(reference), share)) (reference.time_left()) } }
 }
 
-fn renew(visit: &Visit, reference: &Reference) -> Markup {
+fn renew(visit: &Visit, reference: &Reference) -> Html {
     let name = &reference.reference;
     html! { @if reference.own && reference.state != ReferenceState::Withdrawn {
         (forms::action(visit, "/renew", &[("name", name)], html! { button aria-label={ "Renew " (name) } { "Renew" } }))
     } }
 }
 
-fn history(versions: &[ReferenceVersion]) -> Markup {
+fn history(versions: &[ReferenceVersion]) -> Html {
     let versions = &versions[versions.len().saturating_sub(HISTORY_ROWS)..];
     let mark = |v: &ReferenceVersion| Mark {
         lane: "Published",
@@ -209,7 +209,7 @@ fn history(versions: &[ReferenceVersion]) -> Markup {
     }
 }
 
-fn files(visit: &Visit, content: &ContentList, references: &[Reference]) -> Markup {
+fn files(visit: &Visit, content: &ContentList, references: &[Reference]) -> Html {
     let rows = html! { @for item in content.items.iter().skip(visit.offset("files")).take(PAGE_ROWS) {
         @let cid = item.cid.to_string();
         @let users = references.iter().filter(|r| r.value.as_ref().is_some_and(|value| value.ends_with(&cid)));

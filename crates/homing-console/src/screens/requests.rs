@@ -2,7 +2,7 @@
 
 use homing_api::documents::PendingRequest;
 use homing_base::Service;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::actions::request_id;
 use crate::ui::format::{capitalize, time, untrusted};
@@ -11,7 +11,7 @@ use crate::visit::Visit;
 
 const TITLE: &str = "Waiting for approval";
 
-pub(super) fn render(visit: &Visit) -> Markup {
+pub(super) fn render(visit: &Visit) -> Html {
     if visit.pending.is_empty() {
         return html! {};
     }
@@ -41,7 +41,7 @@ fn has_policy(request: &PendingRequest) -> bool {
 }
 
 /// The choice to let a fellow member use what the fleet's policy denies.
-pub(super) fn beyond_policy() -> Markup {
+pub(super) fn beyond_policy() -> Html {
     html! { label.check {
         input type="checkbox" name="beyond_policy" value="on";
         "Beyond the fleet's policy, even after a removal"
@@ -62,7 +62,7 @@ fn risk(request: &PendingRequest) -> Option<&'static str> {
     }
 }
 
-fn item(request: &PendingRequest, is_admin: bool) -> Markup {
+fn item(request: &PendingRequest, is_admin: bool) -> Html {
     let (id, name) = (request_id(request), request.peer.label());
     let risk = risk(request);
     html! { li id={ "request-" (id) } {

@@ -4,7 +4,7 @@ use homing_api::client::with_query;
 use homing_api::documents::{FleetMember, FleetMembers};
 use homing_api::fleets::{Fleet, FleetList};
 use homing_api::{ApiError, operations as op, words};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::ui::{self, Tone};
 use crate::visit::{Screen, Visit};
@@ -31,7 +31,7 @@ impl Roster {
     }
 
     /// Says why members may be missing from a list.
-    pub(super) fn caveats(&self) -> Markup {
+    pub(super) fn caveats(&self) -> Html {
         let Fleet { name, state, .. } = &self.fleet;
         html! {
             @if state != "member" {

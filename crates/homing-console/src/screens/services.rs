@@ -8,7 +8,7 @@ use homing_api::shown::{self, Reader};
 use homing_api::words::{count, count_as};
 use homing_api::{ApiError, Code, operations as op};
 use homing_base::Service;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::shares;
 use crate::limits::PAGE_ROWS;
@@ -38,7 +38,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
         .map(|wanted| states.iter().filter(|state| **state == wanted).count());
     let is_local = visit.session.backend.is_local();
     let exposed: Vec<&Service> = offers.own.iter().map(|(name, _)| name).collect();
-    let lent = if is_local { shares::render(visit, &exposed).await } else { Markup::default() };
+    let lent = if is_local { shares::render(visit, &exposed).await } else { Html::default() };
     let body = html! {
         @if let Some(error) = &offers.error { (card("In fleets", ui::problem(error))) }
         @if !offers.shared.is_empty() { (card("In fleets", shared(visit, &offers.shared))) }
@@ -98,7 +98,7 @@ impl Offers {
     }
 
     /// Shows the most urgent services in at most `limit` rows.
-    pub(super) fn summary(&self, visit: &Visit, limit: usize) -> Markup {
+    pub(super) fn summary(&self, visit: &Visit, limit: usize) -> Html {
         let has_many_fleets = self.shared.windows(2).any(|pair| pair[0].fleet != pair[1].fleet);
         let mut rows = Vec::new();
         for service in &self.shared {
@@ -168,13 +168,13 @@ fn own_state(view: Option<&ServiceView>) -> State {
     if view.is_some_and(|view| view.error.is_some()) { State::Down } else { State::Online }
 }
 
-fn gauge(visit: &Visit, service: &FleetService) -> Markup {
+fn gauge(visit: &Visit, service: &FleetService) -> Html {
     let (online, all) = (replicas_in(visit, service, State::Online), service.replicas.len());
     let bar = ui::bar(State::of_service(online, all).tone(), online as f64 / all.max(1) as f64);
     html! { span.gauge { (bar) (share(online, all)) } }
 }
 
-fn shared(visit: &Visit, services: &[FleetService]) -> Markup {
+fn shared(visit: &Visit, services: &[FleetService]) -> Html {
     let rows = html! { @for service in services.iter().skip(visit.offset("offset")).take(PAGE_ROWS) {
         @let fleet = ("fleet", Some(service.fleet.as_str()));
         @let tag = ("tag", service.tags.first().map(String::as_str));
@@ -203,7 +203,7 @@ fn replicas(visit: &Visit, service: &FleetService) -> Vec<Pill> {
     replicas.map(|r| Pill::new(State::of_replica(visit, r), r.name.clone(), r.node_id)).collect()
 }
 
-fn own(visit: &Visit, services: &[(Service, Option<ServiceView>)]) -> Markup {
+fn own(visit: &Visit, services: &[(Service, Option<ServiceView>)]) -> Html {
     // A peer's console learns which service is down only from the health item.
     let is_one_down = visit.info.health.iter().any(|item| item.code == "service_down");
     let rows = html! { @for (name, view) in services {
@@ -249,10 +249,10 @@ fn is_command(view: &ServiceView) -> bool {
     matches!(view.target, Target::Command { .. })
 }
 
-fn calls(service: &Service) -> Markup {
+fn calls(service: &Service) -> Html {
     html! { a href={ "/calls?service=" (service) } { "Calls" span.unseen { " of " (service) } } }
 }
 
-fn nothing() -> Markup {
+fn nothing() -> Html {
     empty("No service is exposed. Offer a local port to trusted agents:", "homing expose 8080")
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use homing_api::agent::{ConfigValue, ConfigView, Origin};
 use homing_api::words::count_as;
 use homing_api::{ApiError, operations as op};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 
 use crate::ui::{self, Tone, card, forms};
@@ -41,7 +41,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
 }
 
 /// Folds settings by the first part of their keys.
-fn folded(visit: &Visit, settings: &[&ConfigValue]) -> Markup {
+fn folded(visit: &Visit, settings: &[&ConfigValue]) -> Html {
     let mut sections = BTreeMap::<&str, Vec<&ConfigValue>>::new();
     for setting in settings.iter().copied() {
         let section = setting.key.split_once('.').map_or("general", |(section, _)| section);
@@ -53,7 +53,7 @@ fn folded(visit: &Visit, settings: &[&ConfigValue]) -> Markup {
     } } } }
 }
 
-fn table(visit: &Visit, title: &str, settings: &[&ConfigValue]) -> Markup {
+fn table(visit: &Visit, title: &str, settings: &[&ConfigValue]) -> Html {
     let wanted = visit.query.text("q").to_lowercase();
     let rows = html! { @for setting in settings {
         @let about = (visit.session.describe)(&setting.key).unwrap_or_default();
@@ -73,7 +73,7 @@ fn table(visit: &Visit, title: &str, settings: &[&ConfigValue]) -> Markup {
     ui::table(title, &["Setting", "Value", "Origin"], rows, ui::empty(none, ""))
 }
 
-fn value(setting: &Value) -> Markup {
+fn value(setting: &Value) -> Html {
     html! { @match setting {
         Value::Array(items) if !items.is_empty() => @for item in items { p { (value(item)) } },
         Value::Null | Value::Array(_) => span.muted { "not set" },

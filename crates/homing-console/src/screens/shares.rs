@@ -3,7 +3,7 @@
 use homing_api::documents::{Share, Shares};
 use homing_api::operations as op;
 use homing_base::Service;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::limits::PAGE_ROWS;
 use crate::ui::format::{capitalize, time_or};
@@ -11,7 +11,7 @@ use crate::ui::{self, Tone, forms, peers};
 use crate::visit::Visit;
 
 /// Shows the shares, and offers to lend one of the `exposed` services.
-pub(super) async fn render(visit: &Visit, exposed: &[&Service]) -> Markup {
+pub(super) async fn render(visit: &Visit, exposed: &[&Service]) -> Html {
     let list = match visit.fetch::<Shares>(op::SHARES).await {
         Ok(shares) => table(visit, &shares.lent),
         Err(error) => ui::problem(&error),
@@ -19,7 +19,7 @@ pub(super) async fn render(visit: &Visit, exposed: &[&Service]) -> Markup {
     ui::card("Shares", html! { @if !exposed.is_empty() { (form(visit, exposed)) } (list) })
 }
 
-fn form(visit: &Visit, exposed: &[&Service]) -> Markup {
+fn form(visit: &Visit, exposed: &[&Service]) -> Html {
     let controls = html! { div.stack {
         div.toolbar {
             label.field {
@@ -34,7 +34,7 @@ fn form(visit: &Visit, exposed: &[&Service]) -> Markup {
     forms::action(visit, "/share", &[], controls)
 }
 
-fn table(visit: &Visit, lent: &[Share]) -> Markup {
+fn table(visit: &Visit, lent: &[Share]) -> Html {
     let rows = html! { @for share in lent.iter().skip(visit.offset("start")).take(PAGE_ROWS) {
         (row(visit, share))
     } };
@@ -46,7 +46,7 @@ fn table(visit: &Visit, lent: &[Share]) -> Markup {
     }
 }
 
-fn row(visit: &Visit, share: &Share) -> Markup {
+fn row(visit: &Visit, share: &Share) -> Html {
     let line = share.id.clone().unwrap_or_default();
     // A borrower chooses its name, so only its node ID selects the share.
     let (id, borrower) = match &share.peer {

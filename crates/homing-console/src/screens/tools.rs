@@ -10,7 +10,7 @@ use homing_api::call_map::{CallEdge, CallMap, MapAgent};
 use homing_api::tools::{ToolHost, ToolList, ToolServer};
 use homing_api::words::{count, number};
 use homing_api::{ApiError, Code, operations as op};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::json;
 
 use super::{denials, fleets, map};
@@ -153,7 +153,7 @@ impl Offer<'_> {
     }
 }
 
-fn offer_table(visit: &Visit, offers: &[Offer<'_>]) -> Markup {
+fn offer_table(visit: &Visit, offers: &[Offer<'_>]) -> Html {
     let rows = html! { @for offer in offers.iter().skip(visit.offset("offset")).take(PAGE_ROWS) {
         @let [denied, failed, served] = offer.totals();
         tr { (cells(&[
@@ -187,7 +187,7 @@ fn offer_table(visit: &Visit, offers: &[Offer<'_>]) -> Markup {
 }
 
 /// Lists the servers that match the search or have a tool that does, the failing ones first.
-fn server_table(visit: &Visit, servers: &Servers<'_>, found: &[Offer<'_>], search: &str) -> Markup {
+fn server_table(visit: &Visit, servers: &Servers<'_>, found: &[Offer<'_>], search: &str) -> Html {
     let found: BTreeSet<_> =
         found.iter().flat_map(|it| &it.hosts).map(|host| host.node_id).collect();
     let is_found = |host: &MapAgent| {

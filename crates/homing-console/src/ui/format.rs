@@ -1,7 +1,7 @@
 //! Formats untrusted text and missing values. The words for values come from [`homing_api::words`].
 
 use homing_api::{Stamp, words};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::limits::TEXT_CHARS_MAX;
 
@@ -9,7 +9,7 @@ use crate::limits::TEXT_CHARS_MAX;
 pub(crate) const NONE: &str = "–";
 
 /// Shows text from another agent: escaped, shortened, and unable to reorder its surroundings.
-pub(crate) fn untrusted(text: &str) -> Markup {
+pub(crate) fn untrusted(text: &str) -> Html {
     let visible = |c: char| match c {
         '\n' | '\r' | '\t' | '\u{2028}' | '\u{2029}' => ' ',
         '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => char::REPLACEMENT_CHARACTER,
@@ -55,12 +55,12 @@ pub(crate) fn share(part: usize, whole: usize) -> String {
     }
 }
 
-pub(crate) fn time(stamp: Stamp) -> Markup {
+pub(crate) fn time(stamp: Stamp) -> Html {
     let exact = stamp.to_string();
     html! { time datetime=(exact) title=(exact) { (words::relative(stamp)) } }
 }
 
-pub(crate) fn time_or(stamp: Option<Stamp>, otherwise: &str) -> Markup {
+pub(crate) fn time_or(stamp: Option<Stamp>, otherwise: &str) -> Html {
     stamp.map_or_else(|| html! { (otherwise) }, time)
 }
 
@@ -78,8 +78,14 @@ mod tests {
 
     #[test]
     fn untrusted_text_is_escaped_isolated_and_bounded() {
-        assert_eq!(untrusted("<b>\u{202e}x\0").0, "<bdi>&lt;b&gt;\u{fffd}x\u{fffd}</bdi>");
-        assert_eq!(untrusted(&"ש".repeat(10_000)).0.matches('ש').count(), TEXT_CHARS_MAX);
+        assert_eq!(
+            untrusted("<b>\u{202e}x\0").into_string(),
+            "<bdi>&lt;b&gt;\u{fffd}x\u{fffd}</bdi>"
+        );
+        assert_eq!(
+            untrusted(&"ש".repeat(10_000)).into_string().matches('ש').count(),
+            TEXT_CHARS_MAX
+        );
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! The frame around every screen: navigation, notices and equivalent commands.
 
 use homing_api::ApiError;
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 
 use super::format::untrusted;
 use super::{Tone, badge, command, identifier, problem};
@@ -29,7 +29,7 @@ const GROUPS: [&[Section]; 2] = [
     ],
 ];
 
-pub(crate) fn page(visit: &Visit, screen: &Screen) -> Markup {
+pub(crate) fn page(visit: &Visit, screen: &Screen) -> Html {
     let notice = visit.session.notices.take(visit.query.text("notice")).unwrap_or_default();
     let body = html! { body.app {
         a.skip href="#main" { "Skip to content" }
@@ -63,7 +63,7 @@ pub(crate) fn page(visit: &Visit, screen: &Screen) -> Markup {
 }
 
 /// Shows an error without revealing anything about the agent.
-pub(crate) fn standalone(error: &ApiError) -> Markup {
+pub(crate) fn standalone(error: &ApiError) -> Html {
     let body = html! { body { main.standalone {
         h1 { (brand()) }
         (problem(error))
@@ -73,12 +73,12 @@ pub(crate) fn standalone(error: &ApiError) -> Markup {
 }
 
 /// Sends the browser to the overview with a same-origin navigation.
-pub(crate) fn forward() -> Markup {
+pub(crate) fn forward() -> Html {
     let head = html! { meta http-equiv="refresh" content="0;url=/"; };
     document("Signed in", head, html! { body { main.standalone { a href="/" { "Continue" } } } })
 }
 
-fn document(title: &str, head: Markup, body: Markup) -> Markup {
+fn document(title: &str, head: Html, body: Html) -> Html {
     html! { (DOCTYPE) html lang="en" {
         head {
             meta charset="utf-8";
@@ -95,11 +95,11 @@ fn document(title: &str, head: Markup, body: Markup) -> Markup {
     } }
 }
 
-fn brand() -> Markup {
+fn brand() -> Html {
     html! { span.brand { img src="/assets/icon.svg" alt="" width="28" height="28"; "Homing" } }
 }
 
-fn navigation(visit: &Visit) -> Markup {
+fn navigation(visit: &Visit) -> Html {
     let section = visit.path.split('/').nth(1).unwrap_or_default();
     let section = if section == "fleet" { "agents" } else { section };
     let link = |&(path, label, icon): &Section| {
@@ -116,7 +116,7 @@ fn navigation(visit: &Visit) -> Markup {
     } } }
 }
 
-fn sources(screen: &Screen) -> Markup {
+fn sources(screen: &Screen) -> Html {
     html! { @if !screen.sources.is_empty() { section #sources {
         h2 { "On the command line" }
         ul { @for (text, path) in &screen.sources { li {

@@ -12,7 +12,7 @@ use homing_api::trust::{GrantEffect, ServiceLimits, TrustState};
 use homing_api::words;
 use homing_base::permit::describe_limits;
 use homing_base::{NodeId, Service};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::format::{capitalize, time, untrusted};
 use super::state::State;
@@ -36,7 +36,7 @@ impl Pill {
 }
 
 /// Names at most `limit` agents, the most urgent first, and links to the `full` list for the rest.
-pub(crate) fn pills(visit: &Visit, mut agents: Vec<Pill>, limit: usize, full: &str) -> Markup {
+pub(crate) fn pills(visit: &Visit, mut agents: Vec<Pill>, limit: usize, full: &str) -> Html {
     agents.sort_by(|a, b| (a.state, &a.name).cmp(&(b.state, &b.name)));
     html! { @if !agents.is_empty() { ul.pills {
         @for Pill { state, name, id } in agents.iter().take(limit) { li.key.(state.tone()) {
@@ -47,7 +47,7 @@ pub(crate) fn pills(visit: &Visit, mut agents: Vec<Pill>, limit: usize, full: &s
     } } }
 }
 
-pub(crate) fn link(peer: &PeerSummary) -> Markup {
+pub(crate) fn link(peer: &PeerSummary) -> Html {
     html! { a.name href={ "/agents/" (peer.node_id) } { (peer.label()) } }
 }
 
@@ -56,7 +56,7 @@ pub(crate) fn label(agent: &MapAgent) -> String {
 }
 
 /// Links to the first few of some agents, and counts the others. An agent may be given twice.
-pub(crate) fn few<'a>(visit: &Visit, agents: impl IntoIterator<Item = &'a MapAgent>) -> Markup {
+pub(crate) fn few<'a>(visit: &Visit, agents: impl IntoIterator<Item = &'a MapAgent>) -> Html {
     let agents: BTreeSet<_> =
         agents.into_iter().map(|agent| (label(agent), agent.node_id)).collect();
     html! {
@@ -78,11 +78,11 @@ pub(crate) fn tone(presence: Presence) -> Tone {
 }
 
 /// Says how an agent is reached.
-pub(crate) fn presence(presence: Presence) -> Markup {
+pub(crate) fn presence(presence: Presence) -> Html {
     html! { span.muted { (words::presence(presence)) } }
 }
 
-pub(crate) fn trust(state: TrustState) -> Markup {
+pub(crate) fn trust(state: TrustState) -> Html {
     let tone = match state {
         TrustState::None | TrustState::RejectedByUs | TrustState::RevokedByUs => Tone::Quiet,
         TrustState::Requested | TrustState::Mutual => Tone::Info,
@@ -92,7 +92,7 @@ pub(crate) fn trust(state: TrustState) -> Markup {
     badge(tone, &capitalize(words::trust_state(state)))
 }
 
-pub(crate) fn may_use_here(entry: &TrustEntry) -> Markup {
+pub(crate) fn may_use_here(entry: &TrustEntry) -> Html {
     access(
         entry,
         entry.trust.allowed.as_deref(),
@@ -101,7 +101,7 @@ pub(crate) fn may_use_here(entry: &TrustEntry) -> Markup {
     )
 }
 
-pub(crate) fn may_use_there(entry: &TrustEntry) -> Markup {
+pub(crate) fn may_use_there(entry: &TrustEntry) -> Html {
     let services = entry.trust.allowed_by_peer.as_deref();
     access(entry, services, entry.standing.their_effect(), &entry.standing.limits_by_peer)
 }
@@ -112,7 +112,7 @@ fn access(
     services: Option<&[Service]>,
     effect: Option<GrantEffect>,
     limits: &[ServiceLimits],
-) -> Markup {
+) -> Html {
     let is_trusted = entry.trust.state == TrustState::Mutual;
     let services = if is_trusted { services } else { Some(&[][..]) };
     let is_by_policy = entry.is_left_to_policy(effect) && services.is_some_and(<[_]>::is_empty);
@@ -127,7 +127,7 @@ fn access(
 }
 
 /// Lists services, where `None` means all.
-pub(crate) fn scope(services: Option<&[Service]>) -> Markup {
+pub(crate) fn scope(services: Option<&[Service]>) -> Html {
     html! { @match services {
         None => span.service { "all services" },
         Some([]) => span.muted { "none" },
@@ -136,7 +136,7 @@ pub(crate) fn scope(services: Option<&[Service]>) -> Markup {
 }
 
 /// Shows the tools, methods, paths and rates to which services are limited.
-pub(crate) fn limits(limits: &[ServiceLimits]) -> Markup {
+pub(crate) fn limits(limits: &[ServiceLimits]) -> Html {
     let text = describe_limits(&ServiceLimits::by_service(limits));
     html! { @if !limits.is_empty() {
         " limited:"
@@ -157,7 +157,7 @@ pub(crate) fn network(facts: Option<&NetworkFacts>) -> (Tone, &'static str) {
 }
 
 /// Lists the latest events first.
-pub(crate) fn events(events: &[Event], limit: usize) -> Markup {
+pub(crate) fn events(events: &[Event], limit: usize) -> Html {
     let rows = html! { @for event in events.iter().rev().take(limit) {
         tr { (cells(&[&time(event.at), &untrusted(&event.message)])) }
     } };

@@ -10,7 +10,7 @@ use homing_api::fleet_services::ServiceReplica;
 use homing_api::peers::{PathKind, Presence};
 use homing_api::trust::TrustState;
 use homing_base::NodeId;
-use maud::{Markup, Render};
+use maud::{Output, ToHtml};
 
 use super::{Tone, badge};
 use crate::visit::Visit;
@@ -125,9 +125,9 @@ impl State {
     }
 }
 
-impl Render for State {
-    fn render(&self) -> Markup {
-        badge(self.tone(), self.word())
+impl ToHtml for State {
+    fn append_html_to(&self, output: &mut Output) {
+        output.push(badge(self.tone(), self.word()));
     }
 }
 

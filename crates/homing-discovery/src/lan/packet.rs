@@ -18,7 +18,7 @@ pub(super) fn encode(id: u64, is_answer: bool, sealed: &[u8]) -> Option<Vec<u8>>
     if !is_answer {
         message.add_query(Query::query(name.clone(), RecordType::TXT));
     }
-    let text = TXT::from_bytes(sealed.chunks(STRING_BYTES_MAX).collect());
+    let text = TXT::try_new(sealed.chunks(STRING_BYTES_MAX)).ok()?;
     message.add_answer(Record::from_rdata(name, TTL_S, RData::TXT(text)));
     message.to_vec().ok()
 }

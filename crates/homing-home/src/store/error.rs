@@ -76,7 +76,7 @@ impl StoreError {
     pub fn fault(&self) -> Option<StorageFault> {
         let Self::Sqlite { path, source } = self else { return None };
         // The file is shorter than its own pages say.
-        if source.sqlite_error()?.extended_code == ffi::SQLITE_IOERR_SHORT_READ {
+        if source.sqlite_error()?.extended_code.get() == ffi::SQLITE_IOERR_SHORT_READ {
             return None;
         }
         let reported = match source.sqlite_error_code()? {

@@ -18,7 +18,7 @@ pub(crate) fn configurations(
     let mut transport = TransportConfig::default();
     transport.congestion_controller_factory(controllers);
     let transport = Arc::new(transport);
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(homing_http::tls::provider());
     let versions = [&rustls::version::TLS13];
     let tls = rustls::ServerConfig::builder_with_provider(provider.clone());
     let tls = tls.with_protocol_versions(&versions).unwrap().with_no_client_auth();

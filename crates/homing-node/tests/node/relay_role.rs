@@ -86,7 +86,7 @@ fn well_known(listen: std::net::SocketAddr) -> Option<NodeId> {
 fn tls_stream(
     listen: std::net::SocketAddr,
 ) -> Option<rustls::StreamOwned<rustls::ClientConnection, std::net::TcpStream>> {
-    let provider = std::sync::Arc::new(rustls::crypto::ring::default_provider());
+    let provider = std::sync::Arc::new(homing_http::tls::provider());
     let config = rustls::ClientConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()
         .unwrap()

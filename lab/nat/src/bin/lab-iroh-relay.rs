@@ -11,7 +11,7 @@ use iroh_relay::server::{
     Access, AccessControl, CertConfig, ClientRequest, QuicConfig, RelayConfig, Server,
     ServerConfig, TlsConfig,
 };
-use rustls::crypto::ring::default_provider;
+use iroh_relay::tls::default_provider;
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use sha2::{Digest, Sha256};
 
@@ -33,7 +33,7 @@ async fn main() -> Result<()> {
     let ip: Ipv4Addr = std::env::args().nth(1).context("usage: lab-iroh-relay IP")?.parse()?;
     let own = rcgen::generate_simple_self_signed(vec![ip.to_string()])?;
     let key = PrivatePkcs8KeyDer::from(own.signing_key.serialize_der());
-    let server_config = rustls::ServerConfig::builder_with_provider(Arc::new(default_provider()))
+    let server_config = rustls::ServerConfig::builder_with_provider(default_provider())
         .with_safe_default_protocol_versions()?
         .with_no_client_auth()
         .with_single_cert(vec![own.cert.der().clone()], key.into())?;

@@ -6,7 +6,7 @@ use homing_api::exposures::NOT_HTTP_PORTS;
 use homing_api::operations as op;
 use homing_api::trust::TrustState;
 use homing_base::{NodeId, Service};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::json;
 
 use crate::actions::access_id;
@@ -79,7 +79,7 @@ pub(super) fn services(
     agent: &AgentDetails,
     name: &str,
     verdicts: &Verdicts,
-) -> Markup {
+) -> Html {
     let me = visit.node_id().to_string();
     let rows = html! { @for service in &agent.services { tr {
         td { span.service { (service) } }
@@ -102,7 +102,7 @@ fn may_be_http(service: &Service) -> bool {
 }
 
 /// Lists this agent's services, each with whether `caller` may use it.
-fn offered(visit: &Visit, caller: &str, verdicts: &Verdicts) -> Markup {
+fn offered(visit: &Visit, caller: &str, verdicts: &Verdicts) -> Html {
     let me = visit.node_id().to_string();
     let rows = html! { @for service in &visit.info.services { tr {
         td { span.service { (service) } }
@@ -112,7 +112,7 @@ fn offered(visit: &Visit, caller: &str, verdicts: &Verdicts) -> Markup {
     ui::table("Effective access", &[&ours, "Its access"], rows, html! {})
 }
 
-fn verdict(verdicts: &[PolicyVerdict], from: &str, to: &str, service: &Service) -> Markup {
+fn verdict(verdicts: &[PolicyVerdict], from: &str, to: &str, service: &Service) -> Html {
     let query = [("from", Some(from)), ("to", Some(to)), ("service", Some(service.as_str()))];
     html! { p.inline {
         @if let Some(verdict) = verdicts.iter().find(|verdict| verdict.service == *service) {
@@ -130,7 +130,7 @@ pub(super) fn grants(
     agent: &AgentDetails,
     caller: &str,
     verdicts: &Verdicts,
-) -> Markup {
+) -> Html {
     let PeerStatus { peer, trust, .. } = &agent.status;
     let (id, name) = (peer.node_id.to_string(), peer.label());
     let values = [("peer", id.as_str()), ("name", name.as_str())];

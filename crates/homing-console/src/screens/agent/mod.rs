@@ -6,7 +6,7 @@ use homing_api::documents::{AgentDetails, FleetMember, PeerStatus};
 use homing_api::events::Event;
 use homing_api::peers::{PathKind, Presence};
 use homing_api::{ApiError, Stamp, operations as op, words};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 
 use super::{attestation, fleets, rosters};
@@ -91,7 +91,7 @@ fn summary(status: &PeerStatus, state: State, presence: Presence) -> String {
     format!("{}.{path}{}{}.", state.word(), rtt.unwrap_or_default(), why.unwrap_or_default())
 }
 
-fn membership(member: &FleetMember) -> Markup {
+fn membership(member: &FleetMember) -> Html {
     let terms = &member.membership;
     let facts = ui::facts(&[
         ("Name", &ui::code(terms.full_name().as_deref().unwrap_or(NONE))),
@@ -122,7 +122,7 @@ fn membership(member: &FleetMember) -> Markup {
     )
 }
 
-fn both_ends(visit: &Visit, agent: &AgentDetails, presence: Presence) -> Markup {
+fn both_ends(visit: &Visit, agent: &AgentDetails, presence: Presence) -> Html {
     let status = &agent.status;
     let ours = status.path.reason_text.as_deref().filter(|_| status.last_seen.is_some());
     let theirs =
@@ -179,7 +179,7 @@ fn marks(history: &[Event], current: PathKind) -> Vec<Mark<'static>> {
     marks
 }
 
-fn identity(agent: &AgentDetails, member: Option<&FleetMember>) -> Markup {
+fn identity(agent: &AgentDetails, member: Option<&FleetMember>) -> Html {
     let status = &agent.status;
     let software = status.software.as_deref().or_else(|| member?.software.as_deref());
     let (address, node_id) = (status.peer.address.to_string(), status.peer.node_id.to_string());
@@ -198,7 +198,7 @@ fn identity(agent: &AgentDetails, member: Option<&FleetMember>) -> Markup {
     } }
 }
 
-fn agent_card(document: &Value) -> Markup {
+fn agent_card(document: &Value) -> Html {
     let text = |value: &Value| untrusted(value.as_str().unwrap_or(NONE));
     let skills = html! { @for skill in document["skills"].as_array().into_iter().flatten().take(PAGE_ROWS) {
         tr { (cells(&[&text(&skill["name"]), &text(&skill["description"])])) }

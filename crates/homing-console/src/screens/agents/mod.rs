@@ -10,7 +10,7 @@ use homing_api::documents::Status;
 use homing_api::peers::PathKind;
 use homing_api::words::{count, number};
 use homing_api::{ApiError, Code, operations as op};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::directory::{self, Directory, Row};
 use super::{fleets, invitations, requests, rosters};
@@ -136,7 +136,7 @@ async fn page_of_others(
     Ok((list.total, list.agents.into_iter().map(row).collect()))
 }
 
-fn filters(visit: &Visit, fleet: Option<&str>, rows: &[Row<'_>], others: usize) -> Markup {
+fn filters(visit: &Visit, fleet: Option<&str>, rows: &[Row<'_>], others: usize) -> Html {
     let current = visit.query.text("filter");
     let chip = |label: &str, names: &[&str], total: usize| {
         let name = if names.contains(&current) { current } else { names[0] };

@@ -4,7 +4,7 @@ use homing_api::documents::TrustEntry;
 use homing_api::peers::Presence;
 use homing_api::trust::TrustState;
 use homing_api::{Stamp, words};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::limits::PAGE_ROWS;
 use crate::screens::directory::{Directory, Row};
@@ -25,12 +25,7 @@ const COLUMNS: [(&str, Option<(&str, &str)>); 7] = [
     ("Actions", None),
 ];
 
-pub(super) fn render(
-    visit: &Visit,
-    directory: &Directory,
-    page: &[Row<'_>],
-    total: usize,
-) -> Markup {
+pub(super) fn render(visit: &Visit, directory: &Directory, page: &[Row<'_>], total: usize) -> Html {
     if total == 0 {
         return html! { div.empty { p { "No agent matches." } a href="/agents" { "Clear the filters" } } };
     }
@@ -57,7 +52,7 @@ pub(super) fn render(
     }
 }
 
-fn cells(visit: &Visit, row: &Row<'_>, grant: Option<&TrustEntry>) -> Markup {
+fn cells(visit: &Visit, row: &Row<'_>, grant: Option<&TrustEntry>) -> Html {
     let agent = &row.agent;
     let is_self = agent.peer.node_id == visit.node_id();
     let ends = row.memberships.iter().filter_map(|(_, member)| fleets::expiry(member));
@@ -90,7 +85,7 @@ fn cells(visit: &Visit, row: &Row<'_>, grant: Option<&TrustEntry>) -> Markup {
 }
 
 /// Says in at most two lines why the agent has access. Its own screen has the details.
-fn access(visit: &Visit, Row { agent, .. }: &Row<'_>, grant: Option<&TrustEntry>) -> Markup {
+fn access(visit: &Visit, Row { agent, .. }: &Row<'_>, grant: Option<&TrustEntry>) -> Html {
     let grant = grant.filter(|it| it.trust.state != TrustState::None && !it.trust.is_by_fleet());
     let peer = grant.filter(|_| agent.fleets.is_empty() && agent.trust == TrustState::Mutual);
     html! {
@@ -107,7 +102,7 @@ fn access(visit: &Visit, Row { agent, .. }: &Row<'_>, grant: Option<&TrustEntry>
     }
 }
 
-fn actions(visit: &Visit, Row { agent, memberships, .. }: &Row<'_>) -> Markup {
+fn actions(visit: &Visit, Row { agent, memberships, .. }: &Row<'_>) -> Html {
     let (id, label) = (agent.peer.node_id.to_string(), agent.peer.label());
     let signed: Vec<_> = memberships.iter().filter(|(fleet, _)| fleet.can_sign).collect();
     let is_peer = memberships.is_empty() && agent.peer.node_id != visit.node_id();

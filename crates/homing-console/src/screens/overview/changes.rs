@@ -6,7 +6,7 @@ use homing_api::directory::History;
 use homing_api::documents::{AuditEntry, AuditLog};
 use homing_api::events::Event;
 use homing_api::{ApiError, Stamp, operations as op};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::ROWS;
 use crate::screens::audit::{field, predicate};
@@ -58,7 +58,7 @@ fn describe(entry: &AuditEntry, rosters: &[Roster]) -> String {
     }
 }
 
-pub(super) fn table(changes: &[(Stamp, String)]) -> Markup {
+pub(super) fn table(changes: &[(Stamp, String)]) -> Html {
     let rows = html! { @for (at, text) in changes {
         tr { (cells(&[&format::time(*at), &format::untrusted(text)])) }
     } };

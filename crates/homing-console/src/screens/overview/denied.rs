@@ -8,7 +8,7 @@ use homing_api::call_map::CallMap;
 use homing_api::client::with_query;
 use homing_api::operations as op;
 use homing_api::words::{count, number};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{ROWS, rest};
 use crate::screens::denials::{self, Denial};
@@ -57,7 +57,7 @@ impl Denied {
         format!("{place}, in the last hour")
     }
 
-    pub(super) fn card(&self, visit: &Visit) -> Markup {
+    pub(super) fn card(&self, visit: &Visit) -> Html {
         let groups = denials::grouped(&self.denials());
         let body = html! {
             (denials::table(visit, groups.iter().take(ROWS), html! {}))

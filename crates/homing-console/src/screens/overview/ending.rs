@@ -9,7 +9,7 @@ use homing_api::references::{ReferenceList, ReferenceState};
 use homing_api::trust::TrustState;
 use homing_api::words::count;
 use homing_api::{Stamp, operations as op};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{ROWS, rest};
 use crate::screens::directory::Directory;
@@ -25,7 +25,7 @@ const SOON: Duration = Duration::from_secs(7 * 86_400);
 pub(super) struct Ending {
     at: Stamp,
     kind: &'static str,
-    name: Markup,
+    name: Html,
 }
 
 pub(super) async fn load(visit: &Visit, directory: &Directory) -> Vec<Ending> {
@@ -85,12 +85,12 @@ async fn invitations(visit: &Visit, roster: &Roster) -> Vec<Ending> {
     items
 }
 
-fn link(roster: &Roster, text: &str) -> Markup {
+fn link(roster: &Roster, text: &str) -> Html {
     let path = with_query("/agents", &[("fleet", Some(roster.fleet.name.as_str()))]);
     html! { a.name href=(path) { (format::untrusted(text)) } }
 }
 
-pub(super) fn table(items: &[Ending]) -> Markup {
+pub(super) fn table(items: &[Ending]) -> Html {
     let rows = html! { @for item in items.iter().take(ROWS) {
         tr { (cells(&[&item.name, &item.kind, &format::time(item.at)])) }
     } };

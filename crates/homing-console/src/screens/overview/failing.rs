@@ -1,6 +1,6 @@
 //! What is failing: attestation and services.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{ROWS, rest};
 use crate::screens::services::Offers;
@@ -12,7 +12,7 @@ use crate::visit::Visit;
 /// An agent or service that does not work.
 pub(super) struct Failure {
     state: State,
-    subject: Markup,
+    subject: Html,
     reason: String,
 }
 
@@ -32,7 +32,7 @@ pub(super) fn list(visit: &Visit, offers: &Offers) -> Vec<Failure> {
     failures
 }
 
-pub(super) fn table(failures: &[Failure]) -> Markup {
+pub(super) fn table(failures: &[Failure]) -> Html {
     let rows = html! { @for failure in failures.iter().take(ROWS) {
         tr { (cells(&[&failure.subject, &failure.state, &untrusted(&failure.reason)])) }
     } };

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use homing_api::client::with_query;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{ROWS, rest};
 use crate::screens::directory::{Directory, Row, summary};
@@ -20,7 +20,7 @@ const NAMED_MAX: usize = 20;
 /// The number that it names of a larger fleet, where the tags say more.
 const SAMPLE_MAX: usize = 8;
 
-pub(super) fn fleet(visit: &Visit, directory: &Directory, roster: &Roster) -> Markup {
+pub(super) fn fleet(visit: &Visit, directory: &Directory, roster: &Roster) -> Html {
     let name = roster.fleet.name.as_str();
     let list = with_query("/agents", &[("fleet", Some(name))]);
     let members = directory.rows(visit, Some(&roster.fleet.id));
@@ -41,7 +41,7 @@ fn pill(row: &Row<'_>) -> Pill {
     Pill::new(row.state, Some(row.agent.peer.label()), row.agent.peer.node_id)
 }
 
-fn by_tag(fleet: &str, members: &[Row<'_>]) -> Markup {
+fn by_tag(fleet: &str, members: &[Row<'_>]) -> Html {
     let mut tags = BTreeMap::<&str, (usize, usize)>::new();
     for member in members.iter().filter(|member| member.online().is_some()) {
         for tag in &member.agent.tags {
@@ -63,7 +63,7 @@ fn by_tag(fleet: &str, members: &[Row<'_>]) -> Markup {
     html! { (ui::table(&format!("Tags of {fleet}"), &["Tag", "Online"], rows, html! {})) (rest(tags.len())) }
 }
 
-pub(super) fn peers(visit: &Visit, agents: &[Row<'_>], has_fleet: bool) -> Markup {
+pub(super) fn peers(visit: &Visit, agents: &[Row<'_>], has_fleet: bool) -> Html {
     let others = agents.iter().filter(|row| row.agent.peer.node_id != visit.node_id());
     let named: Vec<_> = others.filter(|row| row.memberships.is_empty()).map(pill).collect();
     html! {

@@ -9,7 +9,7 @@ mod members;
 use homing_api::agent::{HealthItem, Severity};
 use homing_api::words::{count_as, number};
 use homing_api::{ApiError, operations as op};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::directory::{self, Directory};
 use super::services::Offers;
@@ -90,7 +90,7 @@ fn attention(visit: &Visit, problems: usize) -> String {
     }
 }
 
-fn health(item: &HealthItem) -> Markup {
+fn health(item: &HealthItem) -> Html {
     let (tone, word) = match item.severity {
         Severity::Info => (Tone::Info, "Note"),
         Severity::Warning => (Tone::Warn, "Warning"),
@@ -100,6 +100,6 @@ fn health(item: &HealthItem) -> Markup {
 }
 
 /// Says how many rows a table has left out.
-fn rest(total: usize) -> Markup {
+fn rest(total: usize) -> Html {
     html! { @if total > ROWS { p.muted { "and " (number(total - ROWS)) " more" } } }
 }

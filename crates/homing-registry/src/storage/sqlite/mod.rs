@@ -143,7 +143,7 @@ impl From<rusqlite::Error> for StorageError {
         };
         let code = error.sqlite_error_code();
         // SQLite reports a full disk as an I/O error when it cannot grow the `-shm` file.
-        let extended = error.sqlite_error().map(|e| e.extended_code);
+        let extended = error.sqlite_error().map(|e| e.extended_code.get());
         if code == Some(DiskFull) || extended == Some(rusqlite::ffi::SQLITE_IOERR_SHMSIZE) {
             return Self::Full;
         }

@@ -1,7 +1,7 @@
 //! Runs blocking queries, and checks a file's integrity.
 
 use homing_base::Now;
-use rusqlite::types::ToSqlOutput;
+use rusqlite::types::Assign;
 use rusqlite::{Connection, OptionalExtension, Params, ToSql};
 
 use crate::storage::batch::{ENTITY_ROWS, EntityRow};
@@ -20,11 +20,11 @@ impl Row for rusqlite::Row<'_> {
 }
 
 impl ToSql for Param {
-    fn to_sql(&self) -> rusqlite::Result<ToSqlOutput<'_>> {
+    fn to_sql(&self, parameter: Assign) -> rusqlite::Result<()> {
         match self {
-            Self::Int(number) => number.to_sql(),
-            Self::Text(text) => text.to_sql(),
-            Self::Bytes(bytes) => bytes.to_sql(),
+            Self::Int(number) => number.to_sql(parameter),
+            Self::Text(text) => text.to_sql(parameter),
+            Self::Bytes(bytes) => bytes.to_sql(parameter),
         }
     }
 }
