@@ -1,4 +1,4 @@
-# Pushing a tag such as v0.5.0 tests the commit, builds the packages on each platform and publishes
+# Pushing a tag such as v0.6.0 tests the commit, builds the packages on each platform and publishes
 # them as a GitHub release. Started by hand, it does all but publish, and leaves the files in the
 # artifact release-files. See "Cutting a release" in CONTRIBUTING.md.
 name: release

@@ -18,7 +18,7 @@ from ._server import Server
 from ._streams import StreamWriter
 from .errors import *  # noqa: F403
 
-__version__ = "0.5.0"
+__version__ = "0.6.0"
 __all__ = [
     "Client",
     "Limits",
