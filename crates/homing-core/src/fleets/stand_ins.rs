@@ -195,8 +195,8 @@ impl Fleets {
         }
     }
 
-    /// Has the members told one after another. Links without a direct path share iroh's queue of 256
-    /// packets, and a list to 900 of them at once left it jammed (`bench fleet crowd`).
+    /// Has the members told one after another. Links without a direct path share iroh's queue of 64
+    /// packets, so a list to hundreds at once would mostly be dropped (`bench fleet crowd`).
     fn schedule_lists(&mut self, now: Now, id: FleetId) {
         let depositors = self.peers.iter().filter(|(_, peer)| peer.deposits.contains_key(&id));
         for (turn, node) in (0..).zip(depositors.map(|(node, _)| *node).collect::<Vec<_>>()) {
