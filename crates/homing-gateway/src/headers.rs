@@ -92,7 +92,8 @@ fn below(location: &HeaderValue, prefix: &str, target: &Target) -> Option<Header
         None if location.starts_with('/') && !location.starts_with("//") => location,
         None => return None,
     };
-    format!("{prefix}{path}").parse().ok()
+    // Only from bytes does `http` accept a value that is not ASCII.
+    HeaderValue::from_bytes(format!("{prefix}{path}").as_bytes()).ok()
 }
 
 /// Scopes a cookie to one service by dropping its domain and prefixing its path.
@@ -135,7 +136,7 @@ mod tests {
     fn headers(list: &[(&'static str, &str)]) -> HeaderMap {
         let mut headers = HeaderMap::new();
         for (name, value) in list {
-            headers.append(*name, value.parse().unwrap());
+            headers.append(*name, HeaderValue::from_bytes(value.as_bytes()).unwrap());
         }
         headers
     }

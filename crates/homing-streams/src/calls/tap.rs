@@ -169,7 +169,7 @@ impl Http {
 
 fn headers_of(head: &Head<'_>) -> HeaderMap {
     let field = |name| {
-        let value = HeaderValue::from_str(head.header(name)?).ok()?;
+        let value = HeaderValue::from_bytes(head.header(name)?.as_bytes()).ok()?;
         Some((HeaderName::from_static(name), value))
     };
     HEADERS.into_iter().filter_map(field).collect()

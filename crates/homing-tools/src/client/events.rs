@@ -44,7 +44,8 @@ impl EventStream {
 
     /// Returns the value for `Last-Event-ID`.
     pub(super) fn last_id(&self) -> Option<HeaderValue> {
-        self.decoder.last_id()?.parse().ok()
+        // An event's ID may be any UTF-8, which `http` accepts only as bytes.
+        HeaderValue::from_bytes(self.decoder.last_id()?.as_bytes()).ok()
     }
 
     /// Returns how long to wait before the next response is requested.
