@@ -11,7 +11,8 @@ if [[ " $* " != *" --emit="* || " $* " == *" --crate-name build_script_"* ]]; th
   exec clippy-driver "$@" -Dwarnings
 fi
 
-compiler=$1 options=()
+# The files of a program have no suffix to their name.
+compiler=$1 options=() name=$CARGO_CRATE_NAME
 shift
 while (($#)); do
   case $1 in
