@@ -1,5 +1,6 @@
 //! A daemon dials an address whose answer leaves no room in its next packet (RUSTSEC-2026-0524).
 
+use std::collections::BTreeSet;
 use std::net::UdpSocket;
 
 use homing_testing::WAIT_LIMIT;
@@ -64,19 +65,25 @@ fn a_token_that_fills_a_packet_ends_only_its_connection() {
             let mut home = Home::new();
             home.start(&["--listen", "127.0.0.1:0", "--peer", peer]);
             let mut packet = [0; 65_536];
-            let (mut connections, mut repeats) = (0, 0);
-            while connections < 2 {
+            // Two dials can run at once, so the third shows that the daemon has survived one.
+            let (mut connections, mut repeats) = (BTreeSet::new(), 0);
+            while connections.len() < 3 {
                 let (length, from) = socket.recv_from(&mut packet).expect("the daemon dials");
-                if let Some(answers) = answers(&packet[..length], token_bytes) {
-                    for answer in answers {
-                        socket.send_to(&answer, from).unwrap();
-                    }
-                    connections += usize::from(std::mem::take(&mut repeats) > 0);
-                } else {
+                let Some(answers) = answers(&packet[..length], token_bytes) else {
                     repeats += 1;
                     assert!(repeats < 20, "a token of {token_bytes} bytes has started a flood");
+                    continue;
+                };
+                for answer in answers {
+                    socket.send_to(&answer, from).unwrap();
+                }
+
+                // A connection begins with a destination ID of its own, after the ID's length.
+                if connections.insert(packet[6..][..usize::from(packet[5])].to_vec()) {
+                    repeats = 0;
                 }
             }
+
             home.json(&["status"]);
             home.kill();
             socket.set_nonblocking(true).unwrap();
