@@ -195,6 +195,13 @@ async def test_only_asgi_applications_are_served(worker: Client, service: str) -
             await worker.serve_asgi(service, app)
 
 
+async def test_an_applications_annotations_are_not_evaluated(worker: Client, service: str) -> None:
+    async def app(scope: Unimported, receive: object, send: object) -> None: ...  # noqa: F821
+
+    async with worker.serve_asgi(service, app):
+        assert service in [offered.name for offered in (await worker.services()).services]
+
+
 async def test_a_blocking_client_can_take_over_an_upgraded_connection(
     mesh: Mesh, worker: Client, service: str
 ) -> None:

@@ -35,3 +35,12 @@ async def test_a_cancellation_at_the_deadline_is_not_swallowed() -> None:
     waiting.cancel()
     with pytest.raises(asyncio.CancelledError):
         await waiting
+
+
+async def test_a_cancellation_before_a_limit_of_zero_is_not_swallowed() -> None:
+    async def cancelled() -> None:
+        asyncio.current_task().cancel()
+        await within(0, asyncio.Event().wait(), "an answer")
+
+    with pytest.raises(asyncio.CancelledError):
+        await asyncio.create_task(cancelled())

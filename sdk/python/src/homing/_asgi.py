@@ -3,6 +3,7 @@
 The daemon removes forged identity headers and sets the real ones (docs/reference/services.md).
 """
 
+import annotationlib
 import asyncio
 import contextlib
 import inspect
@@ -65,7 +66,9 @@ class _Uvicorn(uvicorn.Server):
 def check(app: App) -> None:
     """Raises `Usage` unless the application can be called as ASGI 3 specifies."""
     try:
-        inspect.signature(app).bind("scope", "receive", "send")
+        # Its annotations may name types that only a type checker imports.
+        signature = inspect.signature(app, annotation_format=annotationlib.Format.FORWARDREF)
+        signature.bind("scope", "receive", "send")
     except ValueError:
         pass  # Native code need not have a signature.
     except TypeError:

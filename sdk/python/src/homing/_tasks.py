@@ -60,7 +60,8 @@ async def cancel(tasks: Iterable[asyncio.Task[Any]]) -> None:
 
 async def within[T](seconds: float | None, work: Awaitable[T], what: str) -> T:
     """Awaits `work`, or raises a `Timeout` that says what was being waited for."""
-    limit = asyncio.timeout(seconds)
+    # A limit that has already passed takes a pending cancellation for its own (CPython 134471).
+    limit = asyncio.timeout(None if seconds is None else max(seconds, 0.001))
     try:
         async with limit:
             return await work
