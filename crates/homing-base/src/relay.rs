@@ -163,7 +163,9 @@ pub enum RelayParseError {
     #[error("a relay URL must start with https:// (or http:// on a trusted network)")]
     Scheme,
     /// The host or port is invalid.
-    #[error("a relay URL must have the form https://HOST[:PORT]/, with no path or query")]
+    #[error(
+        "a relay URL must have the form https://HOST[:PORT]/, with no path, query or final dot"
+    )]
     Authority,
     /// The certificate pin is invalid.
     #[error("sha256= takes the 64 hexadecimal digits that `homing relay serve` prints")]

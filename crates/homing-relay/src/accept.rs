@@ -9,9 +9,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{FutureExt, TryFutureExt};
+use homing_base::Mono;
 use homing_fleet::oidc::wire;
 use homing_fleet::{announcements, desk};
 use homing_http::server;
+use homing_system::clock;
 use homing_system::task::SpawnBoxed;
 use hyper::body::Incoming;
 use hyper::http::request::Parts;
@@ -26,6 +28,7 @@ use iroh_relay::server::client::Config;
 use iroh_relay::server::clients::Clients;
 use iroh_relay::server::streams::{MaybeTlsStream, RelayedStream};
 use iroh_relay::server::{Access, ClientRequest, DynAccessControl, Metrics};
+use parking_lot::Mutex;
 use tokio::io::Interest;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
@@ -87,6 +90,8 @@ pub(crate) struct Acceptor {
     /// The URL that a client signs along with a challenge, so that another relay cannot pass the
     /// challenge on and pose as that client. A client that signs its TLS session may use any URL.
     pub(crate) urls: RelayUrls,
+    /// When a client was last denied for signing another URL.
+    pub(crate) other_url_signed: Arc<Mutex<Option<Mono>>>,
     /// Whether a client must sign its TLS session. A signed URL does not include the pin, so it would
     /// also be valid from a relay that has this one's address and another certificate.
     pub(crate) refuses_challenges: bool,
@@ -211,7 +216,11 @@ impl Acceptor {
         let mut socket = ClientSocket::new(stream, self.limits.write_timeout);
 
         let proof = request.headers.get(CLIENT_AUTH_HEADER).cloned();
-        let client = socket.authenticate(proof, &self.urls).await?;
+        let client = socket.authenticate(proof, &self.urls).await;
+        if let Err(handshake::Error::ServerDeniedAuth { .. }) = client {
+            *self.other_url_signed.lock() = Some(clock::since_boot());
+        }
+        let client = client?;
         if self.refuses_challenges && client.mechanism == Mechanism::SignedChallenge {
             let denial = Access::Deny { reason: Some(TLS_ENDED.to_owned()) };
             return client.authorize_if(denial, &mut socket).await.map(drop);

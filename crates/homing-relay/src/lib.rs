@@ -185,6 +185,7 @@ impl RelayServer {
         let acceptor = Acceptor {
             tls: certificate.map(|certificate| certificate.config.into()),
             urls: signed_urls(&reference)?,
+            other_url_signed: Arc::default(),
             refuses_challenges: listener.pin.is_some() && !front.may_end_tls(),
             well_known: config.well_known,
             rate: config.rate_limit_bytes_per_second,

@@ -11,6 +11,8 @@ use homing_control::agent::AgentHandle;
 use homing_home::config::{RelayAccess as Access, RelaySettings};
 use homing_home::health::Health;
 use homing_home::home::Home;
+use homing_system::clock;
+use homing_transport::limits::PROBE_DENIED;
 use homing_transport::{OwnRelay, WellKnown};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -105,14 +107,21 @@ impl RelayRole {
         self.server().as_ref().map_or_default(|server| server.load.report())
     }
 
-    /// Sets or clears the conditions `relay_overloaded` and `relay_discovery_off`.
+    /// Sets or clears the conditions that concern a relay's operator.
     pub fn update_health(&self, health: &Health) {
         let load = self.load();
         let refused = || format!("{} refused since the start", load.refused);
         health.set("relay_overloaded", load.is_refusing, refused);
+
         // Clients of an http:// relay do not ask for their address.
         let is_missed = self.discovery_port.is_none() && self.reference.url.starts_with("https:");
         health.set("relay_discovery_off", is_missed, String::new);
+
+        // A denied agent keeps trying, so the condition lasts until it has missed two attempts.
+        let denied = self.server().as_ref().and_then(|it| *it.acceptor.other_url_signed.lock());
+        let is_recent = denied.is_some_and(|at| clock::since_boot().since(at) < 3 * PROBE_DENIED);
+        let own_url = || format!("its URL is {}", self.reference.url);
+        health.set("relay_other_url", is_recent, own_url);
     }
 
     /// Updates the document served at `/.well-known/homing`.

@@ -23,11 +23,11 @@ use crate::throttle::Throttle;
 
 /// The frame that tells a client that it is being throttled: `Status(RateLimited)`.
 const RATE_LIMITED: [u8; 2] = [FrameType::Status as u8, 2];
+const DENIAL: u8 = FrameType::ServerDeniesAuth as u8;
 /// The reason for denying a client whose signature does not cover the relay's URL.
-const OTHER_URL: &str = "the relay has another URL; use the one that `homing relay serve` prints, \
-    or give it this one as --public-url";
-// A longer reason would need a second byte for its length.
-const _: () = assert!(OTHER_URL.len() < 128);
+const OTHER_URL: &str = "the relay has another URL; give it this one as --public-url, or use the \
+    one that `homing relay serve` prints; for a fleet, on the machine with the fleet key: homing \
+    fleet relay add URL";
 
 /// A stream and sink of relay protocol frames.
 pub(crate) struct ClientSocket {
@@ -132,9 +132,8 @@ impl Sink<Bytes> for ClientSocket {
 
     fn start_send(mut self: Pin<&mut Self>, mut frame: Bytes) -> Result<(), StreamError> {
         // iroh says only "signature invalid", which an honest client gets for dialling another URL.
-        const DENIAL: u8 = FrameType::ServerDeniesAuth as u8;
         if self.is_authenticating && frame.first() == Some(&DENIAL) {
-            frame = [&[DENIAL, OTHER_URL.len() as u8], OTHER_URL.as_bytes()].concat().into();
+            frame = other_url_denial();
         }
 
         self.socket.start_send_unpin(Message::binary(frame)).map_err(StreamError::from_std)
@@ -160,4 +159,12 @@ impl ExportKeyingMaterial for ClientSocket {
     ) -> Option<T> {
         self.socket.get_ref().stream.export_keying_material(output, label, context)
     }
+}
+
+/// Encodes a denial: its type, the reason's length in two groups of seven bits, and the reason.
+fn other_url_denial() -> Bytes {
+    const LENGTH: usize = OTHER_URL.len();
+    const { assert!(LENGTH >= 1 << 7 && LENGTH < 1 << 14) };
+    let head = [DENIAL, 0x80 | (LENGTH & 0x7f) as u8, (LENGTH >> 7) as u8];
+    [&head, OTHER_URL.as_bytes()].concat().into()
 }

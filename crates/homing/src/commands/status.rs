@@ -151,7 +151,7 @@ fn table(overview: &Overview) -> String {
         .render_or("no peers yet\n");
     // A relay links only to the newest instance of an identity, so `netcheck` cannot help this one.
     if !status.health.iter().any(|item| item.code == "identity_in_use") {
-        text.extend(relays.into_iter().map(relay_line));
+        text.extend(relays.into_iter().map(|node| relay_line(node, status.online)));
     }
     for members in status.stand_ins.chunk_by(|a, b| a.fleet == b.fleet) {
         let names: Vec<_> = members.iter().map(|it| it.member.label()).collect();
@@ -210,11 +210,16 @@ fn name(peer: &PeerStatus) -> String {
 }
 
 /// Describes the link to a relay's node, such as `using relay example.net:3340, 12 ms, version 0.2.0`.
-fn relay_line(node: &PeerStatus) -> String {
+fn relay_line(node: &PeerStatus, is_online: bool) -> String {
     let relay = listed(&node.relay);
     let Some(rtt) = node.rtt_ms.map(words::millis) else {
         return format!("no link to relay {relay}: {HOMING} netcheck\n");
     };
+    // The node can be reached in other ways while its relay refuses this agent.
+    if !is_online {
+        return format!("cannot use relay {relay}: {HOMING} netcheck\n");
+    }
+
     let version = listed(node.software.as_deref().map(words::version));
     format!("using relay {relay}, {rtt}, version {version}\n")
 }

@@ -178,6 +178,22 @@ fn a_mapped_discovery_port_is_published_and_the_real_one_is_shown() {
 }
 
 #[test]
+fn both_sides_say_why_an_agent_that_dials_another_url_is_denied() {
+    let mut site = Site::new();
+    let (port, mut agent) = (site.private.address().port(), Home::new());
+    let [own, other] = ["127.0.0.1", "localhost"].map(|host| format!("http://{host}:{port}/"));
+    site.serve_with(&["--plain-http", "--public-url", &own]);
+    agent.spawn(&["daemon", "run", "--listen", "127.0.0.1:0", "--relay", &other]);
+
+    agent.until_json(&["netcheck"], |check| {
+        check["relays"][0]["error"].to_string().contains("the relay has another URL")
+    });
+    let status = agent.run(&["status"]).stdout;
+    assert!(!status.contains("using relay"), "{status}");
+    site.relay.until_json(&["info"], |info| info["health"].to_string().contains("relay_other_url"));
+}
+
+#[test]
 fn a_relay_without_a_certificate_says_that_it_has_no_discovery() {
     let mut site = Site::new();
     let url = format!("https://{}/", site.public.address());
