@@ -32,9 +32,7 @@ pub fn tarball(release: &Release, out: &Path) -> Result<String> {
 pub fn root_filesystem(release: &Release, out: &Path) -> Result<String> {
     let staging = Staging::new(out)?;
     staging.copy_executable(&release.binary, "usr/bin/homing")?;
-    for library in &release.libraries {
-        staging.copy_executable(library, library)?;
-    }
+    add_libraries(&staging, &release.libraries)?;
     staging.copy(release.root.join("LICENSE"), "usr/share/doc/homing/LICENSE")?;
     release.add_notices(&staging, "usr/share/doc/homing")?;
     staging.write("etc/passwd", &format!("homing:x:{IMAGE_UID}:{IMAGE_UID}::/{IMAGE_HOME}:\n"))?;
@@ -70,4 +68,22 @@ pub fn compress(release: &Release, staging: &Staging, out: &Path, name: String) 
     gzip.arg(staging.dir.with_added_extension("tar")).text()?;
     fs::rename(staging.dir.with_added_extension("tar.gz"), out.join(&name))?;
     Ok(name)
+}
+
+/// Copies the loader and the shared libraries of a dynamically linked binary.
+///
+/// The image has no `ld.so.conf`, so a compiler's own `libgcc_s` would not be found at its path.
+/// Every library goes beside the C library, where the loader looks by itself.
+fn add_libraries(staging: &Staging, libraries: &[String]) -> Result<()> {
+    let Some(folder) = libraries.iter().find_map(|path| path.strip_suffix("/libc.so.6")) else {
+        return Ok(());
+    };
+
+    for library in libraries {
+        let (_, name) = library.rsplit_once('/').unwrap_or_default();
+        let is_loader = name.starts_with("ld-");
+        let place = if is_loader { library.clone() } else { format!("{folder}/{name}") };
+        staging.copy_executable(library, &place)?;
+    }
+    Ok(())
 }
