@@ -310,10 +310,9 @@ fn udp_is_not_called_blocked_on_a_host_with_only_loopback() {
 fn the_log_of_libraries_omits_the_password_of_the_loopback_port() {
     let (_relay, url) = relay();
     let (_home, log) = agent_with_full_log(&url, "connect done");
-    let masked = |text: &str, mask: &str| log.matches(text).count() == log.matches(mask).count();
-    assert!(log.contains(":***@127.0.0.1"), "{log}");
-    assert!(masked("@127.0.0.1", ":***@127.0.0.1"), "{log}");
-    assert!(masked("proxy-authorization", r#"proxy-authorization\": Sensitive"#), "{log}");
+    let masked = log.matches(":***@127.0.0.1").count();
+    assert!(masked > 0 && masked == log.matches("@127.0.0.1").count(), "{log}");
+    assert!(log.contains("proxy-authorization") && !log.contains("Basic "), "{log}");
 }
 
 #[test]
