@@ -121,7 +121,8 @@ items! {
         "give it more CPU, or add a relay on a machine with the fleet key: homing fleet relay add URL";
     "relay_other_url" Info after 0, None,
         "this relay denies agents that dial it by another URL",
-        "give it their URL with --public-url, or give them its own; for a fleet: homing fleet relay add URL";
+        "give it their URL with --public-url, or give them its own; for a fleet, on the machine with \
+         the fleet key: homing fleet relay add URL";
     "relay_discovery_off" Info after 0, None,
         "this relay cannot tell agents their addresses, so those behind a NAT stay relayed",
         "give it the proxy's certificate with --cert and --key, and forward its UDP ports (default: 7842, 7843)";
