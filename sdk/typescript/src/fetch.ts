@@ -47,7 +47,8 @@ export function createFetch(gateway: Gateway): Fetch {
         return Object.defineProperties(responseOf(incoming, url, outgoing), facts);
       }
       incoming.destroy();
-      const next: URL = new URL(location, url);
+      // A header has one character for each byte, and browsers read this one as UTF-8.
+      const next: URL = new URL(Buffer.from(location, "latin1").toString(), url);
       if (request.redirect === "error" || !/^(https?|agent):$/.test(next.protocol)) {
         throw new TypeError(`${url.host} answered with a redirect that is not allowed`);
       }

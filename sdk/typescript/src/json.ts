@@ -11,6 +11,9 @@ export function stringify(value: unknown): string {
       const hint = "convert it to a string such as base64, an array or a plain object";
       throw failure("usage", `JSON cannot hold a value of type ${given.constructor.name}`, { hint });
     }
+    if (typeof each === "number" && !Number.isFinite(each)) {
+      throw failure("usage", `JSON cannot hold ${each}`, { hint: "send null or a string instead" });
+    }
     return typeof each === "bigint" ? JSON.rawJSON(`${each}`) : each;
   });
 }

@@ -49,7 +49,9 @@ export async function sendBody(body: ReadableStream<Uint8Array>, message: Outgoi
     reader.cancel().catch(() => {});
     resume();
   });
-  // The first chunk of an event stream may be far off.
+  // The first chunk of an event stream may be far off, so the headers go first. By itself,
+  // Node's `flushHeaders` would encode their bytes as UTF-8 a second time.
+  message.write("", "latin1");
   message.flushHeaders();
   for (let chunk = await reader.read(); !chunk.done; chunk = await reader.read()) {
     if (message.destroyed) return reader.cancel();

@@ -38,7 +38,8 @@ test("the text of any JSON message is what was sent", async () => {
 });
 
 test("a message that JSON would garble is refused", async () => {
-  for (const body of [new Uint8Array(2), Buffer.from("a"), { deep: [new Map()] }, new ArrayBuffer(1)]) {
+  const binary = [new Uint8Array(2), Buffer.from("a"), new ArrayBuffer(1)];
+  for (const body of [...binary, { deep: [new Map()] }, { loss: Number.NaN }, [-Infinity]]) {
     await assert.rejects(me.send("one", body), { code: "usage" });
     await assert.rejects(me.publish("values", body), { code: "usage" });
   }

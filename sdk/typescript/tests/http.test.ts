@@ -24,6 +24,7 @@ const routes: Record<string, Handler> = {
   "/echo": (request) => new Response(request.body),
   "/form": async (request) => new Response((await request.formData()).get("file")),
   "/secret": (request) => new Response(request.headers.get("authorization")),
+  "/name": ({ headers }) => new Response("hi", { headers: { name: `${headers.get("name")}é` } }),
   "/gzip": () => new Response(new Uint8Array(gzipSync("plain")), { headers: { "content-encoding": "gzip" } }),
   "/cookies": () =>
     new Response(null, {
@@ -162,6 +163,13 @@ test("a response streams while its request does", async () => {
   assert((await reader?.read())?.done);
 });
 
+test("headers keep their bytes ahead of a streamed body", async () => {
+  const body = new Blob(["x"]).stream();
+  const response = await fetch(`${WEB}/name`, { method: "POST", body, headers: { name: "José" } });
+  assert.equal(response.headers.get("name"), "Joséé");
+  assert.equal(await response.text(), "hi");
+});
+
 test("redirects are followed, and credentials stay with their agent", async () => {
   const post = { method: "POST", body: "x", headers: { authorization: "key" } };
   const via = (status: number, to: string) => `${WEB}/redirect?status=${status}&to=${to}`;
@@ -170,6 +178,8 @@ test("redirects are followed, and credentials stay with their agent", async () =
   assert.equal(await read(via(307, "/secret"), post), "key");
   assert.equal(await read(via(307, "http://web.two.agent.internal/secret"), post), "");
   assert.equal((await fetch(via(302, "/new"))).url, `${WEB}/new`);
+  const utf8 = encodeURIComponent(Buffer.from("/café").toString("latin1"));
+  assert.equal(await read(via(302, utf8)), "GET /caf%C3%A9 ");
   assert.equal((await fetch(via(302, "/new"), { redirect: "manual" })).status, 302);
   await assert.rejects(fetch(via(302, "/new"), { redirect: "error" }), TypeError);
   await assert.rejects(fetch(via(302, "data:,text")), TypeError);
