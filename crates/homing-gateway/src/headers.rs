@@ -83,17 +83,17 @@ fn confine_cookies(headers: &mut HeaderMap, prefix: Option<&str>) {
 
 /// Maps a service URL to a gateway path. Returns `None` for relative and external URLs.
 fn below(location: &HeaderValue, prefix: &str, target: &Target) -> Option<HeaderValue> {
-    let location = str::from_utf8(location.as_bytes()).ok()?;
-    let path = match location.strip_prefix("http://") {
+    // Servers put any bytes into a path, in any encoding.
+    let location = location.as_bytes();
+    let path = match location.strip_prefix(b"http://") {
         Some(rest) => {
-            let path = rest.strip_prefix(&target.authority())?;
-            if path.starts_with(['/', '?']) || path.is_empty() { path } else { return None }
+            let path = rest.strip_prefix(target.authority().as_bytes())?;
+            if matches!(path, [] | [b'/' | b'?', ..]) { path } else { return None }
         }
-        None if location.starts_with('/') && !location.starts_with("//") => location,
+        None if location.starts_with(b"/") && !location.starts_with(b"//") => location,
         None => return None,
     };
-    // Only from bytes does `http` accept a value that is not ASCII.
-    HeaderValue::from_bytes(format!("{prefix}{path}").as_bytes()).ok()
+    HeaderValue::from_bytes(&[prefix.as_bytes(), path].concat()).ok()
 }
 
 /// Scopes a cookie to one service by dropping its domain and prefixing its path.
@@ -191,6 +191,9 @@ mod tests {
         };
         assert_eq!(moved("/login?next=/"), "/@b/app/login?next=/");
         assert_eq!(moved("http://app.b.agent.internal/x"), "/@b/app/x");
+        assert_eq!(moved("/Zürich"), "/@b/app/Zürich");
+        let latin_1 = HeaderValue::from_bytes(b"/caf\xe9").unwrap();
+        assert_eq!(below(&latin_1, "/@b/app", &target).unwrap().as_bytes(), b"/@b/app/caf\xe9");
         for elsewhere in [
             "login",
             "//evil.example/x",
@@ -208,7 +211,6 @@ mod tests {
         assert_eq!(set("a=1;path=/x; Domain=example.com"), "a=1; Path=/@b/app/x");
         assert_eq!(set("a=b=c"), "a=b=c; Path=/@b/app/");
         assert_eq!(set("a=1; Path=x; Max-Age=5"), "a=1; Max-Age=5; Path=/@b/app/");
-        assert_eq!(moved("/Zürich"), "/@b/app/Zürich");
         let long = format!("Path=/{}", "a".repeat(1_024));
         for odd in
             ["PATH\t= /x; path=/", "$Path=/", "Secure Path=/", "Path=/../c", "Domain =ü", &long]

@@ -120,7 +120,7 @@ impl CardRequest {
             || proxy.origins.iter().any(|own| own.eq_ignore_ascii_case(origin));
         let path = if is_server {
             let below = path.strip_prefix(proxy.base.trim_end_matches('/'));
-            below.filter(|rest| ends_segment(rest)).unwrap_or(path)
+            below.filter(|rest| ends_segment(rest.as_bytes())).unwrap_or(path)
         } else if self.is_own_name(authority) {
             path
         } else {

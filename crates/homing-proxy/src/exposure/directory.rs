@@ -109,7 +109,9 @@ pub(super) async fn answer(
         Some(PathMatch::File { file, facts, path }) => of_file(request, file, &facts, &path),
         Some(PathMatch::Listing(html)) => text(StatusCode::OK, html),
         Some(PathMatch::Below(place)) => {
-            let Ok(place) = place.parse::<HeaderValue>() else { return missing() };
+            let query = request.uri.query().map_or_default(|query| format!("?{query}"));
+            let place = HeaderValue::from_bytes((place + &query).as_bytes());
+            let Ok(place) = place else { return missing() };
             let mut response = text(StatusCode::MOVED_PERMANENTLY, String::new());
             response.headers_mut().insert(LOCATION, place);
             response

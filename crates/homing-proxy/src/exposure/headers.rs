@@ -158,30 +158,30 @@ fn is_claim(name: &HeaderName) -> bool {
 
 /// Rewrites a redirect to one of the target's own `origins` as a path within the service.
 pub(super) fn relocate(headers: &mut HeaderMap, origins: &[String], base: &str) {
-    let Some(location) = headers.get(LOCATION).and_then(|to| str::from_utf8(to.as_bytes()).ok())
-    else {
-        return;
-    };
+    // Servers put any bytes into a path, in any encoding.
+    let Some(location) = headers.get(LOCATION).map(HeaderValue::as_bytes) else { return };
     let absolute = origins.iter().find_map(|origin| {
-        let rest = location.get(..origin.len()).filter(|begin| begin.eq_ignore_ascii_case(origin));
-        rest.map(|_| &location[origin.len()..]).filter(|rest| ends_segment(rest))
+        let (start, rest) = location.split_at_checked(origin.len())?;
+        (start.eq_ignore_ascii_case(origin.as_bytes()) && ends_segment(rest)).then_some(rest)
     });
-    let local = location.starts_with('/') && !location.starts_with("//");
-    let Some(path) = absolute.or(local.then_some(location)) else { return };
-    let below = path.strip_prefix(base).filter(|rest| ends_segment(rest));
+    let is_local = location.starts_with(b"/") && !location.starts_with(b"//");
+    let Some(path) = absolute.or(is_local.then_some(location)) else { return };
+
+    let below = path.strip_prefix(base.as_bytes()).filter(|rest| ends_segment(rest));
     let path = below.unwrap_or(path);
-    let path = if path.starts_with('/') { path.to_owned() } else { format!("/{path}") };
     // A path starting with `//` would refer to another host.
-    if path.starts_with("//") {
+    if path.starts_with(b"//") {
         return;
     }
-    if let Ok(value) = HeaderValue::from_bytes(path.as_bytes()) {
+
+    let path = [b"/", path.trim_prefix(b"/")].concat();
+    if let Ok(value) = HeaderValue::from_bytes(&path) {
         headers.insert(LOCATION, value);
     }
 }
 
-pub(super) fn ends_segment(rest: &str) -> bool {
-    rest.is_empty() || rest.starts_with(['/', '?', '#'])
+pub(super) fn ends_segment(rest: &[u8]) -> bool {
+    matches!(rest, [] | [b'/' | b'?' | b'#', ..])
 }
 
 #[cfg(test)]
@@ -274,5 +274,11 @@ mod tests {
             relocate(&mut head, &origins, base);
             assert_eq!(head["location"], expected, "{given} below {base:?}");
         }
+
+        let latin_1 = [origins[0].as_bytes(), b"/caf\xe9"].concat();
+        let mut head = HeaderMap::new();
+        head.insert(LOCATION, HeaderValue::from_bytes(&latin_1).unwrap());
+        relocate(&mut head, &origins, "");
+        assert_eq!(head[LOCATION].as_bytes(), b"/caf\xe9");
     }
 }

@@ -73,6 +73,15 @@ fn a_listing_names_what_can_be_fetched_and_index_html_replaces_it() {
     assert_eq!(leads_to(&root, "/"), "welcome");
 }
 
+#[tokio::test]
+async fn the_redirect_to_a_directory_keeps_the_query() {
+    let (_dir, root) = tree();
+    let folder = Folder::new(&root, &Default::default(), Default::default()).unwrap();
+    let (request, ()) = hyper::Request::get("/sub?page=2").body(()).unwrap().into_parts();
+    let response = answer(folder.into(), &request, Permit::whole(true, "grant").into()).await;
+    assert_eq!(response.headers()[LOCATION], "sub/?page=2");
+}
+
 #[test]
 fn a_link_does_not_lead_past_a_rule() {
     let (_dir, root) = tree();
