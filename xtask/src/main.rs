@@ -6,7 +6,6 @@
 mod bench;
 mod ci;
 mod cluster;
-mod compat;
 mod console;
 mod deny;
 mod failures;
@@ -14,11 +13,9 @@ mod foreign;
 mod jobs;
 mod mac;
 mod matrix;
-mod old_source;
 mod output;
 mod package;
 mod platform;
-mod public_names;
 mod report;
 mod run;
 mod sdk;
@@ -46,9 +43,6 @@ usage: cargo xtask <command>
     --checks         Also run the lints, as .ci/run does; with --all, every check of `ci`
     --quick          Run the gate, which is the default
   ci                 Check formatting, lints, documentation, tidy and licences
-  compat COMMIT...   Run daemons and relays of a release together with today's
-    --source COMMIT [FILE...]
-                     Only type-check its Rust examples, and the programs in FILE
   years              Run twenty daemons of a fleet through 400 days on a moved clock
   cluster            Test the image with Podman, and the Helm chart on a real cluster
     --binary PATH    Package this binary instead of building the static one
@@ -58,7 +52,6 @@ usage: cargo xtask <command>
   sdk                Test and lint only the SDKs, with $HOMING_BIN if it is set
   generate           Regenerate the OpenAPI documents and the SDKs' models
   tidy               Check the repository's conventions and spelling
-  public-names       Add new public Rust names to the lists of promised ones
   screenshots [DIR]  Save every screen of the web console in light and dark
   texts [--seed N]   Print 60 random texts for a wording review
   package [KIND]     Build the packages, or one of: tar, deb, wheel, npm, image
@@ -85,10 +78,6 @@ fn dispatch(args: &[String]) -> Result<bool> {
     let root = run::workspace_root();
     match (command, rest) {
         ("test", rest) => test::main(&root, rest),
-        ("compat", [flag, name, files @ ..]) if flag == "--source" => {
-            compat::source(&root, name, files)
-        }
-        ("compat", [_, ..]) => compat::all(&root, rest),
         ("years", []) => years::all(&root),
         ("cluster", rest) => cluster::all(&root, rest),
         ("ci", []) => ci::all(&root),
@@ -100,7 +89,6 @@ fn dispatch(args: &[String]) -> Result<bool> {
         ("sdk", []) => sdk::all(&root),
         ("generate", []) => sdk::generate(&root),
         ("tidy", []) => tidy::all(&root),
-        ("public-names", []) => public_names::update(&root),
         ("screenshots", [] | [_]) => console::screenshots(&root, rest.first()),
         ("texts", []) => texts::print_sample(&root, None),
         ("texts", [flag, seed]) if flag == "--seed" => {

@@ -215,8 +215,6 @@ fn heading(name: &str) -> String {
 fn is_expected(skip: &str) -> bool {
     EXPECTED_SKIPS.iter().any(|expected| skip.starts_with(expected))
         || (!cfg!(target_os = "linux") && skip.contains("needs Linux"))
-        // `compat` skips the tests of a gap that the chosen release does not have.
-        || skip.contains("the old release")
 }
 
 #[cfg(test)]

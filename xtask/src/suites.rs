@@ -11,8 +11,6 @@ use crate::run::{self, Run};
 
 /// Tests with this in their name set a limit on a recovery time, so they run alone.
 pub const TIMED: &str = "timed::";
-/// Tests with this in their name need an older release; `cargo xtask compat` runs them.
-pub const COMPAT: &str = "flow::compat::";
 /// The suite of the command line and its daemons.
 pub const CLI: &str = "homing/tests";
 /// The suite of the NAT lab.

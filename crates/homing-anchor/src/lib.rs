@@ -1,7 +1,5 @@
 //! Anchors an audit log with a third party, so that its owner cannot rewrite it unnoticed.
 //!
-//! This crate is internal: its public items may change in any release.
-//!
 //! ```text
 //! audit log ─► Journal ─► Anchor::round ─► EVM contract (feature `evm`) or RFC 3161 authority
 //!                 └─► Evidence ─► offline verification ─► Finding

@@ -1,8 +1,6 @@
 //! The types, error codes and typed client of the daemon's local API. The server is in
 //! `homing-node`.
 //!
-//! This crate is promised: code that uses the names in its `public-names.txt` keeps compiling.
-//!
 //! ```text
 //! CLI · SDKs · console ──► Client ──HTTP/1.1 + JSON──► $HOMING_HOME/homing.sock ──► the node
 //!                            ├─ SSE:      GET /v1/events · POST /v1/listen

@@ -1,7 +1,5 @@
 //! Verifies and produces attestation evidence.
 //!
-//! This crate is internal: its public items may change in any release.
-//!
 //! ```text
 //! device ──Producer──► Evidence ──verify(now, Roots, Collateral)──► Claims ──► policy
 //!                                                       ▲

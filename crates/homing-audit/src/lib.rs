@@ -1,7 +1,5 @@
 //! Stores, recovers, reads and verifies an audit log on disk.
 //!
-//! This crate is internal: its public items may change in any release.
-//!
 //! ```text
 //! audit/               mode 0700
 //! ├── key              the log's public key (vkey), named after its origin

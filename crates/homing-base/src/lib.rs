@@ -1,8 +1,6 @@
 //! Homing's basic types: IDs, keys, addresses, names, signed records and their encodings. This
 //! crate contains no protocol logic or I/O.
 //!
-//! This crate is promised: code that uses the names in its `public-names.txt` keeps compiling.
-//!
 //! ```text
 //! identity.json ──► IdentityKey ──► PublicKey ──SHA-256──► NodeId ──first 15 bytes──► Address (fd…)
 //!                        │

@@ -6,8 +6,6 @@
 //! ```
 //! `query` and `proof` read the files and need no lock, so they also work in another process.
 //! `spec/23-calls.md` defines the formats. Not here: what makes a record (`homing-streams`).
-//!
-//! This crate is internal: its public items may change in any release.
 
 mod batch;
 mod files;

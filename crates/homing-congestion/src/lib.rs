@@ -3,8 +3,6 @@
 //! The choice only affects the sender. `docs/decisions/009-bbr3.md` explains the default, and
 //! [`controller`] adapts BBR to interactive traffic and low-latency paths. A [`Meter`] says what
 //! each path delivers.
-//!
-//! This crate is internal: its public items may change in any release.
 
 mod controller;
 mod full_packets;

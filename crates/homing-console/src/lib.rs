@@ -1,7 +1,5 @@
 //! The web console: server-rendered pages over the local API.
 //!
-//! This crate is internal: its public items may change in any release.
-//!
 //! ```text
 //! browser ─► port (link, cookie) ─┐           ┌─► screens ─► ui, drawings
 //!                                 ├─► routes ─┤      ▼

@@ -1,8 +1,6 @@
 //! Commands and queries to a running agent, and its events and failures as users see them.
 //!
 //! Start with [`agent::AgentHandle`]. The driver at its other end is in `homing-node`.
-//!
-//! This crate is internal: its public items may change in any release.
 
 pub mod agent;
 pub mod decisions;

@@ -1,7 +1,5 @@
 //! One agent's trust, names, links and records as a state machine without I/O.
 //!
-//! This crate is internal: its public items may change in any release.
-//!
 //! The contract: *after every [`Agent::handle`], drain [`Agent::poll_output`] and perform the
 //! outputs in order; then wait for [`Agent::next_wakeup`] or the next input.* An
 //! [`Output::Persist`] is one atomic batch and precedes the [`Output::Send`] that depends on it, so

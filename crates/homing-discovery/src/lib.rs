@@ -1,8 +1,6 @@
 //! How a daemon helps others find agents: its registry, its DNS server and the upkeep of the DHT.
 //!
 //! The protocols are in the core. `absent/` stands in for the registry without its feature.
-//!
-//! This crate is internal: its public items may change in any release.
 
 pub mod dht;
 pub mod dns;

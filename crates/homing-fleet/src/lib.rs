@@ -6,8 +6,6 @@
 //!                        └──and through──► Daemon (a Client or a Node), if one is running
 //! ```
 //! The formats are in [`homing_base::fleet`] and the protocol is in the core.
-//!
-//! This crate is internal: its public items may change in any release.
 
 #![allow(clippy::missing_errors_doc, reason = "`Admin` documents the errors of its methods once")]
 

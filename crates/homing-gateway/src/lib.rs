@@ -1,7 +1,5 @@
 //! A loopback port through which unmodified programs reach peers' services.
 //!
-//! This crate is internal: its public items may change in any release.
-//!
 //! ```text
 //! program ──TCP──► serve: owner of the socket? ──0x05──► socks ────────────────┐
 //!                            │                                                 ├──► tunnel ──► Mesh::open

@@ -1,8 +1,6 @@
 //! An agent's home directory: its key file, settings and database, and its health conditions.
 //!
 //! Nothing here uses the network.
-//!
-//! This crate is internal: its public items may change in any release.
 
 pub mod backup;
 pub mod config;

@@ -1,8 +1,6 @@
 //! HTTP and TLS for the other crates: [`server`], [`client`], [`dial`], [`tls`] and the text of
 //! [`metrics`]. Each caller brings its own limits and timeouts.
 //!
-//! This crate is internal: its public items may change in any release.
-//!
 //! [`Outbound`] decides how this process reaches hosts outside the mesh, and whose certificates it
 //! trusts.
 //!

@@ -1,6 +1,4 @@
 //! What Homing knows of MCP and A2A: their methods, how to read them, and what follows from them.
-//!
-//! This crate is internal: its public items may change in any release.
 
 pub mod card;
 pub mod endpoint;

@@ -1,6 +1,6 @@
 //! The allocator, and how a daemon returns free memory to the system.
 //!
-//! This crate is internal: its public items may change in any release. It is separate because the
+//! This crate is separate because the
 //! program's own crate is not optimised, and every allocation passes through here.
 //!
 //! glibc's allocator keeps what a burst of streams has used, and musl's makes all threads share one

@@ -6,8 +6,6 @@
 //! ```
 //! See `docs/guides/monitoring.md`. Not here: the other metrics (`homing-node`), and
 //! trace contexts (`homing-streams`).
-//!
-//! This crate is internal: its public items may change in any release.
 
 pub mod call_map;
 mod counts;

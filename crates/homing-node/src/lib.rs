@@ -5,8 +5,6 @@
 //!
 //! The default features `anchors`, `attestation`, `console` and `registry` can be left out. The
 //! settings and operations that need one are then refused.
-//!
-//! This crate is promised: a program that compiles against one release compiles against the next.
 
 // The node keeps what only an optional role uses.
 #![cfg_attr(

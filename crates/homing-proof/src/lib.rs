@@ -2,8 +2,6 @@
 //!
 //! The formats and verifiers are in `homing-audit`, `homing-anchor` and `homing-attest`.
 //! `absent/` has a stand-in for each role whose cargo feature can be left out.
-//!
-//! This crate is internal: its public items may change in any release.
 
 #[cfg_attr(not(feature = "anchors"), path = "absent/anchoring.rs")]
 pub mod anchoring;

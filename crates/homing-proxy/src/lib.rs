@@ -2,8 +2,6 @@
 //!
 //! [`exposure`] serves incoming calls and applies the rules for tools, methods and paths.
 //! [`gateway`] carries outgoing ones, and [`tun`] carries packets in both directions.
-//!
-//! This crate is internal: its public items may change in any release.
 
 pub mod exposure;
 pub mod gateway;

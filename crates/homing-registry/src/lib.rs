@@ -1,7 +1,5 @@
 //! An HTTP directory of agents for clients that do not run a daemon.
 //!
-//! This crate is internal: its public items may change in any release.
-//!
 //! ```text
 //!            http (routes, limits, events)
 //!       ┌───────┬─────┴─────┬──────────┐

@@ -10,8 +10,6 @@
 //! control and the limits. The relay sees only endpoint keys and ciphertext.
 //! `/.well-known/homing` returns the operator's `{1 signed agent record, 2 direct addresses}`, or
 //! 404 until there is a record. The client side is in [`homing_transport`].
-//!
-//! This crate is internal: its public items may change in any release.
 
 mod accept;
 pub mod access;

@@ -11,8 +11,6 @@
 //! ```
 //! One [`Call`] goes from the gateway through the dialer and back, so they share one deadline and
 //! one list of members to avoid. See `docs/design/calls.md`. Not here: which member is best.
-//!
-//! This crate is internal: its public items may change in any release.
 
 mod attempt;
 mod call;

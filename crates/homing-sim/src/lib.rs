@@ -1,7 +1,5 @@
 //! Deterministic simulations that run the real core over simulated networks, disks and clocks.
 //!
-//! This crate is internal: its public items may change in any release.
-//!
 //! ```text
 //! seed ─► World (clock, events, wakeups, randomness) ◄─► Model (nodes, network) ─► results
 //! ```

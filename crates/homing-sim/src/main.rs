@@ -1,6 +1,4 @@
 //! The `cargo sim` command. If a seed fails, it prints how to reproduce it and exits with status 1.
-//!
-//! This crate is internal: its public items may change in any release.
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a command-line tool")]
 

@@ -2,8 +2,6 @@
 //!
 //! [`dialer::Dialer`] opens them, to a peer or to one of the [`replicas`] of a tag, and
 //! [`streams::Streams`] hands incoming ones to their listeners.
-//!
-//! This crate is internal: its public items may change in any release.
 
 mod activity;
 mod attempt;

@@ -1,8 +1,6 @@
 //! What a daemon needs from its host: the clock, files, processes, tasks, logs and typed text.
 //!
 //! Nothing here knows about a node.
-//!
-//! This crate is internal: its public items may change in any release.
 
 pub mod child;
 pub mod clock;

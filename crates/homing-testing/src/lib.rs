@@ -1,6 +1,4 @@
 //! What the tests and benchmarks share. No product crate depends on this one.
-//!
-//! This crate is internal: its public items may change in any release.
 
 #![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 

@@ -1,7 +1,5 @@
 //! Finds and calls the MCP tools of peers, and offers them all as one MCP server.
 //!
-//! This crate is internal: its public items may change in any release.
-//!
 //! ```text
 //! assistant ──stdio, or the gateway's /mcp──► entry ──┐
 //! mcp tools · mcp call · console · SDKs ──────────────┴─► local API ─► catalogue ─► hosts

@@ -2,8 +2,6 @@
 //!
 //! [`content`] stores and fetches files by hash, and [`files`] carries those that are sent as
 //! messages. The outbox and the inbox are in the core.
-//!
-//! This crate is internal: its public items may change in any release.
 
 pub mod content;
 pub mod files;

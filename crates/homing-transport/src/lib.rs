@@ -10,8 +10,6 @@
 //! Untrusted peers reach a relay-only endpoint and trusted ones the endpoint with UDP (`doors`).
 //! Relays are verified in [`relay_book`] and connected in `relays`. Identities are handled by the
 //! core, and the relay server is in `homing-relay`.
-//!
-//! This crate is internal: its public items may change in any release.
 
 mod accept;
 mod activity;

@@ -1,7 +1,5 @@
 //! The `homing` command-line program.
 //!
-//! This crate is internal: its commands, flags and JSON are promised, but its Rust items are not.
-//!
 //! ```text
 //! args ──parse──► Command ──run(session)──► commands::* ──Client──► the daemon's local API
 //!                                               │

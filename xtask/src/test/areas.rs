@@ -13,8 +13,6 @@ pub const STAGE: &str = "stage";
 pub enum Tier {
     Gate,
     All,
-    /// `cargo xtask compat`, which builds the older release that the test needs.
-    Compat,
 }
 
 /// Tests that are not in a Rust test program.
@@ -71,8 +69,7 @@ fn parse_row(line: usize, area: Option<&str>, text: &str) -> Result<Row> {
     let tier = match words.next() {
         Some("gate") => Tier::Gate,
         Some("all") => Tier::All,
-        Some("compat") => Tier::Compat,
-        _ => bail!("a row must begin with `gate`, `all` or `compat`"),
+        _ => bail!("a row must begin with `gate` or `all`"),
     };
     let suite = words.next().context("expected a suite, such as `homing/tests`")?;
     let prefix = words.next_if(|word| !word.starts_with('+')).unwrap_or_default();

@@ -104,7 +104,7 @@ impl Selection {
         let mut tests = Tests::default();
         for name in names {
             let Some(row) = self.row_of(suite, name) else { continue };
-            if !self.is_in_area(row) || row.tier == Tier::Compat {
+            if !self.is_in_area(row) {
                 continue;
             }
             let is_timed = name.contains(TIMED);

@@ -8,12 +8,11 @@ const TABLE: &str = "\
 [one]
 gate    a/tests  x::
 all     a/tests  x::slow  +release  # the longer prefix wins
-compat  a/tests  old::
 [two]
 gate    a/tests  y::      +python
 all     stage
 ";
-const NAMES: [&str; 5] = ["x::quick", "x::slow", "x::timed::back", "old::pair", "y::other"];
+const NAMES: [&str; 4] = ["x::quick", "x::slow", "x::timed::back", "y::other"];
 
 #[test]
 fn the_gate_defers_slow_and_timed_tests() {

@@ -138,16 +138,6 @@ const RULES: &[Rule] = &[
         check: conformance::coverage,
     },
     Rule {
-        name: "public names",
-        reason: "programs rely on every name in a crate's public-names.txt, so each is a lasting promise",
-        check: crate::public_names::differences,
-    },
-    Rule {
-        name: "crate status",
-        reason: "a reader must know whether a crate's public items are promised or internal",
-        check: crate::public_names::headers,
-    },
-    Rule {
         name: "links",
         reason: "relative links and their anchors must resolve",
         check: markdown::links,

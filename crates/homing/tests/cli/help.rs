@@ -144,21 +144,3 @@ fn the_schema_lists_aliases_that_work() {
         assert_eq!(home.run(&words).code, 0, "{entry}");
     }
 }
-
-#[test]
-fn the_schema_lists_every_released_command_and_argument() {
-    fn find<'a>(list: &'a Value, name: &str) -> Option<&'a Value> {
-        list.as_array()?.iter().find(|item| item["name"] == name)
-    }
-    let schema = Home::new().json(&["schema", "commands"]);
-    for line in include_str!("../golden/commands-0.1.0.txt").lines() {
-        let (path, arguments) = line.split_once(':').unwrap();
-        let mut command = &schema["commands"];
-        for name in path.split(' ') {
-            command = find(&command["commands"], name).expect(path);
-        }
-        for argument in arguments.split_whitespace() {
-            assert!(find(&command["arguments"], argument).is_some(), "{path} {argument}");
-        }
-    }
-}

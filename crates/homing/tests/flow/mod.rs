@@ -9,7 +9,6 @@ mod backups;
 mod call_log;
 mod cards;
 mod causes;
-mod compat;
 mod content;
 mod crowd;
 mod declared;
