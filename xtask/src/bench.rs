@@ -105,7 +105,7 @@ fn program(root: &Path, profile: &str) -> Result<Command> {
 fn anchor(root: &Path) -> Result<bool> {
     let tools = std::env::var_os(foreign::CHAIN_VARIABLE);
     let tools = tools.map_or_else(|| foreign::install_chain(root), Into::into);
-    let test = ["test", "--quiet", "-p", "homing-anchor", "--features", "evm", "--test", "main"];
+    let test = ["test", "--quiet", "-p", "homing-anchor", "--test", "main"];
     let args = [&test[..], &["chain::volume", "--", "--nocapture", "--test-threads=1"]].concat();
     let run = run::cargo(root, &args).env("HOMING_BENCH_UPDATES", "10000");
     Ok(run.env(foreign::CHAIN_VARIABLE, tools).stream()?.success)

@@ -18,7 +18,6 @@ use homing_base::cbor;
 use minicbor::bytes::{ByteArray, ByteVec};
 use minicbor::{Decode, Encode};
 
-#[cfg(feature = "evm")]
 use crate::evm::confirm as confirm_evm;
 use crate::limits::EVIDENCE_BYTES_MAX;
 use crate::{Point, Update};
@@ -222,15 +221,9 @@ impl Evidence {
 
 /// The statement that the evidence must support.
 #[derive(Clone, Copy)]
-#[cfg_attr(not(feature = "evm"), allow(dead_code))]
 pub(crate) enum Claim<'w> {
     Point(&'w Point),
     Update(u64, &'w Update),
-}
-
-#[cfg(not(feature = "evm"))]
-fn confirm_evm(_: &EvmEvidence, _: &str, _: Claim<'_>) -> Result<VerifiedAnchor, EvidenceError> {
-    Err(EvidenceError::NotBuilt)
 }
 
 /// An error from verifying evidence.
@@ -254,7 +247,4 @@ pub enum EvidenceError {
         "unsupported signature algorithm: {0} (supported: RSA, Ed25519, and P-256 or P-384 with SHA-256 or SHA-384)"
     )]
     Unsupported(String),
-    /// This build has no EVM support.
-    #[error("this program was built without EVM anchors; build with `--features evm`")]
-    NotBuilt,
 }

@@ -43,7 +43,6 @@ pub(crate) fn shown(url: &Url) -> String {
 pub(crate) struct Reply {
     pub(crate) status: StatusCode,
     /// `Retry-After`, if that is a number of seconds.
-    #[cfg_attr(not(feature = "evm"), allow(dead_code))]
     pub(crate) retry_after: Option<Duration>,
     pub(crate) body: Vec<u8>,
 }

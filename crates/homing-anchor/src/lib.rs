@@ -1,7 +1,7 @@
 //! Anchors an audit log with a third party, so that its owner cannot rewrite it unnoticed.
 //!
 //! ```text
-//! audit log ─► Journal ─► Anchor::round ─► EVM contract (feature `evm`) or RFC 3161 authority
+//! audit log ─► Journal ─► Anchor::round ─► EVM contract or RFC 3161 authority
 //!                 └─► Evidence ─► offline verification ─► Finding
 //! ```
 //! A **point** is a checkpoint. The latest covers all earlier entries, so at most one is pending.
@@ -12,7 +12,6 @@
 //! truth, and the journal records what may have been sent. The log's formats are in `homing-core`;
 //! the daemon schedules rounds.
 
-#[cfg(feature = "evm")]
 pub mod evm;
 
 mod evidence;
@@ -28,7 +27,6 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 pub use evidence::{Evidence, EvidenceError, EvmEvidence, TimeStamp, VerifiedAnchor};
-#[cfg(feature = "evm")]
 pub use journal::SentTransaction;
 pub use journal::{Anchored, Journal, JournalError, JournalStats, Mark, Subject};
 pub use secret::{Secret, SecretError};

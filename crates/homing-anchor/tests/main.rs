@@ -3,7 +3,5 @@
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "tests fail by panicking")]
 
 mod authority;
-#[cfg(feature = "evm")]
 mod chain;
-#[cfg(feature = "evm")]
 mod contract;

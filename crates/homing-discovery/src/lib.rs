@@ -8,5 +8,4 @@ pub mod gossip_restore;
 pub mod lan;
 pub mod pointers;
 pub mod public_address;
-#[cfg_attr(not(feature = "registry"), path = "absent/registry.rs")]
 pub mod registry;

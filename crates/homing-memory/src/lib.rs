@@ -1,7 +1,7 @@
 //! The allocator, and how a daemon returns free memory to the system.
 //!
-//! This crate is separate because the
-//! program's own crate is not optimised, and every allocation passes through here.
+//! This crate is separate because the program's own crate is not optimised, and every allocation
+//! passes through here.
 //!
 //! glibc's allocator keeps what a burst of streams has used, and musl's makes all threads share one
 //! lock. mimalloc returns free memory, but only while a thread allocates or when that thread asks

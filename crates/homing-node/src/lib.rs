@@ -2,27 +2,12 @@
 //!
 //! Start with [`node`] and [`builder`]. The transport, the store and the roles are internal crates,
 //! and `docs/design/node.md` has their map.
-//!
-//! The default features `anchors`, `attestation`, `console` and `registry` can be left out. The
-//! settings and operations that need one are then refused.
-
-// The node keeps what only an optional role uses.
-#![cfg_attr(
-    not(all(
-        feature = "anchors",
-        feature = "attestation",
-        feature = "console",
-        feature = "registry"
-    )),
-    allow(dead_code)
-)]
 
 mod api;
 pub mod builder;
 mod capacity;
 mod cards;
 mod compat;
-#[cfg_attr(not(feature = "console"), path = "absent/console.rs")]
 mod console;
 pub mod daemon;
 mod declared;

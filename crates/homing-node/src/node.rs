@@ -88,7 +88,6 @@ pub(crate) struct Shared {
     pub(crate) pointers: Arc<homing_discovery::pointers::Pointers>,
     pub(crate) members: homing_fleet::member_cache::MemberCache,
     /// The members' cards that searches have fetched.
-    #[cfg(feature = "registry")]
     pub(crate) found_cards: OnceLock<homing_registry::cards::Fetcher>,
     /// The join that this start has made.
     pub(crate) first_join: OnceLock<Option<Join>>,

@@ -4,9 +4,7 @@
 
 /// Feeds the audit log into the anchor journal and adds the resulting evidence to proofs.
 pub mod anchoring {
-    #[cfg(feature = "evm")]
     pub use homing_proof::anchoring::deploy;
-    #[cfg(feature = "anchors")]
     pub use homing_proof::anchoring::{
         Anchoring, AnchoringError, add_anchors, journal_path, read_authorities, update_of,
     };
@@ -14,12 +12,10 @@ pub mod anchoring {
 
 /// The attestation role: presents this agent's evidence and verifies that of its peers.
 pub mod attestation {
-    #[cfg(feature = "attestation")]
     #[allow(deprecated, reason = "a released name")]
     pub use homing_proof::attestation::measure;
 
     /// Exported evidence, which anyone can verify without a daemon or a network.
-    #[cfg(feature = "attestation")]
     pub mod bundle {
         pub use homing_proof::attestation::bundle::{Bundle, VerifiedBundle, Witness};
     }

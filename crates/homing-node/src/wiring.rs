@@ -198,7 +198,6 @@ impl Resources {
             tool_clients: homing_tools::RemoteClients::new(&tool_calls),
             tool_calls,
             planner: crate::planner::Planner::new(self.program),
-            #[cfg(feature = "registry")]
             found_cards: std::sync::OnceLock::new(),
             pointers: Pointers::start(
                 config.public.clone(),

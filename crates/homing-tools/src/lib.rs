@@ -7,7 +7,6 @@
 //! ```
 //! The lists are merged at the caller, so each server sees who calls it and applies its own rules.
 
-#[cfg(feature = "a2a")]
 pub mod a2a;
 mod cache;
 mod calls;

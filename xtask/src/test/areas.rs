@@ -21,18 +21,16 @@ pub enum Stage {
     Browser,
     DocTests,
     MacRules,
-    NoDefaultFeatures,
     Packages,
     SdkConformance,
     Sdks,
     Sweep,
 }
 
-pub const STAGES: [(&str, Stage); 8] = [
+pub const STAGES: [(&str, Stage); 7] = [
     ("browser", Stage::Browser),
     ("doc-tests", Stage::DocTests),
     ("mac-rules", Stage::MacRules),
-    ("no-default-features", Stage::NoDefaultFeatures),
     ("packages", Stage::Packages),
     ("sdk-conformance", Stage::SdkConformance),
     ("sdks", Stage::Sdks),

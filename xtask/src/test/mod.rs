@@ -9,7 +9,6 @@
 //! release binary, so that they measure what users run.
 
 mod areas;
-mod features;
 mod mac_rules;
 mod needs;
 mod options;

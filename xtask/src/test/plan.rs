@@ -8,7 +8,7 @@ use anyhow::Result;
 use super::areas::Stage;
 use super::options::Options;
 use super::selection::{Selection, Tests};
-use super::{features, mac_rules, sweep};
+use super::{mac_rules, sweep};
 use crate::ci::{self, Lints};
 use crate::foreign::Tools;
 use crate::jobs::{self, Job};
@@ -154,9 +154,6 @@ impl Plan<'_> {
                 report.part("doc tests", || {
                     Tally::of_libtest(&suites::doc_tests(root).stream()?).not_empty()
                 });
-            }
-            if selection.has(Stage::NoDefaultFeatures) {
-                report.part("no default features", || features::check(root));
             }
         })];
         if options.with_checks {

@@ -8,7 +8,6 @@ use crate::{Point, Update};
 /// Journal key: a chain node has accepted transactions for this many updates.
 const ACCEPTED: &str = "accepted";
 /// Journal keys: one more than the nonce of the last transaction that a node took, and its two fees.
-#[cfg(feature = "evm")]
 const TAKEN: [&str; 3] = ["taken", "taken_fee", "taken_priority"];
 /// Journal key: the time until which earlier logs are awaited, in Unix milliseconds.
 const HELD_UNTIL: &str = "held_until_ms";
@@ -47,7 +46,6 @@ impl Journal {
     }
 
     /// Notes that a chain node has taken a transaction.
-    #[cfg(feature = "evm")]
     pub(crate) fn accept(&mut self, sent: &super::SentTransaction) -> Result<(), JournalError> {
         let [fee, priority] =
             [sent.fee, sent.priority].map(|it| u64::try_from(it).unwrap_or(u64::MAX));
@@ -61,7 +59,6 @@ impl Journal {
     }
 
     /// Returns the maximum and the priority fee of the last transaction with `nonce` that a node took.
-    #[cfg(feature = "evm")]
     pub(crate) fn taken(&self, nonce: u64) -> Result<Option<(u128, u128)>, JournalError> {
         let fees = (self.number(TAKEN[1])?.into(), self.number(TAKEN[2])?.into());
         Ok((self.number(TAKEN[0])? == nonce + 1).then_some(fees))

@@ -11,7 +11,6 @@
 //! journal costs a search but no duplicate transaction.
 
 mod backlog;
-#[cfg(feature = "evm")]
 mod chain;
 mod schema;
 #[cfg(test)]
@@ -26,7 +25,6 @@ use rusqlite::{Connection, OptionalExtension, Row, params};
 use crate::limits::UPDATES_WAITING_MAX;
 use crate::{Evidence, Point, Update};
 
-#[cfg(feature = "evm")]
 pub use chain::SentTransaction;
 
 const UPDATE_BYTES: usize = 136;

@@ -34,7 +34,6 @@ fn a_smaller_checkpoint_does_not_replace_the_newest() {
     assert_eq!(journal.waiting(true).unwrap().entries, 9);
 }
 
-#[cfg(feature = "evm")]
 #[test]
 fn updates_come_back_as_they_were() {
     let dir = tempfile::tempdir().unwrap();
@@ -45,7 +44,6 @@ fn updates_come_back_as_they_were() {
     assert_eq!(journal.updates(0, 9).unwrap(), all, "known numbers are skipped");
 }
 
-#[cfg(feature = "evm")]
 #[test]
 fn a_transaction_survives_a_restart_and_can_be_replaced() {
     let dir = tempfile::tempdir().unwrap();
@@ -84,7 +82,6 @@ fn a_file_that_is_not_a_database_is_refused() {
     assert_matches!(opened, Err(JournalError::Sqlite { .. }));
 }
 
-#[cfg(feature = "evm")]
 #[test]
 fn a_duplicate_update_is_counted() {
     let dir = tempfile::tempdir().unwrap();

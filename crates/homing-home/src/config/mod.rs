@@ -19,7 +19,6 @@ mod declared;
 mod dht;
 mod dns;
 mod error;
-pub mod features;
 mod file;
 mod gateway;
 mod groups;

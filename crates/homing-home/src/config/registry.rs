@@ -5,12 +5,8 @@
 
 use std::net::SocketAddr;
 
-#[cfg(feature = "registry")]
 pub(super) use homing_http::address_range::{AddressRange, AllowedNetwork as CardNetwork};
 use url::Url;
-// Without the registry, the lists of these types are always empty.
-#[cfg(not(feature = "registry"))]
-pub(super) use {String as AddressRange, String as CardNetwork};
 
 use super::error::ConfigError;
 use super::layers::{Layers, parsed};

@@ -171,7 +171,6 @@ impl Settings {
     /// # Errors
     /// [`ConfigError::Value`] for the first invalid value.
     pub fn parse(layers: &Layers) -> Result<Self, ConfigError> {
-        layers.check_features()?;
         let audit = layers.audit()?;
         let public = PublicServers::parse(layers)?;
         Ok(Self {

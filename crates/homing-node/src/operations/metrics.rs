@@ -42,7 +42,6 @@ impl Node {
         self.stream_metrics(&mut text);
         self.relay_metrics(&mut text);
         self.tun_metrics(&mut text);
-        #[cfg(feature = "anchors")]
         self.anchor_metrics(&mut text, now);
         process_metrics(&mut text);
         Ok(text.written)
@@ -96,7 +95,6 @@ impl Node {
         }
     }
 
-    #[cfg(feature = "anchors")]
     fn anchor_metrics(&self, text: &mut Text, now: homing_base::Now) {
         let Some(w) = self.shared.anchored.waiting() else { return };
         let lag = w.since_ms.map_or(0, |since| now.wall.0.saturating_sub(since) / 1_000);

@@ -1,15 +1,12 @@
 //! The node's operations in API types; the HTTP API, the CLI and embedding programs all use these.
 
-mod absent;
 mod agent;
 mod alert_metrics;
-#[cfg(feature = "attestation")]
 mod attestation;
 mod audit;
 mod borrow;
 mod call_map;
 mod calls;
-#[cfg(feature = "console")]
 mod console;
 mod content;
 mod dht;
@@ -17,7 +14,6 @@ mod directory;
 mod doctor;
 mod drain;
 mod explain;
-#[cfg(feature = "registry")]
 mod find;
 mod first_contact;
 mod fleet_metrics;

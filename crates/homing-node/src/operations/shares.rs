@@ -38,9 +38,6 @@ impl Node {
             ));
         }
         let requirement = require.as_deref().map(parse_requirement).transpose()?.flatten();
-        if requirement.is_some() && !cfg!(feature = "attestation") {
-            return Err(homing_home::config::features::missing("attestation"));
-        }
         let lifetime = lifetime_s.map(Duration::from_secs).or(self.shared.config.trust.lifetime);
         let ticket = self.ticket().await?.parse().expect("this agent's ticket is valid");
         let seed = random_seed();

@@ -96,9 +96,6 @@ impl Node {
             None => Command::Approve { peer: peer_ref(&peer)?, services, lifetime },
             Some(text) => {
                 let requirement = parse_requirement(&text)?;
-                if requirement.is_some() && !cfg!(feature = "attestation") {
-                    return Err(homing_home::config::features::missing("attestation"));
-                }
                 Command::ApproveIf { peer: peer_ref(&peer)?, services, lifetime, requirement }
             }
         };

@@ -53,7 +53,6 @@ pub struct Comparison {
 }
 
 /// Finds the agent's accounts among the `records` for its logs, which are in the chain's order.
-#[cfg(any(test, feature = "evm"))]
 pub(super) fn accounts(logs: &[ProvenVersions], records: &[ChainRecord]) -> Vec<[u8; 20]> {
     let logs: BTreeMap<_, _> = logs.iter().map(|log| (origin_hash(&log.origin), log)).collect();
     let mut first = BTreeMap::new();

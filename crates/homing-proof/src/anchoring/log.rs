@@ -26,7 +26,6 @@ pub(super) const POLL: Duration = Duration::from_secs(4);
 /// How long a new entry may wait for cosignatures before it is anchored without them.
 const COSIGN_TIMEOUT_MS: u64 = 60_000;
 /// How long a transaction may stay pending before its fee is raised.
-#[cfg(feature = "evm")]
 const REPLACE_AFTER: Duration = Duration::from_secs(180);
 
 /// Returns the path of the journal for `kind` in the home `dir`.
@@ -183,7 +182,6 @@ fn authority(config: &AnchorConfig, url: String) -> Result<TsaAnchor, AnchoringE
     Ok(TsaAnchor::new(TsaConfig { url, authorities, interval: config.interval })?)
 }
 
-#[cfg(feature = "evm")]
 fn key(config: &AnchorConfig) -> Result<homing_anchor::evm::KeySource, AnchoringError> {
     use homing_anchor::evm::KeySource;
     match (&config.key_file, &config.keystore, &config.passphrase_file) {
@@ -199,7 +197,6 @@ fn key(config: &AnchorConfig) -> Result<homing_anchor::evm::KeySource, Anchoring
     }
 }
 
-#[cfg(feature = "evm")]
 fn chain_id(config: &AnchorConfig) -> Result<u64, AnchoringError> {
     match config.chain_id {
         0 => Err(AnchoringError::Unset("audit.anchor.chain_id")),
@@ -207,7 +204,6 @@ fn chain_id(config: &AnchorConfig) -> Result<u64, AnchoringError> {
     }
 }
 
-#[cfg(feature = "evm")]
 fn wei(gwei: u64) -> u128 {
     u128::from(gwei) * 1_000_000_000
 }
@@ -216,7 +212,6 @@ fn wei(gwei: u64) -> u128 {
 ///
 /// # Errors
 /// [`AnchoringError`].
-#[cfg(feature = "evm")]
 #[boxed]
 pub async fn deploy(config: &AnchorConfig) -> Result<homing_anchor::evm::Deployed, AnchoringError> {
     deploy_telling(config, drop).await
@@ -226,7 +221,6 @@ pub async fn deploy(config: &AnchorConfig) -> Result<homing_anchor::evm::Deploye
 ///
 /// # Errors
 /// [`AnchoringError`].
-#[cfg(feature = "evm")]
 #[boxed]
 pub async fn deploy_telling(
     config: &AnchorConfig,
@@ -243,7 +237,6 @@ pub async fn deploy_telling(
     Ok(deploy(url, &account, &terms, on_sent).await?)
 }
 
-#[cfg(feature = "evm")]
 fn evm(
     config: &AnchorConfig,
     rpc_url: String,
@@ -271,11 +264,6 @@ fn evm(
         replace_after: REPLACE_AFTER,
     };
     Ok(Box::new(EvmAnchor::new(settings, origin)?))
-}
-
-#[cfg(not(feature = "evm"))]
-fn evm(_: &AnchorConfig, _: String, _: &str) -> Result<Box<dyn Anchor>, AnchoringError> {
-    Err(AnchorError::Evidence(homing_anchor::EvidenceError::NotBuilt).into())
 }
 
 fn reference_update(bytes: &[u8]) -> Option<ReferenceUpdate> {

@@ -8,16 +8,13 @@ mod comparison;
 mod lineage;
 mod log;
 mod proofs;
-#[cfg(feature = "evm")]
 mod search;
 mod worker;
 
 pub use comparison::{ChainView, Comparison, compare, versions};
 pub use lineage::{Goal, Lineage, Progress, backlog, unsent_updates};
 pub use log::{Anchoring, AnchoringError, defect, journal_path, read_authorities, update_of};
-#[cfg(feature = "evm")]
 pub use log::{deploy, deploy_telling};
 pub use proofs::{add_anchors, anchored_size};
-#[cfg(feature = "evm")]
 pub use search::search;
 pub use worker::{AnchorWatch, spawn};

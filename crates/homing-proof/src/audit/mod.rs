@@ -11,7 +11,6 @@ pub mod history;
 pub mod marks;
 mod member_witnesses;
 mod stop;
-#[cfg(feature = "anchors")]
 pub(crate) mod witnesses;
 
 use std::collections::BTreeSet;

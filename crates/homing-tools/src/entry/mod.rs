@@ -7,7 +7,6 @@
 //! Each assistant has its own [`Entry`], and so its own sessions. None of the entry's own tools
 //! grants trust. It works without the daemon, so a client outlasts restarts.
 
-#[cfg_attr(not(feature = "a2a"), path = "absent/agents.rs")]
 mod agents;
 mod assistants;
 mod capacity;

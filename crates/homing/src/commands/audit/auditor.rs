@@ -230,7 +230,6 @@ fn unchecked(error: AnchorError) -> ApiError {
     }
 }
 
-#[cfg(feature = "evm")]
 async fn query_chain(
     rpc: &str,
     contract: [u8; 20],
@@ -241,7 +240,6 @@ async fn query_chain(
     Ok(format!("on its chain, {state}, {} blocks deep", status.depth))
 }
 
-#[cfg(feature = "evm")]
 async fn search(
     rpc: &str,
     contract: [u8; 20],
@@ -269,19 +267,4 @@ async fn search(
         output::show_progress("");
     }
     found
-}
-
-#[cfg(not(feature = "evm"))]
-async fn query_chain(_: &str, _: [u8; 20], _: &VerifiedAnchor) -> Result<String, AnchorError> {
-    Err(AnchorError::Setting(homing_anchor::EvidenceError::NotBuilt.to_string()))
-}
-
-#[cfg(not(feature = "evm"))]
-async fn search(
-    _: &str,
-    _: [u8; 20],
-    _: Option<u64>,
-    _: &[ProvenVersions],
-) -> Result<ChainView, AnchorError> {
-    Err(AnchorError::Setting(homing_anchor::EvidenceError::NotBuilt.to_string()))
 }

@@ -26,15 +26,6 @@ fn hex(bytes: &[u8]) -> String {
     format!("0x{}", data_encoding::HEXLOWER.encode(bytes))
 }
 
-#[cfg(not(feature = "evm"))]
-async fn deployed(_: &Session, _: &AnchorConfig) -> Outcome {
-    Err(ApiError::new(
-        Code::ConfigInvalid,
-        "this build has no EVM support; rebuild with `--features evm`",
-    ))
-}
-
-#[cfg(feature = "evm")]
 async fn deployed(session: &Session, config: &AnchorConfig) -> Outcome {
     let on_sent = |contract: [u8; 20]| {
         crate::output::inform(&format!(
