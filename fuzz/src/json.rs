@@ -6,11 +6,10 @@ use homing_mcp::message::{self, Part};
 use homing_mcp::observe::roots::RootsFilter;
 use homing_mcp::observe::{Framing, Observer, Seen, TEXT_BYTES_MAX};
 use homing_mcp::rules::sieve::RESULT_HELD_BYTES_MAX;
+use homing_mcp::scan::replace_lone_surrogates;
 use homing_mcp::tasks::{Abridger, Asked, Caller, Format, Kind, Output, Owner, Piece, Screen};
 use homing_node::fuzzing;
-use homing_node::mcp::scan::{OUTLINE_BYTES_MAX, Outline, replace_lone_surrogates};
-use homing_node::mcp::wire::Frame;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::replay::Target;
 
@@ -61,37 +60,20 @@ fn assert_no_roots(message: &Value) {
     }
 }
 
-/// Checks that an outline is bounded and has the top-level members, and that the repair of
-/// surrogates and the parser of frames keep every value.
+/// Checks that the repair of surrogates and the parser of frames keep every value.
 pub fn json_scan(data: &[u8]) {
-    let outline = |piece_bytes| {
-        let mut outline = Outline::default();
-        data.chunks(piece_bytes).for_each(|piece| outline.push(piece));
-        outline.finish()
-    };
-    let whole = outline(usize::MAX);
-    assert!(whole.len() <= OUTLINE_BYTES_MAX);
-    assert_eq!(outline(1), whole);
     let repaired = replace_lone_surrogates(&String::from_utf8_lossy(data));
     assert_eq!(replace_lone_surrogates(&repaired), repaired);
-    let frame = Frame::parse(data);
     let whole_messages = message::Frame::parse(data).messages;
-    let Some(value) = parse(data).filter(|_| data.len() <= OUTLINE_BYTES_MAX) else { return };
+    let Some(value) = parse(data) else { return };
     assert_eq!(repaired.as_bytes(), data);
-    assert!(frame.defect.is_none());
-    assert!(frame.messages.iter().map(|message| &message.value).eq(messages(&value)));
+    assert_eq!(whole_messages.len(), messages(&value).len());
     for (mut message, mut expected) in whole_messages.into_iter().zip(messages(&value).to_vec()) {
         message.replace(Part::Id, "7");
         if let Some(id) = expected.get_mut("id") {
             *id = 7.into();
         }
         assert_eq!(message.to_value(), expected);
-    }
-    let outlined = parse(&whole).expect("still JSON");
-    assert_eq!(outlined["id"].as_i64(), value["id"].as_i64());
-    // No string of a short input is cut.
-    if data.len() <= TEXT_BYTES_MAX {
-        assert_eq!(outlined, emptied(&value, if value.is_array() { 2 } else { 1 }));
     }
 }
 
@@ -301,19 +283,6 @@ fn allowed(message: &Value) -> Value {
         message["result"]["ttlMs"] = Value::Null;
     }
     message
-}
-
-/// Returns a value in which the arrays and objects below `levels` are empty.
-fn emptied(value: &Value, levels: usize) -> Value {
-    match value {
-        Value::Array(_) if levels == 0 => json!([]),
-        Value::Object(_) if levels == 0 => json!({}),
-        Value::Array(items) => items.iter().map(|item| emptied(item, levels - 1)).collect(),
-        Value::Object(members) => {
-            members.iter().map(|(key, member)| (key, emptied(member, levels - 1))).collect()
-        }
-        other => other.clone(),
-    }
 }
 
 /// Returns valid JSON as one body, line or event.

@@ -5,9 +5,10 @@ use homing_attest::statement::Statement;
 use homing_attest::tpm::Quote;
 use homing_base::attestation::Requirement;
 use homing_base::cbor;
-use homing_node::fleet::{policy_file, update};
-use homing_node::transport::stream::{StreamHeader, StreamReply};
-use homing_node::{config, identity_file, spelling};
+use homing_fleet::{policy_file, update};
+use homing_home::{config, identity_file};
+use homing_system::spelling;
+use homing_transport::stream::{Header, read_reply};
 
 use super::replay::Target;
 
@@ -55,17 +56,16 @@ pub fn no_proxy(data: &[u8]) {
 
 /// Checks that cutting an undamaged write-ahead log, as a crash does, never counts as damage.
 pub fn write_ahead_log(data: &[u8]) {
-    use homing_node::store::log_is_damaged;
+    use homing_home::store::log_is_damaged;
     assert!(log_is_damaged(data) || !log_is_damaged(&data[..data.len() / 2]));
 }
 
 /// Checks that loading `config.toml` is deterministic and leaves the file unchanged.
-#[allow(deprecated, reason = "tests a released name")]
 pub fn config_file(data: &[u8]) {
     let path = std::env::temp_dir().join(format!("homing-fuzz-{}.toml", std::process::id()));
     std::fs::write(&path, data).expect("writing to the temporary directory");
-    let first = config::validate(&path);
-    let second = config::validate(&path);
+    let first = config::Settings::of_file(&path);
+    let second = config::Settings::of_file(&path);
     assert_eq!(first.is_ok(), second.is_ok());
     if let Err(error) = first {
         assert!(!error.to_string().is_empty());
@@ -149,14 +149,11 @@ pub fn lane_frames(data: &[u8]) {
 
 /// Fuzzes stream headers and their replies.
 pub fn stream_header(data: &[u8]) {
-    if let Ok(header) = StreamHeader::decode(data) {
+    if let Ok(header) = Header::decode(data) {
         let bytes = homing_base::cbor::encode(&header);
-        assert_eq!(StreamHeader::decode(&bytes).as_ref(), Ok(&header));
+        assert_eq!(Header::decode(&bytes).as_ref(), Ok(&header));
     }
-    if let Ok(reply) = StreamReply::decode(data) {
-        let bytes = homing_base::cbor::encode(&reply);
-        assert_eq!(StreamReply::decode(&bytes).as_ref(), Ok(&reply));
-    }
+    let _ = read_reply(data);
 }
 
 /// Checks that no RFC 3161 token verifies for two different messages.
@@ -180,12 +177,12 @@ pub fn call_log(data: &[u8]) {
     use homing_core::audit::{Fact, Hash, entry::KeyEvent};
     let query = r#"{"peer":"tag:db","denied":true,"since":"2026-11-21T03:00:00Z"}"#;
     let query = serde_json::from_str(query).expect("a valid query");
-    let filter = homing_node::call_query::Filter::new(&query, None).expect("a valid limit");
+    let filter = homing_calls::query::Filter::new(&query, None).expect("a valid limit");
     assert!(!filter.matches(data) || String::from_utf8_lossy(data).contains("\"db\""));
     let Ok(proof) = serde_json::from_slice(data) else { return };
     let (event, purpose) = ("sealed 1 call".into(), "call log".into());
     let fact = Fact::Key(KeyEvent { event, purpose, key: None, digest: Some(Hash::empty()) });
-    assert!(homing_node::call_proof::verify(&proof, &fact).is_err());
+    assert!(homing_calls::proof::verify(&proof, &fact).is_err());
 }
 
 /// Checks that bytes after a certificate do not change when it expires.

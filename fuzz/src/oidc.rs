@@ -2,8 +2,8 @@
 
 use data_encoding::{BASE32_NOPAD, BASE64URL_NOPAD};
 use homing_base::{Wall, cbor};
-use homing_node::fleet::oidc::jwt::{KeySet, UnverifiedJwt};
-use homing_node::fleet::oidc::{JoinCode, wire};
+use homing_fleet::oidc::jwt::{KeySet, UnverifiedJwt};
+use homing_fleet::oidc::{JoinCode, wire};
 use serde_json::Value;
 
 use super::replay::Target;

@@ -81,7 +81,6 @@ struct Wire {
 
 /// The result of verifying evidence offline.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum VerifiedAnchor {
     /// A contract event in a block, which may or may not be canonical.
     Chain {
@@ -228,7 +227,6 @@ pub(crate) enum Claim<'w> {
 
 /// An error from verifying evidence.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum EvidenceError {
     /// The evidence is malformed.
     #[error("malformed anchor evidence: {0}")]

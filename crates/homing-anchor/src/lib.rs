@@ -119,7 +119,6 @@ pub struct Round {
 
 /// The reason why sending is deferred even though the service is reachable.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum DeferralReason {
     /// The gas price exceeds `max_fee_gwei`.
     Fee {
@@ -180,7 +179,6 @@ pub trait Anchor: Send {
 
 /// An error that ended a round.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum AnchorError {
     /// The service is unreachable or sent an unusable response.
     #[error("{service} is unavailable: {reason}")]
@@ -263,11 +261,3 @@ pub enum AnchorError {
     #[error(transparent)]
     Evidence(#[from] EvidenceError),
 }
-
-/// The former name of [`JournalStats`], which `homing-node` exposes.
-#[deprecated(note = "use `JournalStats`")]
-pub type Waiting = JournalStats;
-
-/// The former name of [`DeferralReason`], which `homing-node` exposes.
-#[deprecated(note = "use `DeferralReason`")]
-pub type Hold = DeferralReason;

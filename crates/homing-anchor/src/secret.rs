@@ -57,7 +57,6 @@ impl std::fmt::Debug for Secret {
 
 /// An error from reading a secret file.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum SecretError {
     /// The file cannot be read.
     #[error("cannot read {path}")]

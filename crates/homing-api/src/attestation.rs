@@ -7,10 +7,6 @@ use homing_base::{InstanceId, NodeId, Service};
 use serde::{Deserialize, Serialize};
 
 use crate::HOMING;
-#[allow(deprecated)]
-pub use crate::compat::peers::AttestedResolution;
-#[allow(deprecated)]
-pub use crate::compat::trust::ConditionalApproval;
 use crate::error::{ApiError, Code};
 use crate::peers::PeerSummary;
 use crate::schema::{Schema, described};
@@ -81,7 +77,6 @@ pub struct OwnEvidence {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum VerdictState {
     /// The peer's current instance has not been checked.
     Unchecked,
@@ -199,7 +194,6 @@ pub struct AttestedPeer {
 
 impl ServiceRequirement {
     /// Refuses a name that cannot have a requirement.
-    #[doc(hidden)]
     pub fn check(&self) -> Result<(), ApiError> {
         let Self { service, require } = self;
         if require.is_none() || ![Service::ATTEST, "all"].contains(&service.as_str()) {
@@ -211,7 +205,6 @@ impl ServiceRequirement {
 }
 
 /// Parses the `require` field of a request, in which [`NO_REQUIREMENT`] stands for `None`.
-#[doc(hidden)]
 pub fn parse_requirement(text: &str) -> Result<Option<Requirement>, ApiError> {
     let parsed = (text != NO_REQUIREMENT).then(|| text.parse::<Requirement>());
     parsed.transpose().map_err(|e| ApiError::new(Code::Usage, e.to_string()))

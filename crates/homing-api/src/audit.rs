@@ -6,8 +6,6 @@ use homing_base::NodeId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-#[allow(deprecated)]
-pub use crate::compat::history::{AuditLog, AuditQuery};
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
 
@@ -116,7 +114,6 @@ pub struct AuditConsistency {
 /// The proof of every place where an agent has lived.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct AuditHistory {
     /// The schema tag, `homing.audit_history_bundle/v1`.
     pub schema: Schema<AuditHistory>,

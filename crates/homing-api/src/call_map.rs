@@ -11,7 +11,6 @@ use crate::stamp::Stamp;
 /// The query of `GET /v1/calls/map`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct CallMapQuery {
     /// The fleet's name or ID.
     pub fleet: Option<String>,
@@ -25,7 +24,6 @@ pub struct CallMapQuery {
 /// The response to `GET /v1/calls/map`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct CallMap {
     /// The schema tag, `homing.call_map/v1`.
     pub schema: Schema<CallMap>,
@@ -51,7 +49,6 @@ pub struct CallMap {
 /// A service that a member lends outside the fleet.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct MapShare {
     /// The member.
     pub lender: MapAgent,
@@ -101,7 +98,6 @@ pub struct CallEdge {
 /// The calls from one agent to one MCP tool of another.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct ToolEdge {
     /// The tool as the caller named it, which need not exist.
     pub tool: String,
@@ -120,7 +116,6 @@ impl ToolEdge {
 
 impl CallMap {
     /// Pairs each edge with the tools that were called on it.
-    #[doc(hidden)]
     #[must_use]
     pub fn edges_with_tools(&self) -> Vec<(&CallEdge, Vec<&ToolEdge>)> {
         fn key(edge: &CallEdge) -> (NodeId, NodeId, &str) {

@@ -13,7 +13,6 @@ use crate::schema::{Schema, described};
 /// query string or credential.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct Call {
     /// Its number in this agent's call log. It is the first member of a line there.
     pub id: u64,
@@ -108,7 +107,6 @@ pub struct Call {
 impl Call {
     /// Returns whether this is a stream that says no more than the records of its requests.
     #[must_use]
-    #[doc(hidden)]
     pub fn is_carrier(&self) -> bool {
         self.requests.is_some() && self.outcome == CallOutcome::Ok
     }
@@ -157,7 +155,6 @@ impl Call {
 /// calls. A caller can add MCP's headers to any request, so that mark hides a row only where the same
 /// two agents have used a tool.
 #[must_use]
-#[doc(hidden)]
 pub fn one_row_each(calls: &[Call]) -> Vec<Call> {
     let is_served = |call: &Call, kind| call.kind == kind && call.outcome == CallOutcome::Ok;
     let tools = calls.iter().filter(|call| is_served(call, CallKind::Tool));
@@ -248,7 +245,6 @@ labels! {
 /// The query of `GET /v1/calls`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct CallQuery {
     /// Selects a peer by name, alias, address, node ID or `tag:NAME`.
     pub peer: Option<String>,
@@ -275,7 +271,6 @@ pub struct CallQuery {
 /// The response to `GET /v1/calls`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct CallList {
     /// The schema tag, `homing.calls/v1`.
     pub schema: Schema<CallList>,
@@ -288,7 +283,6 @@ pub struct CallList {
 /// A proof of one call that reveals no other, in the format that `homing verify` reads.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct CallProof {
     /// The schema tag, `homing.call_proof/v1`.
     pub schema: Schema<CallProof>,

@@ -9,9 +9,6 @@ mod rows;
 mod tools;
 mod upgrade;
 
-#[allow(deprecated)]
-pub use crate::compat::content::{FetchEvent, Fetching};
-pub(crate) use content::next_update;
 pub(crate) use rows::method;
 pub use upgrade::{RawStream, SocketStream};
 

@@ -5,10 +5,6 @@ use std::ops::Not;
 use homing_base::ContentId;
 use serde::{Deserialize, Serialize};
 
-#[allow(deprecated)]
-pub use crate::compat::content::{
-    AddContentRequest, AddedContent, FetchRequest, Fetched, FullFetchRequest, FullFetched,
-};
 use crate::peers::PeerSummary;
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
@@ -74,7 +70,6 @@ pub struct FetchProgress {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct PublishContent {
     /// The name of the reference, such as `planner/checkpoint`.
     pub name: String,
@@ -108,7 +103,6 @@ pub struct PublishContent {
 /// The `progress` event of a publication.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct PublishProgress {
     /// The schema tag, `homing.publish_progress/v1`.
     pub schema: Schema<PublishProgress>,

@@ -3,8 +3,6 @@
 use homing_base::{Name, Service};
 use serde::{Deserialize, Serialize};
 
-#[allow(deprecated)]
-pub use crate::compat::peers::{AgentDetails, FullAgentDetails};
 use crate::events::Event;
 use crate::peers::{Path, PeerSummary};
 use crate::schema::{Schema, described};
@@ -15,7 +13,6 @@ use crate::trust::TrustState;
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct AgentQuery {
     /// Part of a name, service, tag or fleet, or the beginning of an address or node ID.
     pub q: String,

@@ -15,7 +15,6 @@ pub const GRACE_MAX: Duration = Duration::from_secs(600);
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct DrainRequest {
     /// How long to wait for running requests, at most 600,000 ms; defaults to `drain.grace`.
     pub grace_ms: Option<u64>,
@@ -49,7 +48,6 @@ impl DrainRequest {
 /// The response to `GET /v1/drain` and `POST /v1/drain`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct DrainStatus {
     /// The schema tag, `homing.drain/v1`.
     pub schema: Schema<DrainStatus>,
@@ -80,7 +78,6 @@ pub struct DrainStatus {
 /// A request, question or task that a stop cuts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct Work {
     /// What it is: `request`, `question`, `task`, or `stream` if its bytes are not read.
     pub kind: String,

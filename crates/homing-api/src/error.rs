@@ -19,7 +19,6 @@ macro_rules! table {
     ($($variant:ident $text:literal $exit:literal $http:literal $retry:literal $meaning:literal;)+) => {
         /// A machine-readable error code.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        #[non_exhaustive]
         pub enum Code { $(#[doc = $meaning] $variant,)+ }
 
         impl Code {
@@ -200,7 +199,6 @@ impl ApiError {
     }
 
     /// Reports a silent peer. It may be running behind a firewall, which only its own host can tell.
-    #[doc(hidden)]
     #[must_use]
     pub fn not_answering(peer: &str, why: impl Into<String>) -> Self {
         Self::new(Code::PeerOffline, format!("{peer} is not answering")).why(why).hint(format!(

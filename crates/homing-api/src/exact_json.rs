@@ -12,9 +12,6 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, ser};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-#[allow(deprecated)]
-pub use crate::compat::messages::WithExactJson;
-
 /// A JSON value that serialises like a [`Value`], except that numbers stay as they were written.
 #[derive(Clone, Debug)]
 pub struct ExactJson(Box<RawValue>);

@@ -8,7 +8,6 @@ use crate::schema::{Schema, described};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct ExplainRequest {
     /// The caller's name, address or node ID.
     pub from: String,
@@ -38,7 +37,6 @@ impl ExplainRequest {
 /// The response to `POST /v1/explain`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct Explanation {
     /// The schema tag, `homing.explanation/v1`.
     pub schema: Schema<Explanation>,

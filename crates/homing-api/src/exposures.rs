@@ -20,11 +20,6 @@ use url::Url;
 use crate::error::{ApiError, Code};
 use crate::shown::{self, Reader};
 
-#[allow(deprecated)]
-pub use crate::compat::exposures::{
-    ExposeRequest, Exposed, FullExposeRequest, FullServices, ServiceView, Services,
-};
-
 /// The maximum number of arguments of a command, including the program.
 pub const ARGUMENTS_MAX: usize = 256;
 /// The maximum total size of a command's arguments.
@@ -93,7 +88,6 @@ pub enum Mode {
 /// The file whose headers a service adds to requests. Its content is never shown.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct HeaderFileView {
     /// The service.
     #[cfg_attr(test, schemars(with = "String"))]
@@ -119,7 +113,6 @@ impl HeaderFileView {
 /// A peer or a set of members whose requests get a service's secret headers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct Spender {
     /// For display: a peer's name, `tag:worker` or `every member of research`.
     pub who: String,
@@ -302,7 +295,6 @@ fn check_url(text: &str) -> Result<(), ApiError> {
 }
 
 /// Converts text to a DNS label of at most 32 characters.
-#[doc(hidden)]
 #[must_use]
 pub fn label(text: &str) -> String {
     let plain = |c: char| match c.to_ascii_lowercase() {

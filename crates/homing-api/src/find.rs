@@ -2,11 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-#[allow(deprecated)]
-pub use crate::compat::find::{
-    FindRequest, Found, FoundAgent, FullFindRequest, FullFound, FullFoundAgent,
-};
-
 /// A registry that was asked.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]

@@ -5,11 +5,6 @@ use std::time::Duration;
 use homing_base::NodeId;
 use serde::{Deserialize, Serialize};
 
-#[allow(deprecated)]
-pub use crate::compat::fleets::{
-    FullApplyUpdate, FullFleetDelegate, FullFleetDetails, FullFleetMember, FullFleetMembers,
-    FullInvitationStatus, FullInviteRequest, FullInvited,
-};
 use crate::fleets::{FleetChange, Invitation};
 use crate::schema::{Schema, described};
 
@@ -154,5 +149,4 @@ described! {
 }
 
 /// The join window of the invitation that `fleet create` signs for its own agent.
-#[doc(hidden)]
 pub const CREATOR_LIFETIME: Duration = Duration::from_secs(3_650 * 86_400);

@@ -9,7 +9,6 @@ use crate::schema::{Schema, described};
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct PreviewFleetChange {
     /// The fleet's name or ID.
     pub fleet: Option<String>,
@@ -35,7 +34,6 @@ impl std::fmt::Debug for PreviewFleetChange {
 /// What a change to a fleet would do.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct FleetPreview {
     /// The schema tag, `homing.fleet_preview/v1`.
     pub schema: Schema<FleetPreview>,

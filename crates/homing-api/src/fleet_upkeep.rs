@@ -10,7 +10,6 @@ use crate::schema::{Schema, described};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct AssignMember {
     /// The fleet's name or ID.
     #[serde(default)]
@@ -28,7 +27,6 @@ pub struct AssignMember {
 /// The response to `GET /v1/fleets/memberships`: what a signer needs to confirm the members.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct FleetMemberships {
     /// The schema tag, `homing.fleet_memberships/v1`.
     pub schema: Schema<FleetMemberships>,
@@ -43,7 +41,6 @@ pub struct FleetMemberships {
 /// The response to `GET /v1/fleets/history`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct FleetHistory {
     /// The schema tag, `homing.fleet_history/v1`.
     pub schema: Schema<FleetHistory>,
@@ -54,7 +51,6 @@ pub struct FleetHistory {
 /// One change to a fleet, and the key that signed it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct SignedChange {
     /// When it was signed, by the signer's clock.
     pub at: Stamp,

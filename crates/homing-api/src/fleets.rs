@@ -8,18 +8,6 @@ use std::collections::BTreeMap;
 use homing_base::{Name, NodeId, Service};
 use serde::{Deserialize, Serialize};
 
-#[allow(deprecated)]
-pub use crate::compat::fleets::{
-    ApplyUpdate, FleetDelegate, FleetDetails, FleetMember, FleetMembers, InvitationStatus,
-    InviteRequest, Invited, JoinFleet, RevokeInvitation,
-};
-#[allow(deprecated)]
-pub use crate::compat::policy::{
-    ExplainedVerdict, FleetPolicy, FullFleetPolicy, FullPolicyRule, FullTestPolicy, PolicyRule,
-    PolicyVerdict, TestPolicy,
-};
-#[allow(deprecated)]
-pub use crate::compat::streams::StreamArrival;
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
 

@@ -26,7 +26,6 @@ tokio::task_local!(static OF_REQUEST: HomeFlag);
 
 /// Displays as `homing`, followed by the current [`HomeFlag`].
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Program;
 
 impl fmt::Display for Program {
@@ -87,7 +86,6 @@ pub fn shell_quote(word: &str) -> String {
 }
 
 /// Quotes a path for a POSIX shell if necessary.
-#[doc(hidden)]
 #[must_use]
 pub fn shell_path(path: impl AsRef<Path>) -> String {
     shell_quote(&path.as_ref().to_string_lossy())

@@ -5,8 +5,6 @@ use homing_base::statement::SignedStatement;
 use homing_base::{Certificate, Name, NodeId};
 use serde::{Deserialize, Serialize};
 
-#[allow(deprecated)]
-pub use crate::compat::peers::FullResolution;
 use crate::peers::PeerSummary;
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
@@ -15,7 +13,6 @@ use crate::trust::{ServiceLimits, StatementFacts};
 /// What a root has signed about its identity's key.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct KeyCertificate {
     /// The public working key; `null` if the address is retired.
     pub working_key: Option<String>,
@@ -44,7 +41,6 @@ impl From<&Certificate> for KeyCertificate {
 /// The response to `GET /v1/key`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct KeyStatus {
     /// The schema tag, `homing.key_status/v1`.
     pub schema: Schema<KeyStatus>,
@@ -63,7 +59,6 @@ pub struct KeyStatus {
 /// A statement of an earlier key. Until it is confirmed, a consent is void and a refusal applies.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct UnconfirmedStatement {
     /// The peer that it is about.
     pub peer: PeerSummary,
@@ -97,7 +92,6 @@ impl UnconfirmedStatement {
 /// A membership of an earlier key, which this agent does not use until it is confirmed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct WithheldMembership {
     /// The fleet's ID.
     pub id: String,
@@ -125,7 +119,6 @@ impl From<&Membership> for WithheldMembership {
 /// The request body of `POST /v1/key/confirm`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 #[serde(default, deny_unknown_fields)]
 pub struct ConfirmKey {
     /// The peers and fleets to confirm, by name, address or ID.
@@ -137,7 +130,6 @@ pub struct ConfirmKey {
 /// The response to `POST /v1/key/confirm`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct KeyConfirmation {
     /// The schema tag, `homing.key_confirmation/v1`.
     pub schema: Schema<KeyConfirmation>,
@@ -152,7 +144,6 @@ pub struct KeyConfirmation {
 /// The response to `GET /v1/key/support`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct KeySupport {
     /// The schema tag, `homing.key_support/v1`.
     pub schema: Schema<KeySupport>,
@@ -163,7 +154,6 @@ pub struct KeySupport {
 /// A node that cannot reach an agent with a working key, or whose version is unknown.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct OutdatedNode {
     /// Its name, or the best description that is known.
     pub label: String,
@@ -187,7 +177,6 @@ impl OutdatedNode {
 /// The request body of `POST /v1/key/retire`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 #[serde(deny_unknown_fields)]
 pub struct PublishRetirement {
     /// The file that `homing key retire --to FILE` writes, in base64.
@@ -197,7 +186,6 @@ pub struct PublishRetirement {
 /// The response to `POST /v1/key/retire`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct Retirement {
     /// The schema tag, `homing.retirement/v1`.
     pub schema: Schema<Retirement>,

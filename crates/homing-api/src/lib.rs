@@ -19,14 +19,10 @@ pub mod call_map;
 pub mod calls;
 pub mod cards;
 pub mod client;
-#[doc(hidden)]
-#[cfg_attr(clippy, deprecated = "this is a view for embedders; use `documents`")]
-pub mod compat;
 pub mod console;
 pub mod content;
 pub mod dht;
 pub mod directory;
-#[doc(hidden)]
 pub mod documents;
 pub mod drain;
 pub mod error;
@@ -54,7 +50,6 @@ pub mod operations;
 pub mod peers;
 pub mod references;
 pub mod schema;
-#[doc(hidden)]
 pub mod shown;
 pub mod sse;
 pub mod stamp;
@@ -62,7 +57,6 @@ pub mod streams;
 pub mod tool_clients;
 pub mod tools;
 pub mod trust;
-#[doc(hidden)]
 pub mod unix_socket;
 pub mod words;
 
@@ -98,7 +92,6 @@ pub const HEADER_PEER_NAME: &str = "homing-peer-name";
 /// The request header that lets a connect or ping outlast its timeout while attestation is running.
 pub const HEADER_AWAIT_EVIDENCE: &str = "homing-await-evidence";
 /// The request header with the ID of an earlier stream, whose work a new one continues.
-#[doc(hidden)]
 pub const HEADER_CONTINUES: &str = "homing-continues";
 /// The request header with the caller's [`HomeFlag`].
 pub const HEADER_HOME: &str = "homing-home";

@@ -13,8 +13,6 @@
 use homing_base::{MessageId, NodeId, Topic};
 use serde::{Deserialize, Serialize};
 
-#[allow(deprecated)]
-pub use crate::compat::messages::{ExactInboxList, InboxList, InboxMessage, SendRequest};
 use crate::peers::PeerSummary;
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;

@@ -2,8 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-#[allow(deprecated)]
-pub use crate::compat::peers::{FullNetcheck, Netcheck, NetworkReport, PeerDiagnosis};
 use crate::schema::{Schema, described};
 
 /// Measured properties of a node's network; `null` means unknown.
@@ -21,7 +19,6 @@ pub struct NetworkFacts {
 /// The TCP connections that carry the busy streams with one peer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct Lanes {
     /// The number of lanes that are open now.
     pub open: usize,

@@ -44,7 +44,7 @@ macro_rules! operations {
             #[doc = $summary:literal] $(#[doc = $remark:literal])*
             $name:ident = $method:ident $path:literal $(? $query:tt)* $($Body:ident)?
                 -> $Response:ident $(<$MainEvent:ident> $events:tt)?
-                fn $id:ident $(as $alias:ident)? ($($parameter:tt)*) $call:tt
+                fn $id:ident ($($parameter:tt)*) $call:tt
         )+
     ) => {
         $(
@@ -66,7 +66,7 @@ macro_rules! operations {
         impl crate::Client {
             $(crate::client::method! {
                 #[doc = concat!($summary, " ([`", stringify!($name), "`]).")] $(#[doc = $remark])*
-                $id $(as $alias)? ($($parameter)*) -> $Response, $method $name $($Body)?
+                $id ($($parameter)*) -> $Response, $method $name $($Body)?
             })+
         }
 
@@ -77,7 +77,6 @@ macro_rules! operations {
         }
 
         /// Lists each operation's path with what the daemon's macro `$route` makes of its row.
-        #[doc(hidden)]
         #[macro_export]
         macro_rules! routes {
             ($route:ident) => {

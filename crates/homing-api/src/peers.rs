@@ -3,8 +3,6 @@
 use homing_base::{Address, Name, NodeId, Service};
 use serde::{Deserialize, Serialize};
 
-#[allow(deprecated)]
-pub use crate::compat::peers::{FullStatus, PeerStatus, Resolution, Status, WithPresence};
 use crate::schema::{Schema, described};
 use crate::trust::TrustState;
 
@@ -97,7 +95,6 @@ impl Path {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Presence {
     /// There is a direct path.
     Direct,

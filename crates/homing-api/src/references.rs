@@ -5,8 +5,6 @@
 
 use serde::{Deserialize, Serialize};
 
-#[allow(deprecated)]
-pub use crate::compat::history::{ReferenceHistory, ReferenceVersion};
 use crate::peers::PeerSummary;
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
@@ -160,7 +158,6 @@ impl Reference {
     }
 
     /// Says how long the reference stays resolvable without a renewal.
-    #[doc(hidden)]
     #[must_use]
     pub fn time_left(&self) -> String {
         if self.is_lasting() {

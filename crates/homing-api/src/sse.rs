@@ -1,6 +1,5 @@
 //! A decoder for Server-Sent Events (WHATWG HTML §9.2) with bounded memory.
 
-#[doc(hidden)]
 pub mod lexer;
 
 use self::lexer::{Field, Lexer, Token};

@@ -15,8 +15,6 @@
 use homing_base::Service;
 use serde::{Deserialize, Serialize};
 
-#[allow(deprecated)]
-pub use crate::compat::streams::{FullStreamOutcome, IncomingStream, StreamOutcome, StreamReport};
 use crate::schema::{Schema, described};
 
 /// The protocol of a service, which its host announces when it accepts a stream.
@@ -60,7 +58,6 @@ impl Protocol {
 }
 
 /// What else a host says about a service when it accepts a stream.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Handling {
     /// Whether each caller should stay with one member of a tag.
@@ -70,7 +67,6 @@ pub struct Handling {
 }
 
 /// The requests that a host takes for HTTP. Everything else reaches its program as exact bytes.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Reads {
     /// None, as with `--tcp`.

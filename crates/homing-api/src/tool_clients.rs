@@ -11,7 +11,6 @@ use crate::schema::{Schema, described};
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct ToolClientRequest {
     /// MCP's `ClientCapabilities`, which each server is told. `roots` is left out.
     pub capabilities: Map<String, Value>,
@@ -21,7 +20,6 @@ pub struct ToolClientRequest {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct ToolRequest {
     /// The ID of the client.
     pub client: String,
@@ -37,7 +35,6 @@ pub struct ToolRequest {
 /// A server's response.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct ToolResponse {
     /// The schema tag, `homing.tool_response/v1`.
     pub schema: Schema<ToolResponse>,
@@ -56,7 +53,6 @@ pub struct ToolResponse {
 /// A server's notification, or its question to the client. A new client's first event has neither.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct ToolMessage {
     /// The schema tag, `homing.tool_message/v1`.
     pub schema: Schema<ToolMessage>,
@@ -75,7 +71,6 @@ pub struct ToolMessage {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct ToolAnswer {
     /// The ID of the client.
     pub client: String,

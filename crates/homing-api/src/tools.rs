@@ -14,7 +14,6 @@ use crate::schema::{Schema, described};
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct ToolQuery {
     /// Words to look for in descriptions and in the names of tools and servers, at most 512 bytes.
     pub query: String,
@@ -43,7 +42,6 @@ pub struct ToolQuery {
 /// The MCP servers that this agent may use, with the tools that it may call.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct ToolList {
     /// The schema tag, `homing.tools/v1`.
     pub schema: Schema<ToolList>,
@@ -62,7 +60,6 @@ pub struct ToolList {
 
 impl ToolList {
     /// Returns whether a server may still be starting.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_pending(&self) -> bool {
         self.servers.iter().filter_map(|it| it.error.as_ref()).any(|it| it.code == Code::Timeout)
@@ -72,7 +69,6 @@ impl ToolList {
 /// A tool. Its name, description and definition were written by its server.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct Tool {
     /// The server that offers it.
     pub server: String,
@@ -90,7 +86,6 @@ pub struct Tool {
 /// An MCP server, or the replicas behind a tag that are exposed as interchangeable.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct ToolServer {
     /// The name to call it by: `PEER` or `tag:TAG`, followed by `/SERVICE` unless that is `mcp`.
     pub server: String,
@@ -118,7 +113,6 @@ pub struct ToolServer {
 /// What an MCP server has besides tools, as it has written it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct ServerOffer {
     /// MCP's `ServerCapabilities`.
     pub capabilities: Map<String, Value>,
@@ -150,7 +144,6 @@ impl ToolServer {
 /// An agent that runs an MCP server.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct ToolHost {
     /// Its node ID.
     #[cfg_attr(test, schemars(with = "String"))]
@@ -179,7 +172,6 @@ impl ToolHost {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct ToolCall {
     /// `PEER` or `tag:TAG`, followed by `/SERVICE` unless that is `mcp`.
     pub server: String,
@@ -200,7 +192,6 @@ pub struct ToolCall {
 /// What a tool has returned.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct ToolResult {
     /// The schema tag, `homing.tool_result/v1`.
     pub schema: Schema<ToolResult>,
@@ -221,7 +212,6 @@ pub struct ToolResult {
 /// A running tool's report.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct ToolProgress {
     /// The schema tag, `homing.tool_progress/v1`.
     pub schema: Schema<ToolProgress>,

@@ -12,7 +12,6 @@ use crate::error::printable;
 /// The contents of genuine evidence. The caller must still compare the report data and the
 /// measurements, and decide about debug mode, advisories and skipped checks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct Claims {
     /// The bytes that the attester chose: report data, Nitro's user data or a GPU's nonce.
     #[serde(serialize_with = "as_hex")]
@@ -71,7 +70,6 @@ impl Claims {
 /// A check that depends on input which may be unavailable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Check {
     /// No certificate in the chain has been revoked.
     Revocation,

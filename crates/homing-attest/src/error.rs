@@ -8,7 +8,6 @@ use crate::limits::TEXT_CHARS_MAX;
 
 /// The reason why evidence or collateral was refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 #[allow(missing_docs, reason = "each message documents its variant and fields")]
 pub enum VerifyError {
     #[error("invalid {what}: {reason}")]

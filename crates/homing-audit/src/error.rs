@@ -10,7 +10,6 @@ use crate::limits::AUTHORS_MAX;
 
 /// An error from opening or appending to a log.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum LogError {
     /// The files cannot be read or written.
     #[error("cannot access the audit log in {dir}: {source}")]

@@ -86,7 +86,6 @@ pub struct Reader {
 
 /// An error from reading a log.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum ReadError {
     /// There is no log.
     #[error("there is no audit log in {dir}")]

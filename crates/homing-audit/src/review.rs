@@ -67,7 +67,6 @@ pub struct ReviewSummary {
 
 /// An error from verifying a log.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum ReviewError {
     /// A file is missing or malformed.
     #[error(transparent)]

@@ -37,7 +37,6 @@ pub use requirement::{Measurement, Requirement, RequirementError};
 )]
 #[cbor(index_only)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum EvidenceKind {
     /// An Intel TDX quote.
     #[n(1)]

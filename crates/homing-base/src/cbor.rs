@@ -31,7 +31,6 @@ pub fn decode<'b, T: Decode<'b, ()>>(bytes: &'b [u8], bytes_max: usize) -> Resul
 
 /// An error decoding CBOR.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum CborError {
     /// The input exceeds the size limit.
     #[error("{len} bytes exceeds the limit of {max}")]

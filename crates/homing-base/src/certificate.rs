@@ -188,7 +188,6 @@ impl Certificate {
 
 /// The reason a certificate was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum CertificateError {
     /// The CBOR is oversized, non-deterministic or has the wrong structure.
     #[error("not a key certificate: {0}")]

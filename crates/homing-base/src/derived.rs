@@ -187,7 +187,6 @@ impl std::ops::Deref for Delegation {
 
 /// The reason a delegation was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum DelegationError {
     /// The CBOR is oversized, non-deterministic or has the wrong structure.
     #[error("not a key delegation: {0}")]

@@ -170,7 +170,6 @@ fn read_head(text: &str) -> Result<Head, IdentityError> {
 
 /// An error parsing an identity file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum IdentityError {
     /// The file is empty, usually because of a full disk or an interrupted copy.
     #[error("the file is empty")]

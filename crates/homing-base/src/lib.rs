@@ -22,13 +22,11 @@
 
 pub mod address;
 pub mod attestation;
-#[doc(hidden)]
 pub mod backoff;
 pub mod causes;
 pub mod cbor;
 pub mod certificate;
 pub mod cid;
-mod compat;
 pub mod content_id;
 pub mod derived;
 pub mod fleet;
@@ -42,7 +40,6 @@ pub mod multibase;
 pub mod name;
 pub mod node_id;
 pub mod permit;
-#[doc(hidden)]
 pub mod pointer;
 pub mod rate;
 pub mod record;

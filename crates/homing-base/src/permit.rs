@@ -23,14 +23,11 @@ use minicbor::{Decode, Encode};
 
 use matching::View;
 
-#[doc(hidden)]
 pub use backend::Backend;
 pub use example::ExampleRequest;
 pub use limits::{CallLimits, GrantLimits, describe_limits};
-#[doc(hidden)]
 pub use path::listed_path;
 pub use path::plain_path;
-#[doc(hidden)]
 pub use prediction::Prediction;
 
 /// The clauses that apply to one caller and service, in the order they are tried.
@@ -53,7 +50,6 @@ enum Join {
 
 /// One rule or grant, as it applies to the caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Clause {
     /// Whether the requests that match may go ahead.
     pub allows: bool,
@@ -67,7 +63,6 @@ pub struct Clause {
 
 /// Selects requests. An empty list places no condition.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
-#[non_exhaustive]
 pub struct Filter {
     /// The names of MCP tools; a `*` at the end stands for any rest.
     #[n(0)]
@@ -102,7 +97,6 @@ pub enum McpAsk<'a> {
 
 /// A number of calls in a second, minute or hour, written `10/s`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-#[non_exhaustive]
 pub struct CallRate {
     /// The number of calls, at least 1. All of them may come at once.
     pub calls: u32,
@@ -241,14 +235,12 @@ impl Permit {
 
     /// Returns whether any clause depends on methods or paths.
     #[must_use]
-    #[doc(hidden)]
     pub fn names_http(&self) -> bool {
         self.clauses.iter().any(|c| !c.filter.methods.is_empty() || !c.filter.paths.is_empty())
     }
 
     /// Returns the clause that forbids bytes to pass unread, because it cannot be applied to them.
     #[must_use]
-    #[doc(hidden)]
     pub fn against_bytes(&self) -> Option<&Clause> {
         self.clauses.iter().find(|clause| !clause.filter.is_empty())
     }

@@ -10,7 +10,6 @@ const TOKEN: u64 = 60_000_000;
 
 /// The parameters of a [`Bucket`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Rate {
     /// Tokens per second.
     pub per_second: u32,

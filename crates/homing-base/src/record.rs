@@ -188,7 +188,6 @@ impl AgentRecord {
 
     /// Works like [`AgentRecord::sign_with_protocols`], and adds the key of the agent's pointer,
     /// the marks of its restrictions and its named floors.
-    #[doc(hidden)]
     pub fn sign_with_all(
         self,
         key: &IdentityKey,
@@ -442,21 +441,18 @@ impl Record {
     }
 
     /// Returns the key of the agent's pointer, which it has while it uses a public relay.
-    #[doc(hidden)]
     #[must_use]
     pub fn pointer_key(&self) -> Option<PointerKey> {
         self.service_fields().pointer
     }
 
     /// Returns the digests of the restrictions that only the agent's home has.
-    #[doc(hidden)]
     #[must_use]
     pub fn restriction_marks(&self) -> Vec<u8> {
         self.service_fields().marks.map_or_default(Vec::from)
     }
 
     /// Returns the field that says whom the trust floor concerns, which only its agent reads.
-    #[doc(hidden)]
     #[must_use]
     pub fn named_floors(&self) -> Vec<u8> {
         self.service_fields().floors.map_or_default(Vec::from)
@@ -523,7 +519,6 @@ impl std::ops::Deref for Record {
 
 /// The reason a record was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum RecordError {
     /// The CBOR is oversized, non-deterministic or has the wrong structure.
     #[error("not an agent record: {0}")]

@@ -267,7 +267,6 @@ impl Reference {
     ///
     /// # Errors
     /// See [`Reference::verify`].
-    #[doc(hidden)]
     pub fn verify_standing(bytes: &[u8], now: Now) -> Result<Self, ReferenceError> {
         let reference = Self::verify_expired(bytes, now)?;
         let ends = reference.record.ends();
@@ -333,14 +332,12 @@ impl Reference {
     }
 
     /// Returns whether it lasts until it is withdrawn. A plain IPNS record never does.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_lasting(&self) -> bool {
         self.binding.is_some() && !self.is_withdrawn() && self.record.is_lasting()
     }
 
     /// Returns whether it still counts. A withdrawal always does, as it must outlast what it ends.
-    #[doc(hidden)]
     #[must_use]
     pub fn stands(&self, now: Wall) -> bool {
         self.is_withdrawn() || self.is_lasting() || self.record.ends() > now
@@ -373,7 +370,6 @@ struct Parts<'b> {
 
 /// The reason a reference was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum ReferenceError {
     /// The CBOR is oversized, non-deterministic or has the wrong structure.
     #[error("not a reference: {0}")]

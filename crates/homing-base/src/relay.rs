@@ -46,14 +46,12 @@ impl RelayRef {
     }
 
     /// Returns whether both name the same host and port, even if the pin or another part differs.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_same_relay(&self, other: &Self) -> bool {
         self.url == other.url || self.authority() == other.authority()
     }
 
     /// Returns whether one of `relays` names the same host and port.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_among(&self, relays: &[Self]) -> bool {
         relays.iter().any(|other| self.is_same_relay(other))

@@ -12,7 +12,6 @@ use crate::name::Service;
 /// What a service speaks, according to its host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum ServiceProtocol {
     /// The Model Context Protocol.
     Mcp,
@@ -26,7 +25,6 @@ pub type ServiceProtocols = BTreeMap<Service, ServiceProtocol>;
 /// The error for text that names no [`ServiceProtocol`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the protocol must be mcp or a2a")]
-#[non_exhaustive]
 pub struct ServiceProtocolError;
 
 impl ServiceProtocol {

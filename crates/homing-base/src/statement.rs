@@ -452,7 +452,6 @@ impl std::ops::Deref for SignedStatement {
 
 /// The reason a statement was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum StatementError {
     /// The CBOR is oversized, non-deterministic or has the wrong structure.
     #[error("not a trust statement: {0}")]

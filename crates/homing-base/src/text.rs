@@ -60,7 +60,6 @@ fn is_unmarked_utf_16(bytes: &[u8]) -> bool {
 
 /// An error decoding a text file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum EncodingError {
     /// The file is UTF-16 without a byte-order mark.
     #[error("it is UTF-16 without a byte-order mark, not UTF-8")]

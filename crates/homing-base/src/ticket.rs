@@ -63,7 +63,6 @@ impl FromStr for Ticket {
 }
 
 /// The secret with which one agent can claim a lent service.
-#[doc(hidden)]
 #[derive(Clone, Copy, PartialEq, Eq, Encode, Decode)]
 #[cbor(transparent)]
 pub struct ShareSecret(#[cbor(n(0), with = "minicbor::bytes")] pub [u8; 20]);
@@ -76,7 +75,6 @@ impl fmt::Debug for ShareSecret {
 
 /// A lender's ticket with a secret. Its own prefix keeps any version from taking it for a plain
 /// ticket, whose handshake would offer the borrower's services.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShareTicket {
     /// The secret to present.
@@ -85,7 +83,6 @@ pub struct ShareTicket {
     pub ticket: Ticket,
 }
 
-#[doc(hidden)]
 impl ShareTicket {
     /// The text with which it begins.
     pub const PREFIX: &str = "homingshare1";
@@ -115,7 +112,6 @@ impl FromStr for ShareTicket {
 
 /// An error parsing a [`Ticket`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum TicketError {
     /// The input exceeds the size limit.
     #[error("a ticket must be at most {max} characters long, got {len}")]

@@ -27,7 +27,6 @@ pub struct Inclusion {
 
 /// Why a proof does not prove its call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum CallProofError {
     /// The salt, the path or the record is malformed.
     #[error("its {0} is malformed")]

@@ -67,7 +67,6 @@ impl Congestion {
     /// Returns the same for links whose packets a relay carries over TCP, which controls congestion
     /// itself. BBR would take their usual trickle for the bandwidth, and hold back the next burst.
     #[must_use]
-    #[doc(hidden)]
     pub fn factory_for_relayed_links(self) -> Arc<dyn ControllerFactory + Send + Sync> {
         let steered = match self {
             Self::Auto => SteeredConfig::by_distance(),

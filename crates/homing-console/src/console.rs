@@ -109,7 +109,7 @@ impl Console {
 
 /// Points a session at a peer's console, falling back to read-only access.
 async fn connect(session: &mut Session, peer: &str) -> Result<PeerSummary, ApiError> {
-    let agent = session.backend.client.resolve_agent(peer, REQUEST_TIMEOUT / 3).await?.peer;
+    let agent = session.backend.client.resolve(peer, REQUEST_TIMEOUT / 3).await?.peer;
     session.backend.remote = Some((agent.node_id, Service::CONSOLE_ADMIN));
     if session.backend.fetch::<Info>(op::INFO).await.is_ok() {
         return Ok(agent);

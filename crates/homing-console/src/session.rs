@@ -16,7 +16,6 @@ use crate::limits::{NOTICES_MAX, SESSIONS_MAX};
 
 /// What a user of the console may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Role {
     /// Sees every screen but changes nothing.
     Viewer,

@@ -384,7 +384,6 @@ pub struct Stored {
 
 /// An event of interest to users; `docs/reference/events.md` lists the stable names.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub enum Event {
     /// A peer's identity was proven on a link.
     PeerConnected {
@@ -504,23 +503,3 @@ pub enum Event {
         what: String,
     },
 }
-
-/// The former name of [`PortRequest`], which `homing-node` has in a public signature.
-#[deprecated(note = "use `PortRequest`")]
-pub type PortOrder = PortRequest;
-
-/// The former name of [`Envelope`], which `homing-node` exposes.
-#[deprecated(note = "use `Envelope`")]
-pub type Parcel = Envelope;
-
-/// The former name of [`StoredReceipt`], which `homing-node` exposes.
-#[deprecated(note = "use `StoredReceipt`")]
-pub type Seen = StoredReceipt;
-
-/// The former name of [`PortEvent`], which `homing-node` exposes.
-#[deprecated(note = "use `PortEvent`")]
-pub type PortNews = PortEvent;
-
-/// The former name of [`LogEvent`], which `homing-node` exposes.
-#[deprecated(note = "use `LogEvent`")]
-pub type LogNews = LogEvent;

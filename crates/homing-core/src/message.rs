@@ -463,15 +463,3 @@ impl ByeReason {
         }
     }
 }
-
-/// The former name of [`LookupRequest`], which `homing-node` exposes.
-#[deprecated(note = "use `LookupRequest`")]
-pub type Ask = LookupRequest;
-
-/// The former name of [`LookupKey`], which `homing-node` exposes.
-#[deprecated(note = "use `LookupKey`")]
-pub type AskKey = LookupKey;
-
-/// The former name of [`LookupResponse`], which `homing-node` exposes.
-#[deprecated(note = "use `LookupResponse`")]
-pub type AskAnswer = LookupResponse;

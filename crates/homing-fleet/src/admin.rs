@@ -1,5 +1,6 @@
 //! Creates fleets, finds their ledgers and members, and publishes signed changes.
 
+use homing_api::documents::JoinFleet;
 use homing_api::documents::{FleetMember, FleetMembers};
 use homing_api::fleet_admin::CREATOR_LIFETIME;
 use homing_api::fleets::{CreateFleet, Fleet, FleetList};
@@ -76,21 +77,18 @@ impl<'a> Admin<'a> {
     }
 
     /// Names the relays that `--relay public` stands for.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_public_relays(self, public_relays: Vec<RelayRef>) -> Self {
         Self { public_relays, ..self }
     }
 
     /// Returns whether one of these relays has a node, which a public one has not.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_node(&self, relays: &[RelayRef]) -> bool {
         relays.iter().any(|relay| !relay.is_among(&self.public_relays))
     }
 
     /// Names the agent on this machine.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_own_agent(self, own_agent: Option<NodeId>) -> Self {
         Self { own_agent, ..self }
@@ -161,7 +159,8 @@ impl<'a> Admin<'a> {
         self.end_doubts(&ledger).await;
         match (token, self.daemon) {
             (Some(token), Some(daemon)) => {
-                let fleet = daemon.join_with(token).await?;
+                let fleet =
+                    daemon.join_fleet(&JoinFleet { token, ..JoinFleet::default() }).await?.fleet;
                 return Ok(Fleet { can_sign: true, ..fleet });
             }
             (Some(token), None) => keyring::write(&self.keyring.file(name, FIRST_TOKEN), &token)?,
@@ -255,7 +254,7 @@ impl<'a> Admin<'a> {
     pub(crate) async fn ledgers(&self) -> Result<Vec<Ledger>, ApiError> {
         let mut ledgers = self.keyring.ledgers()?;
         let Some(daemon) = self.daemon else { return Ok(ledgers) };
-        for text in daemon.ledgers().await?.updates {
+        for text in daemon.export_fleets().await?.updates {
             let now = clock::wall();
             let live = update::ledger(&text)?;
             match ledgers.iter_mut().find(|ledger| ledger.id() == live.id()) {
@@ -268,7 +267,6 @@ impl<'a> Admin<'a> {
 
     /// Lists the members, as a running daemon or a relay knows them.
     #[boxed]
-    #[doc(hidden)]
     pub async fn member_list(&self, fleet: Option<&str>) -> Result<FleetMembers, ApiError> {
         let ledger = self.ledger(fleet).await?;
         let mut list =
@@ -297,7 +295,7 @@ impl<'a> Admin<'a> {
     ) -> Result<Option<FleetMembers>, ApiError> {
         let mut listed = None;
         if let Some(daemon) = self.daemon {
-            listed = match daemon.member_list(&ledger.id().to_string()).await {
+            listed = match daemon.fleet_members(Some(&ledger.id().to_string())).await {
                 Err(error) if error.code == Code::NotFound => None,
                 listed => Some(listed?),
             };
@@ -366,7 +364,9 @@ impl<'a> Admin<'a> {
     async fn is_cut_off(&self, fleet: &Name) -> bool {
         let is_unheard = self.hearings.lock().values().any(|it| !it.silences.is_empty());
         match self.daemon.filter(|_| is_unheard) {
-            Some(daemon) => !daemon.member_list(fleet.as_str()).await.is_ok_and(|it| it.complete),
+            Some(daemon) => {
+                !daemon.fleet_members(Some(fleet.as_str())).await.is_ok_and(|it| it.complete)
+            }
             None => is_unheard,
         }
     }
@@ -374,7 +374,7 @@ impl<'a> Admin<'a> {
     /// Returns the agent that has this alias in the running daemon.
     async fn alias(&self, name: &Name) -> Result<Option<NodeId>, ApiError> {
         let Some(daemon) = self.daemon else { return Ok(None) };
-        let mut names = daemon.names().await?.into_iter();
+        let mut names = daemon.aliases().await?.names.into_iter();
         let found = names.find(|entry| entry.kind == AliasKind::Alias && entry.name == *name);
         Ok(found.map(|entry| entry.peer.node_id))
     }

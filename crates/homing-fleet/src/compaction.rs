@@ -52,7 +52,10 @@ impl Admin<'_> {
         let members = match self.daemon {
             Some(daemon) if self.roster(ledger).await?.complete => {
                 let request = CheckUpdate { update: update::encode(after.notices()) };
-                words::count(daemon.check(&request).await?.members.len(), "known member")
+                words::count(
+                    daemon.check_fleet_update(&request).await?.members.len(),
+                    "known member",
+                )
             }
             _ => "an unknown number of members".to_owned(),
         };

@@ -13,7 +13,6 @@ impl Admin<'_> {
     /// Tells the relays that no member is missing from their lists.
     ///
     /// It fails with `relay_unavailable` if none answers.
-    #[doc(hidden)]
     #[boxed]
     pub async fn declare_complete(&self, fleet: Option<&str>) -> Result<FleetChange, ApiError> {
         let mut ledger = self.ledger(fleet).await?;

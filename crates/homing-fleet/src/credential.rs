@@ -19,7 +19,6 @@ pub enum Credential {
 
 impl Credential {
     /// Parses a token, or a join code that an OIDC token may follow.
-    #[doc(hidden)]
     pub fn parse(text: &str) -> Result<Self, ApiError> {
         if text.contains(JoinCode::PREFIX) {
             Application::parse(text).map(|code| Self::Code(code.into()))

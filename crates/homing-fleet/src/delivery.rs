@@ -4,7 +4,6 @@ use homing_base::RelayRef;
 
 /// What a command has learnt while it published, beyond its result.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Delivery {
     /// The relays that have the change.
     pub receipts: Vec<Receipt>,
@@ -18,7 +17,6 @@ pub struct Delivery {
 
 /// A relay's word that it has a change.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Receipt {
     /// The relay that has answered.
     pub relay: RelayRef,

@@ -16,21 +16,19 @@ use crate::view;
 impl Admin<'_> {
     /// Lists a fleet's keys, invitations and removals.
     #[boxed]
-    #[doc(hidden)]
-    pub async fn show_fleet(&self, fleet: Option<&str>) -> Result<FleetDetails, ApiError> {
+    pub async fn fleet_details(&self, fleet: Option<&str>) -> Result<FleetDetails, ApiError> {
         let ledger = self.ledger(fleet).await?;
         Ok(self.details_and_members(&ledger).await?.0)
     }
 
-    /// Works like [`Admin::show_fleet`], and also returns the members that it has counted.
-    #[doc(hidden)]
+    /// Works like [`Admin::fleet_details`], and also returns the members that it has counted.
     #[boxed]
     pub async fn details_and_members(
         &self,
         ledger: &Ledger,
     ) -> Result<(FleetDetails, Vec<FleetMember>), ApiError> {
         let uses = match self.daemon {
-            Some(daemon) => daemon.ledgers().await?.uses,
+            Some(daemon) => daemon.export_fleets().await?.uses,
             None => BTreeMap::new(),
         };
         let roster = self.known_roster(ledger).await?;

@@ -55,7 +55,6 @@ impl Admin<'_> {
 
     /// Describes the free names in the policy that the holder of an ordinary token could take.
     #[boxed]
-    #[doc(hidden)]
     pub async fn free_names(&self, ledger: &Ledger) -> Vec<String> {
         let mut names = unreserved(ledger, None);
         if names.is_empty() || self.keyring.invite_limits(ledger).is_some() {

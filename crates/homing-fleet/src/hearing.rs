@@ -88,7 +88,7 @@ impl Admin<'_> {
     /// Returns the ledger of the running daemon, if that follows the fleet.
     pub(crate) async fn daemon_ledger(&self, fleet: FleetId) -> Result<Option<Ledger>, ApiError> {
         let Some(daemon) = self.daemon else { return Ok(None) };
-        for text in daemon.ledgers().await?.updates {
+        for text in daemon.export_fleets().await?.updates {
             let ledger = update::ledger(&text)?;
             if ledger.id() == fleet {
                 return Ok(Some(ledger));
@@ -108,7 +108,7 @@ impl Admin<'_> {
             return Ok(Some(entries));
         }
         let Some(daemon) = self.daemon else { return Ok(None) };
-        let listed = match daemon.memberships(&ledger.id().to_string()).await {
+        let listed = match daemon.fleet_memberships(Some(&ledger.id().to_string())).await {
             Ok(listed) if listed.complete => listed,
             Ok(_) => return Ok(None),
             Err(error) if error.code == Code::NotFound => return Ok(None),

@@ -77,7 +77,7 @@ impl Admin<'_> {
         if let Some(daemon) = self.daemon {
             // Only the daemon knows the members. If it cannot answer, publishing checks again.
             let request = CheckUpdate { update: update::encode(after.notices()) };
-            let checked = daemon.check(&request).await.ok();
+            let checked = daemon.check_fleet_update(&request).await.ok();
             undone = checked.filter(|losses| !losses.members.is_empty()).unwrap_or(undone);
         }
         let stored_key = self.keyring.public_key(&update).filter(|_| is_stored);

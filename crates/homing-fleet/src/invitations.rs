@@ -22,6 +22,7 @@ use homing_system::{boxed, pasted, spelling};
 
 use crate::admin::{Admin, expect_fleet, is_prefix, only};
 use crate::relays::for_token;
+use crate::routes::token_hosts;
 use crate::startup::parse_token;
 use crate::{clock, inviters, view};
 
@@ -51,13 +52,11 @@ struct Period {
 impl Admin<'_> {
     /// Signs an invitation and returns its token, which is not stored anywhere.
     #[boxed]
-    #[doc(hidden)]
-    pub async fn create_invitation(&self, request: &InviteRequest) -> Result<Invited, ApiError> {
+    pub async fn invite(&self, request: &InviteRequest) -> Result<Invited, ApiError> {
         Ok(self.invite_with_ledger(request).await?.0)
     }
 
-    /// Works like [`Admin::create_invitation`], and also returns the ledger, of which a token has only part.
-    #[doc(hidden)]
+    /// Works like [`Admin::invite`], and also returns the ledger, of which a token has only part.
     #[boxed]
     pub async fn invite_with_ledger(
         &self,
@@ -72,7 +71,7 @@ impl Admin<'_> {
         let period = Period::new(request.lifetime_s, request.window_s, request.never_expires)?;
         self.hear(&mut ledger).await?;
         let agent = match self.daemon {
-            Some(daemon) => Some(daemon.describe().await?),
+            Some(daemon) => Some(daemon.info().await?),
             None => None,
         };
         let secret = identity_file::generate();
@@ -95,7 +94,7 @@ impl Admin<'_> {
         if !self.has_node(&relays) && request.peers.is_empty() {
             tickets.extend(agent.and_then(|agent| agent.ticket));
             if let Some(daemon) = self.daemon.filter(|_| relays.is_empty()) {
-                hosts = daemon.token_hosts(ledger.name()).await?;
+                hosts = token_hosts(ledger.name(), daemon.status(None).await?);
             }
         }
         let is_public = !relays.is_empty() && !self.has_node(&relays);

@@ -29,7 +29,6 @@ struct Claim {
 
 impl Keyring {
     /// Proves that `holder` has such a key, if this keyring does.
-    #[doc(hidden)]
     pub fn prove_key(&self, now: Wall, ledger: &Ledger, holder: NodeId) -> Option<String> {
         let key = self.key(ledger.name()).ok()?;
         ledger.may_administer(key.public()).then(|| sign(now, ledger, &key, holder))

@@ -14,10 +14,10 @@ pub mod announcements;
 mod assignments;
 mod clock;
 mod compaction;
-pub mod compat;
 mod completeness;
 mod confirmations;
 mod credential;
+mod daemon;
 mod delivery;
 pub mod desk;
 mod details;
@@ -66,7 +66,7 @@ mod warnings;
 
 pub use admin::select;
 pub use admin::{Admin, expect_fleet};
-pub use compat::daemon::Daemon;
+pub use daemon::Daemon;
 pub use delivery::{Delivery, Receipt};
 pub use imports::Import;
 pub use keyring::Keyring;
@@ -75,5 +75,3 @@ pub use policy_conflict::describe_conflict;
 pub use policy_review::PolicyReview;
 pub use policy_review::SOFTWARE_MARK;
 pub use removals::Plan;
-#[doc(hidden)]
-pub use routes::token_hosts;

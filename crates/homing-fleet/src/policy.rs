@@ -21,8 +21,7 @@ use crate::{policy_conflict, policy_file};
 impl Admin<'_> {
     /// Returns the current policy. Its text keeps the comments if it was written here.
     #[boxed]
-    #[doc(hidden)]
-    pub async fn show_policy(&self, fleet: Option<&str>) -> Result<FleetPolicy, ApiError> {
+    pub async fn fleet_policy(&self, fleet: Option<&str>) -> Result<FleetPolicy, ApiError> {
         let ledger = self.ledger(fleet).await?;
         let (version, policy) = current(&ledger)?;
         if self.keyring.public_key(&ledger).is_some() {
@@ -34,7 +33,6 @@ impl Admin<'_> {
 
     /// Hears from the fleet now, however recently it has answered.
     #[boxed]
-    #[doc(hidden)]
     pub async fn hear_again(&self, fleet: Option<&str>) -> Result<Ledger, ApiError> {
         self.hearings.lock().clear();
         let mut ledger = self.ledger(fleet).await?;
@@ -44,7 +42,6 @@ impl Admin<'_> {
 
     /// Describes what `draft` changes, if it undoes what was signed elsewhere since the last policy
     /// from here. It then probably comes from an outdated file.
-    #[doc(hidden)]
     #[must_use]
     pub fn undone_by(&self, ledger: &Ledger, draft: &Policy) -> Option<String> {
         let (notice, (_, current)) = ledger.policy_notice().zip(ledger.policy())?;
@@ -85,7 +82,6 @@ impl Admin<'_> {
 
     /// Lists the policies that lost a conflict with the current one, oldest first.
     #[boxed]
-    #[doc(hidden)]
     pub async fn list_overridden(&self, fleet: Option<&str>) -> Result<Vec<FleetPolicy>, ApiError> {
         let ledger = self.ledger(fleet).await?;
         let lost = ledger.overridden_policies().filter_map(|notice| notice.policy());
@@ -117,7 +113,7 @@ impl Admin<'_> {
         let policy = policy_file::accept(text, ledger.map(Ledger::name), &known)?;
         let mut review = PolicyReview::of(&policy, ledger, &members);
         if let Some((daemon, ledger)) = self.daemon.zip(ledger)
-            && let Some(offers) = daemon.offers(&ledger.id().to_string()).await
+            && let Ok(offers) = daemon.fleet_services(Some(&ledger.id().to_string())).await
         {
             review.check_services(&policy, &known.members, &offers.services);
         }
@@ -165,8 +161,7 @@ impl Admin<'_> {
     /// Explains the policy's verdict, assuming that any required attestation succeeds. `exposed`
     /// names one agent and the ports that it exposes as the service.
     #[boxed]
-    #[doc(hidden)]
-    pub async fn test_access(
+    pub async fn test_fleet_policy(
         &self,
         request: &TestPolicy,
         exposed: Option<(NodeId, &[u16])>,

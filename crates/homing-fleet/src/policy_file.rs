@@ -69,7 +69,6 @@ fn offset_of(text: &str, part: &PolicyPart) -> Option<usize> {
         PolicyPart::Group(name) => section("group")?.get(name.as_str()),
         PolicyPart::Rule(number) => section("rule")?.get(number - 1),
         PolicyPart::Test(number) => section("test")?.get(number - 1),
-        _ => None,
     };
     Some(item?.span()?.start)
 }

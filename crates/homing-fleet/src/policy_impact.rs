@@ -39,7 +39,6 @@ struct Loss<'a> {
 impl Admin<'_> {
     /// Adds the recent callers that `draft` would cut off to its review. That asks every member, so
     /// signing does not wait for it.
-    #[doc(hidden)]
     #[boxed]
     pub async fn review_impact(&self, ledger: &Ledger, draft: &Policy, review: &mut PolicyReview) {
         let Some((_, current)) = ledger.policy().filter(|(_, current)| *current != draft) else {
@@ -49,7 +48,7 @@ impl Admin<'_> {
         query.fleet = Some(ledger.id().to_string());
         query.window_s = Some(WINDOW_S);
         if let Some(daemon) = self.daemon
-            && let Some(map) = daemon.recent_calls(&query).await
+            && let Ok(map) = daemon.call_map(&query).await
             && let Ok(members) = self.members(ledger).await
         {
             let members: Vec<_> = members.iter().map(Subject::of_member).collect();

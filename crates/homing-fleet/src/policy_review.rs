@@ -25,7 +25,6 @@ const NAMED_MAX: usize = 6;
 
 /// What the author of a valid policy should know.
 #[derive(Clone, Debug, Default, Serialize)]
-#[non_exhaustive]
 pub struct PolicyReview {
     /// Likely mistakes.
     pub warnings: Vec<String>,

@@ -4,6 +4,7 @@
 //! until the fleet has been heard, and then goes out together with the repairs.
 
 use futures_util::future::join_all;
+use homing_api::documents::ApplyUpdate;
 use homing_api::fleet_admin::CheckUpdate;
 use homing_api::fleets::FleetChange;
 use homing_api::{ApiError, Code};
@@ -61,7 +62,7 @@ impl Admin<'_> {
         };
         // The daemon knows of changes or members that the relays lack.
         let request = CheckUpdate { update: update::encode(ledger.notices()) };
-        let ids = daemon.check(&request).await?.confirmations;
+        let ids = daemon.check_fleet_update(&request).await?.confirmations;
         if let Some(theirs) = self.daemon_ledger(ledger.id()).await? {
             let ids: Vec<_> = ids.iter().filter_map(|text| roster::decode_id(text)).collect();
             self.keyring.edit(&mut ledger, |signer| signer.make_good(&theirs, &ids))?;
@@ -132,7 +133,7 @@ impl Admin<'_> {
             // The daemon would refuse the whole update for a notice with a wrong date.
             let timely = ledger.notices().filter(|it| !is_early(it));
             let update = update::encode(timely.chain(confirmations));
-            change = daemon.publish_update(update, force).await?;
+            change = daemon.apply_fleet_update(&ApplyUpdate { update, force }).await?;
         }
         let receipts = self.send_to_relays(ledger, confirmations).await;
         if change.confirmed_by == 0 {

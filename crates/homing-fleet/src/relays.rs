@@ -120,8 +120,12 @@ impl Admin<'_> {
             return Ok(change);
         }
         let fleet = Some(ledger.id().to_string());
-        self.revoke_key(&RevokeInvitation { fleet, invitation: name.to_string(), stolen: false })
-            .await
+        self.revoke_invitation(&RevokeInvitation {
+            fleet,
+            invitation: name.to_string(),
+            stolen: false,
+        })
+        .await
     }
 
     /// Lists a relay under the URL by which this agent reaches it, if its listed pin no longer works.
@@ -162,7 +166,7 @@ impl Admin<'_> {
     /// Returns the state of the daemon's relays, if one is running.
     async fn relay_links(&self) -> Result<Option<Vec<RelayLink>>, ApiError> {
         let Some(daemon) = self.daemon else { return Ok(None) };
-        Ok(Some(daemon.describe().await?.relays))
+        Ok(Some(daemon.info().await?.relays))
     }
 
     /// Returns what to sign to add `new`. A first list also has the relays in use so far.

@@ -37,7 +37,6 @@ pub struct Plan {
     /// What else the change does or fails to do, one sentence each.
     pub warnings: Vec<String>,
     /// Whether a name to which the policy gives access can pass to a member with other tags.
-    #[doc(hidden)]
     pub frees_names: bool,
     pub(crate) ledger: Ledger,
     pub(crate) retained: Vec<NoticeId>,
@@ -140,14 +139,15 @@ impl Admin<'_> {
     /// Revokes an invitation or a delegate key, with every membership that depends on it.
     /// The members that a trusted relay has confirmed stay, unless its key is declared stolen.
     #[boxed]
-    #[doc(hidden)]
-    pub async fn revoke_key(&self, request: &RevokeInvitation) -> Result<FleetChange, ApiError> {
+    pub async fn revoke_invitation(
+        &self,
+        request: &RevokeInvitation,
+    ) -> Result<FleetChange, ApiError> {
         self.carry_out(&self.plan_key_revocation(request).await?).await
     }
 
-    /// Works out what [`Admin::revoke_key`] does.
+    /// Works out what [`Admin::revoke_invitation`] does.
     #[boxed]
-    #[doc(hidden)]
     pub async fn plan_key_revocation(&self, request: &RevokeInvitation) -> Result<Plan, ApiError> {
         if let Some(plan) = self.plan_relay_revocation(request).await? {
             return Ok(plan);
@@ -176,7 +176,6 @@ impl Admin<'_> {
 
     /// Works out the revocation of a delegate whose members stay. Its tokens admit nobody else.
     #[boxed]
-    #[doc(hidden)]
     pub async fn plan_key_handover(&self, request: &RevokeInvitation) -> Result<Plan, ApiError> {
         if let Some(plan) = self.plan_relay_revocation(request).await? {
             return Ok(plan);

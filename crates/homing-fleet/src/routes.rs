@@ -82,9 +82,8 @@ impl Route {
 
 /// Lists the DNS name of the inviting agent, and the fleet's stand-ins. The name goes without an
 /// identity, so that it can later be pointed at any other member.
-#[doc(hidden)]
 #[must_use]
-pub fn token_hosts(fleet: &Name, status: Status) -> Vec<String> {
+pub(crate) fn token_hosts(fleet: &Name, status: Status) -> Vec<String> {
     let stand_ins = status.stand_ins.iter().filter(|it| it.fleet == fleet.as_str());
     let stand_ins =
         stand_ins.filter_map(|it| Some(format!("{}@{}", it.member.node_id, it.direct?)));

@@ -96,7 +96,6 @@ impl Admin<'_> {
     /// Works out the revocation of a relay's keys, or returns `None` if the request names no relay.
     /// A relay's name stands for every key that it has had.
     #[boxed]
-    #[doc(hidden)]
     pub async fn plan_relay_revocation(
         &self,
         request: &RevokeInvitation,

@@ -59,7 +59,6 @@ impl fmt::Debug for Backup {
 
 /// The reason why a text that holds keys cannot be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum BackupError {
     /// The backup does not match its checksum, or names a file that no backup has.
     #[error("the backup is incomplete or damaged")]

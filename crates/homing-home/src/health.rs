@@ -376,7 +376,6 @@ impl Health {
     }
 
     /// Activates a condition that expires automatically.
-    #[doc(hidden)]
     pub fn raise_until(&self, code: &'static str, text: String, until: Mono) {
         let mut table = self.table();
         let (since, raised) = (clock::wall(), clock::since_boot());
@@ -396,7 +395,6 @@ impl Health {
     }
 
     /// Raises the condition with a list of its `causes`, or clears it if there are none.
-    #[doc(hidden)]
     pub fn set_all(&self, code: &'static str, causes: impl Iterator<Item = String>) {
         let causes: Vec<_> = causes.collect();
         self.set(code, !causes.is_empty(), || causes.join("; "));
@@ -426,7 +424,6 @@ impl Health {
     }
 
     /// Returns the details of an active condition.
-    #[doc(hidden)]
     pub fn text_of(&self, code: &str) -> Option<String> {
         let table = self.table();
         let active = table.get(code).filter(|active| active.until > clock::since_boot());
@@ -434,14 +431,12 @@ impl Health {
     }
 
     /// Reports a full disk even if no write has failed yet.
-    #[doc(hidden)]
     pub fn check_disk(&self, home: &std::path::Path) {
         let full = Disk::of(home).is_some_and(Disk::is_full);
         self.set("disk_full", full, || format!("no space is left for {}", home.display()));
     }
 
     /// Clears the conditions that an event raised, once their cause is gone.
-    #[doc(hidden)]
     pub fn review(&self, agent: &Agent, now: Now) {
         if self.holds("clock_skew") && !agent.has_clock_skew(now) {
             self.clear("clock_skew");
@@ -451,7 +446,7 @@ impl Health {
         }
     }
 
-    #[doc(hidden)]
+    /// Sets or clears the conditions of the DHT.
     pub fn on_dht(&self, view: &DhtView) {
         let c = &view.convergence;
         self.set("dht_slow", view.joined && c.is_slow(), || {
@@ -460,7 +455,7 @@ impl Health {
         });
     }
 
-    #[doc(hidden)]
+    /// Sets or clears the conditions that one of the agent's events concerns.
     pub fn on_notice(&self, event: &Event) {
         match event {
             Event::Published { .. } => self.set("identity_in_use", false, String::new),

@@ -65,7 +65,6 @@ pub struct Home {
 
 impl Home {
     /// The folder of the header files that `mcp import` writes.
-    #[doc(hidden)]
     pub const IMPORTED_HEADERS: &str = "imported-headers";
 
     /// Uses `dir` as the home directory.
@@ -170,19 +169,16 @@ impl Home {
     }
 
     /// Returns the path of the changes to that list that wait for the next start.
-    #[doc(hidden)]
     pub fn staged_services(&self) -> PathBuf {
         self.dir.join("staged.json")
     }
 
     /// Returns the list of what the agent offered on its previous host and lacks here.
-    #[doc(hidden)]
     pub fn missing(&self) -> PathBuf {
         self.dir.join("missing.json")
     }
 
     /// Returns the list of which caller owns each MCP and A2A task.
-    #[doc(hidden)]
     pub fn task_owners(&self) -> PathBuf {
         self.dir.join("tasks.jsonl")
     }
@@ -330,7 +326,6 @@ pub struct HomeLock {
 
 impl HomeLock {
     /// Marks the home as running, and warns if the previous run has left its mark.
-    #[doc(hidden)]
     pub fn begin_run(self) -> Self {
         let mark = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&self.running);
         if mark.is_err_and(|error| error.kind() == io::ErrorKind::AlreadyExists) {
@@ -342,7 +337,6 @@ impl HomeLock {
     }
 
     /// Removes the mark, and releases the lock.
-    #[doc(hidden)]
     pub fn end_run(self) {
         if let Some(mark) = &self.mark {
             mark.remove();
@@ -364,7 +358,6 @@ fn read_pid(mut file: File) -> Option<u32> {
 
 /// The reason a home is unusable.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum HomeError {
     /// Neither `HOMING_HOME` nor `HOME` is set.
     #[error("neither HOMING_HOME nor HOME is set")]

@@ -232,7 +232,6 @@ pub fn update_health(health: &Health, path: &Path) {
 
 /// A failure to read or write an identity file.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum IdentityFileError {
     /// The file does not exist.
     #[error("there is no identity at {path}")]
@@ -306,7 +305,6 @@ pub enum IdentityFileError {
     },
     /// The file is a backup that cannot be used, or holds several keys.
     #[error("cannot use {path}")]
-    #[doc(hidden)]
     Backup {
         /// The file's path.
         path: PathBuf,

@@ -10,7 +10,6 @@ const DER_SEQUENCE: u8 = 0x30;
 
 /// The reason why a key in a recognised format cannot be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum KeyFormatError {
     /// An OpenSSH key has a passphrase.
     #[error("the OpenSSH key is encrypted with a passphrase")]

@@ -1,11 +1,8 @@
 //! Two agents in one process: an address each, trust, and a stream.
 
-// Only Homing's own lints need this: they keep its other code away from the embedders' types.
-#![allow(deprecated)]
-
 use std::time::Duration;
 
-use homing_api::trust::{ApproveRequest, HandshakeRequest};
+use homing_api::documents::{ApproveRequest, HandshakeRequest};
 use homing_node::Node;
 
 #[tokio::main]

@@ -27,7 +27,6 @@ const HOME_CHECK_PERIOD: Duration = Duration::from_secs(10);
 
 /// The reason the daemon stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum StopCause {
     /// SIGTERM or SIGINT.
     Signal,

@@ -7,7 +7,6 @@ use homing_relay::validity::not_after;
 use homing_streams::calls::continue_trace;
 use homing_streams::http1::{Head, Next, Parts, Reader};
 
-#[doc(hidden)]
 pub use homing_discovery::lan::fuzz_packet;
 pub use homing_home::outgoing::Secrets;
 pub use homing_proxy::exposure::tools::fuzzing::{has_method_field, is_other_data, judge, sift};

@@ -7,19 +7,16 @@ mod api;
 pub mod builder;
 mod capacity;
 mod cards;
-mod compat;
 mod console;
 pub mod daemon;
 mod declared;
 mod driver;
-#[doc(hidden)]
 pub mod fuzzing;
 mod metrics_endpoint;
 pub mod node;
 mod operations;
 mod planner;
 pub mod preflight;
-mod released;
 mod requirements;
 mod restrictions;
 mod services;
@@ -31,7 +28,6 @@ pub use builder::{Builder, StartError};
 pub use homing_proxy::exposure::HeldExposure;
 pub use homing_streams::streams::{Listener, Stream};
 pub use node::Node;
-pub use released::*;
 
 /// The OpenAPI document of the local API.
 pub static OPENAPI: &str = include_str!("../../../spec/openapi/local.json");

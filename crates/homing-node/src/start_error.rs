@@ -17,7 +17,6 @@ use homing_transport::TransportError;
 
 /// The reason a node failed to start.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum StartError {
     /// The home cannot be used, or another daemon uses it.
     #[error(transparent)]

@@ -137,7 +137,6 @@ pub(crate) fn generation_of(verified: &[u8]) -> Generation {
 
 /// The reason a proof or heartbeat was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum ProofError {
     /// The object is too long, is not deterministic CBOR or has the wrong type.
     #[error("malformed signed object: {0}")]

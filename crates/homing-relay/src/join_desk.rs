@@ -90,7 +90,6 @@ impl JoinDesk {
             }),
             Request::Apply(fleet, key, sealed) => self.apply((fleet, key), sealed).await,
             Request::Poll(proof, decisions) => self.poll(agent, &proof, decisions).await,
-            _ => Err("this relay does not know the request"),
         }
     }
 

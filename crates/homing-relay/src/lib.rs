@@ -83,7 +83,6 @@ pub struct RelayConfig {
 
 /// The reason a relay failed to start.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum RelayError {
     /// Another program is using the port.
     #[error("{addr} is in use by another program")]
@@ -233,7 +232,6 @@ impl RelayServer {
     }
 
     /// Also admits the members of certain fleets, and disconnects those that are removed later.
-    #[doc(hidden)]
     pub fn admit_fleets(&self, access: fleet_access::FleetAccess) {
         let (gate, clients) = (self.acceptor.gate.clone(), self.acceptor.clients.clone());
         gate.set_fleets(access.clone());

@@ -198,14 +198,12 @@ impl AsyncWrite for UntilReleased<'_> {
 impl Stream {
     /// Works like [`Stream::carry`], but resets the socket on failure. `prefix` holds bytes already
     /// read from it.
-    #[doc(hidden)]
     #[boxed]
     pub async fn carry_over(self, local: Local, prefix: Vec<u8>) -> Result<(), ApiError> {
         self.carry_releasable(local, prefix, None).await
     }
 
     /// Works like [`Stream::carry_over`]. `release` says when the program has stopped reading.
-    #[doc(hidden)]
     #[boxed]
     pub async fn carry_releasable(
         mut self,

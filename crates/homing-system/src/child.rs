@@ -57,13 +57,12 @@ impl Program {
         self.group
     }
 
-    #[doc(hidden)]
+    /// Takes the pipe from its standard error, if it has one.
     pub fn take_stderr(&mut self) -> Option<ChildStderr> {
         self.child.stderr.take()
     }
 
     /// Returns the sender with which the reader of stderr says that there is something in it.
-    #[doc(hidden)]
     pub fn on_error_output(&mut self) -> oneshot::Sender<()> {
         let (sender, receiver) = oneshot::channel();
         self.stdout.error_output = Some(receiver);

@@ -14,7 +14,6 @@ const FULL_BELOW_BYTES: u64 = 128 << 10;
 
 /// The state of a file system.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Disk {
     /// Bytes available to unprivileged users; zero if no inodes are left.
     pub free_bytes: u64,

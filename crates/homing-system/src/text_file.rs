@@ -48,7 +48,6 @@ pub fn is_descriptor(path: &Path) -> bool {
 
 /// A failure to read a text file.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum TextFileError {
     /// The file cannot be opened or read.
     #[error("cannot read {path}")]

@@ -110,7 +110,7 @@ impl Tunnel {
 
     /// Returns the daemon's error for a broken stream, or else the HTTP error.
     async fn why(&self, id: u64, error: &hyper::Error) -> ApiError {
-        match self.client.show_stream(id).await {
+        match self.client.stream_outcome(id).await {
             Ok(outcome) if outcome.state == StreamState::Broken => {
                 outcome.error.unwrap_or_else(|| self.broken(error))
             }

@@ -11,7 +11,6 @@ use crate::{Transport, limits, network_watch};
 
 impl Transport {
     /// Returns what the health conditions of the network are derived from.
-    #[doc(hidden)]
     pub fn network_state(&self) -> NetworkState {
         NetworkState {
             facts: self.facts(),
@@ -24,7 +23,6 @@ impl Transport {
 
     /// Returns what is known about UDP. A direct path proves that it works, even if the relay's UDP
     /// ports are closed.
-    #[doc(hidden)]
     pub fn network(&self) -> Network {
         let mut network = self.shared.facts.borrow().network;
         if network.udp_v4 == Some(true) || network.udp_v6 == Some(true) {
@@ -40,33 +38,28 @@ impl Transport {
     }
 
     /// Returns the relays that are connected. One without an error may still be connecting.
-    #[doc(hidden)]
     pub fn connected_relays(&self) -> Vec<RelayRef> {
         self.shared.relays.connected()
     }
 
     /// Returns whether this node has relays, and reaches none of them.
-    #[doc(hidden)]
     pub fn has_lost_relays(&self) -> bool {
         self.shared.relays.are_unreachable()
     }
 
     /// Returns whether this node reaches no relay and hears no peer, which overload does not explain.
-    #[doc(hidden)]
     pub fn is_cut_off(&self) -> bool {
         let is_long_ago = |at| clock::since_boot().since(at) >= limits::CUT_OFF_AFTER;
         self.has_lost_relays() && self.shared.links.heard_at().is_none_or(is_long_ago)
     }
 
     /// Counts the acknowledgements on the connections that carry streams to a target.
-    #[doc(hidden)]
     pub fn stream_acknowledgements(&self, target: &DialTarget) -> u64 {
         let DialTarget::Endpoint { endpoint, .. } = target else { return 0 };
         self.shared.streams.connections_with(*endpoint).iter().map(acknowledgements).sum()
     }
 
     /// Returns the MTU towards the relay if UDP fails and that MTU is too small for QUIC.
-    #[doc(hidden)]
     pub fn insufficient_mtu(&self) -> Option<u32> {
         let facts = self.facts();
         if !facts.network.is_udp_blocked() {

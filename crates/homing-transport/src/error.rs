@@ -7,7 +7,6 @@ use homing_http::{AuthorityError, UnusableProxy};
 
 /// An error that prevents the transport from starting.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum TransportError {
     /// Another program is using the UDP port.
     #[error("UDP {addr} is in use by another program")]
@@ -52,7 +51,6 @@ pub enum TransportError {
 
 impl TransportError {
     /// Describes a UDP address that cannot be bound.
-    #[doc(hidden)]
     pub fn of_bind(addr: SocketAddr, source: std::io::Error) -> Self {
         match source.kind() {
             std::io::ErrorKind::AddrInUse => Self::PortInUse { addr },

@@ -15,7 +15,6 @@ pub struct RelayHealth {
 
 impl RelayHealth {
     /// Explains why a relay is not connected.
-    #[doc(hidden)]
     pub fn why_down(&self) -> &str {
         self.error.as_deref().unwrap_or("no connection has been established")
     }

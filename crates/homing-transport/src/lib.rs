@@ -17,7 +17,6 @@ mod admission;
 mod batch_socket;
 mod bridges;
 mod choice;
-mod compat;
 mod crowd;
 mod detour;
 mod diagnosis;
@@ -110,7 +109,7 @@ pub use proxy::Proxy;
 pub use relays::causes::SELF_MADE_NAME;
 pub use relays::client::read_relay_frame;
 pub use stale_acks::blank_stale_acks;
-pub use stream::{IncomingStream, OpenedStream, StreamError, StreamHeader};
+pub use stream::{IncomingStream, OpenedStream, StreamError};
 pub use types::OwnRelay;
 pub use types::RelayPlan;
 pub use types::{ALPN_MESH, ALPN_STREAM, TransportConfig, TransportEvent};
@@ -138,7 +137,6 @@ impl Transport {
     }
 
     /// Works like [`Transport::bind`], with more relays than the settings name.
-    #[doc(hidden)]
     #[boxed]
     pub async fn bind_with(
         config: TransportConfig,
@@ -209,7 +207,6 @@ impl Transport {
     }
 
     /// Returns the secret key of [`Transport::instance`], which signs attestation statements.
-    #[doc(hidden)]
     pub fn instance_key(&self) -> Option<homing_base::IdentityKey> {
         let seed = self.shared.doors.pair()?.front.secret_key().to_bytes();
         Some(homing_base::IdentityKey::from_seed(seed))
@@ -221,7 +218,6 @@ impl Transport {
     }
 
     /// Works like [`Transport::dial`], and lets streams to that main door use the link's connection.
-    #[doc(hidden)]
     pub fn dial_for_streams(&self, dial: DialId, target: DialTarget) {
         let is_first = matches!(&target, DialTarget::Endpoint { endpoint, from: Door::Main, .. }
             if self.shared.streams.connections_with(*endpoint).is_empty());
@@ -230,7 +226,6 @@ impl Transport {
     }
 
     /// Reports whether a link's peer answers a new socket at this address, as it would a stranger.
-    #[doc(hidden)]
     pub fn dial_back(&self, link: LinkId, address: std::net::SocketAddr) {
         self.tasks.spawn(dial::back(self.shared.clone(), link, address));
     }
@@ -257,61 +252,51 @@ impl Transport {
     }
 
     /// Replaces the proofs of membership for relays that admit by fleet.
-    #[doc(hidden)]
     pub fn set_fleet_passes(&self, passes: Vec<(homing_base::fleet::FleetId, String)>) {
         self.shared.relays.passes.set(passes);
     }
 
     /// Replaces each fleet's relays; see [`RelayPlan::fleet_relays`].
-    #[doc(hidden)]
     pub fn set_fleet_relays(&self, relays: Vec<Vec<RelayRef>>) {
         self.shared.relays.set_fleets(relays);
     }
 
     /// Says how many members share this node's relay, so that they do not all return to it at once.
-    #[doc(hidden)]
     pub fn set_relay_crowd(&self, crowd: u32) {
         self.shared.relays.set_crowd(crowd);
     }
 
     /// Replaces the pins of the configured relays.
-    #[doc(hidden)]
     pub fn set_configured_relays(&self, relays: Vec<RelayRef>) {
         self.shared.relays.set_configured(relays);
     }
 
     /// Waits until the certificate of a relay in use fails verification, and returns those relays.
-    #[doc(hidden)]
     pub async fn mistrusted_relays(&self) -> Vec<RelayRef> {
         self.shared.book.mistrusted.take().await.into_iter().collect()
     }
 
     /// Returns the relay that this node serves.
-    #[doc(hidden)]
     pub fn own_relay(&self) -> Option<OwnRelay> {
         self.shared.book.own.clone()
     }
 
     /// Returns whether packets are held up between this node and the relay that it serves.
-    #[doc(hidden)]
     pub fn is_own_relay_behind(&self) -> bool {
         self.shared.relays.is_own_relay_behind(homing_system::clock::since_boot())
     }
 
     /// Returns the TCP lanes, for their counters.
-    #[doc(hidden)]
     pub fn lanes(&self) -> &lanes::table::Lanes {
         &self.shared.lanes
     }
 
     /// Returns what streams need to use TCP lanes.
-    #[doc(hidden)]
     pub fn lane_access(&self) -> lanes::LaneAccess {
         lanes::LaneAccess(Arc::downgrade(&self.shared))
     }
 
     /// Returns what streams need to give receipts.
-    #[doc(hidden)]
     pub fn receipts(&self) -> queries::receipts::Receipts {
         queries::receipts::Receipts(Arc::downgrade(&self.shared))
     }
@@ -338,7 +323,6 @@ impl Transport {
     }
 
     /// Offers each incoming stream to `take`. Only those that it returns become events.
-    #[doc(hidden)]
     pub fn offer_streams(&self, take: shared::StreamTaker) {
         self.shared.stream_taker.get_or_init(|| take);
     }
@@ -367,14 +351,13 @@ impl Transport {
     pub async fn open_stream(
         &self,
         target: &DialTarget,
-        header: StreamHeader,
+        header: stream::Header,
     ) -> Result<OpenedStream, StreamError> {
-        Ok(self.open_stream_within(target, header.into(), None, Duration::ZERO).await?.0)
+        Ok(self.open_stream_within(target, header, None, Duration::ZERO).await?.0)
     }
 
     /// Works like [`Transport::open_stream`], but goes on waiting for a busy peer until `patience`
     /// has passed. That is checked every 5 s. The `first` bytes follow the header if they may.
-    #[doc(hidden)]
     #[boxed]
     pub async fn open_stream_within(
         &self,
@@ -387,7 +370,6 @@ impl Transport {
     }
 
     /// Has the relays tried soon if all are down. Nothing else tells of a sign-in at a portal.
-    #[doc(hidden)]
     pub fn on_call(&self) {
         if !self.shared.facts.borrow().online {
             self.shared.relays.called.send_replace(());
@@ -395,27 +377,23 @@ impl Transport {
     }
 
     /// Notes the peers whose streams are all silent, and whose links the core probes rarely.
-    #[doc(hidden)]
     pub fn set_silent_peers(&self, peers: &[NodeId]) {
         self.shared.silent.set(homing_system::clock::since_boot(), peers);
     }
 
     /// Sends no more bytes early to a host that owes an acknowledgement, until it promises again.
-    #[doc(hidden)]
     pub fn forget_promise(&self, endpoint: InstanceId) {
         *self.shared.streams.lease(endpoint).slot.early.lock() = early::EarlyWindow::default();
     }
 
     /// Returns whether a connection is retired, or has been silent since a suspend or a long outage.
     /// A request on one of its kept streams could be lost.
-    #[doc(hidden)]
     pub fn is_doubted(&self, connection: &iroh::endpoint::Connection) -> bool {
         self.shared.streams.is_doubted(connection)
     }
 
     /// Waits until no peer may send a stream's first bytes without asking. A stop before that can
     /// leave it in doubt whether they have arrived.
-    #[doc(hidden)]
     #[boxed]
     pub async fn keep_promises(&self) {
         self.shared.streams.promises.expired().await;
@@ -435,7 +413,6 @@ impl Transport {
     }
 
     /// Returns why a link has left its direct path, while it has none.
-    #[doc(hidden)]
     pub fn path_fault(&self, link: LinkId) -> Option<PathFault> {
         self.shared.detours.fault(self.shared.links.connection(link)?.remote_id())
     }
@@ -454,7 +431,6 @@ impl Transport {
 
     /// Counts the packets that iroh has dropped, because its queue towards the relays was full.
     #[must_use]
-    #[doc(hidden)]
     pub fn relay_queue_drops(&self) -> u64 {
         let Some(pair) = self.shared.doors.pair() else { return 0 };
         let drops = |door: &iroh::Endpoint| door.metrics().socket.send_relay_queue_full.get();
@@ -471,7 +447,6 @@ impl Transport {
     }
 
     /// Returns the main UDP port, preferring the IPv4 socket's.
-    #[doc(hidden)]
     pub fn udp_port(&self) -> Option<u16> {
         let bound = self.bound();
         bound.iter().find(|a| a.is_ipv4()).or(bound.first()).map(SocketAddr::port)

@@ -26,7 +26,6 @@ impl Proxy {
     }
 
     /// Returns the proxy for a node's relays. An unusable one is an error only if a relay needs it.
-    #[doc(hidden)]
     pub fn for_relays(
         proxies: &Proxies,
         relays: &[RelayRef],

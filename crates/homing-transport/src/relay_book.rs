@@ -79,7 +79,6 @@ impl RelayBook {
     }
 
     /// Works like [`RelayBook::new`] with the given authorities.
-    #[doc(hidden)]
     pub fn trusting(
         configured: &[RelayRef],
         roots: Arc<Authorities>,

@@ -36,7 +36,6 @@ impl RelayPass {
     }
 
     /// Works like [`RelayPass::holder`], and also returns the generation of the key that signed.
-    #[doc(hidden)]
     pub fn signer(&self, endpoint: InstanceId) -> Result<(NodeId, Generation), PassError> {
         let envelope =
             Envelope::open(&self.proof, PROOF_BYTES_MAX).map_err(|_| PassError::Malformed)?;

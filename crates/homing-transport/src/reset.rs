@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 /// The reason one side reset a stream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum ResetCause {
     /// No specific reason, or one that this version does not know.
     #[default]
@@ -33,12 +32,12 @@ pub enum ResetCause {
 }
 
 impl ResetCause {
-    #[doc(hidden)]
+    /// Returns its QUIC error code.
     pub fn code(self) -> VarInt {
         VarInt::from_u32(self as u32)
     }
 
-    #[doc(hidden)]
+    /// Returns the cause that a QUIC error code stands for.
     pub fn from_code(code: VarInt) -> Self {
         [
             Self::Unread,

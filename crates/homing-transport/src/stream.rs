@@ -22,7 +22,6 @@ use iroh::endpoint::{Connection, ReadError, ReadExactError, RecvStream, SendStre
 use minicbor::{Decode, Encode};
 use tracing::Span;
 
-pub use crate::compat::stream::{StreamHeader, StreamReply};
 use crate::early::Promises;
 use crate::in_use;
 use crate::reset::ResetCause;
@@ -35,7 +34,7 @@ pub(crate) const RESET_REFUSED: VarInt = VarInt::from_u32(1);
 pub(crate) const CLOSE_SEVERED: VarInt = VarInt::from_u32(0x100);
 
 /// The request that opens a stream.
-#[derive(Clone, Debug, Encode, Decode)]
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Header {
     #[n(1)]
@@ -50,7 +49,11 @@ impl Header {
         Self { service, continues: continues.then_some(true) }
     }
 
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, CborError> {
+    /// Decodes a header.
+    ///
+    /// # Errors
+    /// If the input is too long, is not deterministic CBOR, or has the wrong shape.
+    pub fn decode(bytes: &[u8]) -> Result<Self, CborError> {
         cbor::decode(bytes, HEADER_BYTES_MAX)
     }
 }
@@ -130,7 +133,10 @@ pub struct Acceptance {
 }
 
 /// Reads a host's answer.
-pub(crate) fn read_reply(bytes: &[u8]) -> Result<Acceptance, StreamError> {
+///
+/// # Errors
+/// If the host has refused the stream, or its answer is invalid.
+pub fn read_reply(bytes: &[u8]) -> Result<Acceptance, StreamError> {
     let reply = cbor::decode(bytes, HEADER_BYTES_MAX);
     match reply.map_err(|e| StreamError::Broken(e.to_string()))? {
         Reply { refused: Some(_), restarting: Some(true), .. } => Err(StreamError::Restarting),
@@ -168,7 +174,6 @@ pub struct OpenedStream {
 
 /// The reason a stream failed to open.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum StreamError {
     /// The target has no endpoint or address.
     #[error("there is no address to open a stream to")]
@@ -210,8 +215,8 @@ impl From<DialError> for StreamError {
 pub struct IncomingStream {
     /// The peer's authenticated endpoint key.
     pub endpoint: InstanceId,
-    /// The header that the peer sent.
-    pub header: StreamHeader,
+    /// The service that it asks for.
+    pub service: Service,
     continues: bool,
     halves: Option<(SendStream, RecvStream)>,
     connection: Connection,
@@ -232,10 +237,9 @@ impl IncomingStream {
     ) -> Self {
         let halves = Some((send, recv));
         let continues = header.continues == Some(true);
-        let header = StreamHeader { service: header.service };
         Self {
             endpoint,
-            header,
+            service: header.service,
             continues,
             halves,
             connection,
@@ -246,33 +250,28 @@ impl IncomingStream {
     }
 
     /// Returns whether the peer says that the stream continues work that this agent has begun.
-    #[doc(hidden)]
     pub fn continues(&self) -> bool {
         self.continues
     }
 
     /// Returns the stream's span in the log.
-    #[doc(hidden)]
     pub fn span(&self) -> Span {
         self.span.clone()
     }
 
     /// Resolves when the peer no longer waits for the answer.
-    #[doc(hidden)]
     pub fn abandoned(&self) -> impl Future<Output = ()> + Send + use<> {
         let stopped = self.halves.as_ref().expect("taken only by the answer").0.stopped();
         async move { drop(stopped.await) }
     }
 
     /// Lets the peer's next streams bring their first bytes, once this one is accepted.
-    #[doc(hidden)]
     pub fn promise_answers(&mut self) {
         let promise = self.promises.make(in_use::rtt(&self.connection));
         self.reply.promise_ms = Some(promise.as_millis() as u32);
     }
 
     /// Tells the peer how the service is treated, once the stream is accepted.
-    #[doc(hidden)]
     pub fn announce(&mut self, handling: Handling) {
         let known = READS.iter().find(|(_, reads)| *reads == handling.reads);
         self.reply.reads = known.map(|(number, _)| *number);
@@ -301,7 +300,6 @@ impl IncomingStream {
     }
 
     /// Refuses the stream because the service's program may be restarting, so that the caller waits.
-    #[doc(hidden)]
     pub fn refuse_restarting(mut self) {
         self.send_refusal(Reply::RESTARTING);
     }
@@ -365,13 +363,11 @@ mod tests {
 
     #[test]
     fn the_bytes_of_header_and_answer_are_pinned() {
-        let header = StreamHeader { service: "mcp".parse().unwrap() };
+        let header = Header::new("mcp".parse().unwrap(), false);
         assert_eq!(cbor::encode(&header), [0xa1, 0x01, 0x63, b'm', b'c', b'p']);
-        assert_eq!(StreamHeader::decode(&cbor::encode(&header)).unwrap(), header);
-        assert_eq!(cbor::encode(&Header::from(header.clone())), cbor::encode(&header));
+        assert_eq!(Header::decode(&cbor::encode(&header)).unwrap(), header);
         let continuing = cbor::encode(&Header::new(header.service.clone(), true));
         assert_eq!(continuing, [0xa2, 0x01, 0x63, b'm', b'c', b'p', 0x02, 0xf5]);
-        assert_eq!(StreamHeader::decode(&continuing).unwrap(), header);
         assert_eq!(cbor::encode(&Reply::default().speaking(Protocol::Bytes)), [0xa0]);
         assert_eq!(cbor::encode(&Reply::default().speaking(Protocol::Http)), [0xa1, 0x02, 0x01]);
         assert_eq!(read_reply(&[0xa1, 0x02, 0x01]).unwrap().protocol, Protocol::Http);
@@ -384,7 +380,6 @@ mod tests {
         assert_eq!(read_reply(&[0xa1, 0x05, 0xf5]).unwrap().handling.reads, Reads::Http);
         let handling = read_reply(&[0xa2, 0x07, 0xf5, 0x08, 0x02]).unwrap().handling;
         assert_eq!(handling, Handling { is_sticky: true, reads: Reads::Mcp });
-        assert_eq!(StreamReply::decode(&promising).unwrap(), StreamReply::default());
         let no = Reply::refusal(Refusal::ScopeDenied);
         assert_eq!(cbor::encode(&no), [0xa1, 0x01, 0x02]);
         assert_eq!(
@@ -395,21 +390,19 @@ mod tests {
         assert_eq!(draining, [0xa2, 0x01, 0x04, 0x03, 0xf5]);
         assert_eq!(read_reply(&draining), Err(StreamError::Draining));
         assert_eq!(read_reply(&cbor::encode(&Reply::RESTARTING)), Err(StreamError::Restarting));
-        assert_eq!(StreamReply::decode(&draining).unwrap().refused, Some(Refusal::RateLimited));
     }
 
     #[test]
     fn perturbed_headers_never_panic() {
-        let good = cbor::encode(&StreamHeader { service: "mcp".parse().unwrap() });
+        let good = cbor::encode(&Header::new("mcp".parse().unwrap(), false));
         for at in 0..good.len() {
             for byte in 0..=u8::MAX {
                 let mut bad = good.clone();
                 bad[at] = byte;
-                StreamHeader::decode(&bad).ok();
                 Header::decode(&bad).ok();
-                StreamReply::decode(&bad[..at]).ok();
+                read_reply(&bad[..at]).ok();
             }
         }
-        assert!(StreamHeader::decode(&[0; HEADER_BYTES_MAX + 1]).is_err());
+        assert!(Header::decode(&[0; HEADER_BYTES_MAX + 1]).is_err());
     }
 }

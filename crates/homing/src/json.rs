@@ -2,9 +2,9 @@
 
 use homing_api::exact_json::ExactJson;
 use homing_api::{ApiError, Code};
-pub(crate) use homing_node::jsonc::{JSONC, strip_comments};
-use homing_node::mcp::scan::replace_lone_surrogates;
-use homing_node::text_file::SAVE_AS_UTF_8;
+use homing_mcp::scan::replace_lone_surrogates;
+pub(crate) use homing_system::jsonc::{JSONC, strip_comments};
+use homing_system::text_file::SAVE_AS_UTF_8;
 use serde_json::Value;
 
 /// Decodes a user's text in any supported encoding; `source` names it in the error.

@@ -32,8 +32,8 @@ mod signals;
 
 use std::process::ExitCode;
 
+use homing_home::config::outbound;
 use homing_http::{Outbound, Variables};
-use homing_node::config::outbound;
 
 #[cfg(target_os = "linux")]
 fn main() -> ExitCode {

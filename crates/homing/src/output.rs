@@ -9,7 +9,7 @@ use std::sync::OnceLock;
 
 use clap::ValueEnum;
 use homing_api::{ApiError, Code};
-use homing_node::printable;
+use homing_system::printable;
 use serde::Serialize;
 
 use crate::args::Color;

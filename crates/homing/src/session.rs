@@ -6,8 +6,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use homing_api::{ApiError, Client, Code, HOMING, HomeFlag, OPERATIONS};
-use homing_node::home::Home;
-use homing_node::identity_file;
+use homing_home::home::Home;
+use homing_home::identity_file;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::args::{Command, Global};
@@ -40,7 +40,7 @@ impl Session {
         }
         if command.serves()
             && !home.names_identity()
-            && let Some(file) = homing_node::systemd::credential("identity")
+            && let Some(file) = homing_system::systemd::credential("identity")
         {
             home = home.with_identity(file);
         }

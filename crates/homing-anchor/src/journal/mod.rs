@@ -460,7 +460,6 @@ fn sqlite(path: &Path, source: rusqlite::Error) -> JournalError {
 
 /// An error from the journal.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum JournalError {
     /// The database failed.
     #[error("cannot use the anchor journal {path}")]

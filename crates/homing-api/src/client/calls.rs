@@ -20,8 +20,7 @@ impl Client {
     }
 
     /// Approves a trust request, with a condition or beyond a fleet's policy if it says so.
-    #[doc(hidden)]
-    pub async fn approve_trust(&self, request: &ApproveRequest) -> Result<TrustChange, ApiError> {
+    pub async fn approve(&self, request: &ApproveRequest) -> Result<TrustChange, ApiError> {
         // An older daemon would ignore the condition, so check for attestation support first.
         if request.require.is_some() {
             self.attestation().await?;
@@ -30,19 +29,13 @@ impl Client {
     }
 
     /// Looks up an agent's current verified record.
-    #[doc(hidden)]
-    pub async fn resolve_agent(
-        &self,
-        what: &str,
-        timeout: Duration,
-    ) -> Result<Resolution, ApiError> {
+    pub async fn resolve(&self, what: &str, timeout: Duration) -> Result<Resolution, ApiError> {
         let timeout_ms = millis(timeout);
         self.post(op::RESOLVE, &ResolveRequest { what: what.into(), timeout_ms }).await
     }
 
     /// Searches for agents in one fleet, or in all of this agent's fleets and registries.
-    #[doc(hidden)]
-    pub async fn find_agents(
+    pub async fn find(
         &self,
         fleet: Option<&str>,
         request: &FindRequest,
@@ -62,7 +55,6 @@ impl Client {
 
     /// Opens a stream for an HTTP request that continues the work of an `earlier` stream. It
     /// reaches that one's host even while it drains, and does not wait for a successor.
-    #[doc(hidden)]
     pub async fn connect_continuing(
         &self,
         peer: &str,
@@ -86,7 +78,6 @@ impl Client {
 
     /// Returns a connection on which the daemon waits for a listener, as `spec/22-local-api.md`
     /// describes under `homing-listener`. An older daemon answers `usage`.
-    #[doc(hidden)]
     pub async fn connect_listener(
         &self,
         peer: &str,

@@ -11,7 +11,6 @@ use crate::references::Reference;
 
 impl Client {
     /// Fetches a file or folder to the end. Dropping the future cancels the fetch.
-    #[doc(hidden)]
     pub async fn download_content(
         &self,
         request: &FetchRequest,
@@ -43,7 +42,7 @@ pub(super) async fn follow<Progress: DeserializeOwned, Done: DeserializeOwned>(
 }
 
 /// Returns the result of an operation, or else its progress.
-pub(crate) async fn next_update<Progress: DeserializeOwned, Done: DeserializeOwned>(
+async fn next_update<Progress: DeserializeOwned, Done: DeserializeOwned>(
     events: &mut EventStream,
 ) -> Result<Result<Done, Progress>, ApiError> {
     let stopped = || ApiError::new(Code::DaemonNotRunning, "the daemon stopped");

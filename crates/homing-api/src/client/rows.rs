@@ -12,9 +12,6 @@ use crate::sse::SseDecoder;
 
 /// Defines the method of one row, with one rule for each form of its parameters.
 macro_rules! method {
-    ($(#[$doc:meta])* $id:ident as $($renamed:tt)*) => {
-        crate::client::method! { $(#[$doc])* #[doc(hidden)] $($renamed)* }
-    };
     ($(#[$doc:meta])* $id:ident(..) $($written_by_hand:tt)*) => {};
     ($(#[$doc:meta])* $id:ident(request) -> $Reply:ty, POST $path:ident $Body:ident) => {
         $(#[$doc])*

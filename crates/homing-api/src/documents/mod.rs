@@ -1,8 +1,6 @@
 //! The type of each JSON document, as the daemon, the command line, the console and OpenAPI use it.
 //!
-//! The types that are defined here are not promised, so they can gain fields. Each has outgrown a
-//! released type of the same name, which is a view in `compat`. The other documents are defined in
-//! the public module of their subject.
+//! Some are defined here, and the others in the module of their subject.
 
 mod content;
 mod exposures;

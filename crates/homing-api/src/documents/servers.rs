@@ -10,7 +10,6 @@ use crate::stamp::Stamp;
 
 impl Target {
     /// Returns whether a daemon tries this target as an MCP server without being asked to.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_tried(&self, name: &Service, mode: Mode, speaks: Option<ServiceProtocol>) -> bool {
         // A name alone does not say that a port or socket speaks HTTP.

@@ -7,9 +7,7 @@
 //!     fn id(the client's parameters) { the daemon's call }
 //! ```
 //! The response is a JSON type, `String`, `RawStream`, or `EventStream<MainEvent>` with the type of
-//! each event. The ID names the SDKs' methods, and the client's. If a released method with a view
-//! has that name, `as` gives the client an internal one. A method whose types can grow needs `as` too,
-//! which keeps it out of the promised names.
+//! each event. The ID names the SDKs' methods, and the client's.
 //!
 //! | parameters | the client sends | the daemon's call receives |
 //! |---|---|---|
@@ -26,9 +24,6 @@ use homing_base::{ContentId, MessageId, Topic};
 
 use crate::ApiError;
 use crate::client::EventStream;
-#[doc(hidden)]
-#[allow(deprecated)]
-pub use crate::compat::types;
 use crate::documents::*;
 
 operations! {
@@ -47,7 +42,7 @@ operations! {
         fn info() { node.info().await }
     /// List this agent's peers
     STATUS = GET "/v1/status" ?[peer] -> Status
-        fn status as peer_status(peer: Option<&str>) { node.peer_status(peer.as_deref()).await }
+        fn status(peer: Option<&str>) { node.status(peer.as_deref()).await }
     /// Measure the round-trip time to a trusted peer
     PING = POST "/v1/ping" PingRequest -> Pong
         fn ping(..);
@@ -55,45 +50,45 @@ operations! {
     // Trust
     /// Request mutual trust with a peer
     HANDSHAKE = POST "/v1/handshake" HandshakeRequest -> TrustChange
-        fn handshake as request_trust(request) { node.request_trust(request).await }
+        fn handshake(request) { node.handshake(request).await }
     /// List trust requests awaiting a decision
     PENDING = GET "/v1/pending" -> Pending
-        fn pending as trust_requests() { node.trust_requests().await }
+        fn pending() { node.pending().await }
     /// Approve a trust request
     APPROVE = POST "/v1/approve" ApproveRequest -> TrustChange
-        fn approve(..) { node.approve_trust(request).await }
+        fn approve(..) { node.approve(request).await }
     /// Reject a trust request
     REJECT = POST "/v1/reject" PeerRequest -> TrustChange
-        fn reject as reject_trust(peer: &str) { node.reject_trust(&request.peer).await }
+        fn reject(peer: &str) { node.reject(&request.peer).await }
     /// List the trust state of all peers
     TRUST = GET "/v1/trust" -> TrustList
-        fn trust_list as list_trust() { node.list_trust().await }
+        fn trust_list() { node.trust_list().await }
     /// Get the trust state of one peer
     TRUST_ONE = GET "/v1/trust/{peer}" -> TrustShow
-        fn trust_show as show_trust(peer: &str) { node.show_trust(&peer).await }
+        fn trust_show(peer: &str) { node.trust_show(&peer).await }
     /// Revoke a peer's trust and close its streams
     REVOKE = POST "/v1/trust/revoke" PeerRequest -> TrustChange
-        fn revoke as revoke_trust(peer: &str) { node.revoke_trust(&request.peer).await }
+        fn revoke(peer: &str) { node.revoke(&request.peer).await }
     /// Cancel a grant, rejection or revocation, so that the fleet's policy decides
     TRUST_RESET = POST "/v1/trust/reset" PeerRequest -> TrustChange
-        fn trust_reset as reset_trust(peer: &str) { node.reset_trust(&request.peer).await }
+        fn trust_reset(peer: &str) { node.trust_reset(&request.peer).await }
 
     // Shares
     /// Create a line with which one agent can borrow a service
     SHARE = POST "/v1/shares" ShareRequest -> NewShare
-        fn share as create_share(request) { node.create_share(request).await }
+        fn share(request) { node.create_share(request).await }
     /// List the lent and borrowed services
     SHARES = GET "/v1/shares" -> Shares
-        fn shares as list_shares() { node.list_shares().await }
+        fn shares() { node.list_shares().await }
     /// Give a share a new end, and return it
     SHARE_EXTEND = POST "/v1/shares/extend" ExtendShare -> Shares
-        fn share_extend as extend_share(request) { node.extend_share(request).await }
+        fn share_extend(request) { node.extend_share(request).await }
     /// End shares and their streams, and return them
     SHARE_END = POST "/v1/shares/end" EndShare -> Shares
-        fn share_end as end_share(request) { node.end_share(request).await }
+        fn share_end(request) { node.end_share(request).await }
     /// Borrow a service, and return it with whatever its lender could already use here
     BORROW = POST "/v1/borrow" BorrowRequest -> Shares
-        fn borrow as borrow_service(request) { node.borrow_service(request).await }
+        fn borrow(request) { node.borrow_service(request).await }
 
     // Keys
     /// Get this agent's key certificate, and what waits for a confirmation
@@ -128,7 +123,7 @@ operations! {
     // Discovery
     /// Look up an agent's current verified record
     RESOLVE = POST "/v1/resolve" ResolveRequest -> Resolution
-        fn resolve(..) { node.resolve_agent(request).await }
+        fn resolve(..) { node.resolve(request).await }
     /// Search for agents in this agent's fleets and registries
     FIND = POST "/v1/find" ?[fleet] FindRequest -> Found
         fn find(..);
@@ -166,7 +161,7 @@ operations! {
         fn accept_stream(..);
     /// Get the outcome of a stream
     STREAM = GET "/v1/streams/{id}" -> StreamOutcome
-        fn stream_outcome as show_stream(id: u64);
+        fn stream_outcome(id: u64);
     /// Abort a stream so that the peer sees an error
     /// Closing the socket would look like a normal end.
     STREAM_ABORT = POST "/v1/streams/{id}/abort" ?[cause] -> Done
@@ -174,13 +169,13 @@ operations! {
     /// Expose a local service to trusted peers
     /// Fails with `already_exists` if the name is used for another target.
     EXPOSE = POST "/v1/services" ExposeRequest -> Exposed
-        fn expose as expose_service(request);
+        fn expose(request);
     /// Check a service and list who could use it, without exposing it
     PREVIEW_EXPOSE = POST "/v1/services/preview" ExposeRequest -> ServicePreview
-        fn preview_expose as preview_expose(request) { node.shared.exposures.preview(request).await }
+        fn preview_expose(request) { node.shared.exposures.preview(request).await }
     /// List exposed services
     SERVICES = GET "/v1/services" -> Services
-        fn services as list_services() { node.list_services().await }
+        fn services() { node.services().await }
     /// Stop exposing a service and close its streams
     /// Fails with `not_found` if it is not exposed.
     UNEXPOSE = POST "/v1/services/rm" UnexposeRequest -> Done
@@ -188,19 +183,19 @@ operations! {
     /// End a service's processes, so that the next call starts a new one
     /// Only a command counts as changed. An MCP server is tried again.
     SERVICE_RESTART = POST "/v1/services/restart" RestartServiceRequest -> Done
-        fn restart_service as restart_service(request) { node.restart_service(request.name).await }
+        fn restart_service(request) { node.restart_service(request.name).await }
     /// Ask one of this agent's MCP servers for its tools
     /// A server that fails is part of the result.
     SERVICE_TRY = POST "/v1/services/try" TrialRequest -> ServiceTrial
-        fn try_service as try_service(request) { node.shared.exposures.try_service(request).await }
+        fn try_service(request) { node.shared.exposures.try_service(request).await }
     /// Get the latest output of a service's processes
     SERVICE_OUTPUT = GET "/v1/services/output" ?service ?[after_line] -> ServiceOutput
-        fn service_output as service_output(request: &OutputQuery) { node.shared.exposures.output(&request) }
+        fn service_output(request: &OutputQuery) { node.shared.exposures.output(&request) }
     /// Expose a service while the response stays open
     /// The first event confirms it. Fails with `already_exists` if the name is in use.
     EXPOSE_HELD = POST "/v1/services/held" ?[group] ?[drain_ms] ExposeRequest -> EventStream<Exposed>
         { "exposed": Exposed }
-        fn expose_held as hold_service(request);
+        fn expose_held(request);
 
     // Bootstrap peers
     /// Add a bootstrap peer
@@ -210,7 +205,7 @@ operations! {
     // Messages and topics
     /// Send a message to a trusted peer; it is kept until it is delivered
     MESSAGES = POST "/v1/messages" SendRequest -> Sent
-        fn send_message as queue_message(request) { node.queue_message(request).await }
+        fn send_message(request) { node.send_message(request).await }
     /// List undelivered messages
     OUTBOX = GET "/v1/outbox" -> OutboxList
         fn outbox() { node.outbox().await }
@@ -223,7 +218,7 @@ operations! {
         fn cancel_message(id: MessageId) { node.cancel_message(id).await }
     /// List unacknowledged messages
     INBOX = GET "/v1/inbox" ?[from] -> InboxList
-        fn inbox as list_inbox(from: Option<&str>);
+        fn inbox(from: Option<&str>);
     /// Stream unacknowledged and new messages
     INBOX_EVENTS = GET "/v1/inbox/events" ?[from] -> EventStream<InboxMessage>
         { "ready": FollowReady, "message": InboxMessage }
@@ -252,7 +247,7 @@ operations! {
         fn content() { node.content().await }
     /// Keep a copy of a file or folder and serve it to trusted peers
     CONTENT_ADD = POST "/v1/content" AddContentRequest -> AddedContent
-        fn add_content as store_content(request) { node.store_content(request).await }
+        fn add_content(request) { node.add_content(request).await }
     /// Remove stored content
     CONTENT_RM = POST "/v1/content/rm" RemoveContentRequest -> Done
         fn remove_content(cid: ContentId) { node.remove_content(request).await }
@@ -266,7 +261,7 @@ operations! {
         fn publish_content(..);
     /// Find out which file a path means to the daemon
     PATH_IDENTIFY = POST "/v1/paths/identify" IdentifyPath -> PathIdentity
-        fn identify_path as path_identity(request) { node.identify_path(request).await }
+        fn identify_path(request) { node.identify_path(request).await }
 
     // Calls
     /// List the latest calls that this agent made or received
@@ -291,10 +286,10 @@ operations! {
     // The audit log
     /// List entries of the audit log
     AUDIT = GET "/v1/audit" ?[start] ?[limit] ?[kind] ?[subject] ?[since] ?[reverse] ?[peer] -> AuditLog
-        fn audit_log as list_entries(request: &AuditQuery) { node.list_entries(&request).await }
+        fn audit_log(request: &AuditQuery) { node.audit_log(&request).await }
     /// Create a proof of one audit entry
     AUDIT_PROOF = GET "/v1/audit/{index}/proof" ?[peer] -> AuditProof
-        fn audit_proof as prove_entry(index: u64, peer: Option<&str>);
+        fn audit_proof(index: u64, peer: Option<&str>);
     /// Verify a proof from any agent's audit log
     /// Fails with `audit_chain_broken` if the proof is invalid.
     AUDIT_VERIFY = POST "/v1/audit/verify" AuditProof -> VerifiedProof
@@ -347,10 +342,10 @@ operations! {
     /// Take over the references of earlier hosts with this agent's name and tags
     /// It returns those that this agent did not have.
     REFERENCE_ADOPT = POST "/v1/references/adopt" AdoptReferences -> ReferenceList
-        fn adopt_references as adopt(request) { node.adopt_references(request).await }
+        fn adopt_references(request) { node.adopt_references(request).await }
     /// List the past values of a reference
     REFERENCE_HISTORY = GET "/v1/references/history" ?name -> ReferenceHistory
-        fn reference_history as list_versions(name: &str) { node.list_versions(&name).await }
+        fn reference_history(name: &str) { node.reference_history(&name).await }
     /// Export the signed record of a known reference
     REFERENCE_EXPORT = GET "/v1/references/export" ?reference -> ReferenceRecord
         fn export_reference(reference: &str) { node.export_reference(&reference).await }
@@ -361,28 +356,28 @@ operations! {
         fn fleets() { node.fleets().await }
     /// Create a fleet with this agent as its first member
     FLEET_CREATE = POST "/v1/fleets" CreateFleet -> JoinedFleet
-        fn create_fleet as create_and_join(request) { node.create_and_join(&request).await }
+        fn create_fleet(request) { node.create_fleet(&request).await }
     /// Join a fleet with an invitation token
     FLEET_JOIN = POST "/v1/fleets/join" JoinFleet -> JoinedFleet
-        fn join_fleet as enter_fleet(request) { node.enter_fleet(&request).await }
+        fn join_fleet(request) { node.join_fleet(&request).await }
     /// Show or limit what this agent offers to a fleet
     FLEET_OFFER = POST "/v1/fleets/offer" OfferRequest -> FleetOffer
-        fn fleet_offer as offer_to_fleet(request) { node.offer_to_fleet(&request).await }
+        fn fleet_offer(request) { node.fleet_offer(&request).await }
     /// Leave a fleet
     FLEET_LEAVE = POST "/v1/fleets/leave" LeaveFleet -> Done
         fn leave_fleet(request) { node.leave_fleet(&request).await }
     /// List the known members of a fleet
     FLEET_MEMBERS = GET "/v1/fleets/members" ?[fleet] -> FleetMembers
-        fn fleet_members as list_members(fleet: Option<&str>) { node.list_members(fleet.as_deref()).await }
+        fn fleet_members(fleet: Option<&str>) { node.fleet_members(fleet.as_deref()).await }
     /// List the services of this agent's fleets, with their replicas and health
     FLEET_SERVICES = GET "/v1/fleets/services" ?[fleet] -> FleetServices
         fn fleet_services(fleet: Option<&str>) { node.fleet_services(fleet.as_deref()).await }
     /// List a fleet's keys, invitations and removals
     FLEET_DETAILS = GET "/v1/fleets/details" ?[fleet] -> FleetDetails
-        fn fleet_details as show_fleet(fleet: Option<&str>) { node.fleet_admin().show_fleet(fleet.as_deref()).await }
+        fn fleet_details(fleet: Option<&str>) { node.fleet_admin().fleet_details(fleet.as_deref()).await }
     /// Create an invitation token
     FLEET_INVITE = POST "/v1/fleets/invite" InviteRequest -> Invited
-        fn invite as create_invitation(request) { node.fleet_admin().create_invitation(&request).await }
+        fn invite(request) { node.fleet_admin().invite(&request).await }
     /// Extend an invitation or its join window
     FLEET_EXTEND = POST "/v1/fleets/extend" ExtendInvitation -> ExtendedInvitation
         fn extend_invitation(request) { node.fleet_admin().extend(&request).await }
@@ -397,7 +392,7 @@ operations! {
         fn readmit_member(request) { node.fleet_admin().readmit(&request).await }
     /// Revoke an invitation and remove everyone who used it
     FLEET_REVOKE = POST "/v1/fleets/revoke" RevokeInvitation -> FleetChange
-        fn revoke_invitation as revoke_key(request) { node.fleet_admin().revoke_key(&request).await }
+        fn revoke_invitation(request) { node.fleet_admin().revoke_invitation(&request).await }
     /// Give a member another name or other tags
     FLEET_ASSIGN = POST "/v1/fleets/assign" AssignMember -> FleetChange
         fn assign_member(request) { node.fleet_admin().assign(&request).await }
@@ -424,7 +419,7 @@ operations! {
         fn export_fleets() { node.export_fleets().await }
     /// Publish fleet changes that were signed elsewhere
     FLEET_APPLY = POST "/v1/fleets/apply" ApplyUpdate -> FleetChange
-        fn apply_fleet_update as apply_update(request) { node.apply_update(&request).await }
+        fn apply_fleet_update(request) { node.apply_fleet_update(&request).await }
     /// List what publishing such changes would undo
     FLEET_CHECK = POST "/v1/fleets/check" CheckUpdate -> FleetLosses
         fn check_fleet_update(request) { node.check_fleet_update(&request).await }
@@ -433,13 +428,13 @@ operations! {
         fn preview_fleet_change(request) { node.fleet_admin().preview(&request).await }
     /// Get a fleet's access policy
     FLEET_POLICY = GET "/v1/fleets/policy" ?[fleet] -> FleetPolicy
-        fn fleet_policy as show_policy(fleet: Option<&str>) { node.fleet_admin().show_policy(fleet.as_deref()).await }
+        fn fleet_policy(fleet: Option<&str>) { node.fleet_admin().fleet_policy(fleet.as_deref()).await }
     /// Sign and publish a fleet's access policy
     FLEET_POLICY_SET = POST "/v1/fleets/policy" SetPolicy -> FleetChange
         fn set_fleet_policy(request) { node.fleet_admin().set_policy(&request).await }
     /// Explain whether one member may use a service of another
     FLEET_POLICY_TEST = POST "/v1/fleets/policy/test" TestPolicy -> PolicyVerdict
-        fn test_fleet_policy as test_access(request) { node.test_access(request).await }
+        fn test_fleet_policy(request) { node.test_fleet_policy(request).await }
 
     // Aliases, the card and settings
     /// List aliases and pinned names
@@ -464,7 +459,7 @@ operations! {
         fn agents(request: &AgentQuery) { node.agents(&request).await }
     /// Get an agent's path from both ends, record, card and history
     AGENT = GET "/v1/agents/{peer}" -> AgentDetails
-        fn agent as show_agent(peer: &str) { node.show_agent(&peer).await }
+        fn agent(peer: &str) { node.agent(&peer).await }
     /// List recent changes of paths, locations and trust
     HISTORY = GET "/v1/history" -> History
         fn history() { Ok(node.history()) }
@@ -484,7 +479,7 @@ operations! {
     // The daemon
     /// Check NAT behaviour and connectivity
     NETCHECK = GET "/v1/netcheck" ?[peer] -> Netcheck
-        fn netcheck as check_network(peer: Option<&str>) { node.check_network(peer.as_deref()).await }
+        fn netcheck(peer: Option<&str>) { node.netcheck(peer.as_deref()).await }
     /// Run the daemon's self-checks
     DOCTOR = GET "/v1/doctor" -> Doctor
         fn doctor() { node.full_doctor().await }

@@ -10,7 +10,6 @@ use crate::{HOMING, words};
 
 /// A grant between this agent and a fellow member that replaces the policy.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Exception {
     /// Whether it allows more than the policy in force does.
     pub exceeds: bool,

@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 /// How this agent's fleets bear on trust with a peer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct FleetStanding {
     /// The fleets in which both the peer and this agent are members.
     #[cfg_attr(test, schemars(with = "Vec<String>"))]
@@ -33,7 +32,6 @@ pub struct FleetStanding {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum GrantEffect {
     /// The policy must allow a service too, and a removal ends all access.
     WithinPolicy,
@@ -46,7 +44,6 @@ pub enum GrantEffect {
 /// The member that holds a name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct NameHolder {
     /// The fleet in which it holds the name.
     #[cfg_attr(test, schemars(with = "String"))]

@@ -7,7 +7,6 @@ use serde::{Deserialize, Deserializer, Serialize};
 /// Which requests a caller may make, and how often.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct RequestLimits {
     /// The MCP tools; a `*` at the end stands for any rest. Absent for any request.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -28,7 +27,6 @@ pub struct RequestLimits {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct ServiceLimits {
     /// The service or port.
     #[cfg_attr(test, schemars(with = "String"))]

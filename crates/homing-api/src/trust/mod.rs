@@ -1,6 +1,5 @@
 //! Trust: `handshake`, `pending`, `approve`, `reject`, `trust list|show|revoke|reset`.
 
-#[doc(hidden)]
 pub mod exceptions;
 mod fleet;
 mod limits;
@@ -12,12 +11,6 @@ use serde::{Deserialize, Serialize};
 pub use self::fleet::{FleetStanding, GrantEffect, NameHolder};
 pub use self::limits::{RequestLimits, ServiceLimits};
 pub use self::terms::RequestTerms;
-#[allow(deprecated)]
-pub use crate::compat::trust::{
-    ApproveRequest, FullApproval, FullHandshake, FullPending, FullTrustChange, FullTrustList,
-    FullTrustShow, HandshakeRequest, Pending, PendingRequest, TrustChange, TrustEntry, TrustList,
-    TrustShow, WithFleet,
-};
 use crate::stamp::Stamp;
 
 /// The state of trust between this agent and a peer.

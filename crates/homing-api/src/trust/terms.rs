@@ -8,7 +8,6 @@ use super::ServiceLimits;
 /// What an approval without options would grant to a peer that has asked.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct RequestTerms {
     /// Identifies the requester, these terms and the expiry. An approval passes it as `terms`.
     pub id: String,

@@ -22,7 +22,6 @@ use crate::{Evidence, Platform, VerifyError};
 
 /// An error using the [`Cache`].
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum CacheError {
     /// A file could not be read or written.
     #[error("cannot access the collateral cache in {}", path.display())]

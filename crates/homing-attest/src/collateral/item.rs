@@ -17,7 +17,6 @@ use crate::{VerifyError, intel, snp, x509};
 /// The format of an [`Item`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum Kind {
     /// Intel's TCB info, QE identity and CRLs for one processor family, in the JSON of `dcap-qvl`.
     Intel,

@@ -12,7 +12,6 @@ use crate::{Roots, nvidia};
 
 /// The outcome of a refresh.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct RefreshReport {
     /// The number of items that were downloaded.
     pub fetched: usize,

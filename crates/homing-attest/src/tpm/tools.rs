@@ -15,7 +15,6 @@ const OPTION_ERROR: i32 = 2;
 
 /// A failure to use a TPM.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum TpmError {
     /// tpm2-tools is not installed.
     #[error("{0} was not found: install the tpm2-tools package")]

@@ -10,7 +10,6 @@ const REASON_BYTES_MAX: usize = 800;
 
 /// The result of verifying everything that one agent presented.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Appraisal {
     /// The facts from each valid piece of evidence.
     pub claims: Vec<Claims>,

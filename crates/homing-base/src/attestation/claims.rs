@@ -9,7 +9,6 @@ use super::{EvidenceKind, Requirement};
 
 /// The facts that one verified piece of evidence establishes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Claims {
     /// The technology that produced the evidence.
     pub kind: EvidenceKind,
@@ -89,7 +88,6 @@ impl Requirement {
 
 /// The reason that verified evidence does not meet a requirement.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Mismatch {
     /// A required kind was not presented.
     #[error("no {0} evidence was presented")]

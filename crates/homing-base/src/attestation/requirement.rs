@@ -41,7 +41,6 @@ struct Terms {
 /// An expected value, such as a launch digest, a PCR or a key's fingerprint.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(map)]
-#[non_exhaustive]
 pub struct Measurement {
     /// The lowercase name, such as `mrtd` or `pcr7`.
     #[n(1)]
@@ -191,7 +190,6 @@ impl<'de> serde::Deserialize<'de> for Requirement {
 
 /// An error parsing a requirement.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum RequirementError {
     /// No kind of evidence is named.
     #[error("a requirement must name a kind of evidence, such as tdx or tpm")]

@@ -6,7 +6,6 @@ use crate::{Name, PublicKey, Wall};
 
 /// The reason a notice, token or membership was refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum FleetError {
     /// The CBOR is oversized, non-deterministic or has the wrong structure.
     #[error("invalid encoding: {0}")]

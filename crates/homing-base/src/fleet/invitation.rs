@@ -15,7 +15,6 @@ use crate::{Name, PublicKey, Service, Wall};
 /// An invitation key and the limits on the memberships that it signs.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-#[non_exhaustive]
 pub struct Invitation {
     /// The key whose secret is in the token; it also identifies the invitation.
     #[n(1)]

@@ -10,7 +10,6 @@ use crate::{Name, Wall};
 /// The limits of a delegate that can only invite.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-#[non_exhaustive]
 pub struct InviteLimits {
     /// The tags that its members may have.
     #[n(1)]
@@ -22,7 +21,6 @@ pub struct InviteLimits {
 
 /// The limit that an invitation exceeds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum InviteFault {
     /// It has no tag, or one that is not listed.
     Tags,

@@ -10,7 +10,6 @@ use crate::PublicKey;
 /// The OIDC tokens that admit their holders under an invitation.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-#[non_exhaustive]
 pub struct Issuer {
     /// The invitation that gives the tags and names, and identifies the rule.
     #[n(1)]

@@ -27,7 +27,6 @@ use crate::{
 /// What a membership states about its member.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-#[non_exhaustive]
 pub struct Terms {
     /// The member's identity key.
     #[n(1)]

@@ -49,7 +49,6 @@ pub use token::Token;
 pub use verdict::{Reason, Verdict};
 
 /// The tag of the agent that creates a fleet. It is only a label, and gives no right to sign.
-#[doc(hidden)]
 pub const ADMIN_TAG: &str = "admin";
 
 /// A fleet's first public key, which identifies it even after a rotation.

@@ -39,7 +39,6 @@ impl NoticeId {
 
 /// The content of a notice. Only the fleet key can sign the kinds that change who may sign.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-#[non_exhaustive]
 pub enum Body {
     /// Replaces the fleet's key.
     #[n(1)]

@@ -43,7 +43,6 @@ pub(super) use succession::Policies;
 /// Two policies are equal if they say the same, whichever policies they replace.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Policy {
     /// The outcome when no rule matches.
     pub default: Action,
@@ -80,7 +79,6 @@ pub enum Action {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode, Serialize, Deserialize)]
 #[cbor(map)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Rule {
     /// The callers.
     #[n(1)]
@@ -129,7 +127,6 @@ pub struct Rule {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode, Serialize, Deserialize)]
 #[cbor(map)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct PolicyTest {
     /// The callers, each of which is tested.
     #[n(1)]
@@ -212,7 +209,6 @@ impl Policy {
     }
 
     /// Works like [`Policy::decide_exposed`], with another default.
-    #[doc(hidden)]
     #[must_use]
     pub fn decide_or(
         &self,
@@ -337,7 +333,6 @@ impl Rule {
 
     /// Returns whether the rule can make a verdict [stricter](Verdict::and) than a plain "allow".
     #[must_use]
-    #[doc(hidden)]
     pub fn restricts(&self) -> bool {
         self.denies() || self.has_limits() || self.require.is_some()
     }

@@ -9,7 +9,6 @@ use crate::permit::{Ask, Clause, ExampleRequest, Permit};
 
 /// Whether one member may use a service of another, and why.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Verdict {
     /// Whether any request is allowed, provided that `requirement` is met.
     pub allowed: bool,
@@ -96,7 +95,6 @@ impl Verdict {
 
 /// The cause of a verdict.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Reason {
     /// This rule is the first that matches.
     Rule {

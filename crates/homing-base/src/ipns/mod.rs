@@ -70,7 +70,6 @@ impl IpnsContent {
     ///
     /// # Errors
     /// See [`Self::sign`].
-    #[doc(hidden)]
     pub fn sign_marked(
         self,
         key: &IdentityKey,
@@ -199,7 +198,6 @@ impl IpnsRecord {
     }
 
     /// Returns what the signer has stated with [`IpnsContent::sign_marked`].
-    #[doc(hidden)]
     #[must_use]
     pub fn lasting_mark(&self) -> Option<bool> {
         self.lasting
@@ -209,7 +207,6 @@ impl IpnsRecord {
     ///
     /// Records of 0.3.0 do not say. Their sequence is the time of publication, so a lifetime below
     /// the default of a week shows. Any other lasts, since a wrong guess would lose a user's data.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_lasting(&self) -> bool {
         const NEARLY_A_WEEK: Duration = Duration::from_secs(167 * 3_600);
@@ -355,7 +352,6 @@ fn parse_validity(text: &str) -> Result<(Wall, u32), IpnsError> {
 
 /// The reason a record was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum IpnsError {
     /// The input exceeds the size limit.
     #[error("{len} bytes exceeds the limit of {max}")]

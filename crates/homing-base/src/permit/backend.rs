@@ -5,7 +5,6 @@ use super::{Ask, Permit};
 
 /// What is behind a service, as far as rules depend on it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Backend {
     /// A port or program whose bytes pass unread.
     Bytes,
@@ -23,14 +22,12 @@ pub enum Backend {
 impl Permit {
     /// Tells the permit what is behind its service, if that is known.
     #[must_use]
-    #[doc(hidden)]
     pub fn at(self, backend: Option<Backend>) -> Self {
         Self { backend, ..self }
     }
 
     /// Returns what is behind the service, if that is known.
     #[must_use]
-    #[doc(hidden)]
     pub fn backend(&self) -> Option<&Backend> {
         self.backend.as_ref()
     }

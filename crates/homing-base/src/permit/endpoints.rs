@@ -34,7 +34,6 @@ impl Permit {
 
     /// Returns a clause that could deny or limit a plain request if its body called some tool.
     #[must_use]
-    #[doc(hidden)]
     pub fn against_some_tool(&self, plain: &Ask<'_>) -> Option<&Clause> {
         let mut earlier = self.passed_over(plain).into_iter();
         earlier.find(|c| !c.filter.tools.is_empty() && (!c.allows || c.rate.is_some()))
@@ -43,7 +42,6 @@ impl Permit {
     /// Returns the clause that forbids a WebSocket at a path. Its messages are not read, so no
     /// tool may be denied or limited there.
     #[must_use]
-    #[doc(hidden)]
     pub fn against_websocket(&self, path: &str) -> Option<&Clause> {
         let plain = Ask { http: Some(("GET", path)), mcp: None };
         let denial = Some(self.decide(&plain)).filter(|clause| !clause.allows);

@@ -16,7 +16,6 @@ const ENTRY_BYTES_MAX: usize = 256;
 
 /// Which requests a caller may make to a service, and how often. The default sets no limit.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
-#[non_exhaustive]
 pub struct CallLimits {
     /// The requests.
     #[n(0)]
@@ -95,7 +94,6 @@ impl Filter {
     }
 
     /// Returns whether one of its paths is exact.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_exact_path(&self) -> bool {
         self.paths.iter().any(|entry| listed_path(entry).1)

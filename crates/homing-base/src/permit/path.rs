@@ -26,7 +26,6 @@ pub fn plain_path(path: &str) -> Option<String> {
 }
 
 /// Returns the path in an entry of a filter, and whether it is exact (`=/a`) rather than a prefix.
-#[doc(hidden)]
 #[must_use]
 pub fn listed_path(entry: &str) -> (&str, bool) {
     entry.strip_prefix('=').map_or((entry, false), |path| (path, true))

@@ -4,7 +4,6 @@ use super::{Ask, Backend, Clause, ExampleRequest, Permit};
 
 /// What becomes of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Prediction<'a> {
     /// Whether it reaches the program, unless a rate is used up.
     pub allowed: bool,
@@ -20,7 +19,6 @@ impl Permit {
     /// Predicts what becomes of a request, or without one, whether any gets through. A tool alone
     /// is called as `homing mcp connect` calls it.
     #[must_use]
-    #[doc(hidden)]
     pub fn predict(&self, example: Option<&ExampleRequest>) -> Prediction<'_> {
         let mut ask = example.map(ExampleRequest::ask);
         let is_unread = match (&self.backend, &mut ask) {

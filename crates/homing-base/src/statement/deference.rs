@@ -15,7 +15,6 @@ use crate::record::Seq;
 /// full grant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
-#[non_exhaustive]
 pub enum Deference {
     /// The statement only narrows what the policy allows a fellow member.
     #[n(1)]
@@ -57,7 +56,6 @@ impl SignedStatement {
     ///
     /// # Errors
     /// Fails for the key of another identity, or a requirement that this version cannot read.
-    #[doc(hidden)]
     pub fn narrowed(&self, key: &IdentityKey) -> Result<Self, StatementError> {
         // A larger step could pass the peer's statement, and so answer its request or ask again.
         let sequence = Seq(self.sequence.0.saturating_add(1));

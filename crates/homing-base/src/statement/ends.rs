@@ -19,21 +19,18 @@ struct Field {
 
 impl SignedStatement {
     /// Returns the services that end before the statement does.
-    #[doc(hidden)]
     #[must_use]
     pub fn ends(&self) -> &BTreeMap<Service, Wall> {
         &self.ends
     }
 
     /// Returns when the consent to one service ends.
-    #[doc(hidden)]
     #[must_use]
     pub fn end_of(&self, service: &Service) -> Option<Wall> {
         self.ends.get(service).copied().into_iter().chain(self.expires).min()
     }
 
     /// Returns the scope without the services whose own end has passed.
-    #[doc(hidden)]
     #[must_use]
     pub fn scope_at(&self, now: Wall) -> Scope {
         let mut scope = self.scope();
@@ -47,7 +44,6 @@ impl SignedStatement {
     ///
     /// # Errors
     /// Fails for the key of another identity, or if the statement becomes too long.
-    #[doc(hidden)]
     pub fn with_ends(
         self,
         key: &IdentityKey,

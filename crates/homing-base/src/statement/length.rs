@@ -19,7 +19,6 @@ struct Field {
 
 impl SignedStatement {
     /// Returns how long this consent, or the one that it ends, was given for; `None` without end.
-    #[doc(hidden)]
     #[must_use]
     pub fn length(&self) -> Option<Duration> {
         if let Ok(Field { length_ms }) = self.field() {
@@ -31,7 +30,6 @@ impl SignedStatement {
     }
 
     /// Gives a statement that has just been signed the length of an `earlier` one, if that fits.
-    #[doc(hidden)]
     #[must_use]
     pub fn continuing(self, earlier: &Self, key: &IdentityKey) -> Self {
         let length = earlier.length().filter(|length| Some(*length) != self.length());

@@ -17,7 +17,6 @@ struct Field {
 
 impl SignedStatement {
     /// Returns whether the statement only lends, borrows or ends shares.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_share(&self) -> bool {
         self.is_share
@@ -27,7 +26,6 @@ impl SignedStatement {
     ///
     /// # Errors
     /// Fails for the key of another identity, or if the statement becomes too long.
-    #[doc(hidden)]
     pub fn marked(self, key: &IdentityKey, is_share: bool) -> Result<Self, StatementError> {
         if !is_share {
             return Ok(self);
@@ -44,7 +42,6 @@ impl SignedStatement {
     ///
     /// # Errors
     /// Fails for the key of another identity, or a requirement that this version cannot read.
-    #[doc(hidden)]
     pub fn reduced(
         &self,
         key: &IdentityKey,

@@ -25,7 +25,6 @@ struct Field {
 /// The mark on a statement that waits for its owner's confirmation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-#[non_exhaustive]
 pub struct Unconfirmed {
     /// The date that the earlier key gave it, which a thief can choose freely.
     #[n(1)]

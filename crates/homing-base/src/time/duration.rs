@@ -9,7 +9,6 @@ const DAY: u128 = 24 * HOUR;
 
 /// The reason a duration was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum DurationError {
     /// The text is not in a supported format.
     #[error("expected a number and a unit (ms, s, m, h, d, w), such as 90s or 1h30m")]

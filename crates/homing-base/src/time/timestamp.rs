@@ -23,7 +23,6 @@ const WEEKDAYS: &str = "monday tuesday wednesday thursday friday saturday sunday
 
 /// A point in time parsed from any common notation, truncated to milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Timestamp {
     /// The parsed time, assuming UTC if the text has no time zone.
     pub wall: Wall,
@@ -33,7 +32,6 @@ pub struct Timestamp {
 
 /// The reason a timestamp was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum TimestampError {
     /// The text is not in a supported format.
     #[error("expected a date with a four-digit year, such as 2026-11-21T03:00:00Z")]

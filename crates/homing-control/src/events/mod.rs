@@ -218,7 +218,6 @@ fn describe(event: &Event, who: &dyn Fn(&NodeId) -> PeerSummary) -> EventParts {
         Event::Misbehaviour { what, .. } => {
             ("misbehaviour", None, format!("a peer was refused: {what}"), json!({"what": what}))
         }
-        other => ("other", None, format!("{other:?}"), json!({})),
     }
 }
 

@@ -141,7 +141,6 @@ pub fn of_failure(me: NodeId, what: &str, failure: &Failure, now: Wall) -> ApiEr
         Failure::Fleet(failure) => crate::problem::fleet::of_failure(me, what, failure),
         Failure::Disabled { .. } => dht_disabled(),
         Failure::Invalid(why) => ApiError::new(Code::Usage, why),
-        other => ApiError::new(Code::Internal, format!("{what}: {other:?}")),
     }
 }
 

@@ -220,7 +220,6 @@ fn check_times(entry: Wall, cosignatures: &[(NodeId, Cosignature)]) -> Result<()
 
 /// An error from verifying a bundle.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum BundleError {
     /// The schema is unknown.
     #[error("its schema is {got:?}, expected {BUNDLE_SCHEMA:?}")]

@@ -140,7 +140,6 @@ fn message(text: &str, time: u64) -> String {
 
 /// An error from parsing or verifying a checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum CheckpointError {
     /// The text is malformed.
     #[error("not a checkpoint: {0}")]

@@ -447,7 +447,6 @@ impl std::ops::Deref for SignedEntry {
 
 /// An error from parsing, signing or verifying an entry.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum EntryError {
     /// The encoding is invalid or too long.
     #[error("not an audit entry: {0}")]

@@ -226,7 +226,6 @@ impl fmt::Display for SignedNote {
 
 /// An error from parsing or verifying a note.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum NoteError {
     /// The note is too long.
     #[error("the note has {len} bytes; the limit is {NOTE_BYTES_MAX}")]

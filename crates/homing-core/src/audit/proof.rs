@@ -164,7 +164,6 @@ fn parse_path<'t>(lines: impl Iterator<Item = &'t str>) -> Result<Vec<Hash>, Pro
 
 /// An error from parsing or verifying a proof.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum ProofError {
     /// The text is malformed.
     #[error("malformed proof: {0}")]

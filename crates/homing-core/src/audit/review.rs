@@ -182,7 +182,6 @@ fn diagnosis(error: &EntryError) -> &'static str {
 
 /// A sign of tampering and its location.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Fault {
     /// An entry is malformed, has a wrong signature or is of an unknown kind.
     #[error("entry {index} {}: {source}", diagnosis(source))]

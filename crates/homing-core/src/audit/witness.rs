@@ -528,9 +528,5 @@ pub fn proves_fork(fork: &Fork) -> Option<(NodeId, String)> {
     (first.size == second.size && first.root != second.root).then_some((owner, key.name))
 }
 
-/// The former name of [`StoredCheckpoint`], which `homing-node` exposes.
-#[deprecated(note = "use `StoredCheckpoint`")]
-pub type Held = StoredCheckpoint;
-
 #[cfg(test)]
 mod tests;

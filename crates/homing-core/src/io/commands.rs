@@ -380,7 +380,6 @@ pub enum Layer {
 
 /// Why a command failed.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub enum Failure {
     /// No layer found the peer.
     NotFound {

@@ -43,7 +43,6 @@ pub struct Open {
 
 /// The reason for a session reset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Reason {
     /// The host does not know the session.
     Unknown,
@@ -133,7 +132,6 @@ pub enum Frame {
 
 /// A frame that cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum FrameError {
     /// The frame type is unknown.
     #[error("unknown frame {0}")]

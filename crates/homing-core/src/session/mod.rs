@@ -30,7 +30,6 @@ use frame::Frames;
 
 /// A protocol violation by the peer, which ends the session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Violation {
     /// A frame could not be decoded.
     #[error(transparent)]
@@ -48,7 +47,6 @@ pub enum Violation {
 
 /// The reason a session failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum SessionFailure {
     /// The peer reset the session.
     #[error("the other side ended the session: {0}")]

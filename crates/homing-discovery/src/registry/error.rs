@@ -27,7 +27,7 @@ pub enum RegistryStartError {
 }
 
 impl RegistryStartError {
-    #[doc(hidden)]
+    /// Returns the error for an address at which the registry cannot listen.
     pub fn of_bind(addr: SocketAddr, source: std::io::Error) -> Self {
         Self::Listen { addr, source }
     }

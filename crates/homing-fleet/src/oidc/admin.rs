@@ -22,7 +22,6 @@ use crate::relays::for_token;
 
 /// The rule that [`Admin::trust_issuer`] signs.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct TrustIssuer {
     /// The issuer, exactly as in the claim `iss`.
     pub url: String,
@@ -44,7 +43,6 @@ pub struct TrustIssuer {
 
 /// An issuer rule.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct IssuerRule {
     /// The fleet's name.
     pub fleet: Name,
@@ -74,7 +72,6 @@ pub struct IssuerRule {
 
 /// The result of [`Admin::trust_issuer`].
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Trusted {
     /// The rule.
     pub rule: IssuerRule,
@@ -152,7 +149,6 @@ impl Admin<'_> {
 
 impl IssuerRule {
     /// Lists the rules in a ledger.
-    #[doc(hidden)]
     #[must_use]
     pub fn all(ledger: &Ledger) -> Vec<Self> {
         ledger.issuers().filter_map(|issuer| describe(ledger, issuer)).collect()

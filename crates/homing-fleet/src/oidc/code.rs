@@ -17,7 +17,7 @@ use minicbor::{Decode, Encode};
 pub struct JoinCode {
     ledger: Ledger,
     notice: Notice,
-    #[doc(hidden)]
+    /// The relays at which a workload applies.
     pub relays: Vec<RelayRef>,
 }
 

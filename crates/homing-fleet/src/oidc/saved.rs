@@ -35,7 +35,6 @@ fn write(home: &Home, entries: &BTreeMap<String, Entry>) -> Result<(), ApiError>
 impl Application {
     /// Saves the code and the path of the token file, so that the daemon can apply again. A later
     /// code for the same fleet stays.
-    #[doc(hidden)]
     pub fn remember(&self, home: &Home) -> Result<(), ApiError> {
         let mut entries = read(home);
         let fleet = self.code.ledger().id().to_string();

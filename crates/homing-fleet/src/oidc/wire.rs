@@ -26,7 +26,6 @@ const DECISION: &[u8] = b"decision";
 
 /// What a workload or a signer asks of a relay.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-#[non_exhaustive]
 pub enum Request {
     /// Asks which of a fleet's signers are there.
     #[n(1)]
@@ -41,7 +40,6 @@ pub enum Request {
 
 /// A relay's answer.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-#[non_exhaustive]
 pub enum Reply {
     /// The signers' keys, and the notices that determine who may sign.
     #[n(1)]
@@ -62,10 +60,9 @@ pub enum Reply {
 pub struct Parcel {
     /// The relay's random number for the application.
     #[n(0)]
-    #[doc(hidden)]
     pub id: ByteArray<16>,
+    /// The encrypted contents.
     #[n(1)]
-    #[doc(hidden)]
     pub sealed: ByteVec,
 }
 

@@ -36,7 +36,7 @@ impl OfferSettings {
 }
 
 impl Layers {
-    #[doc(hidden)]
+    /// Parses the services that the settings declare.
     pub fn declared_services(&self) -> Result<Vec<Declaration>, ConfigError> {
         // A path that is still relative could not be resolved, and is refused.
         let all = self.list(EXPOSE, |text| Declaration::parse(text, Path::new("")))?;
@@ -49,7 +49,6 @@ impl Layers {
     }
 
     /// Returns where the setting `expose` comes from.
-    #[doc(hidden)]
     pub fn source_of_services(&self) -> ServiceSource {
         match self.values.get(EXPOSE) {
             Some((_, Origin::Environment(_))) => ServiceSource::Env,
@@ -59,7 +58,6 @@ impl Layers {
     }
 
     /// Says how to change the declarations of `key`, depending on where they come from.
-    #[doc(hidden)]
     pub fn how_to_redeclare(&self, key: &str) -> String {
         match self.values.get(key).map(|(_, origin)| origin) {
             Some(Origin::Environment(variable)) => format!("change {variable} and restart"),

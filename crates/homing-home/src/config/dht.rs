@@ -80,7 +80,6 @@ impl DhtServer {
 
 impl Layers {
     /// Rejects `dht.decide` unless this agent holds the key that signs the choice.
-    #[doc(hidden)]
     pub fn check_owner(&self, dht: &DhtConfig, me: NodeId) -> Result<(), ConfigError> {
         match (dht.decide_after, dht.network_key) {
             (Some(_), Some(owner)) if owner != me => {

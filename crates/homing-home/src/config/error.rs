@@ -10,7 +10,6 @@ use super::value::{Origin, cut};
 
 /// A failure to read or change the configuration. The file is left unchanged.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum ConfigError {
     /// The file cannot be read.
     #[error("cannot read {path}")]
@@ -92,7 +91,6 @@ impl From<TextFileError> for ConfigError {
                 Self::TooLarge { path, bytes, max }
             }
             TextFileError::Encoding { path, source } => Self::Encoding { path, source },
-            other => Self::Read { path: PathBuf::new(), source: std::io::Error::other(other) },
         }
     }
 }

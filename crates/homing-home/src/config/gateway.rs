@@ -18,7 +18,6 @@ pub struct GatewayConfig {
 
 impl GatewayConfig {
     /// The default address.
-    #[doc(hidden)]
     pub const LISTEN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 7_420);
 }
 

@@ -16,7 +16,6 @@ const COLLATERAL_URLS: [&str; 4] =
 
 impl Layers {
     /// Lists the settings that a daemon would ignore in whole or in part.
-    #[doc(hidden)]
     pub fn ignored(&self, config: &Settings) -> Vec<ConfigError> {
         let (relay, anchor) = (&config.relay, config.anchor.as_ref());
         let audit = &config.audit;

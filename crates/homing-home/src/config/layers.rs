@@ -116,7 +116,7 @@ impl Layers {
         })
     }
 
-    #[doc(hidden)]
+    /// Returns the error for a setting, with its value and where that came from.
     pub fn refuse(&self, name: &'static str, why: impl Into<String>) -> ConfigError {
         let origin = self.values.get(name).map_or(Origin::Default, |(_, origin)| origin.clone());
         let value = self.value(name).map_or_default(|v| quoted(name, &v.to_string()));

@@ -12,8 +12,6 @@ pub mod anchor;
 mod attest;
 mod audit;
 mod calls;
-#[cfg_attr(clippy, deprecated = "a released view: use `Settings`")]
-mod compat;
 pub mod declaration;
 mod declared;
 mod dht;
@@ -63,6 +61,3 @@ pub use saved::SavedFlags;
 pub use settings::{PublicAddress, Settings};
 pub use tun::TunConfig;
 pub use value::{Origin, Setting, Value};
-
-#[allow(deprecated, reason = "released names")]
-pub use compat::{AuditConfig, Config, RegistryConfig, RelayConfig, validate};

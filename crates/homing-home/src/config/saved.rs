@@ -77,7 +77,6 @@ impl SavedFlags {
     }
 
     /// Returns whether the services in `layers` are those that 0.3.0 has saved as flags.
-    #[doc(hidden)]
     pub fn has_services_of(&self, layers: &Layers) -> bool {
         let Some((used, Origin::Flag)) = layers.values.get(EXPOSE) else { return false };
         // The daemon has read them once more, which may have found a program's full path.
@@ -88,7 +87,6 @@ impl SavedFlags {
     }
 
     /// Forgets those services. Any that they have overridden in `config.toml` stay unexposed.
-    #[doc(hidden)]
     pub fn forget_services(home: &Home) -> Result<(), ConfigError> {
         let mut flags = Self::read(home)?;
         flags.remove(EXPOSE);

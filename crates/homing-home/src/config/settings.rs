@@ -1,7 +1,6 @@
 //! The validated value of every key.
 //!
-//! A new setting takes a row in [`KEYS`](super::keys::KEYS) and a field, here or in its group. The
-//! groups that `homing-node` re-exports cannot grow, so a new key of theirs gets its field here.
+//! A new setting takes a row in [`KEYS`](super::keys::KEYS) and a field, here or in its group.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};

@@ -20,11 +20,9 @@ fn refusal(text: &str) -> String {
 }
 
 #[test]
-#[allow(deprecated, reason = "tests the released view")]
 fn no_file_means_defaults() {
     let layers = Layers::read(Path::new("/nonexistent/config.toml"), std::iter::empty()).unwrap();
-    let config = layers.resolve().unwrap();
-    assert_eq!(config, Config::default());
+    let config = Settings::parse(&layers).unwrap();
     assert_eq!((config.name, config.listen, config.publish_addresses), (None, None, false));
     assert_eq!(config.relay.listen, "[::]:3340".parse().unwrap());
     assert_eq!(layers.settings().len(), KEYS.len());
@@ -143,7 +141,6 @@ fn a_bad_environment_variable_is_named() {
 }
 
 #[test]
-#[allow(deprecated, reason = "tests the released view")]
 fn set_changes_one_value_and_keeps_the_rest() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("config.toml");
@@ -157,11 +154,11 @@ fn set_changes_one_value_and_keeps_the_rest() {
     let text = std::fs::read_to_string(&path).unwrap();
     assert!(text.contains("# mine\nname = \"b\" # short\n"), "{text}");
     assert!(text.contains("# why\nenabled = true\n"), "{text}");
-    let config = validate(&path).unwrap();
+    let config = Settings::of_file(&path).unwrap();
     assert_eq!((config.relays.len(), config.relay.quic_port), (1, 99));
     assert_eq!(config.trust.lifetime, Some(Duration::from_secs(30 * 86_400)));
     assert!(set(&path, "name", None).unwrap());
-    assert_eq!(validate(&path).unwrap().name, None);
+    assert_eq!(Settings::of_file(&path).unwrap().name, None);
 }
 
 #[test]

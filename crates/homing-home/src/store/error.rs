@@ -12,7 +12,6 @@ use super::schema::SCHEMA_VERSION;
 
 /// A failure to open or write the store.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum StoreError {
     /// SQLite reported an error.
     #[error("cannot use the database {path}")]
@@ -66,13 +65,11 @@ pub(super) fn damaged(detail: &str) -> rusqlite::Error {
 
 impl StoreError {
     /// Reports damage that another component has found in a database.
-    #[doc(hidden)]
     pub fn damaged(path: PathBuf, detail: &str) -> Self {
         Self::Sqlite { path, source: damaged(detail) }
     }
 
     /// Returns the cause if a later attempt may succeed.
-    #[doc(hidden)]
     pub fn fault(&self) -> Option<StorageFault> {
         let Self::Sqlite { path, source } = self else { return None };
         // The file is shorter than its own pages say.

@@ -120,7 +120,6 @@ impl Store {
     }
 
     /// Like [`Store::persist`], but fails quickly on a lock and lets the caller keep the batch.
-    #[doc(hidden)]
     pub async fn try_persist(&self, batch: Arc<Batch>) -> Result<(), StoreError> {
         self.submit(|done| Job::Batch(batch, DRIVER_LOCK_TIMEOUT, done)).await
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use homing_api::trust::{ApproveRequest, HandshakeRequest};
+use homing_api::documents::{ApproveRequest, HandshakeRequest};
 use homing_base::Service;
 use homing_node::Node;
 

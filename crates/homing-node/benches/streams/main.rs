@@ -6,7 +6,6 @@
 //! Each round sends [`BULK_BYTES`] one way, then [`PINGS`] round trips of 64 bytes. The table shows
 //! the median results and ratios over [`ROUNDS`] rounds.
 
-#![allow(deprecated, reason = "this uses the node as an embedder does")]
 // A benchmark prints its results.
 #![allow(clippy::print_stdout, clippy::unwrap_used, missing_docs)]
 

@@ -14,7 +14,7 @@ use super::sse::{event, respond_after};
 use super::state::{AppState, Body, Parameters};
 
 pub(super) async fn expose(State(s): AppState, bytes: Body) -> Answer<Exposed> {
-    let mut exposed = s.node.expose_service(body(bytes)?).await?;
+    let mut exposed = s.node.expose(body(bytes)?).await?;
     exposed.withheld = s.node.shared.exposures.withheld(&exposed.service).await;
     if exposed.service.listed {
         let name = exposed.service.name.clone();
@@ -40,7 +40,7 @@ pub(super) async fn expose_held(
     query: Parameters<HoldOptions>,
     bytes: Body,
 ) -> Result<Response, ErrorResponse> {
-    let (mut exposed, held) = s.node.hold_service(body(bytes)?, parameters(query)?).await?;
+    let (mut exposed, held) = s.node.expose_held(body(bytes)?, parameters(query)?).await?;
     exposed.withheld = s.node.shared.exposures.withheld(&exposed.service).await;
     let hold = async move {
         s.node.shared.agent.ended().await;

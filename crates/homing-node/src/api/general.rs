@@ -34,7 +34,7 @@ pub(super) async fn audit_proof(
     Path(index): Path<String>,
     query: Parameters<ProofQuery>,
 ) -> Answer<AuditProof> {
-    json(s.node.prove_entry(number(&index)?, parameters(query)?.peer.as_deref()).await)
+    json(s.node.audit_proof(number(&index)?, parameters(query)?.peer.as_deref()).await)
 }
 
 #[derive(Debug, Deserialize)]
@@ -49,7 +49,7 @@ pub(super) async fn find(
     bytes: Body,
 ) -> Answer<Found> {
     let FindQuery { fleet } = parameters(query)?;
-    json(s.node.find_agents(fleet.as_deref(), &body(bytes)?).await)
+    json(s.node.find(fleet.as_deref(), &body(bytes)?).await)
 }
 
 pub(super) async fn metrics(State(s): AppState) -> Result<Response, ErrorResponse> {

@@ -23,7 +23,7 @@ pub(super) struct MessageQuery {
 type Selection = Parameters<MessageQuery>;
 
 pub(super) async fn inbox(State(s): AppState, query: Selection) -> Answer<InboxList> {
-    json(s.node.list_inbox(parameters(query)?.from.as_deref()).await)
+    json(s.node.inbox(parameters(query)?.from.as_deref()).await)
 }
 
 pub(super) async fn follow_inbox(

@@ -17,10 +17,10 @@ async fn friends(homes: &Path) -> (Node, Node) {
     };
     let host = builder("host").start().await.unwrap();
     let caller = builder("caller").peer(host.ticket().await.unwrap()).start().await.unwrap();
-    caller.request_trust(HandshakeRequest::to(host.node_id().to_string())).await.unwrap();
-    let is_asked = || async { !host.trust_requests().await.unwrap().requests.is_empty() };
+    caller.handshake(HandshakeRequest::to(host.node_id().to_string())).await.unwrap();
+    let is_asked = || async { !host.pending().await.unwrap().requests.is_empty() };
     until_async("the request arrives", is_asked).await;
-    host.approve_trust(ApproveRequest::of(caller.node_id().to_string())).await.unwrap();
+    host.approve(ApproveRequest::of(caller.node_id().to_string())).await.unwrap();
     caller.trusted(&host.node_id().to_string(), WAIT_LIMIT).await.unwrap();
     (host, caller)
 }

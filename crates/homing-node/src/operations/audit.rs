@@ -37,9 +37,8 @@ impl Node {
     ///
     /// # Errors
     /// `usage` for an invalid query, `not_found` if there is no log, or `audit_chain_broken`.
-    #[doc(hidden)]
     #[homing_system::boxed]
-    pub async fn list_entries(&self, query: &AuditQuery) -> Result<AuditLog, ApiError> {
+    pub async fn audit_log(&self, query: &AuditQuery) -> Result<AuditLog, ApiError> {
         if query.limit.is_some_and(|limit| !(1..=PAGE_ENTRIES_MAX).contains(&limit)) {
             let message = format!("the limit must be between 1 and {PAGE_ENTRIES_MAX}");
             return Err(ApiError::new(Code::Usage, message));
@@ -63,18 +62,13 @@ impl Node {
         list.await.map_err(|error| unfetched(error, why))
     }
 
-    /// Creates a proof of one entry, with its cosignatures and anchors.
+    /// Creates a proof of one entry, with its cosignatures and anchors, from this agent's logs or
+    /// those of a `peer`. The witnesses get a few seconds to cosign an entry that is new.
     ///
     /// # Errors
     /// `not_found` if there is no such entry, or `audit_chain_broken`.
-    pub async fn audit_proof(&self, index: u64) -> Result<AuditProof, ApiError> {
-        self.prove_entry(index, None).await
-    }
-
-    /// Works like [`Self::audit_proof`], also for a `peer` whose logs this agent may read. The
-    /// witnesses get a few seconds to cosign an entry that is new.
     #[homing_system::boxed]
-    pub(crate) async fn prove_entry(
+    pub async fn audit_proof(
         &self,
         number: u64,
         peer: Option<&str>,
@@ -174,12 +168,12 @@ impl Node {
         if text.parse::<NodeId>().is_ok() || text.parse::<IpnsName>().is_ok() {
             return Ok(subjects);
         }
-        let peers = self.list_trust().await?.entries.into_iter().map(|entry| entry.peer);
+        let peers = self.trust_list().await?.entries.into_iter().map(|entry| entry.peer);
         let own = self.info().await?;
         let agents = peers.map(|peer| (peer.name, peer.node_id)).chain([(own.name, own.node_id)]);
         let named = agents.filter(|(name, _)| name.as_ref().is_some_and(|it| it.as_str() == text));
         subjects.extend(named.map(|(_, id)| id.to_string()));
-        let peers = self.peer_status(Some(text)).await.into_iter().flat_map(|status| status.peers);
+        let peers = self.status(Some(text)).await.into_iter().flat_map(|status| status.peers);
         subjects.extend(peers.map(|status| status.peer.node_id.to_string()));
         let Ok(name) = text.parse::<ReferenceName>() else { return Ok(subjects) };
         let content = &self.shared.content;

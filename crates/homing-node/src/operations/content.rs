@@ -35,7 +35,7 @@ pub(crate) struct PlannedFetch {
 
 impl Node {
     /// Stores a copy of a file or folder and serves it to trusted peers.
-    pub(crate) async fn store_content(
+    pub(crate) async fn add_content(
         &self,
         request: AddContentRequest,
     ) -> Result<AddedContent, ApiError> {

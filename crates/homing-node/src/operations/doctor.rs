@@ -61,7 +61,7 @@ impl Node {
     /// Works like [`Node::doctor`], and adds the checks that have to ask the agent.
     pub(crate) async fn full_doctor(&self) -> Result<Doctor, ApiError> {
         self.check_key().await?;
-        let found = exceptions::list(&self.list_trust().await?, self.node_id(), None);
+        let found = exceptions::list(&self.trust_list().await?, self.node_id(), None);
         let dht = self.probe_dht().await?;
         let peers = self.views().await?;
         self.shared.content.find_full_keepers().await;

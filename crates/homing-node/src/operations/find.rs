@@ -51,7 +51,7 @@ struct Rosters {
 
 impl Node {
     /// Searches among the present members of one fleet, or in all fleets and registries.
-    pub(crate) async fn find_agents(
+    pub(crate) async fn find(
         &self,
         fleet: Option<&str>,
         search: &FindRequest,

@@ -41,6 +41,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const HELD_BACK_PAUSE: Duration = Duration::from_secs(1);
 const HELD_BACK_RETRY: Duration = Duration::from_secs(30);
 
+homing_fleet::implement_daemon!(Node);
+
 impl Node {
     /// Returns the operations that sign with the fleet keys in this node's home.
     #[must_use]
@@ -62,7 +64,7 @@ impl Node {
         Ok(FleetList { schema: Schema::new(), fleets })
     }
 
-    pub(crate) async fn create_and_join(
+    pub(crate) async fn create_fleet(
         &self,
         request: &CreateFleet,
     ) -> Result<JoinedFleet, ApiError> {
@@ -70,7 +72,7 @@ impl Node {
     }
 
     /// Joins a fleet, and says what that opens.
-    pub(crate) async fn enter_fleet(&self, request: &JoinFleet) -> Result<JoinedFleet, ApiError> {
+    pub(crate) async fn join_fleet(&self, request: &JoinFleet) -> Result<JoinedFleet, ApiError> {
         self.with_openings(self.join_and_wait(request).await?).await
     }
 
@@ -202,7 +204,10 @@ impl Node {
     }
 
     /// Lists the members that this agent and its neighbours know.
-    pub(crate) async fn list_members(&self, fleet: Option<&str>) -> Result<FleetMembers, ApiError> {
+    pub(crate) async fn fleet_members(
+        &self,
+        fleet: Option<&str>,
+    ) -> Result<FleetMembers, ApiError> {
         let FleetView { ledger, peers, administered, .. } = self.fleet(fleet).await?;
         if peers == 0 && !administered {
             // Without the ledger, a refused agent would take itself for the only member.
@@ -298,7 +303,7 @@ impl Node {
     }
 
     /// Publishes signed changes, and waits briefly for another node to confirm them.
-    pub(crate) async fn apply_update(
+    pub(crate) async fn apply_fleet_update(
         &self,
         request: &ApplyUpdate,
     ) -> Result<FleetChange, ApiError> {

@@ -98,10 +98,7 @@ impl Node {
     }
 
     /// Limits what this agent offers to a fleet if the request names services, and says what is open.
-    pub(crate) async fn offer_to_fleet(
-        &self,
-        request: &OfferRequest,
-    ) -> Result<FleetOffer, ApiError> {
+    pub(crate) async fn fleet_offer(&self, request: &OfferRequest) -> Result<FleetOffer, ApiError> {
         let id = self.fleet(request.fleet.as_deref()).await?.ledger.id();
         let changed = self.limit_offer(id, request.services.as_deref()).await?;
         let (view, own) = (self.fleet(Some(&id.to_string())).await?, self.own_services());
@@ -124,6 +121,6 @@ impl Node {
 
     pub(super) async fn with_openings(&self, fleet: Fleet) -> Result<JoinedFleet, ApiError> {
         let request = OfferRequest { fleet: Some(fleet.id.clone()), services: None };
-        Ok(JoinedFleet { opens: self.offer_to_fleet(&request).await?.opens, fleet })
+        Ok(JoinedFleet { opens: self.fleet_offer(&request).await?.opens, fleet })
     }
 }

@@ -40,9 +40,8 @@ impl Node {
     ///
     /// # Errors
     /// `not_found`, `usage`, or the denial of the owner's content.
-    #[doc(hidden)]
     #[homing_system::boxed]
-    pub async fn list_versions(&self, text: &str) -> Result<ReferenceHistory, ApiError> {
+    pub async fn reference_history(&self, text: &str) -> Result<ReferenceHistory, ApiError> {
         let (owner, name) = self.bound_name(text.trim()).await?;
         let mut list = if owner == self.node_id() {
             self.own_versions(&name).await?
@@ -213,7 +212,7 @@ impl Node {
             return Ok(());
         }
         if !content.has_fleet().await {
-            let peers = self.list_trust().await?.entries.into_iter().map(|it| it.peer.node_id);
+            let peers = self.trust_list().await?.entries.into_iter().map(|it| it.peer.node_id);
             keepers.extend(self.linked_among(peers.collect()).await?);
         }
         let testimony = content.ask_for_versions(me, name, keepers).await;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use homing_node::transport::Congestion;
+use homing_transport::Congestion;
 use noq::{Connection, Endpoint, PathId, RecvStream, SendStream};
 use tokio::net::UdpSocket;
 

@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use homing_api::dht::{DhtLookup, DhtLookupRequest, DhtStats};
-use homing_api::peers::{AddPeerRequest, Resolution, ResolveRequest};
+use homing_api::documents::Resolution;
+use homing_api::peers::{AddPeerRequest, ResolveRequest};
 use homing_api::{ApiError, Code};
 use homing_base::NodeId;
 use homing_node::Node;
@@ -52,7 +53,7 @@ impl Member {
     /// Restarts the agent with only its stored contacts.
     pub(crate) async fn restart(&mut self) {
         self.kill();
-        let home = homing_node::home::Home::at(&self.home);
+        let home = homing_home::home::Home::at(&self.home);
         until_async("the home is unlocked", || async { home.holder().is_none() }).await;
         *self = Self::start(&self.home, &[], &[]).await;
     }

@@ -2,10 +2,10 @@
 
 use futures_util::future::try_join_all;
 use homing_api::Code;
+use homing_api::documents::ApproveRequest;
 use homing_api::peers::AliasRequest;
-use homing_api::trust::ApproveRequest;
 use homing_base::Service;
-use homing_node::streams::BACKLOG_MAX;
+use homing_streams::streams::BACKLOG_MAX;
 use homing_testing::WAIT_LIMIT;
 
 use crate::node::common::{establish_trust, pair};

@@ -1,6 +1,7 @@
 //! The local API over its real socket.
 
-use homing_api::exposures::{ExposeRequest, Target};
+use homing_api::documents::ExposeRequest;
+use homing_api::exposures::Target;
 use homing_api::operations::Kind;
 use homing_api::streams::ListenRequest;
 use homing_api::{ApiError, Code, OPERATIONS};

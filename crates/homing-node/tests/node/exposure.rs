@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use futures_util::stream;
 use homing_api::Code;
-use homing_api::exposures::{ExposeRequest, Mode, Target};
-use homing_api::trust::ApproveRequest;
+use homing_api::documents::{ApproveRequest, ExposeRequest};
+use homing_api::exposures::{Mode, Target};
 use homing_node::{Node, Stream};
 use homing_testing::{WAIT_LIMIT, until_async};
 use http_body_util::{BodyExt, Empty, StreamBody};
@@ -462,7 +462,7 @@ async fn stalled_streams_share_one_receive_window() {
     let (a, b) = pair(a.path(), b.path()).await;
     establish_trust(&a, &b).await;
     let _never_read = a.listen("stalled".parse().unwrap()).unwrap();
-    let window = homing_node::transport::limits::STREAMS_WINDOW_BYTES as usize;
+    let window = homing_transport::limits::STREAMS_WINDOW_BYTES as usize;
     let (chunk, mut streams, mut sent) = (vec![0; 1_000_000], Vec::new(), 0);
     for _ in 0..window / chunk.len() + 8 {
         streams.push(open(&b, &a, "stalled").await);

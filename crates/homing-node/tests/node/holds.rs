@@ -1,7 +1,8 @@
 //! Tests services that several programs share, and that drain when their program lets go.
 
 use homing_api::client::EventStream;
-use homing_api::exposures::{ExposeRequest, Mode, Target};
+use homing_api::documents::ExposeRequest;
+use homing_api::exposures::{Mode, Target};
 use homing_api::{ApiError, Code};
 use homing_node::{Node, Stream};
 use homing_testing::{WAIT_LIMIT, until_async};

@@ -4,7 +4,7 @@ use std::assert_matches;
 use std::os::unix::net::UnixListener;
 
 use homing_api::{ApiError, Code};
-use homing_node::home::{Home, HomeError};
+use homing_home::home::{Home, HomeError};
 use homing_testing::WAIT_LIMIT;
 
 use crate::node::common::{client, on_loopback, start};

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use homing_api::{ApiError, Code};
 use homing_base::identity::to_json;
-use homing_node::identity_file::{self, IdentityFileError};
+use homing_home::identity_file::{self, IdentityFileError};
 use homing_node::{Node, StartError};
 
 fn write(path: &Path, text: impl AsRef<[u8]>, mode: u32) {

@@ -11,4 +11,3 @@ mod registry;
 mod relay_role;
 mod store_failure;
 mod two_nodes;
-mod views;

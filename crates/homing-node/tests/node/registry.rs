@@ -6,12 +6,13 @@ use std::time::{Duration, Instant};
 
 use data_encoding::HEXLOWER;
 use homing_api::cards::PublishCardRequest;
-use homing_api::find::FindRequest;
+use homing_api::documents::FindRequest;
 use homing_base::{AgentRecord, IdentityKey, InstanceId, NodeId, Record, Seq, Wall};
-use homing_node::{Node, clock};
+use homing_node::Node;
 use homing_registry::entity::Source;
 use homing_registry::listing::Listing;
 use homing_registry::storage::{Registration, SqliteStorage, Storage};
+use homing_system::clock;
 use homing_testing::{ReservedPort, until_async};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Bytes;
@@ -73,7 +74,7 @@ fn record(name: &str, life: Duration) -> Record {
 }
 
 fn rand_bytes() -> [u8; 32] {
-    homing_node::identity_file::generate().public().0
+    homing_home::identity_file::generate().public().0
 }
 
 async fn register(at: &Node, record: &Record) {

@@ -77,7 +77,7 @@ fn well_known(listen: std::net::SocketAddr) -> Option<NodeId> {
     let mut answer = Vec::new();
     let _ = tls.read_to_end(&mut answer);
     let body = answer.windows(4).position(|w| w == b"\r\n\r\n")? + 4;
-    let document: homing_node::transport::WellKnown =
+    let document: homing_transport::WellKnown =
         homing_base::cbor::decode(&answer[body..], 4_096).ok()?;
     let record = UnverifiedRecord::parse(&document.record).ok()?.verify_signature().ok()?;
     Some(record.node_id())

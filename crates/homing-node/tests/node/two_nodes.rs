@@ -4,9 +4,10 @@ use std::assert_matches;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use homing_api::documents::{ApproveRequest, HandshakeRequest, IncomingStream};
 use homing_api::peers::PathKind;
-use homing_api::streams::{IncomingStream, ListenRequest, StreamState};
-use homing_api::trust::{ApproveRequest, HandshakeRequest, TrustState};
+use homing_api::streams::{ListenRequest, StreamState};
+use homing_api::trust::TrustState;
 use homing_api::{ApiError, Code};
 use homing_base::Service;
 use homing_node::Node;

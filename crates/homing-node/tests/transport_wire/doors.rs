@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use homing_core::io::{DialId, DialTarget, Door, Input};
 use homing_core::message::{ByeReason, Message};
-use homing_node::transport::{Transport, TransportConfig, TransportError, Via};
 use homing_testing::until_async;
+use homing_transport::{Transport, TransportConfig, TransportError, Via};
 
 use super::support::{Peer, Relay, connect};
 
@@ -138,7 +138,7 @@ async fn slow_diallers_keep_their_places_and_keep_nobody_out() {
         a.transport.dial(dial, b.target(Door::Main, &[]));
         links.push(a.outcome(dial).await.unwrap().link);
     }
-    tokio::time::sleep(homing_node::transport::limits::HANDSHAKE_TIMEOUT).await;
+    tokio::time::sleep(homing_transport::limits::HANDSHAKE_TIMEOUT).await;
     for link in links {
         a.transport.send(link, &Message::Ping(1));
         b.link_up().await;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use homing_core::io::Door;
-use homing_node::transport::{Proxy, TransportConfig, TransportEvent, Via};
+use homing_transport::{Proxy, TransportConfig, TransportEvent, Via};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use homing_base::{AgentRecord, IdentityKey, RelayRef, Seq};
 use homing_core::io::{DialId, DialTarget, Door, Input};
 use homing_core::message::Message;
-use homing_node::clock;
-use homing_node::relay::RelayAccess;
-use homing_node::transport::{TransportConfig, TransportEvent, Via, WellKnown};
+use homing_relay::RelayAccess;
+use homing_system::clock;
+use homing_transport::{TransportConfig, TransportEvent, Via, WellKnown};
 
 use super::support::{Peer, Relay, connect};
 

@@ -8,16 +8,15 @@ use homing_api::streams::Protocol;
 use homing_base::InstanceId;
 use homing_core::io::{DialId, Door, Input, LinkId};
 use homing_core::message::{ByeReason, Message, Refusal};
-use homing_node::transport::{
-    ALPN_STREAM, IncomingStream, OpenedStream, StreamError, StreamHeader, TransportEvent,
-};
+use homing_transport::stream::Header;
+use homing_transport::{ALPN_STREAM, IncomingStream, OpenedStream, StreamError, TransportEvent};
 use iroh::endpoint::presets;
 use tokio::time::timeout;
 
 use super::support::{Peer, Relay};
 
-fn header(service: &str) -> StreamHeader {
-    StreamHeader { service: service.parse().unwrap() }
+fn header(service: &str) -> Header {
+    Header::new(service.parse().unwrap(), false)
 }
 
 async fn incoming(peer: &mut Peer) -> IncomingStream {

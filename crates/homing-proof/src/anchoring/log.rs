@@ -287,7 +287,6 @@ pub fn update_of(update: &ReferenceUpdate) -> Update {
 
 /// An error from anchoring the log.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum AnchoringError {
     /// A required setting is missing.
     #[error("{0} is not set")]

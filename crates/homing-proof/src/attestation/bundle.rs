@@ -30,7 +30,6 @@ impl Described for Bundle {
 
 /// The facts that a verified bundle establishes.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct VerifiedBundle {
     schema: &'static str,
     /// The name that the agent claims.
@@ -59,7 +58,6 @@ pub struct VerifiedBundle {
 
 /// A verified cosignature on the checkpoint in a statement.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Witness {
     /// The witness's identity.
     pub node_id: NodeId,
@@ -81,7 +79,7 @@ impl Bundle {
         Self { schema: Schema::new(), statement: BASE64.encode(bytes), collateral }
     }
 
-    #[doc(hidden)]
+    /// Returns the text of its file.
     pub fn to_json(&self) -> String {
         serde_json::to_string_pretty(self).expect("plain data") + "\n"
     }

@@ -11,16 +11,12 @@
 
 mod attester;
 pub mod bundle;
-#[cfg_attr(clippy, deprecated = "a released view: use `measure_machine`")]
-mod compat;
 mod devices;
 mod refusals;
 mod settings;
 mod verifier;
 
 pub use attester::Attester;
-#[allow(deprecated, reason = "a released name")]
-pub use compat::measure;
 pub use devices::measure_machine;
 pub use settings::{defects, sources};
 pub use verifier::Verifier;

@@ -15,7 +15,6 @@ pub fn read_error(error: &ReadError) -> ApiError {
         }
         ReadError::Damaged { .. } => broken(text),
         ReadError::Io { source, .. } => ApiError::new(io_code(source, Code::Internal), text),
-        _ => ApiError::new(Code::Internal, text),
     }
 }
 

@@ -221,7 +221,6 @@ pub(crate) fn text_of<'c>(fields: &'c Map<String, Value>, key: &str) -> &'c str 
 
 /// The reason why a card is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum CardError {
     /// The document exceeds the size limit for cards.
     #[error("the card has {len} bytes; the limit is {max}")]

@@ -125,7 +125,6 @@ impl Target {
 
 /// The reason why a URL is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum TargetError {
     /// The text is not a valid absolute URL.
     #[error("invalid URL: {why}")]

@@ -462,7 +462,6 @@ pub trait Storage: Send + Sync + 'static {
 
 /// An error from a storage operation.
 #[derive(Clone, Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum StorageError {
     /// The cursor belongs to another list.
     #[error("the cursor does not belong to this list")]

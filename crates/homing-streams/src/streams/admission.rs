@@ -33,7 +33,7 @@ impl Streams {
         let streams = self.me.clone();
         transport.offer_streams(Box::new(move |incoming| {
             let streams = streams.upgrade()?;
-            let question = Question::Authorize(incoming.endpoint, incoming.header.service.clone());
+            let question = Question::Authorize(incoming.endpoint, incoming.service.clone());
             if streams.agent.decisions.answer(question).is_none() {
                 return Some(incoming);
             }
@@ -49,7 +49,7 @@ impl Streams {
     }
 
     async fn admit(&self, incoming: IncomingStream) {
-        let service = incoming.header.service.clone();
+        let service = incoming.service.clone();
         let peer = match self.authorize(&incoming).await {
             Ok(peer) => peer,
             Err(failure) => return self.deny(incoming, failure).await,
@@ -93,7 +93,7 @@ impl Streams {
     }
 
     async fn authorize(&self, incoming: &IncomingStream) -> Result<NodeId, Failure> {
-        let service = incoming.header.service.clone();
+        let service = incoming.service.clone();
         let command = Command::Authorize { endpoint: incoming.endpoint, service };
         match self.agent.raw_command(command).await {
             Ok(Ok(Answer::Authorized { peer })) => Ok(peer),
@@ -127,7 +127,7 @@ impl Streams {
         (protocol, slot): Place,
         is_late: bool,
     ) {
-        let service = incoming.header.service.clone();
+        let service = incoming.service.clone();
         let Ok(party) = self.party(peer, &service, Direction::In).await else { return };
         // A promise delays a stop, which the built-in services are not worth.
         if !self.is_draining() && !service.is_reserved() {
@@ -169,7 +169,7 @@ impl Streams {
         refusal: Refusal,
         code: Code,
     ) {
-        let service = incoming.header.service.clone();
+        let service = incoming.service.clone();
         let endpoint = incoming.endpoint;
         self.counts.refused.fetch_add(1, Ordering::Relaxed);
         info!(target: "homing::event::stream::refused", ?refusal, %service, "stream refused");

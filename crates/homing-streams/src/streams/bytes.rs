@@ -71,7 +71,6 @@ impl AsyncWrite for Stream {
 
 impl Stream {
     /// Returns the next bytes, or none at the end. Those from QUIC are cut from `spare`.
-    #[doc(hidden)]
     pub async fn read_piece(&mut self, spare: &mut BytesMut) -> io::Result<BytesMut> {
         let Self { switch, recv, .. } = self;
         let read = poll_fn(|cx| {
@@ -87,7 +86,6 @@ impl Stream {
     }
 
     /// Sends bytes, which a lane does not have to copy.
-    #[doc(hidden)]
     pub async fn write_piece(&mut self, mut piece: BytesMut) -> io::Result<()> {
         let bytes = piece.len();
         self.switch.write_block(&mut self.send, &mut piece).await?;
@@ -104,7 +102,6 @@ impl Stream {
     }
 
     /// Closes the sending half and waits up to `limit` until the peer has received everything.
-    #[doc(hidden)]
     pub async fn finish(&mut self, limit: Duration) -> io::Result<()> {
         let finishing = async {
             if !self.open.entry.ending.is_finished.load(Ordering::Relaxed) {
@@ -117,13 +114,11 @@ impl Stream {
     }
 
     /// Returns whether so much has been written that it may still occupy the path.
-    #[doc(hidden)]
     pub fn has_sent_bulk(&self) -> bool {
         self.open.entry.sent.load(Ordering::Relaxed) >= UPLOAD_BYTES_MIN
     }
 
     /// Returns whether a close would cancel an HTTP upload.
-    #[doc(hidden)]
     pub fn has_upload(&self) -> bool {
         self.open.entry.has_upload()
     }

@@ -93,7 +93,7 @@ impl Stream {
         self.carry_as(LocalKind::Pipe, from_local, to_local).await
     }
 
-    #[doc(hidden)]
+    /// Carries the bytes between this stream and a local end of the given kind.
     pub async fn carry_as(
         mut self,
         kind: LocalKind,
@@ -153,7 +153,6 @@ impl Stream {
     }
 
     /// Logs why an accepted stream cannot be served, and resets it with that cause.
-    #[doc(hidden)]
     pub fn refuse(self, cause: ResetCause, error: impl Into<String>) {
         let error = ApiError::new(cause.error().code, error);
         let (peer, service) = (self.peer().fmt_short(), self.service());
@@ -162,13 +161,11 @@ impl Stream {
     }
 
     /// Marks the stream as broken, so that dropping it resets it.
-    #[doc(hidden)]
     pub fn cut(&self) {
         self.cut_with(gone());
     }
 
     /// Works like [`Stream::cut`], and records this reason.
-    #[doc(hidden)]
     pub fn cut_with(&self, why: ApiError) {
         self.open.entry.end(Err(why));
     }

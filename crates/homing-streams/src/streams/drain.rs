@@ -124,7 +124,7 @@ impl Streams {
 }
 
 impl Stream {
-    #[doc(hidden)]
+    /// Returns the handle through which a drain learns of work on this stream.
     pub fn activity(&self) -> Arc<Activity> {
         self.open.entry.activity.clone()
     }

@@ -60,7 +60,6 @@ impl Streams {
 
 impl Stream {
     /// Waits until a reset would take nothing from the peer that has been written.
-    #[doc(hidden)]
     #[boxed]
     pub async fn deliver(&mut self) {
         let entry = self.open.entry.clone();
@@ -109,7 +108,6 @@ impl Stream {
 
     /// Returns whether a failed read or write is due to the peer's program, whose bytes are still
     /// to be delivered. That is not so after an abort, or the loss of access or of the connection.
-    #[doc(hidden)]
     pub fn has_last_bytes(&self) -> bool {
         let entry = &self.open.entry;
         let has_closed = match self.send.stopped().now_or_never() {

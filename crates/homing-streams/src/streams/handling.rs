@@ -16,7 +16,6 @@ const GREETING_BYTES_MAX: usize = 1_024;
 
 impl Stream {
     /// Returns how the host treats the service.
-    #[doc(hidden)]
     pub fn handling(&self) -> Handling {
         self.open.entry.handling.get().copied().unwrap_or_default()
     }
@@ -26,7 +25,6 @@ impl Stream {
     }
 
     /// Waits for the host's first bytes. Returns none if the stream ends or breaks. Cancel-safe.
-    #[doc(hidden)]
     pub async fn read_greeting(&mut self) -> Vec<u8> {
         let mut greeting = Vec::with_capacity(GREETING_BYTES_MAX);
         let severed = self.severed();
@@ -52,14 +50,12 @@ impl Stream {
     }
 
     /// Stops counting it, because each request on it has a lease of its own.
-    #[doc(hidden)]
     pub fn end_lease(&self) {
         *self.lease.lock() = None;
     }
 
     /// Works like [`Stream::cut`] for a stream that was not needed, which is not a failed call. A
     /// clean end would reach the host's program as an empty input.
-    #[doc(hidden)]
     pub fn dismiss(&self) {
         self.open.entry.is_dismissed.store(true, Ordering::Release);
         self.cut();

@@ -111,13 +111,11 @@ impl Listener {
     }
 
     /// Returns the next stream, to which the receiver must apply its caller's permit.
-    #[doc(hidden)]
     pub async fn accept_unjudged(&mut self) -> Option<Stream> {
         self.incoming.recv().await
     }
 
     /// Accepts streams that continue work during a drain. The receiver must refuse new work on them.
-    #[doc(hidden)]
     pub fn admit_late_streams(&self) {
         if let Some(queues) = self.streams.tables().listeners.get_mut(&self.service) {
             queues.admits_late = true;
@@ -125,7 +123,6 @@ impl Listener {
     }
 
     /// Tells later callers how the service is treated.
-    #[doc(hidden)]
     pub fn announce(&self, handling: Handling) {
         if let Some(queues) = self.streams.tables().listeners.get_mut(&self.service) {
             queues.handling = handling;
@@ -140,7 +137,6 @@ impl Listener {
 
     /// Runs `serve` in a task for each stream, until the node stops. Beyond `total` streams, further
     /// ones wait in the backlog. Beyond `per_peer`, a peer's streams are dropped.
-    #[doc(hidden)]
     pub async fn serve<F: Future<Output: Send> + Send + 'static>(
         mut self,
         total: usize,

@@ -102,7 +102,6 @@ impl Stream {
     }
 
     /// Returns the peer's endpoint key.
-    #[doc(hidden)]
     pub fn endpoint(&self) -> InstanceId {
         self.open.entry.endpoint
     }
@@ -120,20 +119,17 @@ impl Stream {
     }
 
     /// Returns the stream's span in the log, for the task that serves it.
-    #[doc(hidden)]
     pub fn span(&self) -> Span {
         self.open.entry.calls.span.clone()
     }
 
     /// Returns the underlying connection, for sending datagrams.
-    #[doc(hidden)]
     pub fn connection(&self) -> Connection {
         self.connection.clone()
     }
 
     /// Lets the stream use a TCP lane or stripes while it is busy. No byte may ever pass through
     /// `send` or `recv` directly, so an embedder's streams have neither.
-    #[doc(hidden)]
     pub fn allow_lanes(&self) {
         self.open.entry.ending.is_counted.store(true, Ordering::Relaxed);
         let Some(streams) = self.open.streams.upgrade() else { return };
@@ -148,26 +144,22 @@ impl Stream {
     }
 
     /// Adds sent datagrams to the stream's byte count.
-    #[doc(hidden)]
     pub fn note_sent(&self, bytes: usize) {
         self.open.entry.on_sent(bytes);
     }
 
     /// Adds received datagrams to the stream's byte count.
-    #[doc(hidden)]
     pub fn note_received(&self, bytes: usize) {
         self.open.entry.on_received(bytes);
     }
 
     /// Resolves after the stream has been idle for between one and two times `idle`.
-    #[doc(hidden)]
     pub fn idle_for(&self, idle: Duration) -> impl Future<Output = ()> + Send + use<> {
         let entry = self.open.entry.clone();
         async move { entry.idle_for(idle).await }
     }
 
     /// Resolves once the stream has been dropped.
-    #[doc(hidden)]
     pub fn dropped(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut severed = self.open.entry.severed.subscribe();
         async move { while severed.changed().await.is_ok() {} }

@@ -22,7 +22,6 @@ use crate::calls::{CallSource, DatedParty, Party};
 
 impl Stream {
     /// Returns the origin of this stream's records.
-    #[doc(hidden)]
     pub fn calls(&self) -> Arc<CallSource> {
         self.open.entry.calls.clone()
     }

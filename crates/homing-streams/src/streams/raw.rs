@@ -19,7 +19,6 @@ const FILTER_HINT: &str = "if the service speaks HTTP, expose it without --tcp, 
 impl Stream {
     /// Counts the stream as one call, and resets it as soon as its caller's permit has a filter.
     /// Returns `None` if it has been refused.
-    #[doc(hidden)]
     pub fn admit_bytes(self) -> Option<Self> {
         let entry = &self.open.entry;
         if entry.service.is_for_all_trusted() {

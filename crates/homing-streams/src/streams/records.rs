@@ -12,7 +12,6 @@ use crate::calls::{Party, RunningCall, is_recorded};
 
 impl Stream {
     /// Adds what only the service knows to this stream's record.
-    #[doc(hidden)]
     pub fn annotate(&self, change: impl FnOnce(&mut RunningCall)) {
         if let Some(call) = &mut *self.open.entry.record.lock() {
             change(call);

@@ -40,7 +40,7 @@ impl Agent {
         let stream = self.asked.open().await?;
         self.holder = Some(Holder::of(&stream));
         if is_tag(&self.asked.peer)
-            && let Ok(shown) = self.asked.client.show_stream(stream.id).await
+            && let Ok(shown) = self.asked.client.stream_outcome(stream.id).await
         {
             observer.on_member(&self.asked.peer, &shown.peer);
             self.tunnel.peer = shown.peer.node_id.to_string();

@@ -35,7 +35,7 @@ pub async fn of_peer(
     timeout: Duration,
     fetcher: &Fetcher,
 ) -> Result<FetchedCard, ApiError> {
-    let mut record = client.resolve_agent(peer, timeout).await?;
+    let mut record = client.resolve(peer, timeout).await?;
     let started = awake_since_boot();
     loop {
         let found = fetch_for_record(&record, client, peer, timeout, fetcher).await;
@@ -51,7 +51,7 @@ pub async fn of_peer(
                 return found;
             }
             sleep(RECORD_POLL_INTERVAL).await;
-            record = client.resolve_agent(peer, timeout).await?;
+            record = client.resolve(peer, timeout).await?;
         }
     }
 }

@@ -106,7 +106,7 @@ impl Entry {
         if self.own_entries.is_empty() {
             return;
         }
-        let asking = async { tokio::try_join!(api.info(), api.list_services()) };
+        let asking = async { tokio::try_join!(api.info(), api.services()) };
         let Ok(Ok((info, mut own))) = timeout(DAEMON_WAIT, asking).await else { return };
         own.services.retain(|service| {
             service.options.imported_from.as_ref().is_some_and(|it| self.own_entries.contains(it))

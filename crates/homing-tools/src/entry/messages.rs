@@ -39,7 +39,7 @@ struct Inbox {
 pub(super) async fn send(client: &Client, params: &CallParams) -> Result<RawObject, ApiError> {
     let Draft { to, text } = params.arguments()?;
     let request = SendRequest { peer: to, text: Some(text), ..SendRequest::default() };
-    let sent = client.queue_message(&request).await?;
+    let sent = client.send_message(&request).await?;
     let mut latest = (sent.to, DeliveryState::Waiting, None);
     // The message is stored, so an error from here on would only make a model send it twice.
     let watching = async {
@@ -65,7 +65,7 @@ pub(super) async fn read(client: &Client, params: &CallParams) -> Result<RawObje
         ApiError::new(Code::Usage, message)
     })?;
     let ids = acknowledge.unwrap_or_default();
-    let all = client.list_inbox(None).await?.messages;
+    let all = client.inbox(None).await?.messages;
     let (done, mut unread): (Vec<_>, Vec<_>) =
         all.into_iter().partition(|message| ids.contains(&message.id));
     if !done.is_empty() {
@@ -75,7 +75,7 @@ pub(super) async fn read(client: &Client, params: &CallParams) -> Result<RawObje
     }
     if unread.is_empty() && !wait.is_zero() {
         timeout(wait, arrival(client)).await.unwrap_or(Ok(()))?;
-        unread = client.list_inbox(None).await?.messages;
+        unread = client.inbox(None).await?.messages;
     }
     let count = unread.len();
     let messages = fitting(unread);

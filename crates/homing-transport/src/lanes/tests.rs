@@ -12,7 +12,7 @@ use super::fuzzing::feed_frame;
 use super::limits::{IDLE, RECORD_BYTES_MAX, STALL, TICK, WINDOW_BYTES};
 use super::records::{Cipher, Invalid};
 use super::wire::{Kind, Offer};
-use crate::stream::StreamHeader;
+use crate::stream::Header;
 
 /// One end, with what it has sent that is still on the way.
 struct End {
@@ -163,7 +163,7 @@ fn a_forger_has_one_attempt() {
 fn the_examples_of_the_spec_hold() {
     let spec = include_str!("../../../../spec/27-lanes.md");
     let offer = cbor::encode(&Offer { stream: 4, addresses: Vec::new() });
-    assert!(StreamHeader::decode(&offer).is_err(), "an older host would accept an offer");
+    assert!(Header::decode(&offer).is_err(), "an older host would accept an offer");
     let mut cipher = Cipher::new(&[1; 32]);
     let [first, second] = ["hello"; 2].map(|text| cipher.seal(text.into()).parts().concat());
     for bytes in [offer, cipher.token().into(), first, second] {

@@ -46,7 +46,7 @@ impl Query {
 mod tests {
     use super::*;
     use crate::lanes::Offer;
-    use crate::stream::StreamHeader;
+    use crate::stream::Header;
 
     #[test]
     fn the_bytes_of_queries_are_pinned_and_mean_nothing_to_older_hosts() {
@@ -54,7 +54,7 @@ mod tests {
             let query = Query { bytes: 23, stream, ..Query::default() };
             assert_eq!(cbor::encode(&query), bytes);
             assert_eq!(Query::decode(bytes), Some(query));
-            assert!(StreamHeader::decode(bytes).is_err() && Offer::decode(bytes).is_none());
+            assert!(Header::decode(bytes).is_err() && Offer::decode(bytes).is_none());
         }
         let handover = Query { has_packet: Some(true), ..Query::default() };
         assert_eq!(cbor::encode(&handover), [0xa2, 12, 0, 14, 0xf5]);

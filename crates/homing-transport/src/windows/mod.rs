@@ -34,7 +34,6 @@ pub struct WindowAccess(Weak<Shared>);
 
 impl Transport {
     /// Returns what lets the windows of streams grow.
-    #[doc(hidden)]
     pub fn window_access(&self) -> WindowAccess {
         WindowAccess(Arc::downgrade(&self.shared))
     }

@@ -6,7 +6,6 @@ use super::budget::{Budget, Purpose};
 use super::control::Header;
 use super::limits::*;
 use super::sizing::{Claim, ConnectionWindow, Growth, Rounds, is_long};
-use crate::StreamHeader;
 use crate::limits::STREAMS_WINDOW_BYTES;
 
 const RTT: Duration = Duration::from_millis(200);
@@ -83,7 +82,8 @@ fn the_header_is_pinned_and_no_older_version_takes_it() {
     let bytes = [0xa3, 8, 4, 9, 1, 10, 12];
     assert_eq!(cbor::encode(&header), bytes);
     assert_eq!(Header::decode(&bytes), Some(header));
-    assert!(StreamHeader::decode(&bytes).is_err() && crate::lanes::Offer::decode(&bytes).is_none());
+    assert!(crate::stream::Header::decode(&bytes).is_err());
+    assert!(crate::lanes::Offer::decode(&bytes).is_none());
     for at in 0..bytes.len() {
         for byte in 0..=u8::MAX {
             let mut bad = bytes;

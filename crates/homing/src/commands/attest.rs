@@ -15,8 +15,8 @@ use homing_api::attestation::{AttestPeerRequest, PublishEvidenceRequest, Verdict
 use homing_api::{ApiError, Code, HOMING};
 use homing_home::config::AttestSettings;
 use homing_home::flags::RequireArgs;
-use homing_node::clock;
 use homing_proof::attestation::measure_machine;
+use homing_system::clock;
 use serde_json::json;
 
 use super::card::save;

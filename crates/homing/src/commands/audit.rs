@@ -20,8 +20,8 @@ use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code, HOMING, Stamp};
 use homing_audit::{Reader, ReviewError, Source, export, review};
 use homing_core::audit::Fact;
-use homing_node::anchoring::add_anchors;
-use homing_node::audit_error::{broken, io_code, read_error};
+use homing_proof::anchoring::add_anchors;
+use homing_proof::audit::error::{broken, io_code, read_error};
 
 use super::{OK, Outcome};
 use crate::output::{self, Format};
@@ -240,7 +240,7 @@ async fn prove(session: &Session, of: Option<&str>, id: u64, to: Option<&Path>) 
     let is_present = of.is_none() && id >= logs.first_of_last();
     if is_present && let Ok(client) = session.client() {
         // The daemon answers once the witnesses have had their turn to cosign a new entry.
-        let _ = tokio::time::timeout(COSIGNING_WAIT, client.prove_entry(id, None)).await;
+        let _ = tokio::time::timeout(COSIGNING_WAIT, client.audit_proof(id, None)).await;
         logs.refresh().map_err(|error| read_error(&error))?;
     }
     let (reader, index) = logs.locate(id).map_err(|error| read_error(&error))?;

@@ -5,10 +5,9 @@ use clap::Subcommand;
 use homing_api::agent::{ConfigView, Origin as ApiOrigin};
 use homing_api::shown::Reader;
 use homing_api::{ApiError, Code, HOMING};
-use homing_home::config::{Settings, otlp, shown};
-use homing_node::config::keys::{KEYS, Key};
-use homing_node::config::{
-    self, ConfigError, Layers, Origin, SavedFlags, Setting, Value, variables,
+use homing_home::config::keys::{KEYS, Key};
+use homing_home::config::{
+    self, ConfigError, Layers, Origin, SavedFlags, Setting, Settings, Value, otlp, shown, variables,
 };
 use serde::Serialize;
 

@@ -66,7 +66,7 @@ pub(super) async fn store(
     exclude: &[String],
 ) -> Result<AddedContent, ApiError> {
     let request = AddContentRequest { path: path.to_owned(), exclude: exclude.to_vec() };
-    let added = session.client()?.store_content(&request).await?;
+    let added = session.client()?.add_content(&request).await?;
     warn(&added.warnings);
     Ok(added)
 }

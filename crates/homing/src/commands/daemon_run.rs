@@ -9,11 +9,12 @@ use clap::Args;
 use homing_api::agent::Info;
 use homing_api::{ApiError, Client, Code};
 use homing_base::fleet::FleetId;
-use homing_home::config::Settings;
-use homing_node::config::{ConfigError, Origin, outbound};
-use homing_node::home::HomeError;
-use homing_node::logs::{self, LogTarget};
-use homing_node::{Node, daemon, identity_file, systemd};
+use homing_home::config::{ConfigError, Origin, Settings, outbound};
+use homing_home::home::HomeError;
+use homing_home::identity_file;
+use homing_node::{Node, daemon};
+use homing_system::logs::{self, LogTarget};
+use homing_system::systemd;
 
 use super::expose_flags::ExposeFlags;
 use super::last_start::{self, LastStart};

@@ -18,7 +18,7 @@ use homing_base::limits::REFERENCE_LIFETIME_MAX;
 use homing_base::reference::{SignedBinding, content_path};
 use homing_base::{IdentityKey, IpnsName, NodeId, Now, Reference, ReferenceName};
 use homing_core::references::limits::LIFETIME_LASTING;
-use homing_node::{clock, text_file};
+use homing_system::{clock, text_file};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 

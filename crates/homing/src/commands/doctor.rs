@@ -7,11 +7,12 @@ use homing_api::Code;
 use homing_api::network::{Check, Doctor, Outcome as Verdict};
 use homing_api::{ApiError, HOMING, Schema};
 use homing_base::Now;
-use homing_node::config::outbound;
-use homing_node::disk::Disk;
-use homing_node::home::Home;
-use homing_node::store::{self, Store};
-use homing_node::{clock, health, identity_file};
+use homing_home::config::outbound;
+use homing_home::home::Home;
+use homing_home::store::{self, Store};
+use homing_home::{health, identity_file};
+use homing_system::clock;
+use homing_system::disk::Disk;
 use tokio::time::timeout;
 
 use super::{OK, Outcome, config, info};

@@ -121,7 +121,7 @@ fn source_in(config: &ConfigView, service: &ServiceView) -> ServiceSource {
 pub(crate) async fn run(session: &Session, args: ExposeArgs) -> Outcome {
     match &args.command {
         Some(ExposeCommand::List) => {
-            let services = session.client()?.list_services().await?;
+            let services = session.client()?.services().await?;
             let names = || services.services.iter().map(|s| s.name.to_string()).collect();
             let attestation = view::fetch(session).await;
             let required = Some(&attestation.services).filter(|list| !list.is_empty());
@@ -135,7 +135,7 @@ pub(crate) async fn run(session: &Session, args: ExposeArgs) -> Outcome {
         Some(ExposeCommand::Rm { name }) => {
             let name = &name.name(session).await?;
             let request = UnexposeRequest { name: name.clone() };
-            let before = session.client()?.list_services().await?;
+            let before = session.client()?.services().await?;
             let done = session.client()?.unexpose(&request).await?;
             let removed = before.services.iter().find(|it| it.name == *name);
             let lent = removed.and_then(share::borrowers).map(|it| format!(", or {it}"));

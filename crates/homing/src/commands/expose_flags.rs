@@ -83,7 +83,7 @@ impl ExposeFlags {
             return Ok(false);
         }
         let client = session.client()?;
-        let before = client.list_services().await?;
+        let before = client.services().await?;
         let mut changed = false;
         for old in before.services.iter().filter(|it| !before.declared.contains_key(&it.name)) {
             if self.changes.removes(&old.name, old.source.unwrap_or(ServiceSource::Saved)) {
@@ -143,7 +143,7 @@ pub(super) async fn report(session: &Session, args: &StartArgs) -> Result<(), Ap
     }
     let given = ExposeFlags::parse(args)?.changes.services;
     // A damaged list is a health item.
-    let Ok(mut all) = client.list_services().await else { return Ok(()) };
+    let Ok(mut all) = client.services().await else { return Ok(()) };
     if !all.can_replace && !given.is_empty() {
         let message = "the daemon that has started is too old to add services with --expose";
         return Err(ApiError::new(Code::VersionIncompatible, message)

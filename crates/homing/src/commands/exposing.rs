@@ -123,7 +123,7 @@ pub(super) async fn expose(
 ) -> Result<(Exposed, Hold), ApiError> {
     let (exposed, hold) = match send(client, request, is_held).await {
         // An older daemon refuses a field that it does not know.
-        Err(error) if error.code == Code::Usage => match client.list_services().await {
+        Err(error) if error.code == Code::Usage => match client.services().await {
             Ok(all) if !all.can_replace => {
                 older_daemon::expose(client, request, is_held, &all).await
             }
@@ -143,9 +143,9 @@ async fn send(
     is_held: bool,
 ) -> Result<(Exposed, Hold), ApiError> {
     if !is_held {
-        return Ok((client.expose_service(request).await?, Hold(None)));
+        return Ok((client.expose(request).await?, Hold(None)));
     }
-    let mut events = client.hold_service(request).await?;
+    let mut events = client.expose_held(request).await?;
     let first = events.recv().await?.ok_or_else(daemon_stopped)?;
     let exposed = serde_json::from_str(&first.data).map_err(|e| {
         ApiError::new(Code::Internal, format!("invalid event from the daemon: {e}"))
@@ -193,7 +193,7 @@ pub(super) struct ExposeOutput<'a> {
 
 impl<'a> ExposeOutput<'a> {
     pub(super) async fn fetch(session: &Session, exposed: &'a Exposed) -> Self {
-        let all = async { session.client()?.list_services().await }.await.ok();
+        let all = async { session.client()?.services().await }.await.ok();
         let name = &exposed.service.name;
         let files = all.as_ref().and_then(|all| all.header_files.as_deref()).unwrap_or_default();
         let header_file = files.iter().find(|it| it.service == *name).cloned();

@@ -50,7 +50,7 @@ pub(crate) async fn run(session: &Session, args: &FindArgs) -> Outcome {
         timeout_ms: session.timeout.map(|t| t.min(REGISTRY_WAIT_MAX).as_millis().max(1) as u64),
         services: args.service.clone(),
     };
-    let found = session.client()?.find_agents(args.fleet.as_deref(), &request).await?;
+    let found = session.client()?.find(args.fleet.as_deref(), &request).await?;
     let names = || found.hits.iter().map(|hit| hit.address.to_string()).collect();
     session.out.result(&found, names, || text(&found));
     if found.partial && session.timeout.is_some_and(|timeout| timeout > REGISTRY_WAIT_MAX) {

@@ -23,8 +23,8 @@ mod report;
 use std::path::Path;
 
 use homing_api::{ApiError, Client, Code};
-use homing_node::fleet::{Admin, Daemon, Keyring, expect_fleet, startup};
-use homing_node::text_file;
+use homing_fleet::{Admin, Daemon, Keyring, expect_fleet, startup};
+use homing_system::text_file;
 
 pub(crate) use args::FleetArgs;
 use args::FleetCommand;
@@ -64,7 +64,7 @@ pub(crate) async fn run(session: &Session, args: FleetArgs) -> Outcome {
         admin = admin.with_public_relays(public.relays);
     }
     if daemon.is_none() {
-        let own = homing_node::identity_file::load(&session.home.identity()).ok();
+        let own = homing_home::identity_file::load(&session.home.identity()).ok();
         admin = admin.with_relays(relays.unwrap_or_default());
         admin = admin.with_own_agent(own.map(|key| key.node_id()));
     }

@@ -10,8 +10,8 @@ use homing_api::keys::KeyCertificate;
 use homing_api::network::NetworkFacts;
 use homing_api::{ApiError, Code, HOMING};
 use homing_control::problem::silence::Addresses;
-use homing_node::home::Home;
-use homing_node::identity_file;
+use homing_home::home::Home;
+use homing_home::identity_file;
 use serde::Serialize;
 
 use super::attest::view::{self, WithAttestation};

@@ -14,9 +14,9 @@ use homing_api::{ApiError, Code, HOMING};
 use homing_base::Service;
 use homing_base::fleet::{Notice, Token};
 use homing_control::problem::silence::Addresses;
-use homing_node::fleet::oidc::Application;
-use homing_node::fleet::startup::{self, Credential};
-use homing_node::fleet::{token_files, update};
+use homing_fleet::oidc::Application;
+use homing_fleet::startup::{self, Credential};
+use homing_fleet::{token_files, update};
 
 use super::fleet::offer;
 use crate::output;
@@ -116,7 +116,7 @@ impl JoinFlags {
     /// Has the daemon join with a token or code, or await its join with an invitation's ID.
     async fn send(&self, session: &Session, token: String) -> Result<Fleet, ApiError> {
         let request = JoinFleet { token, ephemeral: self.ephemeral, offer: self.offer.clone() };
-        Ok(session.client()?.enter_fleet(&request).await?.fleet)
+        Ok(session.client()?.join_fleet(&request).await?.fleet)
     }
 
     /// Waits for the join that the daemon made with `token` at its start. Returns `None` if it made

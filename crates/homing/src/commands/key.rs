@@ -27,11 +27,10 @@ use homing_api::{ApiError, Client, Code, HOMING};
 use homing_base::{Address, IdentityKey, NodeId, Now, PublicKey};
 use homing_core::io::Stored;
 use homing_home::backup::Backup;
-use homing_node::clock;
-use homing_node::home::Home;
-use homing_node::identity_file::{self, IdentityFileError};
-use homing_node::store::{self, Store};
-use homing_system::text_file;
+use homing_home::home::Home;
+use homing_home::identity_file::{self, IdentityFileError};
+use homing_home::store::{self, Store};
+use homing_system::{clock, text_file};
 use serde::Serialize;
 use zeroize::Zeroizing;
 

@@ -13,10 +13,10 @@ use std::time::Duration;
 use homing_api::ApiError;
 use homing_api::agent::{ConfigValue, ConfigView, Info, Origin as ApiOrigin};
 use homing_api::shown::HIDDEN;
+use homing_home::config::variables::{RESTARTED, ROLLBACK};
+use homing_home::config::{Layers, Origin, SavedFlags, Setting, outbound, replace_file};
+use homing_home::home::Home;
 use homing_http::Variables;
-use homing_node::config::variables::{RESTARTED, ROLLBACK};
-use homing_node::config::{Layers, Origin, SavedFlags, Setting, outbound, replace_file};
-use homing_node::home::Home;
 use serde::{Deserialize, Serialize};
 
 use super::start::{EXPOSE, Flags};

@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use homing_api::agent::Info;
 use homing_api::{ApiError, Code, HOMING};
-use homing_node::config::variables::{OWNER_SECRET, ROOT_PASSPHRASE};
-use homing_node::home::HomeError;
+use homing_home::config::variables::{OWNER_SECRET, ROOT_PASSPHRASE};
+use homing_home::home::HomeError;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};

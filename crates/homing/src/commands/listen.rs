@@ -15,8 +15,8 @@ use homing_base::Service;
 use homing_core::session::Reason;
 use homing_home::outgoing::at_socket;
 use homing_node::daemon::raise_open_files;
-use homing_node::reset::ResetCause;
-use homing_node::shares::Shares;
+use homing_system::shares::Shares;
+use homing_transport::reset::ResetCause;
 use serde::Serialize;
 use tokio::sync::{Semaphore, mpsc};
 

@@ -170,13 +170,13 @@ async fn is_this_agent(client: &homing_api::Client, peer: &str) -> Result<bool, 
     /// Only a search for another agent takes this long.
     const PATIENCE: std::time::Duration = std::time::Duration::from_secs(1);
     let me = client.info().await?.node_id;
-    Ok(client.resolve_agent(peer, PATIENCE).await.is_ok_and(|found| found.peer.node_id == me))
+    Ok(client.resolve(peer, PATIENCE).await.is_ok_and(|found| found.peer.node_id == me))
 }
 
 /// Warns about an unknown peer. This is not an error, because the peer may appear later.
 pub(crate) async fn warn_if_unknown(session: &Session, peer: &str) {
     let Ok(client) = session.client() else { return };
-    let Err(error) = client.peer_status(Some(peer)).await else { return };
+    let Err(error) = client.status(Some(peer)).await else { return };
     if error.code == Code::NotFound && !is_this_agent(client, peer).await.unwrap_or(false) {
         let hint = as_service(client, peer).await.or(error.hint);
         let hint = hint.map_or_default(|hint| format!("; {hint}"));
@@ -186,7 +186,7 @@ pub(crate) async fn warn_if_unknown(session: &Session, peer: &str) {
 
 /// Says what to write, if a borrowed service was given in place of a peer.
 async fn as_service(client: &homing_api::Client, name: &str) -> Option<String> {
-    let borrowed = client.list_shares().await.ok()?.borrowed;
+    let borrowed = client.shares().await.ok()?.borrowed;
     let share = borrowed.into_iter().find(|it| it.service.as_str() == name)?;
     Some(format!("did you mean {}/{name}?", share.peer?.label()))
 }

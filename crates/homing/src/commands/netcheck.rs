@@ -17,7 +17,7 @@ pub(crate) struct NetcheckArgs {
 }
 
 pub(crate) async fn run(session: &Session, args: &NetcheckArgs) -> Outcome {
-    let report = session.client()?.check_network(args.peer.as_deref()).await?;
+    let report = session.client()?.netcheck(args.peer.as_deref()).await?;
     session.finish(&report, Vec::new, || text(&report))
 }
 

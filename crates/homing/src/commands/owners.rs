@@ -18,7 +18,7 @@ use std::time::Duration;
 use clap::Args;
 use homing_api::agent::Info;
 use homing_api::{ApiError, Code};
-use homing_node::home::{Home, HomeError, TEMPORARY_MARK as MARK};
+use homing_home::home::{Home, HomeError, TEMPORARY_MARK as MARK};
 
 use super::process::{self, Process, lacks_flag};
 use crate::session::api_error;

@@ -9,7 +9,7 @@ use clap::Args;
 use homing_api::peers::{Path, PathKind, PeerSummary, Pong};
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::time::parse_duration;
-use homing_node::spelling::is_tag;
+use homing_system::spelling::is_tag;
 use serde::Serialize;
 use tokio::time::Instant;
 

@@ -17,10 +17,11 @@ use homing_base::{
     Address, AgentRecord, IdentityKey, InstanceId, Mono, Name, NodeId, Now, PublicKey, Record, Seq,
     Service, UnverifiedRecord, Wall,
 };
-use homing_node::store::Store;
-use homing_node::{clock, identity_file};
+use homing_home::identity_file;
+use homing_home::store::Store;
 use homing_registry::cards::{Card, WELL_KNOWN_PATH};
 use homing_registry::proof::{Heartbeat, OwnerProof};
+use homing_system::clock;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 

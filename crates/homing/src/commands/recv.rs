@@ -35,8 +35,7 @@ pub(crate) async fn run(session: &Session, args: &RecvArgs) -> Outcome {
         let events = client.follow_inbox(args.from.as_deref()).await?;
         return follow(session, events, args.count, args.peek).await;
     }
-    let InboxList { messages: unread, fetching, .. } =
-        client.list_inbox(args.from.as_deref()).await?;
+    let InboxList { messages: unread, fetching, .. } = client.inbox(args.from.as_deref()).await?;
     if fetching > 0 {
         output::inform(&format!(
             "files not downloaded yet: {fetching}; to wait for them: {HOMING} recv -f"

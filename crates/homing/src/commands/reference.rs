@@ -80,7 +80,7 @@ pub(crate) async fn run(session: &Session, command: RefCommand) -> Outcome {
         RefCommand::List => list(session).await,
         RefCommand::History { name } => history(session, &name).await,
         RefCommand::Adopt { name } => {
-            let list = client.adopt(&AdoptReferences { name }).await?;
+            let list = client.adopt_references(&AdoptReferences { name }).await?;
             let names = || list.references.iter().map(|it| it.reference.clone()).collect();
             let text = || {
                 Table::of(&list.references)
@@ -203,7 +203,7 @@ pub(super) fn describe(reference: &Reference, files: Option<u64>) -> String {
 
 async fn list(session: &Session) -> Outcome {
     let list = session.client()?.references().await?;
-    let health = session.client()?.peer_status(None).await?.health;
+    let health = session.client()?.status(None).await?.health;
     if let Some(item) = health.iter().find(|item| item.code == "references_incomplete") {
         crate::output::inform(&format!("warning: this list may be incomplete: {}", item.text));
     }
@@ -233,7 +233,7 @@ fn kept_by(reference: &Reference) -> String {
 }
 
 async fn history(session: &Session, name: &str) -> Outcome {
-    let history = session.client()?.list_versions(name).await?;
+    let history = session.client()?.reference_history(name).await?;
     warn_incomplete(&history.problems);
     let values = || history.versions.iter().map(|v| v.value.clone()).collect();
     let text = || {

@@ -4,7 +4,7 @@
 
 use homing_api::Client;
 use homing_api::peers::PeerSummary;
-use homing_node::spelling::is_tag;
+use homing_system::spelling::is_tag;
 
 use crate::output;
 
@@ -13,7 +13,7 @@ pub(crate) async fn behind(client: &Client, peer: &str, stream_id: u64) -> Optio
     if !is_tag(peer) {
         return None;
     }
-    Some(client.show_stream(stream_id).await.ok()?.peer)
+    Some(client.stream_outcome(stream_id).await.ok()?.peer)
 }
 
 /// Names the member behind a stream on stderr, if `peer` is a tag.

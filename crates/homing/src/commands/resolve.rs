@@ -20,7 +20,7 @@ pub(crate) async fn run(session: &Session, args: &ResolveArgs) -> Outcome {
     if is_reference(&args.what) || is_own_reference(session, &args.what).await? {
         return super::reference::resolve(session, &args.what).await;
     }
-    let found = session.client()?.resolve_agent(&args.what, session.answer_timeout()).await?;
+    let found = session.client()?.resolve(&args.what, session.answer_timeout()).await?;
     session.finish(&found, || vec![found.peer.node_id.to_string()], || text(&found))
 }
 
@@ -36,11 +36,12 @@ async fn is_own_reference(session: &Session, what: &str) -> Result<bool, homing_
 
 /// Detects a reference. Agent identifiers have no slash, and names are shorter than IPNS names.
 fn is_reference(what: &str) -> bool {
-    homing_node::spelling::peer(what).contains('/') || what.parse::<homing_base::IpnsName>().is_ok()
+    homing_system::spelling::peer(what).contains('/')
+        || what.parse::<homing_base::IpnsName>().is_ok()
 }
 
 fn text(found: &Resolution) -> String {
-    let valid = words::duration(found.expires.0.since(homing_node::clock::wall()));
+    let valid = words::duration(found.expires.0.since(homing_system::clock::wall()));
     let replicas = found.replicas.map(|n| format!(" (returned by {})", words::count(n, "node")));
     let by = found.answered_by.as_ref().map(|p| format!(" ({})", p.label())).or(replicas);
     let (by, age) = (by.unwrap_or_default(), words::age(found.issued));

@@ -14,11 +14,11 @@ use std::path::PathBuf;
 use clap::Args;
 use homing_api::agent::{Info, Origin};
 use homing_api::{ApiError, Code, HOMING};
+use homing_fleet::startup;
+use homing_home::config::keys::{KEYS, Key};
+use homing_home::config::{ConfigError, outbound};
+use homing_home::home::{Home, HomeError};
 use homing_http::{VARIABLES, Variables};
-use homing_node::config::keys::{KEYS, Key};
-use homing_node::config::{ConfigError, outbound};
-use homing_node::fleet::startup;
-use homing_node::home::{Home, HomeError};
 use serde::{Deserialize, Serialize};
 
 use super::drain::{self, Grace};
@@ -129,7 +129,7 @@ impl Backup {
                 continue;
             }
             let _ = match contents {
-                Some(contents) => homing_node::config::replace_file(path, contents),
+                Some(contents) => homing_home::config::replace_file(path, contents),
                 None => std::fs::remove_file(path),
             };
         }

@@ -83,7 +83,7 @@ pub(crate) async fn send(session: &Session, args: &SendArgs) -> Outcome {
         lifetime_ms: args.expires.map(|d| u64::try_from(d.as_millis()).unwrap_or(u64::MAX)),
     };
     let client = session.client()?;
-    let sent = client.queue_message(&request).await?;
+    let sent = client.send_message(&request).await?;
     let message = match args.wait {
         true => wait_for_delivery(session, client, sent.id).await?,
         false => client.outbox_message(sent.id).await?,

@@ -70,7 +70,7 @@ pub(crate) async fn run(session: &Session, args: &ServicesArgs) -> Outcome {
 }
 
 async fn borrowed(session: &Session, args: &ServicesArgs) -> Result<Vec<Share>, ApiError> {
-    let mut all = match session.client()?.list_shares().await {
+    let mut all = match session.client()?.shares().await {
         Err(error) if outdated_daemon(&error).is_some() => Vec::new(),
         shares => shares?.borrowed,
     };

@@ -112,7 +112,7 @@ pub(crate) async fn run(session: &Session, mut args: ShareArgs) -> Outcome {
         }
         (Some(ShareCommand::End(which)), _) => {
             let Selection { share, service } = which.apart(session).await?;
-            let ended = session.client()?.end_share(&EndShare { share, service }).await?;
+            let ended = session.client()?.share_end(&EndShare { share, service }).await?;
             let mut all = listed(ended.lent.iter().map(title));
             if ended.lent.is_empty() {
                 all = "it for any borrower that has not connected since this agent moved".into();
@@ -133,7 +133,7 @@ async fn lend(session: &Session, service: Service, args: &ShareArgs) -> Outcome 
         lifetime_s: args.expires.map(|it| it.as_secs()),
         require: args.require.for_request()?,
     };
-    let new = session.client()?.create_share(&request).await.map_err(|error| match error.code {
+    let new = session.client()?.share(&request).await.map_err(|error| match error.code {
         Code::NoSuchService => with_guess(error, "share", request.service.as_str()),
         _ => error,
     })?;
@@ -156,7 +156,7 @@ async fn warn_of_obstacles(session: &Session, name: &Service, limits: &CallLimit
     if client.info().await.is_ok_and(|info| !info.online) {
         session.out.advise(&format!("warning: no relay answers; {}", problem::check_relays()));
     }
-    let Ok(all) = client.list_services().await else { return };
+    let Ok(all) = client.services().await else { return };
     if let Some(fault) = exposing::fault_of(&all, name) {
         session.out.advise(&format!("warning: {name} is down: {fault}"));
     }
@@ -169,7 +169,7 @@ async fn warn_of_obstacles(session: &Session, name: &Service, limits: &CallLimit
 }
 
 async fn extend(session: &Session, request: &ExtendShare) -> Outcome {
-    let changed = session.client()?.extend_share(request).await?;
+    let changed = session.client()?.share_extend(request).await?;
     let all = listed(changed.lent.iter().map(|it| format!("{} ({})", title(it), terms(it))));
     if changed.lent.iter().any(|it| matches!(it.state.as_str(), "expired" | "inactive")) {
         output::inform(&format!(
@@ -186,7 +186,7 @@ async fn extend(session: &Session, request: &ExtendShare) -> Outcome {
 }
 
 async fn list(session: &Session) -> Outcome {
-    let shares = session.client()?.list_shares().await?;
+    let shares = session.client()?.shares().await?;
     let none = format!(
         "no lent service is known here; to lend one: {HOMING} share SERVICE --expires 7d\n"
     );
@@ -203,11 +203,11 @@ pub(crate) async fn borrow(session: &Session, args: &BorrowArgs) -> Outcome {
         .to_string();
     start_if_new(session).await?;
     let timeout_ms = session.timeout.and_then(|it| u64::try_from(it.as_millis()).ok());
-    let shares = session.client()?.borrow_service(&BorrowRequest { line, timeout_ms }).await?;
+    let shares = session.client()?.borrow(&BorrowRequest { line, timeout_ms }).await?;
     session.out.result(&shares, || names(&shares.borrowed), || borrowed_text(session, &shares));
     for lender in shares.borrowed.iter().filter_map(|it| it.peer.as_ref()) {
         // The lender's name may still mean an agent that it has replaced.
-        if let Ok(shown) = session.client()?.show_trust(&lender.node_id.to_string()).await {
+        if let Ok(shown) = session.client()?.trust_show(&lender.node_id.to_string()).await {
             warn_about(session, lender, &shown.entry.standing);
         }
     }
@@ -249,7 +249,7 @@ fn borrowed_text(session: &Session, shares: &Shares) -> String {
 /// Names the lent services that end before the trust that these entries show.
 pub(super) async fn note_own_ends(session: &Session, entries: &[TrustEntry]) {
     let Ok(client) = session.client() else { return };
-    let Ok(shares) = client.list_shares().await else { return };
+    let Ok(shares) = client.shares().await else { return };
     for share in shares.lent.iter().filter(|it| it.state == "active") {
         let id = share.peer.as_ref().map(|peer| peer.node_id);
         if entries.iter().any(|it| Some(it.peer.node_id) == id && it.trust.expires != share.expires)

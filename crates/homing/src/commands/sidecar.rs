@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use homing_api::documents::IdentifyPath;
 use homing_api::{ApiError, Code, HomeFlag, operations as op};
+use homing_home::home::Home;
 use homing_home::outgoing::Excludes;
-use homing_node::home::Home;
 use homing_transfer::sidecar::{Spooled, identify};
 use serde_json::Value;
 
@@ -131,7 +131,7 @@ async fn is_same(
     there: &str,
     deep: bool,
 ) -> Result<Option<bool>, ApiError> {
-    match session.client()?.path_identity(&IdentifyPath { path: there.to_owned(), deep }).await {
+    match session.client()?.identify_path(&IdentifyPath { path: there.to_owned(), deep }).await {
         Ok(found) => Ok(Some(found.identity == identify(here, deep))),
         Err(error) if error.code == Code::Usage => Ok(None),
         Err(error) => Err(error),

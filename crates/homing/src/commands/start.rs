@@ -14,11 +14,9 @@ use homing_api::peers::PathKind;
 use homing_api::shown::{HIDDEN, Reader};
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::{Name, RelayRef};
-use homing_home::config::RelayChoice;
-use homing_home::config::shown;
-use homing_node::config::keys::Key;
-use homing_node::config::{ConfigError, SavedFlags};
-use homing_node::spelling;
+use homing_home::config::keys::Key;
+use homing_home::config::{ConfigError, RelayChoice, SavedFlags, shown};
+use homing_system::spelling;
 use serde::Serialize;
 use tokio::time::Instant;
 
@@ -323,7 +321,7 @@ async fn report(
     };
     let joined = fleet.as_ref().map_or_default(|fleet| join_flags::summary(session, fleet));
     // The daemon runs even if it does not give this list.
-    let services = session.client()?.list_services().await;
+    let services = session.client()?.services().await;
     let services = services.map_or_default(|all| all.services);
     let offered = services.iter().filter_map(|it| match &it.error {
         Some(error) => (error.code == Code::TargetDown).then(|| format!("{} (down)", it.name)),
@@ -538,7 +536,7 @@ async fn wait_until_online(session: &Session) -> Result<Info, ApiError> {
 
 /// Returns whether a neighbour is connected, so that others can find this agent by name.
 async fn has_link(session: &Session) -> Result<bool, ApiError> {
-    let status = session.client()?.peer_status(None).await?;
+    let status = session.client()?.status(None).await?;
     Ok(status.peers.iter().any(|p| matches!(p.path.kind, PathKind::Direct | PathKind::Relay)))
 }
 

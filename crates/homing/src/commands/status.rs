@@ -9,7 +9,7 @@ use homing_api::documents::{PeerStatus, Status};
 use homing_api::peers::{PathKind, Presence};
 use homing_api::trust::TrustState;
 use homing_api::{ApiError, HOMING};
-use homing_node::spelling::is_tag;
+use homing_system::spelling::is_tag;
 use serde::Serialize;
 
 use super::attest::view::{self, WithAttestation};
@@ -66,7 +66,7 @@ pub(crate) async fn run(session: &Session, args: &StatusArgs) -> Outcome {
 type Overview = WithAttestation<Status, Vec<PeerAttestation>>;
 
 async fn overview(session: &Session, args: &StatusArgs) -> Result<Overview, ApiError> {
-    let output = session.client()?.peer_status(args.peer.as_deref()).await?;
+    let output = session.client()?.status(args.peer.as_deref()).await?;
     let mut verdicts = view::fetch(session).await.peers;
     verdicts.retain(|verdict| output.peers.iter().any(|p| p.peer.node_id == verdict.peer.node_id));
     Ok(Overview { output, attestation: Some(verdicts).filter(|list| !list.is_empty()) })

@@ -105,11 +105,11 @@ async fn gather(session: &Session, bundle: &mut Bundle) {
     };
     bundle.add("info.json", Ok(info));
     bundle.add("running-settings.json", limited(client.config()).await);
-    bundle.add("status.json", limited(client.peer_status(None)).await);
-    bundle.add("netcheck.json", limited(client.check_network(None)).await);
+    bundle.add("status.json", limited(client.status(None)).await);
+    bundle.add("netcheck.json", limited(client.netcheck(None)).await);
     bundle.add("fleets.json", limited(client.fleets()).await);
     bundle.add("key-status.json", limited(client.key_status()).await);
-    bundle.add("services.json", limited(client.list_services()).await);
+    bundle.add("services.json", limited(client.services()).await);
     let redacted = |text: String| text.lines().map(|line| redact::text(line) + "\n").collect();
     bundle.add_text("metrics.txt", limited(client.metrics()).await.map(redacted));
 }

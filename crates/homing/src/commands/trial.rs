@@ -96,7 +96,7 @@ pub(super) async fn restart(session: &Session, name: &Service) -> Outcome {
     let client = session.client()?;
     let done = client.restart_service(&RestartServiceRequest { name: name.clone() }).await?;
     let mut trial = None;
-    let service = client.list_services().await?.services.into_iter().find(|it| it.name == *name);
+    let service = client.services().await?.services.into_iter().find(|it| it.name == *name);
     if service.as_ref().is_some_and(is_due) {
         trial = Some(client.try_service(&TrialRequest { name: name.clone(), reuse: true }).await?);
     }

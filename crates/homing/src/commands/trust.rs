@@ -148,7 +148,7 @@ pub(crate) async fn run(session: &Session, command: TrustCommand) -> Outcome {
 
 pub(crate) async fn handshake(session: &Session, args: &HandshakeArgs) -> Outcome {
     // Only the answer tells who is behind a ticket or a code.
-    let entries = session.client()?.list_trust().await?.entries;
+    let entries = session.client()?.trust_list().await?.entries;
     let (services, limits) = args.limits.granted(&args.allow)?;
     let allow = args.limits.with_services(&args.allow);
     let request = HandshakeRequest {
@@ -160,13 +160,13 @@ pub(crate) async fn handshake(session: &Session, args: &HandshakeArgs) -> Outcom
         beyond_policy: args.beyond_policy,
         limits,
     };
-    let asked = session.client()?.request_trust(&request).await;
+    let asked = session.client()?.handshake(&request).await;
     let mut change = asked.map_err(|error| match error.code {
         Code::Usage | Code::NotFound => peer_file::error(&args.peer).unwrap_or(error),
         _ => error,
     })?;
     let (name, id) = (change.peer.label(), change.peer.node_id.to_string());
-    let shown = session.client()?.show_trust(&id).await?;
+    let shown = session.client()?.trust_show(&id).await?;
     let before = entries.into_iter().find(|entry| entry.peer.node_id == change.peer.node_id);
     let ours_before = before.as_ref().and_then(|entry| entry.ours.as_ref());
     let is_new_grant =
@@ -236,7 +236,7 @@ async fn explain_undelivered(session: &Session, args: &HandshakeArgs, name: &str
     if has_relay && !args.peer.starts_with(TICKET_PREFIX) {
         return;
     }
-    let Ok(status) = client.peer_status(Some(id)).await else { return };
+    let Ok(status) = client.status(Some(id)).await else { return };
     for peer in status.peers.iter().filter(|peer| peer.path.kind == PathKind::Offline) {
         if let (Some(why), Some(hint)) = (&peer.why, &peer.hint) {
             session.out.advise(&format!("note: {name} is not connected yet: {why}\n  try: {hint}"));
@@ -292,7 +292,7 @@ pub(super) async fn wait_for_approval(
 ) -> Result<(), ApiError> {
     let deadline = Instant::now() + session.timeout.unwrap_or(WAIT_DEFAULT);
     loop {
-        let shown = session.client()?.show_trust(peer).await?;
+        let shown = session.client()?.trust_show(peer).await?;
         let approval =
             is_approved(&shown.entry, grants(&shown, services, !services.is_empty()), deadline);
         if approval.map_err(|error| ApiError {
@@ -310,7 +310,7 @@ pub(super) async fn wait_for_all(session: &Session) -> Result<(), ApiError> {
     let deadline = Instant::now() + session.timeout.unwrap_or(WAIT_DEFAULT);
     let mut asked = std::collections::BTreeSet::new();
     loop {
-        let entries = session.client()?.list_trust().await?.entries;
+        let entries = session.client()?.trust_list().await?.entries;
         let open = entries.iter().filter(|e| e.trust.state == TrustState::Requested);
         asked.extend(open.map(|entry| entry.peer.node_id));
         let mut done = entries.iter().any(|entry| entry.trust.state == TrustState::Mutual);
@@ -406,8 +406,8 @@ pub(crate) async fn approve(session: &Session, args: &ApproveArgs) -> Outcome {
             terms: args.terms.clone(),
         };
         shown.bind(session.client()?, &mut request).await?;
-        let change = session.client()?.approve_trust(&request).await?;
-        let entry = session.client()?.show_trust(&change.peer.node_id.to_string()).await?.entry;
+        let change = session.client()?.approve(&request).await?;
+        let entry = session.client()?.trust_show(&change.peer.node_id.to_string()).await?.entry;
         let allowed = may_use_here(&entry);
         print_change(session, &change, |c| {
             let (name, id) = (c.peer.label(), c.peer.node_id.fmt_short());
@@ -435,7 +435,7 @@ pub(crate) async fn approve(session: &Session, args: &ApproveArgs) -> Outcome {
 }
 
 pub(crate) async fn reject(session: &Session, args: &RejectArgs) -> Outcome {
-    let change = session.client()?.reject_trust(&args.peer).await?;
+    let change = session.client()?.reject(&args.peer).await?;
     print_change(session, &change, |c| format!("rejected the request from {}", c.peer.label()));
     fleet::explain_exclusion(session, &change);
     Ok(OK)
@@ -445,7 +445,7 @@ pub(crate) async fn revoke(session: &Session, args: &RevokeArgs) -> Outcome {
     if !args.yes {
         super::prompt::confirm(&format!("revoke trust in {} and close its streams?", args.peer))?;
     }
-    let change = session.client()?.revoke_trust(&args.peer).await?;
+    let change = session.client()?.revoke(&args.peer).await?;
     // The name of a peer that was given by its ID may have passed to another key.
     let label = change.peer.label();
     let label = if label == args.peer { label } else { fleet::with_id(&change.peer) };
@@ -463,7 +463,7 @@ fn print_change(session: &Session, change: &TrustChange, text: impl Fn(&TrustCha
 }
 
 async fn list(session: &Session) -> Outcome {
-    let list = session.client()?.list_trust().await?;
+    let list = session.client()?.trust_list().await?;
     let note = fleet::members_note(session).await?;
     let trusted = list.entries.iter().filter(|e| e.trust.state == TrustState::Mutual);
     let names = || trusted.map(|e| e.peer.node_id.to_string()).collect();
@@ -508,7 +508,7 @@ fn may_use_there(entry: &TrustEntry) -> String {
 }
 
 async fn show(session: &Session, peer: &str) -> Outcome {
-    let shown = session.client()?.show_trust(peer).await?;
+    let shown = session.client()?.trust_show(peer).await?;
     let names = || vec![shown.entry.peer.node_id.to_string()];
     let attestation = view::fetch(session).await;
     super::share::note_own_ends(session, std::slice::from_ref(&shown.entry)).await;

@@ -8,7 +8,7 @@ use homing_api::streams::Protocol;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::{Name, Service};
 use homing_gateway::{Peer, Target};
-use homing_node::service_list;
+use homing_streams::service_list;
 use homing_system::spelling;
 use homing_tools::tunnel::check_protocol;
 use serde::Serialize;

@@ -9,7 +9,7 @@ use homing_api::trust::TrustState;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::Service;
 use homing_base::fleet::MemberName;
-use homing_node::spelling::is_tag;
+use homing_system::spelling::is_tag;
 use homing_tools::tunnel::is_outage;
 use serde::Serialize;
 use tokio::time::Instant;
@@ -117,8 +117,8 @@ async fn path_status(
     peer: &str,
     wanted: &[PathKind],
 ) -> Result<Option<PeerStatus>, ApiError> {
-    let is_member = homing_node::spelling::peer(peer).parse::<MemberName>().is_ok();
-    let status = match session.client()?.peer_status(Some(peer)).await {
+    let is_member = homing_system::spelling::peer(peer).parse::<MemberName>().is_ok();
+    let status = match session.client()?.status(Some(peer)).await {
         Err(error) if is_member && error.code == Code::NotFound => None,
         status => status?.peers.into_iter().next(),
     };
@@ -136,7 +136,7 @@ async fn member_status(
     wanted: &[PathKind],
 ) -> Result<Result<Option<PeerStatus>, ApiError>, ApiError> {
     let chosen = async {
-        let member = session.client()?.resolve_agent(tag, DIAL_TIMEOUT).await?.peer.node_id;
+        let member = session.client()?.resolve(tag, DIAL_TIMEOUT).await?.peer.node_id;
         path_status(session, &member.to_string(), wanted).await
     };
     match chosen.await {

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::error::{ContextKind, ErrorKind};
-use homing_node::config::keys::Key;
+use homing_home::config::keys::Key;
 
 use super::tests::words;
 use super::{command, context};

@@ -17,8 +17,8 @@ use std::str::FromStr;
 
 use homing_api::{ApiError, Code, unix_socket};
 use homing_base::Service;
-use homing_node::spelling::is_tag;
 use homing_system::own_file::OwnFile;
+use homing_system::spelling::is_tag;
 use tokio::net::{UdpSocket, UnixListener};
 
 use super::socket::Socket;

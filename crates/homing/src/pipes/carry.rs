@@ -16,8 +16,8 @@ use homing_api::client::SocketStream;
 use homing_api::documents::StreamOutcome;
 use homing_api::operations::STREAM_ABORT;
 use homing_api::{ApiError, Client, Code};
-use homing_node::child::Group;
-use homing_node::reset::ResetCause;
+use homing_system::child::Group;
+use homing_transport::reset::ResetCause;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::ByteCounts;
@@ -143,7 +143,7 @@ pub(crate) async fn abort(client: &Client, id: u64, cause: ResetCause) {
 
 /// Asks the daemon for a stream's byte counts and whether it is broken.
 async fn outcome(client: &Client, id: u64) -> (ByteCounts, Result<(), ApiError>) {
-    match client.show_stream(id).await {
+    match client.stream_outcome(id).await {
         Ok(StreamOutcome { error, received_bytes, sent_bytes, .. }) => {
             (ByteCounts { sent_bytes, received_bytes }, error.map_or(Ok(()), Err))
         }

@@ -108,7 +108,7 @@ impl Dialer {
             if late || error.code != Code::PeerNotTrusted {
                 return Err(error);
             }
-            let shown = self.client.show_trust(&self.to.peer).await;
+            let shown = self.client.trust_show(&self.to.peer).await;
             let now = shown.ok().map(|shown| shown.entry.trust.state);
             let before_this = before.filter(|_| began.elapsed() < ATTEMPT_MAX);
             if is_refusal(before_this, now) {

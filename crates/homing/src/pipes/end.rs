@@ -5,9 +5,9 @@ use std::time::Duration;
 use homing_api::documents::IncomingStream;
 use homing_api::fleets::Membership;
 use homing_api::{ApiError, Code};
+use homing_home::config::variables::SECRETS;
 use homing_http::Stream;
-use homing_node::child::{Group, Program};
-use homing_node::config::variables::SECRETS;
+use homing_system::child::{Group, Program};
 use tokio::process::Command;
 
 use super::socket::Socket;

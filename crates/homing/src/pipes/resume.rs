@@ -13,10 +13,10 @@ use homing_base::Mono;
 use homing_core::session::{
     Delivery, Open, Reason, Session, SessionFailure, SessionId, WakeupAction, limits,
 };
-use homing_node::child::{Group, UNREAD_BYTES_MAX};
-use homing_node::identity_file::random_seed;
-use homing_node::reset::ResetCause;
+use homing_home::identity_file::random_seed;
+use homing_system::child::{Group, UNREAD_BYTES_MAX};
 use homing_system::linger::{self, Linger};
+use homing_transport::reset::ResetCause;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
@@ -46,7 +46,7 @@ pub(crate) async fn open(
     detached_max: Duration,
 ) -> (ByteCounts, Result<Option<i32>, ApiError>) {
     // Only the member that began a session can resume it.
-    if homing_node::spelling::is_tag(&dialler.to.peer) {
+    if homing_system::spelling::is_tag(&dialler.to.peer) {
         dialler.to.peer.clone_from(&first.peer);
     }
     let mut id = [0; 16];
@@ -408,7 +408,7 @@ impl<'a> Pipe<'a> {
         self.session.detach(now);
         let Some(stream) = self.stream.take() else { return Ok(()) };
         // A session outlives the local daemon, which then knows nothing of the stream.
-        let Ok(report) = self.client.show_stream(stream.id).await else { return Ok(()) };
+        let Ok(report) = self.client.stream_outcome(stream.id).await else { return Ok(()) };
         let peer_exited = match report.error {
             Some(error) if is_trust(&error) && matches!(self.streams, Streams::Accepted(_)) => {
                 return Err(error);

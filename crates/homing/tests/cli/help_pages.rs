@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use homing_node::config::keys::{KEYS, Kind};
+use homing_home::config::keys::{KEYS, Kind};
 use serde_json::Value;
 
 use crate::support::Home;

@@ -13,7 +13,7 @@ use std::process::Command;
 
 use homing_base::fleet::Token;
 use homing_base::{Mono, Now, Wall};
-use homing_node::store::Store;
+use homing_home::store::Store;
 use homing_registry::storage::{SqliteStorage, Storage};
 use serde_json::{Value, json};
 

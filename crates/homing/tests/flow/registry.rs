@@ -62,7 +62,7 @@ fn commands_without_a_daemon_reach_the_role_of_a_host_that_has_no_agent() {
     assert!(beside.stderr.contains(".homing-registry"), "{beside:?}");
     assert!(host.path(".homing/config.toml").exists());
 
-    let _running = homing_node::home::Home::at(host.path(".homing-relay")).lock().unwrap();
+    let _running = homing_home::home::Home::at(host.path(".homing-relay")).lock().unwrap();
     let down = run(&["down"]);
     assert!(down.stderr.contains("for the relay that runs here, add --home"), "{down:?}");
 }

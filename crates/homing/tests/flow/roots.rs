@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use homing_base::root::Predecessor;
 use homing_base::{RootKey, identity};
-use homing_node::clock;
+use homing_system::clock;
 use homing_testing::skip;
 use homing_testing::swtpm::program;
 use serde_json::Value;

@@ -3,7 +3,7 @@
 use std::os::unix::net::UnixDatagram;
 use std::process::{Command, Stdio};
 
-use homing_node::store::SCHEMA_VERSION;
+use homing_home::store::SCHEMA_VERSION;
 use homing_testing::{WAIT_LIMIT, until};
 
 use crate::support::{Finished, Home, Running, finished};

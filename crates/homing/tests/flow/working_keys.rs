@@ -4,8 +4,8 @@ use std::os::unix::fs::PermissionsExt;
 
 use homing_base::root::Predecessor;
 use homing_base::{IdentityKey, RootKey, identity};
-use homing_node::clock;
 use homing_registry::cards::did_key;
+use homing_system::clock;
 use homing_testing::until;
 use serde_json::Value;
 

@@ -10,7 +10,6 @@ use crate::{IdentityKey, Name, NodeId, Wall};
 
 /// A member's new name or tags. Neither notice has been added to the ledger.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Assignment {
     /// Goes to the member, which signs its next membership under it.
     pub confirmation: Notice,
@@ -90,7 +89,6 @@ impl Ledger {
     }
 
     /// Works like [`Ledger::can_transfer`], but `proof` may still lack its counter's signature.
-    #[doc(hidden)]
     #[must_use]
     pub fn can_transfer_once_counted(
         &self,
@@ -138,7 +136,6 @@ impl Ledger {
     }
 
     /// Returns when a member's earlier name and tags were last ended.
-    #[doc(hidden)]
     #[must_use]
     pub fn reassigned(&self, member: NodeId) -> Option<Wall> {
         self.marked(Subject::new(&member.0, Mark::Reassigned))

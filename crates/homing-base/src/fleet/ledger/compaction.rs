@@ -15,7 +15,6 @@ use crate::{IdentityKey, PublicKey, Wall};
 
 /// The size of a ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Usage {
     /// The number of notices, including snapshots.
     pub notices: usize,
@@ -29,7 +28,6 @@ pub struct Usage {
 
 /// What a ledger has lost because a signer's notices are no longer authorised.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Losses {
     /// Removed identities that can return.
     pub removals: usize,

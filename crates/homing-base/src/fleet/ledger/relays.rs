@@ -30,7 +30,6 @@ pub struct RelayEntry {
 
 impl RelayEntry {
     /// Returns whether it only repeats an earlier statement, as after a compaction.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_repeated(&self) -> bool {
         self.at.is_some()
@@ -84,7 +83,6 @@ impl Ledger {
 
     /// Returns what the fleet lists in place of a relay whose certificate it has replaced. A
     /// certificate that it has never listed may be newer than this ledger, and so has no successor.
-    #[doc(hidden)]
     #[must_use]
     pub fn relay_successor(&self, relay: &RelayRef) -> Option<&RelayRef> {
         let is_alike = |it: &RelayEntry| it.relay.url == relay.url && it.relay.pin == relay.pin;
@@ -93,7 +91,6 @@ impl Ledger {
     }
 
     /// Lists the notices that prove the list of relays to anyone who knows the fleet's ID.
-    #[doc(hidden)]
     pub fn announcement(&self) -> impl Iterator<Item = &Notice> {
         self.notices().filter(|notice| match notice.body() {
             Body::Relays { .. } => true,

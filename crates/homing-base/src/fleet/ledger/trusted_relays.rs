@@ -44,7 +44,6 @@ impl Ledger {
     }
 
     /// Returns when a relay's key was retired, unless it has been declared stolen.
-    #[doc(hidden)]
     #[must_use]
     pub fn retirement(&self, key: &PublicKey) -> Option<Wall> {
         *self.retired.get(key)?

@@ -12,7 +12,6 @@ use crate::{Name, Service};
 /// The reason why a policy cannot be signed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}{problem}", .part.as_ref().map_or_default(|part| format!("{part}: ")))]
-#[non_exhaustive]
 pub struct PolicyFault {
     /// The part at fault, or `None` for the whole policy.
     pub part: Option<PolicyPart>,
@@ -22,7 +21,6 @@ pub struct PolicyFault {
 
 /// A part of a policy. Positions start at 1.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum PolicyPart {
     /// The group with this name.
     Group(Name),

@@ -93,7 +93,6 @@ impl Policy {
     }
 
     /// Returns whether it has a condition that only readers of the strict form know.
-    #[doc(hidden)]
     #[must_use]
     pub fn needs_strict_form(&self) -> bool {
         self.rules.iter().any(|rule| rule.limits().filter.has_exact_path())

@@ -13,7 +13,6 @@ use crate::{Name, NodeId};
 
 /// A set of members.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-#[non_exhaustive]
 pub enum Selector {
     /// Every member, written as `*`.
     #[n(1)]

@@ -209,7 +209,6 @@ pub(super) fn decode(text: &str) -> Option<Vec<u8>> {
 
 /// An error from verifying a history.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum HistoryError {
     /// The schema is unknown, or there are no logs or too many.
     #[error("it has an unknown schema, no logs or too many")]

@@ -34,7 +34,7 @@ impl History {
     async fn token_for(&self, tag: &str, lifetime_s: Option<u64>) -> Token {
         let request =
             InviteRequest { tags: vec![tag.to_owned()], lifetime_s, ..Default::default() };
-        self.laptop().create_invitation(&request).await.unwrap().token.parse().unwrap()
+        self.laptop().invite(&request).await.unwrap().token.parse().unwrap()
     }
 
     fn elders(&mut self) -> &mut Elders {

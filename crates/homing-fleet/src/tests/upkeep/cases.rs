@@ -85,12 +85,12 @@ async fn a_retag_outlasts_a_second_token_and_the_revocation_of_the_first() {
             _ => {}
         }
         laptop.assign(&assignment).await.unwrap();
-        let second = laptop.create_invitation(&InviteRequest::default()).await.unwrap();
+        let second = laptop.invite(&InviteRequest::default()).await.unwrap();
         history.tokens.push(second.token.parse().unwrap());
         history.renew_token_file(1);
         history.audit().await;
         laptop
-            .revoke_key(&RevokeInvitation { fleet: None, invitation, stolen: false })
+            .revoke_invitation(&RevokeInvitation { fleet: None, invitation, stolen: false })
             .await
             .unwrap();
 
@@ -108,7 +108,7 @@ async fn a_host_whose_later_token_has_ended_in_its_absence_can_be_retagged() {
     laptop.trust_relays(None, None).await.unwrap();
     history.audit().await;
     let request = InviteRequest { lifetime_s: Some(10 * 86_400), ..Default::default() };
-    let short: Token = laptop.create_invitation(&request).await.unwrap().token.parse().unwrap();
+    let short: Token = laptop.invite(&request).await.unwrap().token.parse().unwrap();
     world::with(|world| {
         world.join(1, &short);
         world.stop(1);
@@ -160,8 +160,7 @@ async fn changes_that_wait_for_the_relay_outlast_a_compaction_with_a_fast_clock(
     for (lead_days, rotates) in [(0, false), (0, true), (40, false), (40, true)] {
         let mut history = History::begin(1).await;
         history.audit().await;
-        let token =
-            history.laptop().create_invitation(&InviteRequest::default()).await.unwrap().token;
+        let token = history.laptop().invite(&InviteRequest::default()).await.unwrap().token;
         history.promises.revoked.insert(token.parse::<Token>().unwrap().invitation().key);
         history.promises.removed.insert(1);
         history.promises.members.clear();
@@ -169,7 +168,7 @@ async fn changes_that_wait_for_the_relay_outlast_a_compaction_with_a_fast_clock(
         world::with(|world| world.signer_lead = DAY * lead_days);
         history.laptop().remove_all(None, &[id_of(1)]).await.unwrap();
         let revocation = RevokeInvitation { fleet: None, invitation: token, stolen: false };
-        history.laptop().revoke_key(&revocation).await.unwrap();
+        history.laptop().revoke_invitation(&revocation).await.unwrap();
 
         world::with(|world| world.signer_lead = DAY * 40);
         for _ in 0..2 {
@@ -271,9 +270,7 @@ async fn returns_unchanged(upkeep: &str, token: &str, home: &str) -> bool {
     if token != "own" {
         let lifetime_s = (token == "expired").then_some(60);
         let request = InviteRequest { lifetime_s, ..Default::default() };
-        history
-            .hosts
-            .insert(1, laptop.create_invitation(&request).await.unwrap().token.parse().unwrap());
+        history.hosts.insert(1, laptop.invite(&request).await.unwrap().token.parse().unwrap());
     }
     world::with(|world| world.wipe(1));
     world::with(|world| world.pass(Duration::from_secs(120)));

@@ -302,7 +302,7 @@ impl History {
             }
             11 => {
                 let change = laptop
-                    .revoke_key(&RevokeInvitation { fleet: None, invitation, stolen: false })
+                    .revoke_invitation(&RevokeInvitation { fleet: None, invitation, stolen: false })
                     .await?;
                 self.promises.revoked.insert(id);
                 change
@@ -368,7 +368,7 @@ impl History {
             1 | 2 => request.window_s = Some(400 * 86_400),
             _ => {}
         }
-        let token: Token = signer.create_invitation(&request).await?.token.parse().unwrap();
+        let token: Token = signer.invite(&request).await?.token.parse().unwrap();
         self.note(format!("  new token {}", token.invitation().key));
         self.tokens.push(token);
         if self.tokens.len() > TOKENS_KEPT {
@@ -392,8 +392,7 @@ impl History {
         let request = InviteRequest { tags: vec!["theirs".to_owned()], ..Default::default() };
         let host = self.next_host;
         self.next_host += 1;
-        self.hosts
-            .insert(host, colleague.create_invitation(&request).await?.token.parse().unwrap());
+        self.hosts.insert(host, colleague.invite(&request).await?.token.parse().unwrap());
         self.boot(host);
         self.promises.members.insert(host, BTreeSet::new());
         if self.below(2) == 0 {

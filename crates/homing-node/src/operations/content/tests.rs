@@ -115,9 +115,8 @@ async fn establish_trust(asker: &Node, owner: &Node) {
     let peer = owner.ticket().await.unwrap();
     asker.add_peer(homing_api::peers::AddPeerRequest { peer }).await.unwrap();
     let (owner_id, me) = (owner.node_id().to_string(), asker.node_id().to_string());
-    asker.request_trust(HandshakeRequest::to(owner_id.clone())).await.unwrap();
-    until_async("the request arrives", || owner.approve_trust(ApproveRequest::of(me.clone())))
-        .await;
+    asker.handshake(HandshakeRequest::to(owner_id.clone())).await.unwrap();
+    until_async("the request arrives", || owner.approve(ApproveRequest::of(me.clone()))).await;
     asker.trusted(&owner_id, RETRY_WINDOW).await.unwrap();
 }
 
@@ -156,7 +155,7 @@ async fn a_holder_that_lies_is_named_and_another_one_completes_it() {
     std::fs::write(&file, content()).unwrap();
     let path = file.to_str().unwrap().to_owned();
     assert_eq!(
-        honest.store_content(AddContentRequest { path, exclude: Vec::new() }).await.unwrap().cid,
+        honest.add_content(AddContentRequest { path, exclude: Vec::new() }).await.unwrap().cid,
         cid
     );
     establish_trust(&node, &honest).await;
@@ -211,7 +210,7 @@ async fn a_holder_that_trickles_is_left_for_the_next_one() {
     let file = homes[1].path().join("model.bin");
     std::fs::write(&file, content()).unwrap();
     let path = file.to_str().unwrap().to_owned();
-    honest.store_content(AddContentRequest { path, exclude: Vec::new() }).await.unwrap();
+    honest.add_content(AddContentRequest { path, exclude: Vec::new() }).await.unwrap();
     establish_trust(&node, &liar.node).await;
     establish_trust(&node, &honest).await;
     let from = vec!["liar".to_owned()];

@@ -34,11 +34,14 @@ enum Role {
 impl Node {
     /// Explains whether one member may use a service of another. If this agent is one of the two,
     /// its statements with the other can replace the policy in force, and the host has the last word.
-    pub(crate) async fn test_access(&self, test: TestPolicy) -> Result<PolicyVerdict, ApiError> {
+    pub(crate) async fn test_fleet_policy(
+        &self,
+        test: TestPolicy,
+    ) -> Result<PolicyVerdict, ApiError> {
         let TestPolicy { service, to, policy: draft, .. } = &test;
         let ports = self.shared.exposures.ports().remove(service).unwrap_or_default();
         let exposed = Some((self.node_id(), &ports[..]));
-        let mut verdict = self.fleet_admin().test_access(&test, exposed).await?;
+        let mut verdict = self.fleet_admin().test_fleet_policy(&test, exposed).await?;
         let request = Request(homing_fleet::example_of(&test)?);
         let (host, decision) = match self.role_in(test.clone()).await? {
             // A grant that replaces the policy in force would replace a draft too.

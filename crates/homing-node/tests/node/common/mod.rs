@@ -4,8 +4,8 @@
 
 use std::path::Path;
 
+use homing_api::documents::{ApproveRequest, HandshakeRequest};
 use homing_api::peers::PingRequest;
-use homing_api::trust::{ApproveRequest, HandshakeRequest};
 use homing_api::{ApiError, Client};
 use homing_node::{Builder, Node};
 use homing_testing::{WAIT_LIMIT, until_async};

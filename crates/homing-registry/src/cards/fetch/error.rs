@@ -11,7 +11,6 @@ use crate::cards::target::TargetError;
 
 /// The reason why a fetch failed, shared by all callers waiting for it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum FetchError {
     /// The record has no card.
     #[error("the record has no card")]

@@ -143,7 +143,7 @@ async fn other_agents(client: &Client, name: &Service) -> Result<Vec<Service>, A
     let is_agent = |it: &ServiceView| {
         it.speaks == Some(ServiceProtocol::A2a) || it.name.as_str() == super::SERVICE
     };
-    let all = client.list_services().await?.services.into_iter();
+    let all = client.services().await?.services.into_iter();
     let others = all.filter(|it| is_agent(it) && it.name != *name && !it.options.unlisted);
     Ok(others.map(|it| it.name).collect())
 }

@@ -9,7 +9,7 @@ use homing_attest::collateral::Cache;
 use homing_attest::{Evidence, Platform};
 use homing_core::audit::NoteKey;
 use homing_home::flags::RequireArgs;
-use homing_node::attestation::bundle::{Bundle, VerifiedBundle};
+use homing_proof::attestation::bundle::{Bundle, VerifiedBundle};
 use serde::Serialize;
 
 use super::caveats::Finding;

@@ -8,7 +8,7 @@ use homing_attest::collateral::{Cache, CacheError, Import, Item, Refresh, Source
 use homing_attest::limits::FILE_BYTES_MAX;
 use homing_attest::{Collateral, Roots, VerifyError};
 use homing_home::config::AttestSettings;
-use homing_node::clock;
+use homing_system::clock;
 use serde::Serialize;
 
 use super::evidence::read_evidence;

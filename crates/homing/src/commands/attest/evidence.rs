@@ -12,7 +12,7 @@ use homing_attest::{Claims, Evidence, Platform, Roots, VerifyError, x509};
 use homing_base::attestation::{self, EvidenceKind, Requirement};
 use homing_base::text;
 use homing_base::time::Timestamp;
-use homing_node::clock;
+use homing_system::clock;
 use serde::Serialize;
 
 use super::caveats::mark;

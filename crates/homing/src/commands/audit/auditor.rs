@@ -9,9 +9,9 @@ use homing_base::{Wall, with_causes};
 use homing_core::audit::bundle::{Anchor, Verified};
 use homing_core::audit::history::ProvenVersions;
 use homing_core::audit::{Checkpoint, Fact, ProofBundle};
-use homing_node::audit_error::broken;
-use homing_node::config;
+use homing_home::config;
 use homing_proof::anchoring::{self, ChainView, update_of};
+use homing_proof::audit::error::broken;
 use serde::Serialize;
 
 use super::anchor::failed;

@@ -1,7 +1,7 @@
 //! `homing audit anchor deploy`: deploys the contract with the configured chain and account.
 
 use homing_api::{ApiError, Code, HOMING};
-use homing_node::config::{AnchorConfig, AnchorKind};
+use homing_home::config::{AnchorConfig, AnchorKind};
 
 use crate::commands::Outcome;
 use crate::session::Session;

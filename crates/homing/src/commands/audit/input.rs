@@ -5,7 +5,7 @@ use std::path::Path;
 use homing_api::{ApiError, Code};
 use homing_core::audit::SignedNote;
 use homing_core::audit::limits::{BUNDLE_BYTES_MAX, HISTORY_BYTES_MAX};
-use homing_node::text_file;
+use homing_system::text_file;
 
 use crate::session::{api_error, read_stdin, unreadable_stdin};
 

@@ -31,7 +31,7 @@ impl Selection {
     ) -> Result<Self, ApiError> {
         let (peer, subject) = (agent.map(str::to_owned), subject.map(str::to_owned));
         let query = AuditQuery { start: Some(u64::MAX), peer, subject, ..AuditQuery::default() };
-        let asking = async { session.client()?.list_entries(&query).await };
+        let asking = async { session.client()?.audit_log(&query).await };
         let answer = match agent {
             Some(_) => asking.await,
             None => tokio::time::timeout(DAEMON_WAIT, asking).await.unwrap_or_else(|_| {

@@ -6,8 +6,8 @@ use homing_api::hint::shell_path;
 use homing_api::{Code, HOMING, Stamp};
 use homing_base::NodeId;
 use homing_core::audit::history::{HISTORY_SCHEMA, History, Place};
-use homing_node::audit_error::broken;
-use homing_node::audit_history;
+use homing_proof::audit::error::broken;
+use homing_proof::audit::history::gather;
 use serde::Serialize;
 
 use crate::commands::{Outcome, key};
@@ -51,7 +51,7 @@ struct GapView<'a> {
 pub(super) async fn run(session: &Session, of: Option<&str>, to: Option<&Path>) -> Outcome {
     let compiled = match session.client()?.audit_history(of).await {
         Err(error) if error.code == Code::DaemonNotRunning => {
-            audit_history::from_files(&session.home, &key::own(session).await?, of)?
+            gather::from_files(&session.home, &key::own(session).await?, of)?
         }
         other => other?,
     };

@@ -6,10 +6,10 @@ use clap::Args;
 use homing_api::calls::CallProof;
 use homing_api::{ApiError, Code, Described};
 use homing_base::{Address, NodeId};
+use homing_calls::proof as call_proof;
 use homing_core::audit::note::KeyType;
 use homing_core::audit::{Cosignature, Fact, NoteKey, ProofBundle, TlogProof};
-use homing_node::audit_error::broken;
-use homing_node::call_proof;
+use homing_proof::audit::error::broken;
 
 use super::view::VerifiedView;
 use super::{auditor, input, places, versions};

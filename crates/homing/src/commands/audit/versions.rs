@@ -10,10 +10,10 @@ use homing_base::{Address, with_causes};
 use homing_core::audit::entry::ReferenceUpdate;
 use homing_core::audit::history::{GapKind, History, HistoryBundle, LogVersions, ProvenVersions};
 use homing_core::audit::limits::{HISTORY_BYTES_MAX, HISTORY_VERSIONS_MAX};
-use homing_node::audit_error::broken;
 use homing_proof::anchoring::{
     AnchoringError, ChainView, Comparison, anchored_size, compare, versions,
 };
+use homing_proof::audit::error::broken;
 use homing_system::clock;
 use homing_transfer::content::id_of_file;
 use serde::Serialize;

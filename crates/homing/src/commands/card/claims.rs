@@ -125,7 +125,7 @@ impl Agent {
             info: client.info().await?,
             // An older daemon has no fleets.
             fleets: client.fleets().await.map_or_default(|list| list.fleets),
-            services: client.list_services().await?.services,
+            services: client.services().await?.services,
         })
     }
 

@@ -4,9 +4,9 @@ use std::path::Path;
 
 use homing_api::{ApiError, Code};
 use homing_base::PublicKey;
-use homing_node::spelling::is_tag;
 use homing_registry::cards::signature::{self, Keys, Signer, Verdict};
 use homing_registry::cards::{Card, Dialect, Fetcher};
+use homing_system::spelling::is_tag;
 use homing_tools::a2a::card::{self, FetchedCard, fetch_error};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
@@ -75,7 +75,7 @@ pub(super) async fn show(session: &Session, args: &ShowArgs) -> Outcome {
 
 async fn evidence_digest(session: &Session, agent: Option<PublicKey>) -> Option<String> {
     let (id, client) = (agent?.node_id().to_string(), session.client().ok()?);
-    client.resolve_agent(&id, session.answer_timeout()).await.ok()?.attestation
+    client.resolve(&id, session.answer_timeout()).await.ok()?.attestation
 }
 
 fn view_text(card: &Card, view: &CardView<'_>) -> String {
@@ -146,7 +146,7 @@ async fn of_peer(
         return card::of_peer(client, peer, timeout, fetcher).await;
     }
     // Each member has its own record and card, so a tag is resolved only once.
-    let member = client.resolve_agent(peer, timeout).await?.peer;
+    let member = client.resolve(peer, timeout).await?.peer;
     session.out.advise(&replica::note(peer, &member));
     card::of_peer(client, &member.node_id.to_string(), timeout, fetcher).await
 }

@@ -40,10 +40,10 @@ pub(super) async fn run(sandbox: &Sandbox, to: &Printer) -> Result<Report, ApiEr
     report_ping(to, &first);
     let ipns = layers::save_state(sandbox, to).await?;
 
-    let moved_at = homing_node::clock::wall();
+    let moved_at = homing_system::clock::wall();
     let (moved, gap, silence) = move_agent(sandbox, to, &relay).await?;
     let same_address = moved.address == a.address && moved.node_id == a.node_id;
-    let trust = sandbox.client("host-2").show_trust("my-agent").await?.entry.trust.state;
+    let trust = sandbox.client("host-2").trust_show("my-agent").await?.entry.trust.state;
     let layers = layers::resume(sandbox, to, &a, ipns, moved_at).await?;
     let report = Report {
         schema: "homing.demo/v1",
@@ -106,7 +106,7 @@ async fn establish_trust(sandbox: &Sandbox, to: &Printer, a: &Info) -> Result<()
     let (asker, owner) = (sandbox.client("host-1"), sandbox.client("host-2"));
     let request =
         HandshakeRequest { reason: Some("the demo".into()), ..HandshakeRequest::to("agent-b") };
-    until("my-agent finds agent-b", async || match asker.request_trust(&request).await {
+    until("my-agent finds agent-b", async || match asker.handshake(&request).await {
         Ok(change) => Ok(Some(change)),
         // The relay may not have agent-b's record yet.
         Err(error) if error.code == Code::NotFound || error.retryable => Ok(None),
@@ -115,15 +115,15 @@ async fn establish_trust(sandbox: &Sandbox, to: &Printer, a: &Info) -> Result<()
     .await?;
     to.inform("$ homing handshake agent-b");
     until("agent-b sees the request", async || {
-        let pending = owner.trust_requests().await?;
+        let pending = owner.pending().await?;
         Ok(pending.requests.iter().any(|r| r.peer.node_id == a.node_id).then_some(()))
     })
     .await?;
     let peer = a.node_id.to_string();
-    owner.approve_trust(&ApproveRequest::of(&peer)).await?;
+    owner.approve(&ApproveRequest::of(&peer)).await?;
     to.inform(&format!("$ homing approve {peer}"));
     until("trust is mutual on both sides", async || {
-        let state = asker.show_trust("agent-b").await?.entry.trust.state;
+        let state = asker.trust_show("agent-b").await?.entry.trust.state;
         Ok((state == TrustState::Mutual).then_some(()))
     })
     .await

@@ -5,7 +5,7 @@ use std::path::Path;
 use homing_api::fleets::CreateFleet;
 use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code, HOMING};
-use homing_node::fleet::{Import, policy_file, update};
+use homing_fleet::{Import, policy_file, update};
 use serde_json::json;
 
 use super::args::{CreateArgs, DelegateArgs};

@@ -9,7 +9,7 @@ use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::PublicKey;
 use homing_base::fleet::{Ledger, Token};
-use homing_node::fleet::startup;
+use homing_fleet::startup;
 
 use super::args::InviteArgs;
 use super::periods::terms;
@@ -143,8 +143,7 @@ async fn counter_key(context: &Context<'_>, agent: &str) -> Result<PublicKey, Ap
                 .hint("on that member: homing key show")
         });
     };
-    let resolve =
-        async |what: &str| client.resolve_agent(what, context.session.answer_timeout()).await;
+    let resolve = async |what: &str| client.resolve(what, context.session.answer_timeout()).await;
     // Public keys and node IDs look alike.
     match (resolve(agent).await, key) {
         (Err(_), Ok(key)) => resolve(&key.node_id().to_string()).await,

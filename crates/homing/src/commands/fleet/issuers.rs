@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use homing_api::HOMING;
-use homing_node::fleet::oidc::{IssuerRule, TOKEN_FILE_VARIABLE, TrustIssuer};
+use homing_fleet::oidc::{IssuerRule, TOKEN_FILE_VARIABLE, TrustIssuer};
 use serde::Serialize;
 
 use super::args::IssuerArgs;

@@ -3,7 +3,7 @@
 use homing_api::fleets::LeaveFleet;
 use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code, HOMING};
-use homing_node::fleet::expect_fleet;
+use homing_fleet::expect_fleet;
 
 use super::Context;
 use crate::commands::join_flags::{self, JoinFlags};

@@ -10,8 +10,8 @@ use homing_api::trust::TrustState;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::fleet::ADMIN_TAG;
 use homing_base::fleet::limits::NEVER;
-use homing_node::fleet::startup;
-use homing_node::identity_file;
+use homing_fleet::startup;
+use homing_home::identity_file;
 
 use super::Context;
 use crate::commands::{OK, Outcome, public, status};
@@ -29,7 +29,7 @@ pub(crate) async fn run(
     watch: bool,
 ) -> Outcome {
     let fetch = async || {
-        let mut list = session.client()?.list_members(fleet).await?;
+        let mut list = session.client()?.fleet_members(fleet).await?;
         retain_tagged(&mut list, tags);
         Ok(list)
     };
@@ -50,7 +50,7 @@ pub(crate) async fn run(
 pub(super) async fn list(context: &Context<'_>, tags: &[String]) -> Outcome {
     let fleet = context.fleet.as_deref();
     let mut list = match context.daemon {
-        Some(client) => client.list_members(fleet).await?,
+        Some(client) => client.fleet_members(fleet).await?,
         None => context.admin.member_list(fleet).await?,
     };
     let is_missing = context.daemon.is_some() && !list.members.iter().any(|it| it.is_self);

@@ -17,7 +17,7 @@ pub(super) async fn run(context: &Context<'_>, services: Vec<Service>) -> Outcom
     let session = context.session;
     let services = (!services.is_empty()).then_some(services);
     let request = OfferRequest { fleet: context.fleet.clone(), services };
-    let offer = session.client()?.offer_to_fleet(&request).await?;
+    let offer = session.client()?.fleet_offer(&request).await?;
     trust::report_at_join(session, &offer.fleet).await?;
     let open = offer.opens.iter().flatten().flat_map(|opening| &opening.services);
     let names = || open.map(Service::to_string).collect();
@@ -34,7 +34,7 @@ pub(super) async fn run(context: &Context<'_>, services: Vec<Service>) -> Outcom
 /// Adds what is open to a fleet. The join stands even if the daemon is stopped or too old to say.
 pub(crate) async fn with_openings(session: &Session, fleet: Fleet) -> JoinedFleet {
     let request = OfferRequest { fleet: Some(fleet.id.clone()), services: None };
-    let offer = async { session.client()?.offer_to_fleet(&request).await }.await;
+    let offer = async { session.client()?.fleet_offer(&request).await }.await;
     JoinedFleet { fleet, opens: offer.ok().and_then(|offer| offer.opens) }
 }
 
@@ -54,7 +54,7 @@ pub(crate) async fn report_when_known(client: &Client, fleet: FleetId) {
     // The pauses double, so a relay that is down for a day costs a few requests.
     for pause in (0..17).map(|round| Duration::from_secs(1 << round)) {
         tokio::time::sleep(pause).await;
-        if let Ok(offer) = client.offer_to_fleet(&request).await
+        if let Ok(offer) = client.fleet_offer(&request).await
             && offer.opens.is_some()
         {
             return output::inform(describe(&offer.fleet, offer.opens.as_deref()).trim_end());

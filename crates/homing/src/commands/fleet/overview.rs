@@ -9,7 +9,7 @@ use homing_api::fleets::Fleet;
 use homing_api::{HOMING, Stamp};
 use homing_base::fleet::Ledger;
 use homing_base::fleet::limits::NEVER;
-use homing_node::fleet::oidc::IssuerRule;
+use homing_fleet::oidc::IssuerRule;
 
 use super::{Context, members};
 use crate::commands::{Outcome, join_flags};
@@ -56,7 +56,7 @@ async fn own_duration(context: &Context<'_>, fleet: &Fleet) -> Option<String> {
     let own = fleet.membership.as_ref().filter(|_| !is_outside)?;
     let mut confirmed = None;
     if let Some(client) = context.daemon.filter(|_| own.renewable_until.0 < NEVER) {
-        let listed = client.list_members(Some(&fleet.id)).await.into_iter();
+        let listed = client.fleet_members(Some(&fleet.id)).await.into_iter();
         confirmed =
             listed.flat_map(|list| list.members).find(|m| m.is_self).and_then(|m| m.confirmed);
     }

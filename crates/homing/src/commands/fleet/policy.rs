@@ -11,7 +11,7 @@ use homing_api::{ApiError, Code, HOMING};
 use homing_base::Name;
 use homing_base::fleet::Policy;
 use homing_base::permit::ExampleRequest;
-use homing_node::fleet::{Daemon, PolicyReview, describe_conflict, policy_file};
+use homing_fleet::{Daemon, PolicyReview, describe_conflict, policy_file};
 use serde::Serialize;
 use serde_json::json;
 
@@ -46,7 +46,7 @@ fn read(file: &Path) -> Result<String, ApiError> {
 }
 
 async fn show(context: &Context<'_>) -> Outcome {
-    let policy = context.admin.show_policy(context.fleet.as_deref()).await?;
+    let policy = context.admin.fleet_policy(context.fleet.as_deref()).await?;
     context.session.out.value(&policy, policy.text.trim_end());
     warn_of_conflict(context, context.fleet.as_deref()).await
 }
@@ -160,14 +160,14 @@ fn remarks(review: &PolicyReview) -> impl Iterator<Item = String> {
 async fn edit(context: &Context<'_>) -> Outcome {
     let fleet = context.fleet.as_deref();
     context.admin.hear_again(fleet).await?;
-    let before = context.admin.show_policy(fleet).await?;
+    let before = context.admin.fleet_policy(fleet).await?;
     let draft = tempfile::Builder::new().prefix("policy-").suffix(".toml").tempfile();
     let draft = draft.and_then(|draft| std::fs::write(&draft, &before.text).map(|()| draft));
     let mut draft = draft.map_err(|error| cannot_edit(error.to_string()))?;
     run_editor(draft.path())?;
     let saved = async {
         context.admin.hear_again(fleet).await?;
-        if context.admin.show_policy(fleet).await? != before {
+        if context.admin.fleet_policy(fleet).await? != before {
             let message = "the policy was changed while you were editing it";
             return Err(ApiError::new(Code::StaleSequence, message));
         }
@@ -211,7 +211,7 @@ async fn check(context: &Context<'_>, mut file: Option<PathBuf>) -> Outcome {
     let fleet = fleet.as_deref();
     let text = match &file {
         Some(file) => read(file)?,
-        None => context.admin.show_policy(fleet).await?.text,
+        None => context.admin.fleet_policy(fleet).await?.text,
     };
     // A file can be checked without a fleet, but a fleet that was named has to exist.
     let ledger = context.admin.ledger(fleet).await;
@@ -254,8 +254,8 @@ async fn test(context: &Context<'_>, request: &TestPolicy) -> Outcome {
     let daemon = context.daemon.filter(|_| context.has_own_keys);
     // Only the daemon knows this agent's handshakes and the ports that it exposes.
     let verdict = match daemon {
-        Some(client) => client.test_access(request).await?,
-        None => context.admin.test_access(request, None).await?,
+        Some(client) => client.test_fleet_policy(request).await?,
+        None => context.admin.test_fleet_policy(request, None).await?,
     };
     let is_denied_by_policy =
         !matches!(verdict.decided_by.as_deref(), Some("trust" | "not_usable" | "not_offered"));

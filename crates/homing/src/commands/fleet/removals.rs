@@ -7,7 +7,7 @@ use homing_api::fleet_admin::{CompactFleet, ReadmitMember};
 use homing_api::fleets::FleetChange;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::Name;
-use homing_node::fleet::Plan;
+use homing_fleet::Plan;
 use serde::Serialize;
 
 use super::report::{Report, report};

@@ -2,7 +2,7 @@
 
 use homing_api::HOMING;
 use homing_api::fleets::FleetChange;
-use homing_node::fleet::{Delivery, Receipt};
+use homing_fleet::{Delivery, Receipt};
 
 use super::Context;
 use crate::output;

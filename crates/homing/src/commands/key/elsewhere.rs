@@ -5,9 +5,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use homing_api::{ApiError, Code, HOMING};
+use homing_fleet::Keyring;
 use homing_home::backup::{self, Backup, Files};
-use homing_node::fleet::Keyring;
-use homing_node::home::Home;
+use homing_home::home::Home;
 
 use super::{files, machine, merge, root};
 use crate::session::api_error;

@@ -8,8 +8,8 @@ use age::secrecy::SecretString;
 use age::{DecryptError, Decryptor, Encryptor, IdentityFile, NoCallbacks, scrypt};
 use clap::Args;
 use homing_api::{ApiError, Code};
+use homing_home::config::variables::ROOT_PASSPHRASE;
 use homing_home::pasted;
-use homing_node::config::variables::ROOT_PASSPHRASE;
 use zeroize::Zeroizing;
 
 use super::root::{SECRET_BYTES_MAX, read_secret, text_of};

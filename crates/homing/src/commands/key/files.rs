@@ -9,7 +9,7 @@ use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::{IdentityKey, identity};
 use homing_home::backup::Backup;
-use homing_node::identity_file;
+use homing_home::identity_file;
 use tempfile::NamedTempFile;
 use zeroize::Zeroizing;
 

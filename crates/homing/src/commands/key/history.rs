@@ -9,8 +9,9 @@ use homing_api::{ApiError, Code};
 use homing_base::limits::CLOCK_SKEW_MAX;
 use homing_base::root::Predecessor;
 use homing_base::{Certificate, Generation, IdentityKey, Name, NodeId, RootKey, Wall};
-use homing_node::home::Home;
-use homing_node::{clock, identity_file, store};
+use homing_home::home::Home;
+use homing_home::{identity_file, store};
+use homing_system::clock;
 
 use super::files;
 use crate::output;

@@ -7,8 +7,8 @@ use clap::{Args, ValueEnum};
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::limits::CLOCK_SKEW_MAX;
 use homing_base::{Generation, IdentityKey, NodeId, RootKey, identity};
-use homing_node::clock;
-use homing_node::identity_file::{self, IdentityFileError};
+use homing_home::identity_file::{self, IdentityFileError};
+use homing_system::clock;
 use serde::Serialize;
 use zeroize::Zeroizing;
 

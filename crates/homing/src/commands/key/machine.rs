@@ -7,10 +7,9 @@ use std::path::{Path, PathBuf};
 use homing_api::ApiError;
 use homing_base::{IdentityKey, identity};
 use homing_home::backup::{self, AGENT, Backup, CERTIFICATE, Files, IDENTITY, ROLES};
-use homing_home::reminder;
-use homing_node::home::Home;
-use homing_node::identity_file;
-use homing_node::text_file::TextFileError;
+use homing_home::home::Home;
+use homing_home::{identity_file, reminder};
+use homing_system::text_file::TextFileError;
 use zeroize::Zeroizing;
 
 use super::elsewhere::Elsewhere;

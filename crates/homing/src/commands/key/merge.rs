@@ -8,9 +8,9 @@ use std::path::Path;
 
 use homing_base::fleet::{Ledger, Notice};
 use homing_base::{IdentityKey, PublicKey};
+use homing_fleet::update;
 use homing_home::backup::{CERTIFICATE, Files, IDENTITY};
-use homing_node::fleet::update;
-use homing_node::identity_file;
+use homing_home::identity_file;
 use serde::Serialize;
 use zeroize::Zeroizing;
 

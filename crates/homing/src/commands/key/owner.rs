@@ -9,7 +9,7 @@ use std::path::Path;
 
 use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use homing_api::{ApiError, Code};
-use homing_node::identity_file;
+use homing_home::identity_file;
 use sha2::{Digest, Sha256};
 use zeroize::Zeroizing;
 

@@ -128,7 +128,7 @@ fn expect_replaceable(path: &Path) -> Result<(), ApiError> {
             "it is an OpenSSH or PKCS#8 key or a backup, which may be needed as it is".into(),
         ));
     }
-    if homing_node::disk::Disk::of(&real).is_some_and(|disk| disk.read_only) {
+    if homing_system::disk::Disk::of(&real).is_some_and(|disk| disk.read_only) {
         return Err(refuse(Code::PermissionDenied, "it is mounted read-only".into()));
     }
     files::draft(&real, &[]).map_err(|error| refuse(Code::PermissionDenied, error.to_string()))?;

@@ -14,8 +14,8 @@ use homing_api::{ApiError, Code, HOMING};
 use homing_base::{Name, NodeId, RootKey};
 use homing_home::backup::{AGENT, Backup, CERTIFICATE, Files, IDENTITY};
 use homing_home::reminder;
-use homing_node::clock;
-use homing_node::store::Store;
+use homing_home::store::Store;
+use homing_system::clock;
 use serde::Serialize;
 
 use super::encryption::UnlockArgs;

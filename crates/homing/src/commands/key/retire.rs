@@ -8,7 +8,7 @@ use homing_api::hint::shell_path;
 use homing_api::keys::Retirement;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::{Address, Record, RootKey, UnverifiedRecord};
-use homing_node::clock;
+use homing_system::clock;
 
 use super::root::{self, RootArgs};
 use super::{files, history};
@@ -77,7 +77,7 @@ pub(super) async fn run(session: &Session, args: &RetireArgs) -> Outcome {
 async fn root_of(session: &Session, args: &RetireArgs) -> Result<RootKey, ApiError> {
     // With an owner secret in the environment, a forgotten label must not retire this agent.
     if args.root.is_given()
-        || std::env::var_os(homing_node::config::variables::OWNER_SECRET).is_some()
+        || std::env::var_os(homing_home::config::variables::OWNER_SECRET).is_some()
     {
         return args.root.load(super::home_owner(session));
     }

@@ -7,10 +7,9 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use homing_api::{ApiError, Code};
 use homing_base::{Name, NodeId, RootKey};
-use homing_home::{backup, pasted};
-use homing_node::config::variables::OWNER_SECRET;
-use homing_node::identity_file;
-use homing_node::text_file::{SAVE_AS_UTF_8, TextFileError};
+use homing_home::config::variables::OWNER_SECRET;
+use homing_home::{backup, identity_file, pasted};
+use homing_system::text_file::{SAVE_AS_UTF_8, TextFileError};
 use zeroize::Zeroizing;
 
 use super::encryption::{self, UnlockArgs};

@@ -5,9 +5,9 @@ use std::path::Path;
 use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code, HOMING};
 use homing_base::{Name, RootKey};
+use homing_fleet::update;
 use homing_home::backup::{AGENT, Backup, Files, IDENTITY};
-use homing_node::fleet::update;
-use homing_node::identity_file::{self, IdentityFileError};
+use homing_home::identity_file::{self, IdentityFileError};
 use zeroize::Zeroizing;
 
 use super::encryption::{self, UnlockArgs};

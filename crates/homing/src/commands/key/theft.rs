@@ -7,8 +7,8 @@ use homing_base::fleet::{Membership, Notice, short_key};
 use homing_base::{IdentityKey, Name};
 use homing_core::fleets::stored_memberships;
 use homing_core::io::Stored;
-use homing_node::fleet::Keyring;
-use homing_node::store;
+use homing_fleet::Keyring;
+use homing_home::store;
 use serde::Serialize;
 
 use crate::commands::config;

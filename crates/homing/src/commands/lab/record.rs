@@ -14,8 +14,8 @@ use homing_api::dht::DhtPeerState;
 use homing_api::hint::shell_path;
 use homing_api::{ApiError, Client, Code, HOMING};
 use homing_base::{NodeId, Wall};
-use homing_node::clock;
-use homing_node::home::Home;
+use homing_home::home::Home;
+use homing_system::clock;
 use serde_json::json;
 
 use super::super::Outcome;

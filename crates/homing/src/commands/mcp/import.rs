@@ -78,7 +78,7 @@ pub(super) async fn run(session: &Session, args: &ImportArgs) -> Outcome {
             .hint("name the configuration file")
     })?;
     let source = read(&file)?;
-    let present = session.client()?.list_services().await?;
+    let present = session.client()?.services().await?;
     if !present.can_replace {
         let message = "the running daemon is too old for `mcp import`";
         return Err(

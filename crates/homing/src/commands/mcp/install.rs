@@ -163,13 +163,13 @@ fn explain(session: &Session, entry: &Value) {
 /// Asks without starting the server. A no is not an error, because scripts install entries early.
 async fn is_offered(session: &Session, Target { peer, service }: &Target) -> Option<bool> {
     let client = session.client().ok()?;
-    if let Err(error) = client.peer_status(Some(peer)).await
+    if let Err(error) = client.status(Some(peer)).await
         && !crate::commands::is_this_agent(client, peer).await.unwrap_or(false)
     {
         return (error.code == Code::NotFound).then_some(false);
     }
     // Only one member of a tag answers below, and another may have the service.
-    if let Some(Ok(TagRef { tag, fleet })) = TagRef::in_peer(&homing_node::spelling::peer(peer)) {
+    if let Some(Ok(TagRef { tag, fleet })) = TagRef::in_peer(&homing_system::spelling::peer(peer)) {
         let all = client.fleet_services(fleet.as_ref().map(Name::as_str)).await.ok()?.services;
         if all.iter().any(|it| it.service == *service && it.tags.contains(&tag.to_string())) {
             return Some(true);

@@ -9,7 +9,7 @@ use homing_api::streams::StreamState;
 use homing_api::trust::TrustState;
 use homing_api::{ApiError, Code};
 use homing_base::backoff::Backoff;
-use homing_node::spelling::is_tag;
+use homing_system::spelling::is_tag;
 use homing_tools::client::headers::ToolHeaders;
 use homing_tools::tunnel::{Holder, Tunnel, is_outage};
 use parking_lot::Mutex;
@@ -95,13 +95,13 @@ impl Remote {
 
     /// Returns whether the other end of a stream is about to stop, or has just done so.
     pub(super) async fn is_leaving(&self, stream_id: u64) -> bool {
-        let report = self.tunnel.client.show_stream(stream_id).await;
+        let report = self.tunnel.client.stream_outcome(stream_id).await;
         report.is_ok_and(|it| it.peer_is_leaving || it.state != StreamState::Open)
     }
 
     /// Returns whether a stream's service was exposed with `--sticky`.
     pub(super) async fn is_sticky(&self, stream_id: u64) -> bool {
-        self.tunnel.client.show_stream(stream_id).await.is_ok_and(|report| report.sticky)
+        self.tunnel.client.stream_outcome(stream_id).await.is_ok_and(|report| report.sticky)
     }
 
     /// Returns whether an idle session looks for another host after this error, or waits for its own.
@@ -117,7 +117,7 @@ impl Remote {
         if !self.retry || !is_first || error.code != Code::PeerNotTrusted {
             return false;
         }
-        let shown = self.tunnel.client.show_trust(&self.tunnel.peer).await;
+        let shown = self.tunnel.client.trust_show(&self.tunnel.peer).await;
         shown.is_ok_and(|shown| {
             matches!(shown.entry.trust.state, TrustState::Requested | TrustState::Mutual)
         })

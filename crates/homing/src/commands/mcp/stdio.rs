@@ -54,7 +54,7 @@ impl Stdio {
                 return Ok(());
             }
         };
-        let outcome = daemon.show_stream(self.stream_id).await.ok();
+        let outcome = daemon.stream_outcome(self.stream_id).await.ok();
         match outcome.filter(|o| o.state == StreamState::Broken).and_then(|o| o.error) {
             _ if received.as_ref().is_err_and(|error| error.code == Code::Usage) => received,
             Some(error) => Err(error),

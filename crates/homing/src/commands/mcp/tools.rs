@@ -114,21 +114,21 @@ impl Tools {
         let fleet = || params.arguments().map(|of: MaybeFleet| of.fleet);
         Ok(match params.name.as_str() {
             "info" => json!(client.info().await?),
-            "status" => json!(client.peer_status(any_peer()?.as_deref()).await?),
-            "resolve" => json!(client.resolve_agent(&peer()?, timeout).await?),
+            "status" => json!(client.status(any_peer()?.as_deref()).await?),
+            "resolve" => json!(client.resolve(&peer()?, timeout).await?),
             "find" => self.find(params.arguments()?).await?,
             "ping" => json!(client.ping(&peer()?, timeout).await?),
             "pending" => json!(self.shown.lock().await.list(client).await?),
-            "trust" => json!(client.list_trust().await?),
-            "fleet_members" => json!(client.list_members(fleet()?.as_deref()).await?),
-            "fleet_policy" => json!(client.show_policy(fleet()?.as_deref()).await?),
-            "netcheck" => json!(client.check_network(any_peer()?.as_deref()).await?),
+            "trust" => json!(client.trust_list().await?),
+            "fleet_members" => json!(client.fleet_members(fleet()?.as_deref()).await?),
+            "fleet_policy" => json!(client.fleet_policy(fleet()?.as_deref()).await?),
+            "netcheck" => json!(client.netcheck(any_peer()?.as_deref()).await?),
             "services" => all_services(client).await?,
             "doctor" => json!(client.doctor().await?),
             "handshake" => self.handshake(params.arguments()?).await?,
             "approve" => self.approve(params.arguments()?).await?,
-            "reject" => json!(client.reject_trust(&peer()?).await?),
-            "revoke" => json!(client.revoke_trust(&peer()?).await?),
+            "reject" => json!(client.reject(&peer()?).await?),
+            "revoke" => json!(client.revoke(&peer()?).await?),
             "expose" => json!(expose(client, params.arguments()?).await?),
             "unexpose" => {
                 let name = service(&params.arguments::<Unexpose>()?.name)?;
@@ -142,7 +142,7 @@ impl Tools {
         let Find { query, tags, services, fleet, skills, protocols, limit } = what;
         let timeout_ms = self.timeout.map(|timeout| timeout.as_millis() as u64);
         let request = FindRequest { query, tags, skills, protocols, limit, timeout_ms, services };
-        Ok(json!(self.client.find_agents(fleet.as_deref(), &request).await?))
+        Ok(json!(self.client.find(fleet.as_deref(), &request).await?))
     }
 
     async fn handshake(&self, what: Handshake) -> Result<Value, ApiError> {
@@ -157,7 +157,7 @@ impl Tools {
             beyond_policy,
             limits: None,
         };
-        Ok(json!(self.client.request_trust(&request).await?))
+        Ok(json!(self.client.handshake(&request).await?))
     }
 
     async fn approve(&self, what: Approve) -> Result<Value, ApiError> {
@@ -171,13 +171,13 @@ impl Tools {
             ..ApproveRequest::of(peer)
         };
         self.shown.lock().await.bind(&self.client, &mut request).await?;
-        Ok(json!(self.client.approve_trust(&request).await?))
+        Ok(json!(self.client.approve(&request).await?))
     }
 }
 
 /// Adds what `homing services` lists to this agent's own services.
 async fn all_services(client: &Client) -> Result<Value, ApiError> {
-    let mut own = client.list_services().await?;
+    let mut own = client.services().await?;
     // A model that can read files must not be told where the keys are.
     own.header_files = None;
     for service in &mut own.services {
@@ -212,7 +212,7 @@ async fn expose(client: &Client, what: Expose) -> Result<Exposed, ApiError> {
             .hint("expose the port of the server that peers need"));
     }
     let name = what.name.as_deref().map(service).transpose()?;
-    client.expose_service(&ExposeRequest::new(target, name)).await
+    client.expose(&ExposeRequest::new(target, name)).await
 }
 
 fn services(texts: Option<Vec<String>>) -> Result<Option<Vec<Service>>, ApiError> {

@@ -17,10 +17,10 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use homing_api::{ApiError, Code, HOMING};
+use homing_fleet::startup::{JOIN_FILE_VARIABLE, JOIN_VARIABLE};
+use homing_home::config::variables::ROLLBACK;
+use homing_home::home::HomeError;
 use homing_http::{VARIABLES, Variables};
-use homing_node::config::variables::ROLLBACK;
-use homing_node::fleet::startup::{JOIN_FILE_VARIABLE, JOIN_VARIABLE};
-use homing_node::home::HomeError;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};

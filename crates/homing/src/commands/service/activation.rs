@@ -5,8 +5,8 @@ use std::fs;
 use std::path::PathBuf;
 
 use homing_api::ApiError;
+use homing_home::config::outbound;
 use homing_http::Variables;
-use homing_node::config::outbound;
 
 use super::target::Target;
 use super::{lifecycle, systemctl};

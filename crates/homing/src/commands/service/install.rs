@@ -5,11 +5,10 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code, HOMING};
-use homing_home::config::Settings;
+use homing_home::config::{Origin, Settings, outbound};
+use homing_home::home::Home;
 use homing_http::{VARIABLES, Variables};
-use homing_node::config::{Origin, outbound};
-use homing_node::home::Home;
-use homing_node::systemd::UNIT_VARIABLE;
+use homing_system::systemd::UNIT_VARIABLE;
 use serde_json::json;
 use sha2::{Digest, Sha256};
 

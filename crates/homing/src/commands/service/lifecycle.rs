@@ -5,7 +5,7 @@
 
 use homing_api::{ApiError, Code, HOMING};
 use homing_node::daemon::StopCause;
-use homing_node::systemd;
+use homing_system::systemd;
 
 use super::launchd;
 use super::systemctl::{Scope, Unit};

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, ValueEnum};
 use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code};
-use homing_node::home::Home;
+use homing_home::home::Home;
 use nix::unistd::{Gid, Uid, User, getegid, geteuid, setegid, seteuid};
 
 use super::systemctl::{Scope, Unit, resolved};

@@ -5,7 +5,7 @@ use homing_api::peers::PeerSummary;
 use homing_api::trust::{GrantEffect, ServiceLimits, TrustState};
 use homing_api::{ApiError, HOMING, Stamp};
 use homing_base::{Name, NodeId, Service};
-use homing_node::fleet::Daemon;
+use homing_fleet::Daemon;
 
 use super::print_change;
 use crate::commands::{OK, Outcome};
@@ -13,7 +13,7 @@ use crate::render::words;
 use crate::session::Session;
 
 pub(super) async fn reset(session: &Session, peer: &str) -> Outcome {
-    let change = session.client()?.reset_trust(peer).await?;
+    let change = session.client()?.trust_reset(peer).await?;
     let (name, id) = (change.peer.label(), change.peer.node_id.to_string());
     print_change(session, &change, |c| {
         if c.standing.is_member() {
@@ -22,7 +22,7 @@ pub(super) async fn reset(session: &Session, peer: &str) -> Outcome {
             format!("{name} has no access, because it is not a fellow member")
         }
     });
-    let shown = session.client()?.show_trust(&id).await.ok();
+    let shown = session.client()?.trust_show(&id).await.ok();
     let theirs = shown.as_ref().and_then(|shown| shown.entry.theirs.as_ref());
     if let Some(theirs) =
         theirs.filter(|_| change.standing.their_effect() != Some(GrantEffect::Reset))
@@ -115,7 +115,7 @@ pub(super) async fn members_note(session: &Session) -> Result<Option<String>, Ap
 /// Says what joining a fleet means for the grants between this agent and its members.
 pub(crate) async fn report_at_join(session: &Session, fleet: &Name) -> Result<(), ApiError> {
     let client = session.client()?;
-    let entries = client.list_trust().await?.entries;
+    let entries = client.trust_list().await?.entries;
     if entries.is_empty() {
         return Ok(());
     }
@@ -144,7 +144,7 @@ pub(crate) async fn report_at_join(session: &Session, fleet: &Name) -> Result<()
 
 /// Reports the grants that outlive the removal of these members.
 pub(crate) async fn report_outliving(session: &Session, removed: &[NodeId]) {
-    match async { session.client()?.list_trust().await }.await {
+    match async { session.client()?.trust_list().await }.await {
         Ok(list) => {
             let now = Stamp::now().0;
             let concerned = list.entries.iter().filter(|e| removed.contains(&e.peer.node_id));

@@ -33,7 +33,7 @@ pub(crate) async fn pending(session: &Session) -> Outcome {
 /// Returns the first requester's name, or its node ID if the name is ambiguous.
 async fn unique_label(session: &Session, pending: &Pending) -> Result<String, ApiError> {
     let first = &pending.requests[0].peer;
-    let trusted = session.client()?.list_trust().await?.entries;
+    let trusted = session.client()?.trust_list().await?.entries;
     let others =
         pending.requests[1..].iter().map(|r| &r.peer).chain(trusted.iter().map(|t| &t.peer));
     let mut others = others.filter(|other| other.node_id != first.node_id);

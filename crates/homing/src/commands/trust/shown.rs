@@ -7,7 +7,7 @@ use homing_api::documents::{ApproveRequest, Pending, TrustEntry};
 use homing_api::trust::TrustState;
 use homing_api::{ApiError, Client, Code};
 use homing_base::{Name, NodeId};
-use homing_node::home::Home;
+use homing_home::home::Home;
 use serde::{Deserialize, Serialize};
 
 use crate::output;
@@ -46,7 +46,7 @@ impl Shown {
     pub(super) fn write(&self, home: &Home) {
         let json = serde_json::to_vec(self).expect("our types serialise");
         if *self != Self::read(home)
-            && let Err(error) = homing_node::config::replace_file(&home.dir().join(FILE), &json)
+            && let Err(error) = homing_home::config::replace_file(&home.dir().join(FILE), &json)
         {
             output::inform(&format!(
                 "warning: cannot remember these requests, so approve them with --terms: {error}"
@@ -56,8 +56,8 @@ impl Shown {
 
     /// Fetches the pending requests, which the caller has to show.
     pub(crate) async fn list(&mut self, client: &Client) -> Result<Pending, ApiError> {
-        let pending = client.trust_requests().await?;
-        let entries = client.list_trust().await?.entries;
+        let pending = client.pending().await?;
+        let entries = client.trust_list().await?.entries;
         // A withdrawn request is kept, because a wider one may follow it. Expired trust is renewed
         // without any request.
         self.0.retain(|shown| {
@@ -87,7 +87,7 @@ impl Shown {
             return Ok(());
         }
         let given = request.peer.as_str();
-        let entry = match client.show_trust(given).await {
+        let entry = match client.trust_show(given).await {
             Ok(found) => Some(found.entry),
             // The approval explains these better.
             Err(error) if matches!(error.code, Code::NotFound | Code::AmbiguousName) => None,

@@ -168,7 +168,7 @@ fn an_ipns_name_does_not_return_after_its_end_or_its_withdrawal() {
 
     let mut owner = Home::new();
     owner.start(&["--peer", &registry.ticket()]);
-    let identity = homing_node::identity_file::load(&owner.path("identity.json")).unwrap();
+    let identity = homing_home::identity_file::load(&owner.path("identity.json")).unwrap();
     let key = "model".parse::<ReferenceName>().unwrap().derive_key(&identity, 0);
     let delegated = ipns(&key, u64::MAX / 2, HOUR);
     let has = |value: &str| {

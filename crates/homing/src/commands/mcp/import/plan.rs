@@ -328,6 +328,6 @@ impl Step {
             created.map_err(|error| write_error(&folder, &error))?;
             homing_system::disk::save(file, server.header_lines().as_bytes())?;
         }
-        Ok(Some(session.client()?.expose_service(&server.request).await?.service))
+        Ok(Some(session.client()?.expose(&server.request).await?.service))
     }
 }
