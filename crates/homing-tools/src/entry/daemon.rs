@@ -7,15 +7,15 @@ use homing_api::client::EventStream;
 use homing_api::tool_clients::{
     ToolAnswer, ToolClientRequest, ToolMessage, ToolRequest, ToolResponse,
 };
-use homing_api::tools::{ToolCall, ToolList, ToolProgress, ToolQuery};
-use homing_api::{ApiError, Client, Code, HOMING};
-use homing_mcp::message::{Message, NO_ID};
-use homing_mcp::wire::{CALL_TOOL, PING};
+use homing_api::tools::{ToolList, ToolQuery};
+use homing_api::{ApiError, Client, Code};
+use homing_mcp::message::Message;
+use homing_mcp::wire::PING;
 use parking_lot::Mutex;
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 use tokio::task::JoinHandle;
 
-use super::values::{json_of, member, message_of, notification};
+use super::values::{json_of, message_of};
 use crate::client::session::{RawObject, raw};
 use crate::limits::REPORT_DELAY;
 use crate::{calls, names};
@@ -63,22 +63,19 @@ impl Daemon {
         }
     }
 
-    /// Returns the client's ID, or `None` if the daemon is too old to tell clients apart.
-    pub(super) async fn client(&self) -> Result<Option<String>, ApiError> {
+    /// Returns the client's ID, and opens the client first if necessary.
+    pub(super) async fn client(&self) -> Result<String, ApiError> {
         let _turn = self.opening.lock().await;
         if let Some(id) = self.current() {
-            return Ok(Some(id));
+            return Ok(id);
         }
         self.disconnect();
         let mut request = ToolClientRequest::default();
         request.capabilities.clone_from(&self.capabilities.lock());
-        let (id, events) = match self.api.open_tool_client(&request).await {
-            Err(error) if error.code == Code::Usage => return Ok(None),
-            opened => opened?,
-        };
+        let (id, events) = self.api.open_tool_client(&request).await?;
         let reader = homing_system::task::spawn(read(events, self.listener.clone()));
         *self.connection.lock() = Some(Connection { id: id.clone(), reader });
-        Ok(Some(id))
+        Ok(id)
     }
 
     fn current(&self) -> Option<String> {
@@ -102,7 +99,7 @@ impl Daemon {
 
     /// Lists tools with their definitions, as this assistant's sessions have them.
     pub(super) async fn tools(&self, mut query: ToolQuery) -> Result<ToolList, ApiError> {
-        query.client = Some(self.client().await?.ok_or_else(too_old)?);
+        query.client = Some(self.client().await?);
         query.definitions = true;
         self.api.tools(&query).await
     }
@@ -115,11 +112,8 @@ impl Daemon {
         params: &RawObject,
         on_message: OnMessage<'_>,
     ) -> Result<ToolResponse, ApiError> {
-        let Some(client) = self.client().await? else {
-            return self.request_shared(server, method, params, on_message).await;
-        };
         let mut request = ToolRequest::default();
-        request.client = client;
+        request.client = self.client().await?;
         server.clone_into(&mut request.server);
         let is_call = calls::CALLS.contains(&method);
         if self.sessions.lock().is_in_doubt(server) {
@@ -151,33 +145,6 @@ impl Daemon {
             self.sessions.lock().on_reported(&lost);
         }
         Err(calls::lost(&lost))
-    }
-
-    /// Calls a tool through a daemon of version 0.3, whose programs share their sessions.
-    async fn request_shared(
-        &self,
-        server: &str,
-        method: &str,
-        params: &RawObject,
-        on_message: OnMessage<'_>,
-    ) -> Result<ToolResponse, ApiError> {
-        let mut call = ToolCall::default();
-        call.tool = member(params, "name").filter(|_| method == CALL_TOOL).ok_or_else(too_old)?;
-        server.clone_into(&mut call.server);
-        call.arguments = params.get("arguments").cloned();
-        call.meta = member(params, "_meta");
-        let on_progress = |it: ToolProgress| {
-            let mut params = Map::from_iter([("progressToken".to_owned(), json!(0))]);
-            params.insert("progress".to_owned(), json!(it.progress));
-            params.extend(it.total.map(|total| ("total".to_owned(), json!(total))));
-            params.extend(it.message.map(|text| ("message".to_owned(), json!(text))));
-            on_message(notification("notifications/progress", &params));
-        };
-        let done = self.api.call_tool(&call, on_progress).await?;
-        let mut response = ToolResponse::default();
-        response.member = server.split('/').take(1).collect();
-        response.message = json_of(Message::response(NO_ID, done.result.get()));
-        Ok(response)
     }
 
     /// Passes on the answer to a question. After a restart, nobody waits for it.
@@ -229,9 +196,4 @@ async fn read(mut events: EventStream, listener: Listener) {
 pub(super) fn answerer(server: &str, response: &ToolResponse) -> String {
     let service = names::parse(server).ok().and_then(|(_, service)| service);
     names::of(&response.member, &service.unwrap_or_else(names::default_service))
-}
-
-fn too_old() -> ApiError {
-    ApiError::new(Code::VersionIncompatible, "the running daemon is too old for this entry")
-        .hint(format!("{HOMING} restart"))
 }

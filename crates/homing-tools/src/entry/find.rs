@@ -32,7 +32,7 @@ struct Find {
 /// Searches for the daemon's client with this `id`.
 pub(super) async fn find(
     client: &Client,
-    id: Option<String>,
+    id: String,
     params: &CallParams,
 ) -> Result<RawObject, ApiError> {
     let wanted: Find = params.arguments()?;
@@ -41,7 +41,7 @@ pub(super) async fn find(
     query.server = wanted.server.filter(|server| !server.is_empty());
     query.limit = Some(wanted.limit.unwrap_or(FOUND_DEFAULT).clamp(1, FOUND_MAX));
     query.definitions = true;
-    query.client = id;
+    query.client = Some(id);
     let mut list = client.tools(&query).await?;
     // A model takes an empty result for the answer, and does not search again.
     query.timeout_ms = Some(1_000);
