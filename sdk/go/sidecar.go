@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -64,14 +63,14 @@ func (c *Client) needsProgram(ctx context.Context, path string) (bool, error) {
 
 func (c *Client) differs(ctx context.Context, path string) (bool, error) {
 	theirs, err := c.IdentifyPath(ctx, IdentifyPath{Path: path})
-	if errors.Is(err, ErrUsage) {
-		return false, nil // An older daemon cannot tell.
+	if err != nil {
+		return false, err
 	}
 	var ours syscall.Stat_t
 	for syscall.Stat(path, &ours) != nil && path != filepath.Dir(path) {
 		path = filepath.Dir(path)
 	}
-	return theirs.Identity != fmt.Sprintf("%d:%d", uint64(ours.Dev), ours.Ino), err
+	return theirs.Identity != fmt.Sprintf("%d:%d", uint64(ours.Dev), ours.Ino), nil
 }
 
 // throughProgram sends a request with "homing api", which prints its progress and then its result.

@@ -258,19 +258,3 @@ async def test_after_a_move_only_a_store_that_knows_its_callers_lists_their_task
     (mesh["worker"].home / "tasks.jsonl").unlink()
     mesh["worker"].move()
     assert await count_tasks() == [1, 0, 0, 0]
-
-
-async def test_an_older_daemon_serves_an_agent_without_the_option_for_lists(
-    me: Client, worker: Client, service: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    def with_unknown_field(offer: Any, target: Any, options: dict[str, Any]) -> Any:
-        renamed = {name.replace("scoped", "unknown"): value for name, value in options.items()}
-        return exposing(offer, target, renamed)
-
-    exposing = worker._exposing
-    monkeypatch.setattr(worker, "_exposing", with_unknown_field)
-    async with (
-        homing.a2a.serve(worker, Work(), CARD, service=service),
-        connect(me, service) as client,
-    ):
-        await collect(client, await send(client, "quick"))

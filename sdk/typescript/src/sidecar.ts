@@ -7,7 +7,7 @@ import { dirname } from "node:path";
 import { createInterface } from "node:readline";
 import { text } from "node:stream/consumers";
 import type { Daemon } from "./daemon.js";
-import { failure, hasCode, parseError } from "./error.js";
+import { failure, parseError } from "./error.js";
 import { stringify } from "./json.js";
 import { type Operations, routes } from "./operations.gen.js";
 import { findProgram, INSTALL_HINT } from "./program.js";
@@ -64,13 +64,7 @@ export async function callWithPath<Name extends keyof Operations>(
 }
 
 async function isSame(daemon: Daemon, path: string, signal?: AbortSignal): Promise<boolean> {
-  try {
-    return (await daemon.call("identify_path", { path }, signal)).identity === (await identify(path));
-  } catch (error) {
-    // An older daemon cannot tell.
-    if (hasCode(error, "usage")) return true;
-    throw error;
-  }
+  return (await daemon.call("identify_path", { path }, signal)).identity === (await identify(path));
 }
 
 async function identify(path: string): Promise<string> {

@@ -57,10 +57,7 @@ async def documents(program: Path, api: Api, request: Request) -> AsyncGenerator
 
 
 async def _is_same(api: Api, path: str) -> bool:
-    try:
-        found = await api.call(post("/v1/paths/identify", path=path))
-    except errors.Usage:
-        return True  # An older daemon cannot tell.
+    found = await api.call(post("/v1/paths/identify", path=path))
     return bool(found["identity"] == _identity(Path(path)))
 
 

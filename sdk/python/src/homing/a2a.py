@@ -133,23 +133,21 @@ def serve(
     handler = WatchedHandler(agent)
     app = Starlette(routes=_routes(card, cast(RequestHandler, handler)), lifespan=lifespan)
     offer = Offer(service, Starlette.__qualname__, shared, shutdown_timeout)
-    options = _options("http", keep_host=False, unlisted=False, shared_tasks=shared_tasks)
+    options = _options(
+        "http",
+        keep_host=False,
+        unlisted=False,
+        shared_tasks=shared_tasks,
+        scoped_task_lists=not shared_tasks and _lists_by_caller(agent),
+    )
     is_in_memory = isinstance(getattr(agent, "task_store", None), InMemoryTaskStore)
-
-    async def hold(stack: contextlib.AsyncExitStack, target: Target) -> asyncio.Task[None]:
-        if not shared_tasks and _lists_by_caller(agent):
-            # An older daemon refuses the option, and filters the lists itself.
-            with contextlib.suppress(errors.Usage):
-                scoped = {**options, "scoped_task_lists": True}
-                return await stack.enter_async_context(me._exposing(offer, target, scoped))
-        return await stack.enter_async_context(me._exposing(offer, target, options))
 
     @contextlib.asynccontextmanager
     async def running() -> AsyncIterator[asyncio.Task[None]]:
         time_left = countdown(shutdown_timeout)
         async with _asgi.running(app, me._api.path.parent, time_left) as path:
-            async with contextlib.AsyncExitStack() as held:
-                yield await hold(held, Target(kind="unix", path=path))
+            async with me._exposing(offer, Target(kind="unix", path=path), options) as holder:
+                yield holder
                 if is_in_memory or not shared:
                     await handler.wait_collected(time_left())
             await handler.wait_executed(time_left())

@@ -2,7 +2,7 @@
 
 import contextlib
 from collections.abc import AsyncIterator
-from typing import Any, Literal, Protocol
+from typing import Any, Protocol
 
 from . import _http, errors
 from ._client import Client, expect_async
@@ -106,33 +106,23 @@ def serve(
             hint="pass its ASGI application to serve_asgi() instead",
         )
 
-    def serve_as(protocol: Literal["mcp"] | None) -> Opening[Server]:
-        app = create_app(**options)
-        # FastMCP may take the path from its settings.
-        path = getattr(app.state, "path", options.get("streamable_http_path", "/mcp"))
+    app = create_app(**options)
+    # FastMCP may take the path from its settings.
+    path = getattr(app.state, "path", options.get("streamable_http_path", "/mcp"))
 
-        async def also_at_root(scope: Any, receive: Any, send: Any) -> None:
-            if scope.get("path") == "/":
-                scope = {**scope, "path": path, "raw_path": path.encode()}
-            await app(scope, receive, send)
+    async def also_at_root(scope: Any, receive: Any, send: Any) -> None:
+        if scope.get("path") == "/":
+            scope = {**scope, "path": path, "raw_path": path.encode()}
+        await app(scope, receive, send)
 
-        return me.serve_asgi(
-            service,
-            also_at_root,
-            shared=shared,
-            shutdown_timeout=shutdown_timeout,
-            protocol=protocol,
-        )
-
-    async def serve_marked() -> Server:
-        try:
-            return await serve_as("mcp")
-        except errors.Usage:
-            # An older daemon cannot state a protocol.
-            return await serve_as(None)
-
-    # Under any other name, peers look for tools only if the protocol is stated.
-    return serve_as(None) if service == "mcp" else Opening(serve_marked(), Server.__aexit__)
+    return me.serve_asgi(
+        service,
+        also_at_root,
+        shared=shared,
+        shutdown_timeout=shutdown_timeout,
+        # Under any other name, peers look for tools only if the protocol is stated.
+        protocol=None if service == "mcp" else "mcp",
+    )
 
 
 @contextlib.asynccontextmanager

@@ -165,7 +165,7 @@ def seconds(duration: float | None) -> int | None:
 
 
 def excluding(patterns: Iterable[str]) -> dict[str, Any]:
-    """Returns the field `exclude` unless it is empty, because an older daemon refuses it."""
+    """Returns the field `exclude` unless it is empty. A string is one pattern."""
     listed = [patterns] if isinstance(patterns, str) else list(patterns)
     return {"exclude": listed} if listed else {}
 

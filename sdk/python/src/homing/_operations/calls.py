@@ -123,8 +123,7 @@ def _selection(
         "service": service,
         "tool": tool,
         "denied": json.dumps(denied),
-        # Older daemons refuse this parameter.
-        "failed": "true" if failed else None,
+        "failed": json.dumps(failed),
         "since": encode(since),
     }
 

@@ -339,7 +339,7 @@ def _options(mode: str, keep_host: bool, unlisted: bool, **later: object) -> dic
 
 
 def _if_set(**options: object) -> dict[str, Any]:
-    # An older daemon refuses a field that it does not know.
+    """Returns the options that are set, and leaves the others to the daemon's defaults."""
     return {name: value for name, value in options.items() if value}
 
 
