@@ -4,7 +4,9 @@
 //! fleet. `home-protected` has a working key, the backup of its root, and an owner secret.
 //! `home-0.3.0` has services with every option, a retag, a folder, a backup of all its keys, and a
 //! short token of another fleet. `home-0.4.0` has services with variables, a query and an
-//! exclusion, two shares, a reference that lasts, and a registry with a journal.
+//! exclusion, two shares, a reference that lasts, and a registry with a journal. `home-0.5.0` is an
+//! agent's second host. It has the anchored logs of both hosts, and what a name and a tag meant for
+//! keepers and queued messages.
 //!
 //! Never regenerate them; add another fixture when a format changes.
 
@@ -13,6 +15,7 @@ use std::process::Command;
 
 use homing_base::fleet::Token;
 use homing_base::{Mono, Now, Wall};
+use homing_core::io::{Addressee, Meaning, Placement};
 use homing_home::store::Store;
 use homing_registry::storage::{SqliteStorage, Storage};
 use serde_json::{Value, json};
@@ -25,6 +28,9 @@ const WRITTEN: Now = Now { mono: Mono(0), wall: Wall(1_798_151_714_000) };
 const OWNER: &str = "745c74e91e5589d444f4d437c7db53f407670aafe32643ad808affec5479984a";
 const FRIEND: &str = "237ac74942f37808d3893718fb36c40f7eba6749e222191755a0b9b9298eb94b";
 const CONTENT: &str = "bafkr4ibslckbzs4jamdkszwuk7wjmorsnqjwjhazqr7qakbzqcipnfgwtm";
+/// The fleet of `home-0.5.0`, and its member `vault`, which has the tag `store`.
+const RESEARCH: &str = "c5ab6dfe35c9621f1fea2382da1f7bf7e341d05f1c3e58e9982c96b4152bdc65";
+const VAULT: &str = "6ccb7d6ebf4a2f00502ffb4832d6039a8b10274f898cbcab5f2a24a5bdd49d6b";
 
 fn old_home() -> Home {
     fixture("home-v6")
@@ -190,6 +196,85 @@ async fn variables_shares_and_the_journal_of_a_registry_are_read_back() {
     assert_eq!(lent[1]["service"], "vars");
     let model = home.path("model");
     assert_eq!(home.json(&["fetch", "model", "--to", model.to_str().unwrap()])["files"], 1);
+}
+
+#[test]
+fn queued_messages_are_read_back_with_what_their_name_and_tag_meant() {
+    const AGENT: &str = "a110f36fd9c41b5e3243baf14a9dbccf198e851f992c01ea763caadde22f23fe";
+    // A daemon would drop them, because they expire after 30 days.
+    let written = Now { wall: Wall(1_799_417_216_000), ..WRITTEN };
+    let home = fixture("home-0.5.0");
+    let (_, contents) =
+        Store::open(&home.path("homing.db"), AGENT.parse().unwrap(), written).unwrap();
+    assert_eq!(contents.damaged_rows, 0);
+    let outgoing = contents.stored.messages.outgoing;
+    assert_eq!(outgoing.len(), 2);
+
+    let tags = ["store".parse().unwrap()];
+    let vault = Meaning::of_member(RESEARCH.parse().unwrap(), VAULT.parse().unwrap(), &tags);
+    let name = Addressee::Name("vault.research".parse().unwrap(), Some(vault));
+    assert_eq!(outgoing[0].parcel.body, b"by name");
+    assert_eq!(outgoing[0].placement, Placement::Movable(name));
+    let tag = Addressee::Tag("tag:store".parse().unwrap(), Some(RESEARCH.parse().unwrap()));
+    assert_eq!(outgoing[1].parcel.body, b"by tag");
+    assert_eq!(outgoing[1].placement, Placement::Movable(tag));
+}
+
+#[test]
+fn saved_keepers_are_read_back_with_what_their_name_and_tag_meant() {
+    let mut home = fixture("home-0.5.0");
+    let key = home.path("fleets/research/key.json");
+    std::fs::set_permissions(key, PermissionsExt::from_mode(0o600)).unwrap();
+    forget_peers(&home);
+    // Otherwise the daemon could look up a lost meaning again.
+    home.json(&["fleet", "remove", VAULT, "--yes", "--offline"]);
+    start(&mut home, "keeper", &["--log-keeper", "vault"]);
+    assert_eq!(home.run(&["connect", "keeper", "hello"]).stdout, "hello\n");
+    for (name, text) in [("data", "first\n"), ("model", "second\n")] {
+        let file = home.path(name);
+        home.json(&["fetch", name, "--to", file.to_str().unwrap()]);
+        assert_eq!(std::fs::read_to_string(file).unwrap(), text);
+    }
+
+    let invitation = home.json(&["fleet", "invite", "--tag", "guest"]);
+    let mut stranger = Home::new();
+    start(
+        &mut stranger,
+        "vault",
+        &["--keep-logs", "--join", invitation["token"].as_str().unwrap()],
+    );
+    home.until_ok(&["ping", "vault", "-c", "1"]);
+    let problems = home.json(&["audit", "history"])["problems"].to_string();
+    assert!(problems.contains("the name vault has passed to another agent"), "{problems}");
+
+    // A new version makes the daemon save the keepers as it has read them.
+    home.json(&["publish", "model", "--file", home.path("data").to_str().unwrap()]);
+    let book = std::fs::read_to_string(home.path("content/.versions")).unwrap();
+    let book: Value = serde_json::from_str(&book).unwrap();
+    let [data, model] = [0, 1].map(|row| &book["entries"][row]["keepers"]["meanings"]);
+    assert_eq!(data["tag:store"], json!({"fleets": [RESEARCH], "holder": null, "tags": []}));
+    assert_eq!(model["vault"], json!({"fleets": [RESEARCH], "holder": VAULT, "tags": ["store"]}));
+}
+
+#[test]
+fn the_logs_of_two_hosts_are_read_back_with_their_anchors_and_named_references() {
+    let mut home = fixture("home-0.5.0");
+    assert_eq!(home.json(&["audit", "verify"])["entries"], 15);
+    forget_peers(&home);
+    start(&mut home, "keeper", &[]);
+
+    let history = home.json(&["audit", "history"]);
+    assert_eq!(history["places"][0]["place"], "first");
+    assert_eq!(history["places"][1]["place"], "second");
+    assert_eq!(history["gaps"], json!([]));
+    let file = home.path("proof.json").display().to_string();
+    for (entry, name, block) in [("11", "notes", "in block 4 "), ("20", "model", "in block 6 ")] {
+        home.json(&["audit", "prove", entry, "--to", &file]);
+        let proven = home.json(&["verify", &file]);
+        assert_eq!(proven["entry"]["fact"]["label"], name);
+        assert!(proven["anchors"][0]["by"].as_str().unwrap().contains(block), "{proven}");
+        std::fs::remove_file(&file).unwrap();
+    }
 }
 
 #[test]
