@@ -77,7 +77,7 @@ impl Client {
     }
 
     /// Returns a connection on which the daemon waits for a listener, as `spec/22-local-api.md`
-    /// describes under `homing-listener`. An older daemon answers `usage`.
+    /// describes under `homing-listener`.
     pub async fn connect_listener(
         &self,
         peer: &str,

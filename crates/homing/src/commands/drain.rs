@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use homing_api::drain::{DrainRequest, DrainStatus, GRACE_MAX, Work};
 use homing_api::peers::PeerSummary;
-use homing_api::{ApiError, Client, Code, HOMING, words};
+use homing_api::{ApiError, Client, HOMING, words};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -33,8 +33,8 @@ impl Grace {
     pub(super) async fn within_timeout(self, session: &Session) -> Result<Self, ApiError> {
         let timeout = session.timeout.filter(|timeout| !timeout.is_zero() && self.grace.is_none());
         let Some(timeout) = timeout else { return Ok(self) };
-        let status = drain_status(session).await?;
-        Ok(Self { grace: status.map(|status| timeout.min(Duration::from_millis(status.grace_ms))) })
+        let status = session.client()?.drain_status().await?;
+        Ok(Self { grace: Some(timeout.min(Duration::from_millis(status.grace_ms))) })
     }
 }
 
@@ -58,11 +58,6 @@ fn parse_grace(text: &str) -> Result<Duration, String> {
 }
 
 pub(crate) async fn run(session: &Session, args: &DrainArgs) -> Outcome {
-    if drain_status(session).await?.is_none() {
-        return Err(ApiError::new(Code::VersionIncompatible, "the running daemon cannot drain")
-            .why("it is an earlier version")
-            .hint(format!("{HOMING} restart")));
-    }
     let request =
         if args.cancel { DrainRequest::cancellation() } else { DrainRequest::new(args.wait.grace) };
     let client = session.client()?;
@@ -102,7 +97,7 @@ pub(super) fn describe_cut(status: &DrainStatus) -> String {
     format!("{count} cut{}", list(status))
 }
 
-/// Names the work, each piece on a new line. An older daemon names none.
+/// Names the work, each piece on a new line.
 fn list(status: &DrainStatus) -> String {
     let mut lines: Vec<_> = status.work.iter().take(LISTED_MAX).map(describe_work).collect();
     let more = (status.cut + status.running + status.unattended).saturating_sub(lines.len() as u64);
@@ -163,18 +158,7 @@ pub(super) async fn stop(session: &Session, grace: Grace) -> Result<DrainStatus,
 
 /// Works like [`stop`] without showing progress.
 pub(super) async fn request_stop(session: &Session, grace: Grace) -> Result<DrainStatus, ApiError> {
-    if drain_status(session).await?.is_none() {
-        return session.client()?.stop().await.map(|_| DrainStatus::default());
-    }
     session.client()?.drain(&DrainRequest::and_stop(grace.grace)).await
-}
-
-/// Returns `None` for a daemon that is too old to know the operation.
-async fn drain_status(session: &Session) -> Result<Option<DrainStatus>, ApiError> {
-    match session.client()?.drain_status().await {
-        Err(error) if matches!(error.code, Code::Usage | Code::NotFound) => Ok(None),
-        status => status.map(Some),
-    }
 }
 
 /// Shows what the daemon is waiting for until `work` is done.

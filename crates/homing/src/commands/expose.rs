@@ -3,9 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use homing_api::agent::{ConfigView, Origin};
 use homing_api::attestation::AttestationStatus;
-use homing_api::documents::{Exposed, ServiceSource, ServiceView, Services};
+use homing_api::documents::{Exposed, ServiceView, Services};
 use homing_api::exposures::{HeaderFileView, Mode, NOT_HTTP_PORTS, Target, UnexposeRequest};
 use homing_api::shown;
 use homing_api::streams::Protocol;
@@ -16,7 +15,7 @@ use serde::Serialize;
 use super::attest::view::{self, WithAttestation};
 use super::exposing::{ExposeOutput, ExposingArgs, in_current_dir, warn_if_declared};
 use super::own_service::OwnService;
-use super::{OK, Outcome, card, header_file, share, start, trial};
+use super::{OK, Outcome, card, header_file, share, trial};
 use crate::help::with_guess;
 use crate::output;
 use crate::render::{Table, words, yes_no};
@@ -69,7 +68,7 @@ enum ExposeCommand {
     },
 }
 
-/// The result of `expose list`: the daemon's list, with the source of each service.
+/// The result of `expose list`: the daemon's list, with the header file of each service.
 #[derive(Serialize)]
 struct List<'a> {
     schema: Schema<Services>,
@@ -86,35 +85,15 @@ struct Row<'a> {
 }
 
 impl<'a> List<'a> {
-    fn new(services: &'a Services, config: &ConfigView) -> Self {
+    fn new(services: &'a Services) -> Self {
         let row = |service: &'a ServiceView| {
             let mut files = services.header_files.iter().flatten();
             let header_file = files.find(|file| file.service == service.name);
             let mut service = service.clone();
             service.options.header_file = None;
-            // An older daemon has these two only in lists of their own.
-            service.options.allow_roots |= services.allow_roots.contains(&service.name);
-            service.options.sticky |= services.sticky.contains(&service.name);
-            service.source = service.source.or_else(|| Some(source_in(config, &service)));
             Row { service, header_file }
         };
         Self { schema: Schema::new(), services: services.services.iter().map(row).collect() }
-    }
-}
-
-/// Works out the source of a service whose daemon is too old to state it.
-fn source_in(config: &ConfigView, service: &ServiceView) -> ServiceSource {
-    let setting = config.values.iter().find(|setting| setting.key == start::EXPOSE);
-    let declared = setting.and_then(|setting| setting.value.as_array());
-    let prefix = format!("{}=", service.name);
-    let mut texts = declared.into_iter().flatten().filter_map(|text| text.as_str());
-    let is_declared = texts.any(|text| text.starts_with(&prefix));
-    match setting.filter(|_| is_declared).map(|setting| &setting.origin) {
-        Some(Origin::Flag) => ServiceSource::Flag,
-        Some(Origin::Env) => ServiceSource::Env,
-        Some(_) => ServiceSource::File,
-        None if service.kept => ServiceSource::Saved,
-        None => ServiceSource::Held,
     }
 }
 
@@ -125,7 +104,7 @@ pub(crate) async fn run(session: &Session, args: ExposeArgs) -> Outcome {
             let names = || services.services.iter().map(|s| s.name.to_string()).collect();
             let attestation = view::fetch(session).await;
             let required = Some(&attestation.services).filter(|list| !list.is_empty());
-            let list = List::new(&services, &session.client()?.config().await?);
+            let list = List::new(&services);
             let all = WithAttestation { output: &list, attestation: required };
             session.out.result(&all, names, || table(&list.services, &attestation));
         }

@@ -7,7 +7,7 @@ use std::fs::File;
 
 use homing_api::documents::{ExposeRequest, ServiceSource};
 use homing_api::exposures::UnexposeRequest;
-use homing_api::{ApiError, Code, HOMING};
+use homing_api::{ApiError, Code};
 use homing_home::config::Layers;
 use homing_home::config::declaration::{Declaration, EXPOSE};
 use homing_proxy::exposure::{StagedServices, check_services};
@@ -144,11 +144,6 @@ pub(super) async fn report(session: &Session, args: &StartArgs) -> Result<(), Ap
     let given = ExposeFlags::parse(args)?.changes.services;
     // A damaged list is a health item.
     let Ok(mut all) = client.services().await else { return Ok(()) };
-    if !all.can_replace && !given.is_empty() {
-        let message = "the daemon that has started is too old to add services with --expose";
-        return Err(ApiError::new(Code::VersionIncompatible, message)
-            .hint(format!("upgrade the program that it runs, then: {HOMING} restart")));
-    }
     for name in given.iter().filter_map(|request| request.name.as_ref()) {
         warn_if_declared(&all, name);
         if let Some(service) = all.services.iter().find(|it| it.name == *name) {

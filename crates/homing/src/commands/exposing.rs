@@ -1,8 +1,6 @@
 //! What `expose`, `mcp expose` and `a2a expose` share: their options, their way to the daemon and
 //! their report.
 
-mod older_daemon;
-
 use std::path::Path;
 
 use clap::Args;
@@ -14,7 +12,6 @@ use homing_base::{Service, ServiceProtocol};
 use homing_home::flags::ServiceArgs;
 use serde::Serialize;
 
-pub(super) use self::older_daemon::too_old;
 use super::attest::view;
 use super::expose::{warn_of_missing_script, warn_of_other_names};
 use super::{OK, Outcome, header_file, trial};
@@ -60,7 +57,7 @@ impl ExposingArgs {
         Ok(exposed)
     }
 
-    /// Exposes an MCP or A2A server, and lists it with its protocol if the daemon takes that.
+    /// Exposes an MCP or A2A server, and lists it with its protocol unless it is unlisted.
     pub(super) async fn expose_speaking(
         &self,
         session: &Session,
@@ -80,29 +77,10 @@ impl ExposingArgs {
         if matches!(request.target, Target::Url { .. }) {
             request.options.mode = Mode::Http;
         }
-        if request.options.unlisted || request.protocol.is_some() {
-            return self.expose(session, &request).await;
+        if !request.options.unlisted {
+            request.protocol = Some(protocol);
         }
-        let listed = ExposeRequest { protocol: Some(protocol), ..request.clone() };
-        let remedy = match self.expose(session, &listed).await {
-            // An older daemon refuses a field that it does not know.
-            Err(error) if error.code == Code::Usage => {
-                format!("run {HOMING} restart to update the daemon, and repeat this command")
-            }
-            // An older daemon does not change a declared service.
-            Err(error) if error.code == Code::AlreadyExists => {
-                format!("add --protocol {protocol} to its declaration")
-            }
-            outcome => return outcome,
-        };
-        // Any other cause fails again here.
-        let (exposed, hold) = self.expose(session, &request).await?;
-        let name = &exposed.service.name;
-        if name.as_str() != protocol.as_str() {
-            let note = format!("note: {name} is not listed as {protocol} for searches; {remedy}");
-            session.out.advise(&note);
-        }
-        Ok((exposed, hold))
+        self.expose(session, &request).await
     }
 }
 
@@ -115,22 +93,13 @@ async fn warn_of_lost_restrictions(session: &Session) {
     }
 }
 
-/// Sends a request to a daemon of any version.
+/// Has the daemon expose a service, and warns if a change affects its borrowers.
 pub(super) async fn expose(
     client: &Client,
     request: &ExposeRequest,
     is_held: bool,
 ) -> Result<(Exposed, Hold), ApiError> {
-    let (exposed, hold) = match send(client, request, is_held).await {
-        // An older daemon refuses a field that it does not know.
-        Err(error) if error.code == Code::Usage => match client.services().await {
-            Ok(all) if !all.can_replace => {
-                older_daemon::expose(client, request, is_held, &all).await
-            }
-            _ => Err(error),
-        },
-        outcome => outcome,
-    }?;
+    let (exposed, hold) = send(client, request, is_held).await?;
     if exposed.changed {
         super::share::warn_of_borrowers(&exposed.service);
     }
@@ -182,7 +151,6 @@ pub(super) struct ExposeOutput<'a> {
     exposed: &'a Exposed,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) header_file: Option<HeaderFileView>,
-    /// It is asked for separately, because the row of an older daemon lacks it.
     #[serde(skip)]
     requirement: Option<String>,
     #[serde(skip)]

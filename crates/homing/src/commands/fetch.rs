@@ -8,7 +8,7 @@ use clap::builder::{TypedValueParser, ValueParser};
 use clap::{Args, ValueEnum};
 use homing_api::content::FetchProgress;
 use homing_api::documents::{FetchRequest, Fetched};
-use homing_api::{ApiError, Code, HOMING, words};
+use homing_api::{ApiError, Code, words};
 use homing_base::ContentId;
 use homing_transfer::content::Shelves;
 use homing_transfer::content::folder::{Destination, Overwrite, finish_updates};
@@ -127,7 +127,7 @@ fn text(fetched: &Fetched) -> String {
 pub(super) async fn stand_in(session: &Session, body: &[u8]) -> Result<bool, ApiError> {
     let request: FetchRequest = serde_json::from_slice(body).unwrap_or_default();
     let Some(path) = request.folder_to.clone() else { return Ok(false) };
-    if !path.starts_with('/') || has_same_mounts(session, &path).await? != Some(false) {
+    if !path.starts_with('/') || has_same_mounts(session, &path).await? {
         return Ok(false);
     }
     let fetch = Fetch { session, request, is_raw: true };
@@ -177,11 +177,10 @@ impl Fetch<'_> {
     ) -> Result<Option<String>, ApiError> {
         let Some(text) = path.to_str() else { return Ok(None) };
         let is_for_daemon = if has_home {
-            // The files must belong to the user who runs this command. A daemon of 0.3.0, which
-            // does not tell its mounts, would neither verify them nor keep the directory.
+            // The files must belong to the user who runs this command.
             let socket = self.session.client()?.socket().metadata();
             socket.is_ok_and(|it| it.uid() == nix::unistd::geteuid().as_raw())
-                && has_same_mounts(self.session, text).await? == Some(true)
+                && has_same_mounts(self.session, text).await?
         } else {
             has_same_files(self.session, text).await?
         };
@@ -192,15 +191,7 @@ impl Fetch<'_> {
     async fn store(&self) -> Result<Fetched, ApiError> {
         let plain =
             FetchRequest { folder_to: None, force: false, exact: false, ..self.request.clone() };
-        match self.download(&plain).await {
-            Err(error)
-                if error.code == Code::Usage
-                    && !super::publish::knows_folders(self.session).await =>
-            {
-                Err(error.hint(format!("for a folder, start this version: {HOMING} restart")))
-            }
-            ended => ended,
-        }
+        self.download(&plain).await
     }
 
     /// Shows progress until the download completes, times out or is interrupted.

@@ -59,7 +59,7 @@ pub(crate) async fn run(session: &Session, args: &InfoArgs) -> Outcome {
     }
     let own = view::fetch(session).await.own;
     let evidence = own.iter().map(|own| ("evidence", view::own_line(own)));
-    // A daemon of an earlier version has no such operation.
+    // The rest is still worth showing if the status of the key cannot be read.
     let certificate = session.client()?.key_status().await.ok().and_then(|key| key.certificate);
     let key = certificate_fields(certificate.as_ref());
     let text = || fields(&[details(&info), key, evidence.collect()].concat()) + &health(&info);

@@ -120,7 +120,7 @@ impl JoinFlags {
     }
 
     /// Waits for the join that the daemon made with `token` at its start. Returns `None` if it made
-    /// none, or if it is too old to take an invitation's ID for a token.
+    /// none.
     async fn first_join(
         &self,
         session: &Session,

@@ -73,7 +73,7 @@ impl LastStart {
         }
     }
 
-    /// Describes the running daemon. One of an earlier version has left no file, so it is asked.
+    /// Describes the running daemon. It is asked if its file is missing or not yet written.
     pub(super) async fn of_daemon(session: &Session, daemon: &Info) -> Result<Self, ApiError> {
         let is_current = |start: &Self| start.pid == daemon.pid;
         if let Some(start) = Self::read(&session.home).filter(is_current) {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use homing_api::content::{PublishContent, PublishProgress};
-use homing_api::references::{PublishReference, Reference};
+use homing_api::references::Reference;
 use homing_api::{ApiError, Code, HOMING, words};
 use homing_base::reference::content_path;
 use serde::Serialize;
@@ -104,12 +104,7 @@ pub(crate) async fn run(session: &Session, args: PublishArgs) -> Outcome {
     };
     let published = session.client()?.publish_content(&request, show).await;
     drop(progress);
-    let reference = match published {
-        Err(error) if error.code == Code::Usage && !knows_folders(session).await => {
-            publish_with_older_daemon(session, request).await?
-        }
-        published => published?,
-    };
+    let reference = published?;
     let names = || vec![reference.ipns.clone().unwrap_or_default()];
     let text = || super::reference::describe(&reference, files);
     session.finish(&Publication { reference: &reference, files, warnings }, names, text)
@@ -122,7 +117,7 @@ fn is_empty(path: &Path) -> bool {
     })
 }
 
-/// Parses a lifetime. The API writes `forever` as zero, which an older daemon refuses.
+/// Parses a lifetime. The API writes `forever` as zero.
 fn lifetime(text: &str) -> Result<Duration, String> {
     if text == "forever" {
         return Ok(Duration::ZERO);
@@ -166,36 +161,6 @@ fn show_progress(progress: &mut Progress, now: PublishProgress) {
         }
         None => progress.show(now.stored_bytes, now.size_bytes),
     }
-}
-
-/// Returns whether the daemon is of a version that has folders and keepers of content.
-pub(super) async fn knows_folders(session: &Session) -> bool {
-    let Ok(client) = session.client() else { return true };
-    let path = homing_api::operations::CONTENT_PUBLISH;
-    client
-        .openapi()
-        .await
-        .map_or(true, |document| document.get("paths").is_some_and(|all| all.get(path).is_some()))
-}
-
-async fn publish_with_older_daemon(
-    session: &Session,
-    request: PublishContent,
-) -> Result<Reference, ApiError> {
-    let is_folder = request.path.as_ref().is_some_and(|path| Path::new(path).is_dir());
-    if is_folder || request.wait || request.copies.is_some() {
-        return Err(ApiError::new(
-            Code::Usage,
-            "the running daemon is too old for folders, --wait and --copies",
-        )
-        .hint(format!("start this version: {HOMING} restart")));
-    }
-    let value = stored_value(session, &request).await?;
-    let PublishContent { name, lifetime_s, ttl_s, keepers, .. } = request;
-    session
-        .client()?
-        .publish_reference(&PublishReference { name, value, lifetime_s, ttl_s, keepers })
-        .await
 }
 
 /// Stores the request's file for good, if it has one, and returns the value to publish.

@@ -146,7 +146,7 @@ async fn replace(session: &Session, args: &mut StartArgs, old: OldDaemon) -> Res
     let previous = old.last.effective_variables(&session.home);
     let prepared = async {
         args.prepare(session)?;
-        // An earlier version has not saved the variables that it started with.
+        // The variables that the daemon runs with may differ from the saved ones.
         if !args.reset {
             outbound::save(&session.home, &previous.clone()?).map_err(api_error)?;
         }
@@ -186,8 +186,8 @@ pub(super) async fn unapplied_variables(session: &Session) -> Result<Vec<&'stati
     Ok(VARIABLES.into_iter().filter(|name| wanted.value(name) != used.value(name)).collect())
 }
 
-/// Returns the daemon's variables that this shell lacks. If an earlier version started the daemon
-/// without saving its flags, also adds those to `args`.
+/// Returns the daemon's variables that this shell lacks. If the daemon has not saved its flags, as
+/// in the foreground, also adds those to `args`.
 pub(super) async fn inherit(
     session: &Session,
     args: &mut StartArgs,

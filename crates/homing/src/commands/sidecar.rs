@@ -33,12 +33,7 @@ impl SharedPath {
         if !exclude.is_empty() && !local.is_dir() {
             return Err(Excludes::misplaced());
         }
-        let has_same_mounts = has_same_mounts(session, &path).await?;
-        // A daemon that cannot tell its mounts is also too old for patterns.
-        if has_same_mounts.is_none() && !exclude.is_empty() {
-            return Err(super::exposing::too_old("for --exclude"));
-        }
-        if has_same_mounts != Some(false) || has_same_files(session, &path).await? {
+        if has_same_mounts(session, &path).await? || has_same_files(session, &path).await? {
             return Ok(Self { path, exclude, copy: None });
         }
         let (here, there) = shared_home(session).await?.ok_or_else(|| not_shared(local))?;
@@ -93,20 +88,15 @@ impl SharedPath {
     }
 }
 
-/// Returns whether the daemon sees `path` through the same mounts, or `None` if it is too old to say.
-pub(super) async fn has_same_mounts(
-    session: &Session,
-    path: &str,
-) -> Result<Option<bool>, ApiError> {
-    match is_same(session, Path::new(MOUNTS), MOUNTS, false).await? {
-        Some(true) => is_same(session, Path::new(path), path, false).await,
-        other => Ok(other),
-    }
+/// Returns whether the daemon sees `path` through the same mounts.
+pub(super) async fn has_same_mounts(session: &Session, path: &str) -> Result<bool, ApiError> {
+    Ok(is_same(session, Path::new(MOUNTS), MOUNTS, false).await?
+        && is_same(session, Path::new(path), path, false).await?)
 }
 
-/// Returns whether the daemon has the same files at `path`. An older one is taken to have them.
+/// Returns whether the daemon has the same files at `path`.
 pub(super) async fn has_same_files(session: &Session, path: &str) -> Result<bool, ApiError> {
-    Ok(is_same(session, Path::new(path), path, true).await? != Some(false))
+    is_same(session, Path::new(path), path, true).await
 }
 
 /// Finds the agent's home, and returns its path here and the daemon's path for it.
@@ -116,9 +106,7 @@ pub(super) async fn shared_home(session: &Session) -> Result<Option<(PathBuf, Pa
     let candidates =
         client.socket().parent().into_iter().chain([Path::new(&there), session.home.dir()]);
     for here in candidates {
-        if Home::at(here).database().exists()
-            && is_same(session, here, &there, false).await? != Some(false)
-        {
+        if Home::at(here).database().exists() && is_same(session, here, &there, false).await? {
             return Ok(Some((here.to_owned(), PathBuf::from(&there))));
         }
     }
@@ -130,12 +118,10 @@ async fn is_same(
     here: &Path,
     there: &str,
     deep: bool,
-) -> Result<Option<bool>, ApiError> {
-    match session.client()?.identify_path(&IdentifyPath { path: there.to_owned(), deep }).await {
-        Ok(found) => Ok(Some(found.identity == identify(here, deep))),
-        Err(error) if error.code == Code::Usage => Ok(None),
-        Err(error) => Err(error),
-    }
+) -> Result<bool, ApiError> {
+    let request = IdentifyPath { path: there.to_owned(), deep };
+    let found = session.client()?.identify_path(&request).await?;
+    Ok(found.identity == identify(here, deep))
 }
 
 pub(super) fn not_shared(path: &Path) -> ApiError {

@@ -62,24 +62,18 @@ impl Dialer {
         let PeerService { peer, service } = &self.to;
         let once = |within: Duration| async move {
             let path = format!(
-                "{CONNECT}?peer={}&service={service}&timeout_ms={}",
+                "{CONNECT}?peer={}&service={service}&timeout_ms={}&forward=true",
                 percent_encode(peer),
                 within.as_millis()
             );
-            let stream = match self.client.upgrade_socket(&format!("{path}&forward=true")).await {
-                // An older daemon refuses a parameter that it does not know.
-                Err(error) if error.code == Code::Usage => {
-                    self.client.upgrade_socket(&path).await?
-                }
-                opened => opened?,
-            };
+            let stream = self.client.upgrade_socket(&path).await?;
             expect_bytes(stream.protocol).map(|()| stream)
         };
         attempts(deadline, is_transient, once).await
     }
 
     /// Lets the daemon accept on `listener`, and make the first attempt for each connection.
-    /// Returns `None` if it is not running or is too old.
+    /// Returns `None` if it is not running.
     pub(crate) async fn hand_over_listener(
         &self,
         listener: BorrowedFd<'_>,

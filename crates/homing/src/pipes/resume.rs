@@ -35,8 +35,6 @@ const EXIT_LINGER: Duration = Duration::from_millis(250);
 /// How long to wait for a new stream after the peer's process closed one in mid-session. That
 /// usually means it was killed, but older versions also close a stream before replacing it.
 const RECONNECT_MAX: Duration = Duration::from_secs(3);
-/// How the daemons that lack `peer_exited` report it. They are released, so this cannot change.
-const EXITED_BEFORE_FIELD: &str = "the peer's program exited in mid-transfer";
 
 /// Runs the opener's side, giving up after `detached_max` without a stream.
 pub(crate) async fn open(
@@ -413,7 +411,7 @@ impl<'a> Pipe<'a> {
             Some(error) if is_trust(&error) && matches!(self.streams, Streams::Accepted(_)) => {
                 return Err(error);
             }
-            Some(error) => report.peer_exited.unwrap_or(error.message == EXITED_BEFORE_FIELD),
+            Some(_) => report.peer_exited == Some(true),
             None => true,
         };
         if peer_exited && !self.session.is_complete() {

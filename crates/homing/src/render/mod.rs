@@ -52,7 +52,7 @@ pub(crate) fn certificate_fields(
 /// Formats a health item after `label`. Every new agent shows the reminder, so that takes one line.
 pub(crate) fn health_item(label: &str, item: &HealthItem) -> String {
     if item.code == "key_not_backed_up" {
-        // The keys are listed before the advice, except by an older daemon.
+        // The keys are listed before the advice.
         let keys = item.text.split_once("; copy ").map(|(keys, _)| keys);
         let keys = keys.filter(|keys| *keys != "the agent's key").unwrap_or("the key");
         return format!(

@@ -188,10 +188,7 @@ impl Drop for Home {
         self.kill();
         // A background daemon is not our child, so it has to be stopped separately.
         if self.path("daemon.pid").exists() {
-            // Earlier versions have no grace period, and refuse the flag.
-            if self.run(&["down", "--grace", "0", "--timeout", "5s"]).code != 0 {
-                self.run(&["down", "--timeout", "5s"]);
-            }
+            self.run(&["down", "--grace", "0", "--timeout", "5s"]);
         }
     }
 }

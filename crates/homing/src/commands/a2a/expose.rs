@@ -73,19 +73,8 @@ pub(super) async fn run(session: &Session, args: &ExposeArgs) -> Outcome {
     };
     let is_usual = [WELL_KNOWN_PATH, WELL_KNOWN_PATH_OLD].contains(&path.as_str());
     request.options.card_path = (!is_usual).then(|| path.clone());
-    let expose = |request| args.options.expose_speaking(session, request, ServiceProtocol::A2a);
-    let (exposed, hold) = match expose(request.clone()).await {
-        // A daemon of 0.4.0 refuses a field that it does not know. Any other cause fails again.
-        Err(error) if error.code == Code::Usage && request.options.card_path.take().is_some() => {
-            let exposed = expose(request).await?;
-            let remedy = format!("run {HOMING} restart, and repeat this command");
-            output::inform(&format!(
-                "warning: the daemon is too old to keep the card's path; {remedy}"
-            ));
-            exposed
-        }
-        outcome => outcome?,
-    };
+    let (exposed, hold) =
+        args.options.expose_speaking(session, request, ServiceProtocol::A2a).await?;
     let outcome =
         hold.during(publish(session, &origin, &exposed, card.as_ref(), is_unlisted)).await?;
     if args.options.foreground {

@@ -17,7 +17,7 @@ pub(crate) struct WithAttestation<T, A> {
     pub(crate) attestation: Option<A>,
 }
 
-/// Fetches the state to show next to other output. An older daemon has none.
+/// Fetches the state to show next to other output. It is empty if the daemon does not answer.
 pub(crate) async fn fetch(session: &Session) -> AttestationStatus {
     async { session.client()?.attestation().await }.await.unwrap_or_default()
 }

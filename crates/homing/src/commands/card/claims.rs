@@ -123,7 +123,7 @@ impl Agent {
     async fn describe(client: &Client) -> Result<Self, ApiError> {
         Ok(Self {
             info: client.info().await?,
-            // An older daemon has no fleets.
+            // The other checks still apply if the fleets cannot be read.
             fleets: client.fleets().await.map_or_default(|list| list.fleets),
             services: client.services().await?.services,
         })

@@ -31,7 +31,7 @@ pub(super) async fn run(context: &Context<'_>, services: Vec<Service>) -> Outcom
     })
 }
 
-/// Adds what is open to a fleet. The join stands even if the daemon is stopped or too old to say.
+/// Adds what is open to a fleet. The join stands even if the daemon is stopped.
 pub(crate) async fn with_openings(session: &Session, fleet: Fleet) -> JoinedFleet {
     let request = OfferRequest { fleet: Some(fleet.id.clone()), services: None };
     let offer = async { session.client()?.fleet_offer(&request).await }.await;

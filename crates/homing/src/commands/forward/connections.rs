@@ -1,7 +1,7 @@
 //! Serves and reports the connections of `homing forward`.
 //!
 //! The daemon accepts them whenever it can ([`homing_streams::forward`]). This process does so with
-//! `--resume`, or if the daemon is down or too old. It also takes over each connection for which
+//! `--resume`, or if the daemon is down. It also takes over each connection for which
 //! the daemon has opened no stream.
 
 use std::collections::BTreeMap;

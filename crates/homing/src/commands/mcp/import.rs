@@ -79,12 +79,6 @@ pub(super) async fn run(session: &Session, args: &ImportArgs) -> Outcome {
     })?;
     let source = read(&file)?;
     let present = session.client()?.services().await?;
-    if !present.can_replace {
-        let message = "the running daemon is too old for `mcp import`";
-        return Err(
-            ApiError::new(Code::VersionIncompatible, message).hint(format!("{HOMING} restart"))
-        );
-    }
     let (servers, left_over) = plan::steps(session, args, &source, &present.services).await?;
     let mut import = Import {
         schema: "homing.mcp_import/v1",

@@ -48,7 +48,7 @@ fn setting(key: &str, value: Value) -> Value {
     match value {
         Value::Array(items) => items.into_iter().map(|item| setting(key, item)).collect(),
         Value::String(_) if SECRET_SETTINGS.iter().any(|word| key.contains(word)) => HIDDEN.into(),
-        // An older daemon shows its declarations in full.
+        // A bundle is for other people, who may see less of a declaration than its owner.
         Value::String(value) => {
             text(&homing_home::config::shown::text(key, &value, Reader::Others)).into()
         }
