@@ -8,7 +8,8 @@ use homing_base::fleet::TagRef;
 use homing_control::agent::{peer_ref, tag_ref};
 use homing_core::io::{Meaning, PeerRef, RosterEntry};
 use homing_core::references::limits::KEEPERS_MAX;
-use minicbor::{Decode, Encode};
+use minicbor::encode::{Error, Write};
+use minicbor::{Decode, Encode, Encoder};
 use serde::{Deserialize, Serialize};
 
 /// Who should keep a reference, as its owner has put it. Names and tags pass on to new hosts.
@@ -22,7 +23,7 @@ pub struct Keepers {
     #[n(2)]
     pub copies: Option<u32>,
     /// What each name and tag stood for. A list from version 0.4.0 does not say.
-    #[n(3)]
+    #[cbor(n(3), encode_with = "encode_meanings")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub meanings: Option<BTreeMap<String, Meaning>>,
 }
@@ -89,5 +90,39 @@ impl Keepers {
     /// Lists the tags, each with its text.
     pub(super) fn tags(&self) -> impl Iterator<Item = (&String, TagRef)> {
         self.names.iter().filter_map(|name| Some((name, tag_ref(name).ok()??)))
+    }
+}
+
+/// Writes shorter names first, as deterministic CBOR requires. A keeper refuses any other order.
+fn encode_meanings<C, W: Write>(
+    meanings: &Option<BTreeMap<String, Meaning>>,
+    encoder: &mut Encoder<W>,
+    context: &mut C,
+) -> Result<(), Error<W::Error>> {
+    let Some(meanings) = meanings else { return encoder.null()?.ok() };
+    let mut entries: Vec<_> = meanings.iter().collect();
+    entries.sort_by_key(|(name, _)| name.len());
+
+    encoder.map(entries.len() as u64)?;
+    for (name, meaning) in entries {
+        encoder.str(name)?.encode_with(meaning, context)?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use homing_base::cbor;
+
+    use super::*;
+
+    #[test]
+    fn a_keeper_reads_the_list_whatever_the_lengths_of_its_names() {
+        let names = ["alpha", "beta", "tag:store", "vault"].map(String::from);
+        let meanings = names.clone().map(|name| (name, Meaning::default()));
+        for meanings in [None, Some(meanings.into())] {
+            let keepers = Keepers { names: names.to_vec(), copies: None, meanings };
+            assert_eq!(cbor::decode(&cbor::encode(&keepers), usize::MAX), Ok(keepers));
+        }
     }
 }
