@@ -44,9 +44,11 @@ impl Admin<'_> {
         let Some((_, current)) = ledger.policy().filter(|(_, current)| *current != draft) else {
             return;
         };
-        let mut query = CallMapQuery::default();
-        query.fleet = Some(ledger.id().to_string());
-        query.window_s = Some(WINDOW_S);
+        let mut query = CallMapQuery {
+            fleet: Some(ledger.id().to_string()),
+            window_s: Some(WINDOW_S),
+            ..Default::default()
+        };
         if let Some(daemon) = self.daemon
             && let Ok(map) = daemon.call_map(&query).await
             && let Ok(members) = self.members(ledger).await

@@ -120,11 +120,13 @@ impl Calls {
                 .boxed()
             };
             let answered = self.deliver(&self.shared, &target, true, send).await?;
-            let mut done = ToolResult::default();
-            done.server = answered.server;
-            done.member = Some(answered.member);
-            done.node_id = Some(answered.node_id);
-            done.result = answered.value;
+            let mut done = ToolResult {
+                server: answered.server,
+                member: Some(answered.member),
+                node_id: Some(answered.node_id),
+                result: answered.value,
+                ..Default::default()
+            };
             Ok(done)
         })
     }

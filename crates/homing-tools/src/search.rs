@@ -213,8 +213,7 @@ impl<'a> Search<'a> {
             of_server.iter_mut().enumerate().for_each(|(place, hit)| hit.place = place);
         }
         hits.sort_by(|a, b| b.score.total_cmp(&a.score).then(a.place.cmp(&b.place)));
-        let mut list = ToolList::default();
-        list.total = hits.len();
+        let mut list = ToolList { total: hits.len(), ..Default::default() };
         let mut bytes = 0;
         for hit in hits.iter().take(self.query.limit.map_or(usize::MAX, |limit| limit as usize)) {
             let tool = self.describe(hit);
@@ -296,9 +295,7 @@ mod tests {
             let server = ToolServer::new(name.into(), service, vec![host]);
             (server, Some(Listing::new(tools).into()))
         });
-        let mut query = ToolQuery::default();
-        query.query = text.into();
-        query.limit = Some(2);
+        let mut query = ToolQuery { query: text.into(), limit: Some(2), ..Default::default() };
         let list = Search::new(&query).unwrap().run(servers.into());
         list.tools.into_iter().map(|tool| tool.name).collect()
     }

@@ -31,9 +31,11 @@ impl Node {
     pub async fn calls(&self, query: &CallQuery) -> Result<CallList, ApiError> {
         let (filter, home) = (self.call_filter(query).await?, self.home().dir().to_owned());
         self.shared.calls.flush().await;
-        let mut list = CallList::default();
-        list.calls = blocking(move || filter.read(&home)).await??;
-        list.dropped = self.shared.calls.dropped();
+        let mut list = CallList {
+            calls: blocking(move || filter.read(&home)).await??,
+            dropped: self.shared.calls.dropped(),
+            ..Default::default()
+        };
         Ok(list)
     }
 

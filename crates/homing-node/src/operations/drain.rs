@@ -46,8 +46,8 @@ impl Node {
     /// Returns whether this agent is draining, and which work is unfinished or was cut.
     #[must_use]
     pub fn drain_status(&self) -> DrainStatus {
-        let mut status = DrainStatus::default();
-        status.draining = self.shared.streams.is_draining();
+        let mut status =
+            DrainStatus { draining: self.shared.streams.is_draining(), ..Default::default() };
         if let Some(cut) = self.shared.drain.cut() {
             status.cut = cut.total() as u64;
             status.work.clone_from(&cut.named);

@@ -59,12 +59,14 @@ impl Node {
         &self,
         request: PublishReference,
     ) -> Result<Reference, ApiError> {
-        let mut full = PublishContent::default();
-        full.name = request.name;
-        full.value = Some(request.value);
-        full.lifetime_s = request.lifetime_s;
-        full.ttl_s = request.ttl_s;
-        full.keepers = request.keepers;
+        let mut full = PublishContent {
+            name: request.name,
+            value: Some(request.value),
+            lifetime_s: request.lifetime_s,
+            ttl_s: request.ttl_s,
+            keepers: request.keepers,
+            ..Default::default()
+        };
         self.publish_content(full).await
     }
 
@@ -205,9 +207,11 @@ impl Node {
             }
             error.why(why)
         })?;
-        let mut request = PublishContent::default();
-        request.name = name.to_owned();
-        request.value = Some(legacy.reference.record.value_text());
+        let mut request = PublishContent {
+            name: name.to_owned(),
+            value: Some(legacy.reference.record.value_text()),
+            ..Default::default()
+        };
         self.publish_version(request, &Meters::default(), true).await
     }
 

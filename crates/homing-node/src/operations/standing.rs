@@ -76,9 +76,11 @@ pub(super) fn standing(agent: &Agent, now: Now, view: &PeerView) -> Option<Fleet
             Some(_) => access.defers(statement).then_some(GrantEffect::WithinPolicy),
         }
     };
-    let mut standing = FleetStanding::default();
-    standing.member_of = access.shared_fleets();
-    standing.ours = effect(&view.trust.ours);
+    let mut standing = FleetStanding {
+        member_of: access.shared_fleets(),
+        ours: effect(&view.trust.ours),
+        ..Default::default()
+    };
     standing.theirs = match (standing.ours, effect(&view.trust.theirs)) {
         // A grant replaces the policy only while trust is mutual.
         (Some(GrantEffect::Reset), Some(GrantEffect::BeyondPolicy)) => {

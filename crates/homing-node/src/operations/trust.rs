@@ -247,8 +247,7 @@ fn standing_of(agent: &Agent, now: Now, view: &PeerView) -> Standing {
 }
 
 fn terms_of(request: RequestView) -> RequestTerms {
-    let mut terms = RequestTerms::default();
-    terms.id = request.id;
+    let mut terms = RequestTerms { id: request.id, ..Default::default() };
     if let Scope::Only(services) = request.scope {
         terms.services = Some(services.into_iter().collect());
     }

@@ -112,8 +112,7 @@ impl Daemon {
         params: &RawObject,
         on_message: OnMessage<'_>,
     ) -> Result<ToolResponse, ApiError> {
-        let mut request = ToolRequest::default();
-        request.client = self.client().await?;
+        let mut request = ToolRequest { client: self.client().await?, ..Default::default() };
         server.clone_into(&mut request.server);
         let is_call = calls::CALLS.contains(&method);
         if self.sessions.lock().is_in_doubt(server) {

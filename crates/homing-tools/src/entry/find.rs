@@ -164,8 +164,7 @@ mod tests {
 
     #[test]
     fn a_search_is_short_and_has_the_schema_of_its_best_match() {
-        let mut query = ToolQuery::default();
-        query.query = "create".into();
+        let mut query = ToolQuery { query: "create".into(), ..Default::default() };
         for schema_bytes in (0..2_500).step_by(50) {
             let mut list = ToolList::default();
             for number in 0..100 {
@@ -177,9 +176,11 @@ mod tests {
                 list.servers.push(server);
             }
             for number in 0..FOUND_DEFAULT {
-                let mut tool = Tool::default();
-                tool.server = format!("box-{}.research", number % 4);
-                tool.name = format!("create_record_{number}");
+                let mut tool = Tool {
+                    server: format!("box-{}.research", number % 4),
+                    name: format!("create_record_{number}"),
+                    ..Default::default()
+                };
                 let schema = json!({ "inputSchema": { "title": "x".repeat(schema_bytes) } });
                 tool.definition = schema.as_object().cloned();
                 list.tools.push(tool);

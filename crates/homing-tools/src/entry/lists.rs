@@ -77,9 +77,11 @@ impl Entry {
     async fn load(&self, is_first: bool) -> Result<ToolList, ApiError> {
         let began = clock::instant();
         let ask = |wait: Option<Duration>| async move {
-            let mut query = ToolQuery::default();
-            query.offers = true;
-            query.timeout_ms = wait.map(|wait| wait.as_millis() as u64);
+            let mut query = ToolQuery {
+                offers: true,
+                timeout_ms: wait.map(|wait| wait.as_millis() as u64),
+                ..Default::default()
+            };
             let stuck = |_| ApiError::new(Code::Timeout, "the daemon is not responding");
             timeout(DAEMON_WAIT, self.daemon.tools(query)).await.map_err(stuck)?
         };

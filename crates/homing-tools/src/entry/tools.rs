@@ -139,9 +139,11 @@ impl Exchange<'_> {
     /// Lists one tool, at each server that a call could reach.
     async fn definitions(&self, route: &Route) -> Result<ToolList, ApiError> {
         let (peer, service) = names::parse(&route.server)?;
-        let mut query = ToolQuery::default();
-        query.server = Some(format!("{peer}/{}", service.unwrap_or_else(names::default_service)));
-        query.timeout_ms = Some(DEFINITION_WAIT.as_millis() as u64);
+        let mut query = ToolQuery {
+            server: Some(format!("{peer}/{}", service.unwrap_or_else(names::default_service))),
+            timeout_ms: Some(DEFINITION_WAIT.as_millis() as u64),
+            ..Default::default()
+        };
         let mut list = self.entry.daemon.tools(query).await?;
         list.tools.retain(|tool| tool.name == route.name);
         Ok(list)

@@ -77,16 +77,18 @@ pub(crate) async fn run(session: &Session, args: PublishArgs) -> Outcome {
             path.display()
         ));
     }
-    let mut request = PublishContent::default();
-    request.name = args.name;
-    request.path = file.as_ref().map(|it| it.path.clone());
-    request.exclude = file.as_ref().map_or_default(|it| it.exclude.clone());
-    request.value = args.value;
-    request.lifetime_s = args.lifetime.map(|it| it.as_secs());
-    request.ttl_s = args.ttl.map(|it| it.as_secs());
-    request.keepers = args.keepers;
-    request.copies = args.copies;
-    request.wait = args.wait;
+    let mut request = PublishContent {
+        name: args.name,
+        path: file.as_ref().map(|it| it.path.clone()),
+        exclude: file.as_ref().map_or_default(|it| it.exclude.clone()),
+        value: args.value,
+        lifetime_s: args.lifetime.map(|it| it.as_secs()),
+        ttl_s: args.ttl.map(|it| it.as_secs()),
+        keepers: args.keepers,
+        copies: args.copies,
+        wait: args.wait,
+        ..Default::default()
+    };
     if let Some(file) = &args.delegation {
         let value = stored_value(session, &request).await?;
         let times = (args.lifetime.filter(|it| !it.is_zero()), args.ttl);

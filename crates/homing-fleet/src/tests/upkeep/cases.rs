@@ -13,9 +13,11 @@ async fn a_host_that_moves_and_restarts_while_the_relay_is_down_gets_its_members
         history.audit().await;
         let host = if upkeep == "handover" { history.next_host } else { 1 };
         let invitation = history.hosts[&1].to_string();
-        let mut assignment = AssignMember::default();
-        assignment.member = id_of(host);
-        assignment.tags = Some(vec!["other".to_owned()]);
+        let mut assignment = AssignMember {
+            member: id_of(host),
+            tags: Some(vec!["other".to_owned()]),
+            ..Default::default()
+        };
         match upkeep {
             "handover" => history.replace_administrator(&laptop, 0).await.unwrap(),
             "close" => laptop.close(&CloseInvitation { fleet: None, invitation }).await.unwrap(),
@@ -75,10 +77,12 @@ async fn a_retag_outlasts_a_second_token_and_the_revocation_of_the_first() {
         let mut history = History::begin(1).await;
         history.audit().await;
         let (laptop, invitation) = (history.laptop(), history.hosts[&1].to_string());
-        let mut assignment = AssignMember::default();
-        assignment.member = id_of(1);
-        assignment.name = Some("suspect".to_owned());
-        assignment.tags = Some(vec!["other".to_owned()]);
+        let mut assignment = AssignMember {
+            member: id_of(1),
+            name: Some("suspect".to_owned()),
+            tags: Some(vec!["other".to_owned()]),
+            ..Default::default()
+        };
         match home {
             "fresh" => world::with(|world| world.wipe(1)),
             "same" => world::with(|world| world.stop(1)),
@@ -114,9 +118,11 @@ async fn a_host_whose_later_token_has_ended_in_its_absence_can_be_retagged() {
         world.stop(1);
         world.pass(DAY * 20);
     });
-    let mut assignment = AssignMember::default();
-    assignment.member = id_of(1);
-    assignment.tags = Some(vec!["other".to_owned()]);
+    let mut assignment = AssignMember {
+        member: id_of(1),
+        tags: Some(vec!["other".to_owned()]),
+        ..Default::default()
+    };
     laptop.assign(&assignment).await.unwrap();
     history.promises.tags.insert(1, "other".parse().unwrap());
     history.audit().await;
@@ -255,10 +261,12 @@ async fn returns_unchanged(upkeep: &str, token: &str, home: &str) -> bool {
     if upkeep == "close" {
         laptop.close(&CloseInvitation { fleet: None, invitation: own.to_string() }).await.unwrap();
     } else {
-        let mut assignment = AssignMember::default();
-        assignment.member = id_of(1);
-        assignment.name = (upkeep == "rename").then(|| "other".to_owned());
-        assignment.tags = (upkeep == "retag").then(|| vec!["other".to_owned()]);
+        let mut assignment = AssignMember {
+            member: id_of(1),
+            name: (upkeep == "rename").then(|| "other".to_owned()),
+            tags: (upkeep == "retag").then(|| vec!["other".to_owned()]),
+            ..Default::default()
+        };
         laptop.assign(&assignment).await.unwrap();
     }
     let terms = || {

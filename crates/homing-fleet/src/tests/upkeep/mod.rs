@@ -281,8 +281,7 @@ impl History {
         let (invitation, id) = (token.to_string(), token.invitation().key);
         let (action, number) = (self.below(32), self.below(1_000));
         self.note(format!("action {action} on host {host} or {id}; on time: {is_on_time}"));
-        let mut assignment = AssignMember::default();
-        assignment.member = id_of(host);
+        let mut assignment = AssignMember { member: id_of(host), ..Default::default() };
         Ok(Some(match action {
             // A token from a fast clock is dropped, and the signer is told so.
             0..7 if is_on_time => return self.invite(&laptop).await.map(|()| None),

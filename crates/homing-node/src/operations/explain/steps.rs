@@ -120,8 +120,10 @@ impl Steps {
 
     pub(super) fn finish(mut self) -> Explanation {
         self.fill(|| Finding::unknown("not checked"));
-        let mut explanation = Explanation::default();
-        explanation.works = self.0.values().all(|finding| finding.state != StepState::Failed);
+        let mut explanation = Explanation {
+            works: self.0.values().all(|finding| finding.state != StepState::Failed),
+            ..Default::default()
+        };
         for (Finding { state, detail, hint }, (_, step)) in self.0.into_values().zip(STEPS) {
             explanation.steps.push(ExplainedStep { step: step.to_owned(), state, detail, hint });
         }
