@@ -2,9 +2,7 @@
 
 use homing_core::Message;
 use homing_core::availability::AvailabilityMessage;
-use homing_core::dht::wire;
 use homing_core::fleets::wire::FleetMessage;
-use homing_core::gossip;
 use homing_core::introductions::{IntroductionMessage, Welcome};
 use homing_core::key_checks::KeyMessage;
 use homing_core::message::EndpointProof;
@@ -14,6 +12,7 @@ use homing_core::references::wire as note;
 use homing_core::session::frame::{self, Frames};
 use homing_core::session::limits::{DETACHED_MAX, REPLAY_BYTES_MAX};
 use homing_core::session::{Delivery, Session};
+use homing_dht::wire;
 
 use super::replay::Target;
 
@@ -93,10 +92,10 @@ pub fn dht_message(data: &[u8]) {
 
 /// Checks the round trip and predicted length of gossip messages.
 pub fn gossip_message(data: &[u8]) {
-    if let Ok(message) = gossip::wire::decode(data) {
-        let bytes = gossip::wire::encode(&message);
+    if let Ok(message) = homing_gossip::wire::decode(data) {
+        let bytes = homing_gossip::wire::encode(&message);
         assert_eq!(bytes.len(), message.wire_len::<homing_base::Record>());
-        assert_eq!(gossip::wire::decode(&bytes).as_ref(), Ok(&message));
+        assert_eq!(homing_gossip::wire::decode(&bytes).as_ref(), Ok(&message));
     }
 }
 

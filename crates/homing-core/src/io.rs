@@ -6,9 +6,7 @@
 mod attestation;
 pub(crate) mod audience;
 mod audit;
-mod cluster;
 mod commands;
-mod dht;
 mod discovery;
 mod fleets;
 pub(crate) mod floors;
@@ -40,19 +38,21 @@ pub use attestation::{
 };
 pub use audience::Audience;
 pub use audit::{CosignError, LogEvent, LogRequest, StoredCheckpoint, WitnessWrite};
-pub use cluster::{Bounds, Changes, Leaf, Unbounded};
 pub use commands::{
     Answer, Command, Failure, Layer, OwnDenial, PeerRef, RequestView, Resolution, StorageFault,
 };
-pub use dht::{Contact, DhtStats, Intervals, InvalidValue, Kind, Mode, Reach, Slot, Step};
-pub use discovery::{
-    Convergence, DhtContactView, DhtKey, DhtLookup, DhtRole, DhtSettings, DhtView,
-};
+pub use discovery::{Convergence, DhtContactView, DhtKey, DhtLookup, DhtView};
 pub use fleets::{
     Ending, ExposedPorts, FleetCause, FleetChange, FleetCommand, FleetEvent, FleetFailure,
     FleetView, FleetWrite, NameObstacle, Presence, Roster, RosterEntry, TokenRelays,
 };
-pub use gossip::{GossipSettings, GossipStats, GossipView};
+pub use gossip::GossipView;
+pub use homing_dht::cluster::{Bounds, Changes, Leaf, Unbounded};
+pub use homing_dht::{
+    Contact, DhtRole, DhtSettings, Intervals, InvalidValue, Kind, Mode, Reach, Slot,
+    Stats as DhtStats, Step,
+};
+pub use homing_gossip::{GossipSettings, Stats as GossipStats};
 pub use leads::{LanRequest, LeadCommand};
 pub use links::{DialError, DialTarget, Door, EndpointFacts, LinkUp};
 pub use meaning::Meaning;

@@ -19,15 +19,11 @@
 pub mod agent;
 pub mod audit;
 pub mod availability;
-pub mod cluster;
 mod deadlines;
-pub mod dht;
 pub mod fleets;
-pub mod gossip;
 mod ids;
 pub mod introductions;
 pub mod io;
-pub mod ip;
 pub mod key_checks;
 pub mod lan;
 pub mod limits;

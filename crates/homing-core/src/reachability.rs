@@ -13,9 +13,9 @@ use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
 
 use homing_base::NodeId;
+use homing_base::ip::{is_public, is_routable};
 use homing_base::limits::DIRECT_ADDRESSES_MAX;
 
-use crate::ip::{is_public, is_routable};
 use crate::limits::{ARRIVALS_MAX, MAPPED_ADDRESSES_MAX};
 
 /// From how far away peers have reached this agent.

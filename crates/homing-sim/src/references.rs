@@ -13,10 +13,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use homing_base::{IdentityKey, NodeId, Now, Reference, ReferenceName, Wall};
-use homing_core::dht::{
-    CommandId, Config, Contact, Dht, DhtCommand, DhtInput, DhtOutput, Item, Message, Outcome,
-    Report, Slot,
-};
 use homing_core::io::{
     ReferenceCommand, ReferenceKey, ReferenceSettings, ReferenceView, ReferenceWrite, RequestId,
     StoredReferences,
@@ -24,6 +20,10 @@ use homing_core::io::{
 use homing_core::references::wire::ReferenceMessage;
 use homing_core::references::{PeerRole, References, ReferencesInput, ReferencesOutput};
 use homing_core::{Answer, Failure};
+use homing_dht::{
+    CommandId, Config, Contact, Dht, DhtCommand, DhtInput, DhtOutput, Item, Message, Outcome,
+    Report, Slot,
+};
 
 use crate::defaults::with_defaults;
 use crate::dht::value::SimLocator;

@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
+use homing_base::ip::is_public;
 use homing_base::limits::{DIRECT_ADDRESSES_MAX, RELAYS_MAX};
 use homing_base::{Address, RelayRef};
 use homing_core::io::{EndpointFacts, Input};
-use homing_core::ip::is_public;
 use homing_core::message::Network;
 use homing_system::task;
 use iroh::{EndpointAddr, Watcher};

@@ -20,8 +20,15 @@ use crate::tally::Tally;
 use crate::{console, system, typescript};
 
 /// The packages whose tests only compute. Those of all others may wait for sockets.
-const COMPUTING: [&str; 5] =
-    ["homing-attest", "homing-audit", "homing-base", "homing-core", "homing-sim"];
+const COMPUTING: [&str; 7] = [
+    "homing-attest",
+    "homing-audit",
+    "homing-base",
+    "homing-core",
+    "homing-dht",
+    "homing-gossip",
+    "homing-sim",
+];
 /// How many tests of a networked suite run at once.
 const THREADS: usize = 4;
 /// The same for the lab, whose scenarios have more daemons.

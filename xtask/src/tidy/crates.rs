@@ -11,7 +11,9 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("http", &[]),
     ("congestion", &[]),
     ("memory", &[]),
-    ("core", &["base"]),
+    ("dht", &["base"]),
+    ("gossip", &["base"]),
+    ("core", &["dht", "gossip"]),
     ("api", &["base"]),
     ("retry", &["base"]),
     ("audit", &["core"]),
@@ -82,11 +84,15 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "zeroize",
         ],
     ),
+    ("homing-dht", &["homing-base", "minicbor", "rand_chacha", "rand_core", "sha2", "thiserror"]),
+    ("homing-gossip", &["homing-base", "minicbor", "rand_chacha", "rand_core"]),
     (
         "homing-core",
         &[
             "data-encoding",
             "homing-base",
+            "homing-dht",
+            "homing-gossip",
             "minicbor",
             "rand_chacha",
             "rand_core",
@@ -98,10 +104,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// Shared modules that any protocol in homing-core may import. `cluster` holds only the splitting
-/// rule used by the DHT.
-const COMMON_GROUND: &[&str] =
-    &["audit", "cluster", "deadlines", "ids", "io", "ip", "limits", "message", "work"];
+/// Shared modules that any protocol in homing-core may import.
+const COMMON_GROUND: &[&str] = &["audit", "deadlines", "ids", "io", "limits", "message", "work"];
 
 /// Lists the source folders of the shell's crates, and of `others`.
 pub fn shell_sources(others: &[&str]) -> Vec<String> {
@@ -187,7 +191,7 @@ pub fn one_shell(tree: &Tree) -> Vec<String> {
 }
 
 pub fn one_clock(tree: &Tree) -> Vec<String> {
-    let product = shell_files(tree, &["base", "core"]).into_iter();
+    let product = shell_files(tree, &["base", "core", "dht", "gossip"]).into_iter();
     let others = product.filter(|f| f.path != "crates/homing-system/src/clock.rs");
     others.flat_map(|f| f.mentions(&["Instant::now", "SystemTime::now"])).collect()
 }

@@ -9,7 +9,7 @@ use super::{File, Tree, crates};
 
 const CORE: &str = "crates/homing-core/src/";
 /// The core's contract with the shell, and the formats below it.
-const CONTRACT: [&str; 6] = ["audit", "ids", "io", "ip", "limits", "message"];
+const CONTRACT: [&str; 5] = ["audit", "ids", "io", "limits", "message"];
 /// The one protocol whose folder is among those formats.
 const WITNESS: &str = "audit::witness";
 /// The list of protocols, from which `message` takes its variants' names and numbers.

@@ -6,9 +6,9 @@ use std::net::SocketAddr;
 
 use homing_api::{ApiError, HOMING, words};
 use homing_base::fleet::MemberName;
+use homing_base::ip::is_public;
 use homing_base::{Name, Now, Ticket, UnverifiedRecord};
 use homing_core::io::TrustState;
-use homing_core::ip::is_public;
 use homing_core::{Agent, Failure};
 
 /// A host with containers has dozens of addresses, and the best come first.

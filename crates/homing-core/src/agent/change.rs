@@ -8,7 +8,6 @@ use homing_base::{Generation, InstanceId, Mono, Name, NodeId, Record, RelayRef, 
 use super::authorization::Call;
 use super::context::Outcome;
 use super::protocols::dht::Purpose;
-use crate::dht::{self, DhtCommand, Item, Reach, Report};
 use crate::io::floors::Floors;
 use crate::io::{Command, DialId, DialTarget, LinkId, PeerRef, RequestId, TrustState};
 use crate::links::PeerIdentity;
@@ -16,6 +15,7 @@ use crate::links::redial::Goal;
 use crate::message::{ByeReason, Candidates, LookupKey, Message};
 use crate::records::own::PendingRecord;
 use crate::resolve::RunningLookup;
+use homing_dht::{DhtCommand, Item, Reach, Report};
 
 /// Something that has happened (a past tense), or work for the part that owns it (an imperative).
 ///
@@ -208,7 +208,11 @@ pub(crate) enum Change {
     /// A dial for the DHT failed.
     DhtDialFailed(NodeId),
     /// A DHT command ended.
-    DhtDone { purpose: Purpose, outcome: Box<dht::Outcome<Reach, Item>>, report: Box<Report> },
+    DhtDone {
+        purpose: Purpose,
+        outcome: Box<homing_dht::Outcome<Reach, Item>>,
+        report: Box<Report>,
+    },
     /// Run a DHT command, if the DHT is enabled.
     RunInDht(Purpose, Box<DhtCommand<Reach, Item>>),
 

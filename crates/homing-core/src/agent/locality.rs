@@ -5,11 +5,11 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
+use homing_base::ip::is_public;
 use homing_base::limits::DIRECT_ADDRESSES_MAX;
 use homing_base::{InstanceId, NodeId, RelayRef};
 
 use super::state::State;
-use crate::ip::is_public;
 
 /// Lists the addresses of this agent's main door.
 pub(super) fn own_addresses(state: &State) -> &[SocketAddr] {

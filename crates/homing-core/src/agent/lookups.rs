@@ -14,7 +14,6 @@ use super::protocols::dht::{self, Purpose};
 use super::protocols::gossip;
 use super::state::{Setup, State};
 use super::{overload, privacy};
-use crate::dht::{DhtCommand, Item, Outcome, Reach};
 use crate::io::{Layer, LinkId};
 use crate::limits::{
     ANSWER_RECORDS_MAX, DHT_DELEGATES_MAX, DHT_MISS_MEMORY, LOOKUP_DHT_TIMEOUT,
@@ -24,6 +23,7 @@ use crate::limits::{
 use crate::links::redial::Goal;
 use crate::message::{LookupKey, LookupRequest, LookupResponse, Message};
 use crate::resolve::Resolver;
+use homing_dht::{DhtCommand, Item, Outcome, Reach};
 
 /// The running lookups and recent misses.
 #[derive(Default)]

@@ -16,7 +16,6 @@ use super::{Agent, authorization, naming, statements, unanswered};
 use crate::audit::NoteKey;
 use crate::audit::history::LogEvidence;
 use crate::fleets::limits::{CARRIED_MAX, CONTACTS_MAX, MEMBERS_MAX};
-use crate::gossip::limits::{ENTRY_BYTES_PUBLIC_MAX, PEERS_MAX};
 use crate::io::{
     AttestationView, Challenge, DhtView, Failure, FleetView, GossipView, LinkId, PeerRef,
     ReferenceKey, ReferenceView, RosterEntry, TrustState,
@@ -26,6 +25,7 @@ use crate::links::Link;
 use crate::replicas::Changes;
 use crate::trust::is_undelivered;
 use crate::view::{Counters, KeyView, LinkView, Namesake, PeerView, TrustView, Usage};
+use homing_gossip::limits::{ENTRY_BYTES_PUBLIC_MAX, PEERS_MAX};
 
 impl Agent {
     /// Returns the key of this agent's pointer, if it uses a public relay.

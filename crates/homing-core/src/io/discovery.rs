@@ -1,42 +1,12 @@
-//! Settings, lookups and views of the DHT as plain data.
+//! Lookups and views of the DHT as plain data.
 //!
-//! The protocol is in [`crate::dht`]; `agent::dht` connects it to the agent.
+//! The protocol is in [`homing_dht`]; `agent::dht` connects it to the agent.
 
 use std::time::Duration;
 
 use homing_base::{Address, Name, NodeId, Record, Wall};
 
-use super::cluster::{Changes, Leaf};
-use super::dht::{Contact, DhtStats, Intervals, Mode, Reach, Slot, Step};
-
-/// How this agent takes part in the DHT.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct DhtSettings {
-    /// The replica count, bucket size and lookup width: 2 to [`crate::dht::limits::K_MAX`].
-    pub k: usize,
-    /// Requests in flight per lookup: 1 to `k`.
-    pub alpha: usize,
-    /// The interval at which this node republishes its records.
-    pub republish: Duration,
-    /// The longest time a replica is held; the value's own expiry also applies.
-    pub expiry: Duration,
-    /// Whether it serves others.
-    pub role: DhtRole,
-    /// Plain Kademlia or clusters.
-    pub mode: Mode,
-}
-
-/// Selects whether an agent is a DHT server.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum DhtRole {
-    /// Serves when the agent is reachable; see `docs/design/agent.md`.
-    #[default]
-    Auto,
-    /// Always serves.
-    Server,
-    /// Only sends queries.
-    Client,
-}
+use super::{Changes, Contact, DhtStats, Intervals, Leaf, Mode, Reach, Slot, Step};
 
 /// The key of a DHT lookup.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

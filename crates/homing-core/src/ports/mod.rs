@@ -24,12 +24,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::time::Duration;
 
-use homing_base::{InstanceId, Mono, NodeId};
+use homing_base::{InstanceId, Mono, NodeId, ip};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
 use crate::io::{PortCounts, PortEvent, PortRequest};
-use crate::ip;
 use limits::{
     ANSWER_MAX, ATTEMPTS_PER_HOUR, ATTEMPTS_PER_PEER_AND_HOUR, GOOD_PATH, HOUR, PORT_MIN,
     PREPARE_MAX, PUNCHES_PER_HOUR, PUNCHES_PER_PEER_AND_HOUR, RELAYED_FOR, RETRY, RETRY_DECLINED,

@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use homing_base::{AgentRecord, IdentityKey, InstanceId, NodeId, Seq, Wall};
-use homing_core::dht::wire::{WireMessage, decode, encode};
-use homing_core::dht::{Body, Contact, Message, Reach, Slot, Verdict};
+use homing_dht::wire::{WireMessage, decode, encode};
+use homing_dht::{Body, Contact, Message, Reach, Slot, Verdict};
 use serde_json::json;
 
 use super::vectors_file::{compare, kind};

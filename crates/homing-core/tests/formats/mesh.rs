@@ -59,8 +59,8 @@ fn hello(proof: Option<Vec<u8>>) -> Message {
     })
 }
 
-fn dht_ping() -> homing_core::dht::wire::WireMessage {
-    homing_core::dht::Message { id: 7, server: true, body: homing_core::dht::Body::Ping }
+fn dht_ping() -> homing_dht::wire::WireMessage {
+    homing_dht::Message { id: 7, server: true, body: homing_dht::Body::Ping }
 }
 
 /// Lists every message kind, with each optional field both present and absent.
@@ -161,7 +161,7 @@ fn messages() -> Vec<(&'static str, Message)> {
         ("echo reply", Message::EchoReply(EchoReply { token: 500, refused: None })),
         ("echo reply: refused", Message::EchoReply(EchoReply { token: 500, refused })),
         ("bye", Message::Bye(ByeReason::Superseded)),
-        ("dht: ping", Message::Dht(homing_core::dht::wire::encode(&dht_ping()))),
+        ("dht: ping", Message::Dht(homing_dht::wire::encode(&dht_ping()))),
         (
             "port: offer",
             port(PortMessage::Offer(Offer { attempt: 7, secret: [0x44; 32], at: place })),

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use homing_control::agent::AgentHandle;
 use homing_core::Command;
-use homing_core::dht::mode::{Advisor, Measurements, SETTING_NAME};
 use homing_core::io::ReferenceCommand;
+use homing_dht::mode::{Advisor, Measurements, SETTING_NAME};
 use homing_system::{boxed, clock};
 
 /// The sampling interval, shortened if the configured hold time is short.

@@ -4,7 +4,7 @@
 //! the owner's agent ── publish dht-setting /homing/dht/cluster/64 ──► DHT, keepers
 //! every node        ── resolve once a minute ──► a higher sequence? ──► Command::DhtMode
 //! ```
-//! The mode is a reference owned by `dht.network_key` ([`homing_core::dht::mode`]). Every node
+//! The mode is a reference owned by `dht.network_key` ([`homing_dht::mode`]). Every node
 //! keeps a copy, which survives restarts. If the reference expires or cannot be found, the last
 //! mode stays in effect.
 
@@ -13,10 +13,10 @@ use std::time::Duration;
 use homing_api::ApiError;
 use homing_base::{NodeId, Reference};
 use homing_control::agent::AgentHandle;
-use homing_core::dht::Mode;
-use homing_core::dht::mode::SETTING_NAME;
 use homing_core::io::{ReferenceCommand, ReferenceKey};
 use homing_core::{Answer, Command};
+use homing_dht::Mode;
+use homing_dht::mode::SETTING_NAME;
 use homing_system::boxed;
 
 /// The polling interval. It grows in large networks to keep the load on the replicas constant.

@@ -6,15 +6,15 @@ use homing_base::statement::SignedStatement;
 use homing_base::{
     InstanceId, Name, NodeId, Now, Record, UnverifiedRecord, UnverifiedStatement, Wall,
 };
-use homing_core::dht::{Contact, Reach};
 use homing_core::io::Stored;
+use homing_dht::{Contact, Reach};
 use rusqlite::{Connection, Row};
 
 use super::sql::{WHENEVER, id_of, number_of, rows};
 use super::{fleets, messages, references, schema, shares, witness};
 
 /// Rows loaded before the agent starts: the whole table of a node that is not public.
-pub const STARTUP_ROWS_MAX: usize = homing_core::gossip::limits::ENTRIES_PRIVATE_MAX;
+pub const STARTUP_ROWS_MAX: usize = homing_gossip::limits::ENTRIES_PRIVATE_MAX;
 
 /// Loads everything except unreadable rows. An expired record still names the relays of its agent.
 pub(super) fn contents(

@@ -6,7 +6,7 @@ use homing_base::{
     StatementKind, Wall,
 };
 use homing_core::Write;
-use homing_core::dht::{Contact, Reach};
+use homing_dht::{Contact, Reach};
 
 use super::*;
 

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use homing_base::{NodeId, Record};
 use homing_core::Write;
-use homing_core::dht::{Contact, Reach};
+use homing_dht::{Contact, Reach};
 use rusqlite::{Connection, Transaction, TransactionBehavior, params};
 
 use super::sql::{run, signed};

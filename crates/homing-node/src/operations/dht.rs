@@ -13,10 +13,10 @@ use homing_base::{NodeId, Record};
 use homing_control::agent::{expect_answer, peer_ref};
 use homing_control::events::{summary, summary_of};
 use homing_control::problem;
-use homing_core::dht::{Intervals, Mode, Reach, Step};
 use homing_core::io::{DhtKey, PeerRef};
 use homing_core::view::{Convergence, Counters, DhtContactView, DhtView};
 use homing_core::{Answer, Command};
+use homing_dht::{Intervals, Mode, Reach, Step};
 
 use super::millis;
 use super::peers::within;

@@ -9,8 +9,8 @@ use std::net::SocketAddr;
 use homing_base::statement::SignedStatement;
 use homing_base::{Name, NodeId, Now, Rank, Record, Wall};
 use homing_core::audit::witness::{Fork, StoredCheckpoint, WitnessWrite};
-use homing_core::dht::{Contact, Reach};
 use homing_core::io::{Batch, Stored, StoredReferences, Write};
+use homing_dht::{Contact, Reach};
 
 use super::mailbox::Mailbox;
 

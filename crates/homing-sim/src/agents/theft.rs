@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use homing_base::root::Predecessor;
 use homing_base::{AgentRecord, IdentityKey, Record, RootKey, Seq};
+use homing_core::Message;
 use homing_core::io::{Answer, DialTarget, Door, LinkId, Output, Slot, Write};
-use homing_core::{Message, dht, gossip};
 
 use super::fault::MovedState;
 use super::mesh::Mesh;
@@ -56,7 +56,7 @@ impl Mesh {
     pub fn add_neighbour(&mut self, victim: AgentIx) -> RunIx {
         let target = self.id(victim);
         let keys = (0..KEYS_TRIED).map(|_| IdentityKey::from_seed(self.world.random.bytes()));
-        let key = keys.min_by_key(|key| dht::Distance::between(&key.node_id(), &target));
+        let key = keys.min_by_key(|key| homing_dht::Distance::between(&key.node_id(), &target));
         let (host, relays) =
             (self.add_host(NatKind::Public), self.identities[victim.0].relays.clone());
         let agent = self.add_identity(key.expect("keys were tried"), host, &relays);
@@ -187,15 +187,18 @@ impl Mesh {
 
 /// Encodes a record for a neighbour, for gossip and for the DHT.
 fn announcements(record: &Record) -> [Vec<u8>; 3] {
-    let push = gossip::Message::Push(vec![gossip::RecordInTransit {
+    let push = homing_gossip::Message::Push(vec![homing_gossip::RecordInTransit {
         hops: 0,
         wire: record.bytes().into(),
     }]);
-    let body =
-        dht::Body::Store { slot: Slot::agent(record.node_id()), value: record.bytes().into() };
+    let body = homing_dht::Body::Store {
+        slot: Slot::agent(record.node_id()),
+        value: record.bytes().into(),
+    };
     [
         Message::Records(vec![record.bytes().to_vec().into()]).encode(),
-        Message::Gossip(gossip::wire::encode(&push)).encode(),
-        Message::Dht(dht::wire::encode(&dht::Message { id: 0, server: false, body })).encode(),
+        Message::Gossip(homing_gossip::wire::encode(&push)).encode(),
+        Message::Dht(homing_dht::wire::encode(&homing_dht::Message { id: 0, server: false, body }))
+            .encode(),
     ]
 }

@@ -2,8 +2,8 @@
 //! sabotage lookups and stores.
 
 use homing_base::{NodeId, Wall};
-use homing_core::cluster::Leaf;
-use homing_core::dht::{Body, Verdict};
+use homing_dht::cluster::Leaf;
+use homing_dht::{Body, Verdict};
 
 use super::value::{Contact, SimLocator, SimValue};
 

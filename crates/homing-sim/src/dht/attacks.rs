@@ -4,7 +4,7 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use homing_base::{Name, Seq};
-use homing_core::dht::{Body, Class, DhtCommand, Message, Outcome, Slot};
+use homing_dht::{Body, Class, DhtCommand, Message, Outcome, Slot};
 
 use super::adversary::Role;
 use super::network::Op;

@@ -12,7 +12,7 @@ use serde::Serialize;
 use {
     super::{run::Runner, value::SimValue},
     crate::statistics::{mean, ratio},
-    homing_core::dht::contact::id_prefix,
+    homing_dht::contact::id_prefix,
 };
 
 /// Maximum depth tracked, enough for 2^20 clusters.

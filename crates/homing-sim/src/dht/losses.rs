@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use homing_core::dht::contact::id_prefix;
-use homing_core::dht::{Mode, mode};
+use homing_dht::contact::id_prefix;
+use homing_dht::{Mode, mode};
 
 use super::adversary::Role;
 use super::report::{Choice, FindValue};

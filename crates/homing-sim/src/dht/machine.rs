@@ -1,7 +1,7 @@
 //! The interface between the simulated world and a DHT implementation.
 
 use homing_base::{Mono, NodeId, Now};
-use homing_core::dht::{
+use homing_dht::{
     Class, CommandId, Dht, DhtCommand, DhtInput, DhtOutput, Message, Mode, Outcome, Report, Slot,
 };
 
@@ -45,7 +45,7 @@ pub(crate) trait Machine: Sized {
     /// Returns a malicious node's reply, or `None` if it answers this request honestly.
     fn lie(request: &Self::Message, liar: &Liar<'_, Self::Value>) -> Option<Self::Message>;
 
-    /// Returns the message's index in [`homing_core::dht::Body::KINDS`], if it has one.
+    /// Returns the message's index in [`homing_dht::Body::KINDS`], if it has one.
     fn kind(_: &Self::Message) -> Option<usize> {
         None
     }

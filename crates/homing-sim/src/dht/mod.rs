@@ -1,7 +1,7 @@
 //! Deterministic simulations of thousands of DHT nodes.
 //!
 //! One simulated network serves both the scenarios in `scenarios/dht` and [`crate::lab`]. It runs the
-//! real [`homing_core::dht::Dht`], without connections, disks or the rest of the agent.
+//! real [`homing_dht::Dht`], without connections, disks or the rest of the agent.
 
 pub(crate) mod adversary;
 #[cfg(feature = "scenarios")]

@@ -271,7 +271,7 @@ impl FindValue {
 pub struct Upkeep {
     /// Maintenance bytes per node per second.
     pub maintenance_bytes: f64,
-    /// Maintenance traffic for each of [`homing_core::dht::Body::KINDS`].
+    /// Maintenance traffic for each of [`homing_dht::Body::KINDS`].
     pub by_kind: BTreeMap<&'static str, f64>,
     /// Lookup and store bytes per node per second.
     pub command_bytes: f64,

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use homing_base::{NodeId, Record};
-use homing_core::dht::mode::Advisor;
-use homing_core::dht::{Body, DhtCommand, Outcome, Recovery};
+use homing_dht::mode::Advisor;
+use homing_dht::{Body, DhtCommand, Outcome, Recovery};
 
 use super::adversary::Role;
 use super::machine::Kademlia;

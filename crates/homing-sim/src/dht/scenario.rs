@@ -7,8 +7,8 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use homing_core::cluster::Bounds;
-use homing_core::dht::{Config, Mode};
+use homing_dht::cluster::Bounds;
+use homing_dht::{Config, Mode};
 use serde::{Deserialize, Serialize};
 
 use super::sessions::Lifetimes;

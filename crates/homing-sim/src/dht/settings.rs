@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use homing_core::dht::Config;
+use homing_dht::Config;
 
 use super::sessions::Lifetimes;
 use super::topology::{Topology, Uplink};

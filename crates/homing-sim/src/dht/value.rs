@@ -7,9 +7,9 @@ use std::cmp::Ordering;
 use std::time::Duration;
 
 use homing_base::{AgentRecord, IdentityKey, InstanceId, Name, NodeId, Now, Record, Seq, Wall};
-use homing_core::dht::contact::id_prefix;
-use homing_core::dht::value::id_fits;
-use homing_core::dht::{InvalidValue, Kind, Locator, Slot, Value};
+use homing_dht::contact::id_prefix;
+use homing_dht::value::id_fits;
+use homing_dht::{InvalidValue, Kind, Locator, Slot, Value};
 
 use crate::world::Random;
 
@@ -19,7 +19,7 @@ const RECORD_BYTES_TYPICAL: usize = 350;
 const PLACE_BYTES: usize = 34 + 7;
 const LIFE: Duration = Duration::from_secs(24 * 3_600);
 
-pub(crate) type Contact = homing_core::dht::Contact<SimLocator>;
+pub(crate) type Contact = homing_dht::Contact<SimLocator>;
 
 /// A simulated node's handle and its /24 (0: exempt from caps).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,4 +1,4 @@
-//! Deterministic simulations of [`homing_core::gossip::Gossip`] over fixed topologies.
+//! Deterministic simulations of [`homing_gossip::Gossip`] over fixed topologies.
 //!
 //! ```text
 //! scenarios/gossip/NAME.toml ─► Scenario ─► Network (graph, latency, loss, adversaries) ─► Measured

@@ -8,10 +8,8 @@ use std::time::Duration;
 
 use homing_base::limits::RECORDS_PER_MESSAGE_MAX;
 use homing_base::{Mono, NodeId, Seq};
-use homing_core::dht::Class;
-use homing_core::gossip::{
-    Gossip, GossipInput, GossipOutput, Message, Ranges, RecordInTransit, Value,
-};
+use homing_dht::Class;
+use homing_gossip::{Gossip, GossipInput, GossipOutput, Message, Ranges, RecordInTransit, Value};
 
 use super::record::SimRecord;
 use super::report::AttackStats;

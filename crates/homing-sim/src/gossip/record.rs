@@ -4,8 +4,8 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use homing_base::{Name, NodeId, Now, Seq, Wall};
-use homing_core::dht::{self, Value as _};
-use homing_core::gossip::{Claim, InvalidValue, Value};
+use homing_dht::Value as _;
+use homing_gossip::{Claim, InvalidValue, Value};
 
 use crate::dht::value::Token;
 
@@ -25,7 +25,7 @@ impl Value for SimRecord {
     fn verify(unverified: SimRecord, now: Now) -> Result<Self, InvalidValue> {
         match Token::verify(&unverified.0, now) {
             Ok(_) => Ok(unverified),
-            Err(dht::InvalidValue::Untimely) => Err(InvalidValue::Untimely),
+            Err(homing_dht::InvalidValue::Untimely) => Err(InvalidValue::Untimely),
             Err(_) => Err(InvalidValue::Forged),
         }
     }

@@ -3,8 +3,8 @@
 //! The optional phases run in this order: publish, attack, idle, partition, late joins.
 
 use anyhow::{Context, Result, ensure};
-use homing_core::gossip::limits::{ENTRIES_PUBLIC_MAX, ENTRY_BYTES_PUBLIC_MAX};
-use homing_core::gossip::{Capacity, Config};
+use homing_gossip::limits::{ENTRIES_PUBLIC_MAX, ENTRY_BYTES_PUBLIC_MAX};
+use homing_gossip::{Capacity, Config};
 use serde::{Deserialize, Serialize};
 
 use super::graph::Graph;

@@ -5,8 +5,8 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use homing_core::cluster::Bounds;
-use homing_core::dht::Config;
+use homing_dht::Config;
+use homing_dht::cluster::Bounds;
 use serde::{Deserialize, Serialize};
 
 use super::events::{EventLog, LogError};

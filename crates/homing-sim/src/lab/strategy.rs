@@ -3,8 +3,8 @@
 use std::fmt::{self, Display};
 use std::str::FromStr;
 
-use homing_core::cluster::Bounds;
-use homing_core::dht::{Config, Mode, Recovery};
+use homing_dht::cluster::Bounds;
+use homing_dht::{Config, Mode, Recovery};
 use serde::{Deserialize, Serialize};
 
 /// A strategy for keeping records discoverable.

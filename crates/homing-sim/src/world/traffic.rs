@@ -2,7 +2,7 @@
 
 use std::ops::AddAssign;
 
-use homing_core::dht::Class;
+use homing_dht::Class;
 
 /// Per-message overhead: IP and UDP headers (28), QUIC header, tag and acknowledgements (52).
 const OVERHEAD_BYTES: usize = 80;

@@ -1,4 +1,4 @@
-//! Connects [`crate::gossip`] to the agent.
+//! Connects [`homing_gossip`] to the agent.
 //!
 //! Two agents gossip when they trust each other or one of them is public. Records of related peers
 //! and of peers being looked up also go to the directory; the others stay in the gossip table until
@@ -20,10 +20,10 @@ use crate::agent::lookups::is_answer;
 use crate::agent::privacy;
 use crate::agent::state::{Setup, State};
 use crate::agent::touched::Partners;
-use crate::gossip::{Config, Gossip, GossipInput, GossipOutput, wire};
 use crate::io::{Answer, Batch, Event, Failure, GossipSettings, GossipView, LinkId, Output, Write};
 use crate::limits::ANSWER_RECORDS_MAX;
 use crate::message::{LookupKey, Message};
+use homing_gossip::{Config, Gossip, GossipInput, GossipOutput, wire};
 
 /// The agent's gossip state.
 pub(crate) struct GossipState {

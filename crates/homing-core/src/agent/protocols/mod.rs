@@ -38,9 +38,9 @@ macro_rules! with_protocols {
             Fleet = 19, "fleet", fleets::FleetState;
             /// An encoded [`crate::introductions::IntroductionMessage`].
             Introduction = 23, "introduction", introductions::IntroductionState;
-            /// An encoded [`crate::dht::wire`] message.
+            /// An encoded [`homing_dht::wire`] message.
             Dht = 13, "dht", dht::DhtState;
-            /// An encoded [`crate::gossip::wire`] message.
+            /// An encoded [`homing_gossip::wire`] message.
             Gossip = 14, "gossip", gossip::GossipState;
             /// An encoded [`crate::messages::wire`] message.
             Mail = 15, "mail", mail::MailState;

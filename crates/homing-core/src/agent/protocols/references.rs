@@ -17,7 +17,6 @@ use crate::agent::change::Change;
 use crate::agent::context::{Context, Outcome, Part};
 use crate::agent::state::{Setup, State};
 use crate::agent::touched::Partners;
-use crate::dht::{DhtCommand, Item, Slot};
 use crate::io::{
     Answer, Event, Holding, LinkId, ReferenceCommand, ReferenceEvent, ReferenceKey,
     ReferenceSettings, RequestId, Write,
@@ -26,6 +25,7 @@ use crate::message::Message;
 use crate::references::holders::{HOLDERS_MARK, Holders, HoldersOutput};
 use crate::references::wire::{HolderMessage, ReferenceMessage};
 use crate::references::{PeerRole, References, ReferencesInput, ReferencesOutput, wire};
+use homing_dht::{DhtCommand, Item, Slot};
 
 /// The agent's reference state.
 pub(crate) struct ReferenceState {
@@ -71,7 +71,7 @@ impl Part for Context<'_, ReferenceState> {
             }
             Change::DhtDone { purpose: Purpose::PutReference(slot), outcome, .. } => {
                 let (replicas, asked) = match **outcome {
-                    crate::dht::Outcome::Stored { replicas, asked } => (replicas, asked),
+                    homing_dht::Outcome::Stored { replicas, asked } => (replicas, asked),
                     _ => (0, 0),
                 };
                 self.feed(ReferencesInput::Stored { slot: *slot, replicas, asked });

@@ -24,11 +24,11 @@ use super::overload;
 use super::protocols::dht::{self, Purpose};
 use super::state::Setup;
 use crate::deadlines::Deadlines;
-use crate::dht::DhtCommand;
 use crate::io::{Command, DhtKey, Failure, Output, RequestId};
 use crate::limits::{BUSY_MEMORY, COMMANDS_MAX};
 use crate::message::LookupKey;
 use claim::Claim;
+use homing_dht::DhtCommand;
 use pending::{Need, Pending, PendingCommand, Stage};
 use reach::Echoes;
 

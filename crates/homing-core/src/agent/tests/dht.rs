@@ -3,9 +3,9 @@
 use std::assert_matches;
 
 use super::world::*;
-use crate::dht::{Body, Message as DhtMessage, wire};
 use crate::io::*;
 use crate::message::{ByeReason, Message};
+use homing_dht::{Body, Message as DhtMessage, wire};
 
 fn dht(n: u8, run: u64) -> Settings {
     Settings { dht: Some(DhtSettings::default()), ..settings(n, run) }

@@ -9,11 +9,11 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
+use homing_base::ip::is_public;
 use homing_base::{NodeId, Wall};
 
 use crate::fleets::limits::{MEMBERS_PER_STAND_IN, STAND_INS_MAX, STAND_INS_MIN};
 use crate::fleets::wire::Addresses;
-use crate::ip::is_public;
 
 /// A group of members that can probably reach each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use homing_base::{Mono, NodeId, Seq};
-use homing_core::dht::contact::id_prefix;
-use homing_core::dht::{DhtCommand, Mode};
+use homing_dht::contact::id_prefix;
+use homing_dht::{DhtCommand, Mode};
 
 use super::{Event, Network, Node, Op};
 use crate::dht::adversary::Role;

@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use homing_base::{Mono, NodeId, Now, Seq, Wall};
-use homing_core::dht::{Class, Mode};
 use homing_core::limits::DHT_LINK_IDLE;
+use homing_dht::{Class, Mode};
 
 use super::adversary::{LIE_CONTACTS, Liar, Role};
 use super::clusters::Regions;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use homing_base::{Mono, Name, NodeId, Seq};
-use homing_core::dht::{Class, CommandId, DhtCommand, Outcome, Report, Slot, Value};
+use homing_dht::{Class, CommandId, DhtCommand, Outcome, Report, Slot, Value};
 
 use super::{Event, Network};
 use crate::dht::adversary::Role;

@@ -4,7 +4,7 @@ use homing_base::NodeId;
 
 use super::ring::Peer;
 use crate::dht::value::Token;
-use homing_core::dht::Value;
+use homing_dht::Value;
 
 /// Size of the request number, type and framing.
 const HEAD_BYTES: usize = 8;

@@ -21,8 +21,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use homing_base::{Mono, NodeId, Now};
-use homing_core::dht::contact::id_prefix;
-use homing_core::dht::{Class, CommandId, DhtCommand, Outcome, Report, Value};
+use homing_dht::contact::id_prefix;
+use homing_dht::{Class, CommandId, DhtCommand, Outcome, Report, Value};
 
 use crate::dht::adversary::Liar;
 use crate::dht::machine::{Machine, Output};

@@ -1,6 +1,6 @@
 //! Positions on the ring.
 
-use homing_core::dht::contact::id_prefix;
+use homing_dht::contact::id_prefix;
 
 use crate::dht::value::Contact;
 

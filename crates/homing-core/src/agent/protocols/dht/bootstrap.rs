@@ -15,9 +15,9 @@ use super::Purpose;
 use crate::agent::change::Change;
 use crate::agent::context::Context;
 use crate::agent::{dialer, overload, privacy};
-use crate::dht::{Contact, DhtCommand, DhtInput, Item, Outcome, Reach, Report};
 use crate::io::LinkId;
 use crate::limits::{DHT_NEWCOMERS_INTERVAL, DHT_NEWCOMERS_MAX, DHT_REJOIN, DHT_ROLE_DELAY};
+use homing_dht::{Contact, DhtCommand, DhtInput, Item, Outcome, Reach, Report};
 
 /// How often in one run a linked seed is asked again after a join that it did not answer.
 const SEED_RETRIES_MAX: u8 = 8;

@@ -18,7 +18,6 @@ use super::DhtState;
 use crate::agent::change::Change;
 use crate::agent::context::Context;
 use crate::agent::{privacy, routes};
-use crate::dht::{Body, Class, Contact, DhtInput, Reach, wire};
 use crate::io::{DialTarget, Door, LinkId};
 use crate::limits::{
     DHT_DIAL_TIMEOUT, DHT_DIALS_MAX, DHT_DIALS_OPEN_MAX, DHT_DIALS_QUEUED_MAX, DHT_LINK_IDLE,
@@ -28,6 +27,7 @@ use crate::limits::{
 use crate::links::Link;
 use crate::links::redial::Goal;
 use crate::message::{ByeReason, Message};
+use homing_dht::{Body, Class, Contact, DhtInput, Reach, wire};
 
 /// How the DHT has used a brief link.
 pub(super) struct BriefLink {

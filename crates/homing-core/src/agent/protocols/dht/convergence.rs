@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use homing_base::{Mono, NodeId};
 
-use crate::dht::{Dht, Item, Reach};
 use crate::io::Convergence;
+use homing_dht::{Dht, Item, Reach};
 
 /// Measures how long the leafset takes to stabilise; see [`Convergence`].
 #[derive(Debug, Default)]

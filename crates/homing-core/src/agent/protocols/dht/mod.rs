@@ -32,13 +32,13 @@ use crate::agent::change::Change;
 use crate::agent::context::{self, Context, Part};
 use crate::agent::privacy;
 use crate::agent::state::{Setup, State};
-use crate::dht::{
-    CommandId, Config, Contact, Dht, DhtCommand, DhtInput, DhtOutput, Item, Mode, Outcome, Reach,
-    Report, Slot, wire,
-};
 use crate::io::{Answer, DhtKey, DhtSettings, LinkId, RequestId, Write};
 use crate::limits::{DHT_CONTACTS_MAX, DHT_PUT_INTERVAL};
 use crate::message::{LookupKey, LookupRequest};
+use homing_dht::{
+    CommandId, Config, Contact, Dht, DhtCommand, DhtInput, DhtOutput, Item, Mode, Outcome, Reach,
+    Report, Slot, wire,
+};
 
 /// The purpose of a DHT command, which decides who handles its result.
 #[derive(Clone, Debug)]
@@ -428,7 +428,7 @@ pub(crate) fn slot(key: &LookupKey) -> Slot {
         LookupKey::Address(prefix) => {
             let mut point = [0; 32];
             point[..15].copy_from_slice(prefix);
-            Slot { kind: crate::dht::Kind::Address, key: NodeId(point) }
+            Slot { kind: homing_dht::Kind::Address, key: NodeId(point) }
         }
         LookupKey::Name(name) => Slot::name(name),
     }

@@ -17,11 +17,11 @@ use crate::agent::change::Change;
 use crate::agent::context::Context;
 use crate::agent::instance;
 use crate::audit::entry::{Fact, RoleChange};
-use crate::dht::DhtCommand;
 use crate::io::DhtRole;
-use crate::ip::is_public;
 use crate::limits::DHT_ROLE_DELAY;
 use crate::reachability::Range;
+use homing_base::ip::is_public;
+use homing_dht::DhtCommand;
 
 impl Context<'_, DhtState> {
     /// Switches between server and client as needed and announces the change on every link.

@@ -4,15 +4,15 @@ use homing_base::{Now, Wall};
 
 use super::records_in;
 use crate::agent::state::State;
-use crate::dht::limits::LOOKUPS_MAX;
-use crate::dht::{Distance, Item, Outcome, Reach, Report};
 use crate::io::{Answer, DhtContactView, DhtKey, DhtLookup, DhtView, Failure};
+use homing_dht::limits::LOOKUPS_MAX;
+use homing_dht::{Distance, Item, Outcome, Reach, Report};
 
 /// Describes the DHT; `None` if it is disabled.
 pub(crate) fn view(state: &State, now: Now) -> Option<DhtView> {
     let dht = state.dht.node.as_deref()?;
     let machine = &dht.machine;
-    let contact = |entry: &crate::dht::table::Entry<Reach>| DhtContactView {
+    let contact = |entry: &homing_dht::table::Entry<Reach>| DhtContactView {
         contact: entry.contact.clone(),
         bucket: Distance::between(&state.me, &entry.contact.id).common_bits().min(255),
         rtt: entry.rtt.smoothed(),

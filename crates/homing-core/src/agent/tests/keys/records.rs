@@ -122,11 +122,11 @@ fn only_a_peer_that_reads_certificates_is_sent_a_certified_record() {
         world.run_for(millis(500));
         let ask = LookupRequest { id: 1, key: LookupKey::NodeId(id(OWNER)), delegated: None };
         world.inject(RELAY, link, Message::Ask(ask));
-        let pull = crate::gossip::Message::Pull {
+        let pull = homing_gossip::Message::Pull {
             graft: false,
-            prefixes: vec![crate::gossip::value::prefix(&id(OWNER))],
+            prefixes: vec![homing_gossip::value::prefix(&id(OWNER))],
         };
-        world.inject(RELAY, link, Message::Gossip(crate::gossip::wire::encode(&pull)));
+        world.inject(RELAY, link, Message::Gossip(homing_gossip::wire::encode(&pull)));
         world.run_for(millis(100));
         let certificate = world.keys[&OWNER].certificate().unwrap().bytes();
         let mut heard = world.heard(RELAY, link);
@@ -180,7 +180,7 @@ fn the_same_sequence_of_another_key_has_another_dht_digest() {
     let [first, second] = [(); 2].map(|()| {
         world.issue(OWNER, true);
         let record = last_record(&world, &world.keys[&OWNER], instance(OWNER, 1, 1));
-        crate::dht::store::digest(&Slot::agent(id(OWNER)), &crate::dht::Item::Agent(record))
+        homing_dht::store::digest(&Slot::agent(id(OWNER)), &homing_dht::Item::Agent(record))
     });
     assert_ne!(first, second);
 }

@@ -30,9 +30,10 @@
 //!
 //! Based on PeerCube (SASO 2008) and eQuus (P2P 2006).
 
+mod bounds;
 mod topology;
 
-pub use crate::io::{Bounds, Changes, Leaf, Unbounded};
+pub use bounds::{Bounds, Changes, Leaf, Unbounded};
 pub use topology::{Census, Change, Topology};
 
 #[cfg(test)]

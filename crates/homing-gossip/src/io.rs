@@ -4,7 +4,41 @@ use homing_base::NodeId;
 
 use super::message::Message;
 use super::value::Value;
-pub use crate::io::GossipStats as Stats;
+
+/// Monotonic counters for metrics.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Stats {
+    /// Values accepted from peers.
+    pub accepted: u64,
+    /// Values pushed, counted once per peer.
+    pub pushed: u64,
+    /// Unacknowledged values that were resent.
+    pub resent: u64,
+    /// Duplicate values received.
+    pub duplicates: u64,
+    /// Values older than what is known.
+    pub stale: u64,
+    /// Values with an invalid signature.
+    pub forged: u64,
+    /// Values expired or from the future.
+    pub untimely: u64,
+    /// Messages and values dropped because of a budget.
+    pub shed: u64,
+    /// Reconciliations started.
+    pub rounds: u64,
+    /// Reconciliations started by the timer.
+    pub timed_rounds: u64,
+    /// Reconciliations that found a difference.
+    pub differences: u64,
+    /// Lazy links made eager.
+    pub grafts: u64,
+    /// Eager links made lazy by us.
+    pub prunes: u64,
+    /// Values dropped because of the horizon.
+    pub behind: u64,
+    /// Messages ignored from muted peers.
+    pub muted: u64,
+}
 
 /// An input to the gossip state machine.
 #[derive(Clone, Debug, PartialEq)]

@@ -4,12 +4,45 @@
 //! handle in the simulator.
 
 use std::fmt;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 
-use homing_base::NodeId;
+use homing_base::ip::is_public;
+use homing_base::{AgentRecord, InstanceId, NodeId, RelayRef};
 
-pub use crate::io::{Contact, Reach};
-use crate::ip::is_public;
+/// A node that serves the DHT.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Contact<P> {
+    /// The node ID, which is also its position in the key space.
+    pub id: NodeId,
+    /// The node's network location.
+    pub place: P,
+}
+
+/// The dialling information from a node's agent record.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Reach {
+    /// The endpoint key of its current run.
+    pub instance: InstanceId,
+    /// The first address in its record.
+    pub direct: Option<SocketAddr>,
+    /// Its home relay; omitted when the address is sufficient.
+    pub relay: Option<Arc<RelayRef>>,
+}
+
+impl Reach {
+    /// Extracts the dialling information from `record`.
+    #[must_use]
+    pub fn of(record: &AgentRecord) -> Self {
+        let direct = record.direct.first().copied();
+        // A public address listed beside a private one may belong to a NAT that drops the dial.
+        let maybe_nat = |first: SocketAddr| {
+            is_public(first.ip()) && record.direct.iter().any(|other| !is_public(other.ip()))
+        };
+        let relay = record.relays.first().filter(|_| direct.is_none_or(maybe_nat));
+        Self { instance: record.instance, direct, relay: relay.map(|r| Arc::new(r.clone())) }
+    }
+}
 
 /// A node's network location. It should be small, because a table holds hundreds.
 pub trait Locator: Clone + fmt::Debug + PartialEq {

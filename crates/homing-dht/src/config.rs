@@ -4,9 +4,61 @@ use std::time::Duration;
 
 use super::limits::{ALPHA, ALPHA_LAST, K, K_MAX, K_MIN, PATHS_MAX};
 use super::store::Quota;
-use crate::cluster::Unbounded;
-use crate::io::{DhtRole, DhtSettings};
-pub use crate::io::{Intervals, Mode};
+use crate::cluster::{Bounds, Unbounded};
+
+/// How this agent takes part in the DHT.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DhtSettings {
+    /// The replica count, bucket size and lookup width: 2 to [`crate::limits::K_MAX`].
+    pub k: usize,
+    /// Requests in flight per lookup: 1 to `k`.
+    pub alpha: usize,
+    /// The interval at which this node republishes its records.
+    pub republish: Duration,
+    /// The longest time a replica is held; the value's own expiry also applies.
+    pub expiry: Duration,
+    /// Whether it serves others.
+    pub role: DhtRole,
+    /// Plain Kademlia or clusters.
+    pub mode: Mode,
+}
+
+/// Selects whether an agent is a DHT server.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum DhtRole {
+    /// Serves when the agent is reachable; see `docs/design/agent.md`.
+    #[default]
+    Auto,
+    /// Always serves.
+    Server,
+    /// Only sends queries.
+    Client,
+}
+
+/// The extent of a node's leafset.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Mode {
+    /// The k closest nodes.
+    #[default]
+    Kademlia,
+    /// All members of the node's cluster ([`crate::cluster`]).
+    Cluster(Bounds),
+}
+
+/// Maintenance intervals for a given mean session length `T̂`.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Intervals {
+    /// Leafset exchange.
+    pub exchange: Duration,
+    /// One round of probes.
+    pub probe: Duration,
+    /// The idle time after which an entry is probed.
+    pub stale: Duration,
+    /// Bucket refresh.
+    pub refresh: Duration,
+    /// Value sync with one sibling.
+    pub sync: Duration,
+}
 
 /// The failure recovery strategy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,11 +8,12 @@
 //!            Send / Done / Newer / Persist
 //! ```
 //! After Maymounkov & Mazières (IPTPS 2002) with the recovery of Rhea et al. (USENIX ATC 2004). The
-//! reasons are in `docs/design/dht.md`, the rules and formats in `spec/08-dht.md`. As elsewhere
-//! in this crate, drain `poll_output` after `handle`, then wait until `next_wakeup` or the next
-//! input. Links, dialling, trust and the other discovery layers are handled elsewhere.
+//! reasons are in `docs/design/dht.md`, the rules and formats in `spec/08-dht.md`. Drain
+//! `poll_output` after `handle`, then wait until `next_wakeup` or the next input.
+//! Links, dialling, trust and the other discovery layers are handled elsewhere.
 
 pub mod churn;
+pub mod cluster;
 mod clustering;
 pub mod config;
 pub mod contact;
@@ -47,11 +48,12 @@ use homing_base::{Mono, NodeId, Now};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
-pub use config::{Config, ConfigError, Intervals, Mode, Recovery};
+pub use config::{Config, ConfigError, DhtRole, DhtSettings, Intervals, Mode, Recovery};
 pub use contact::{Contact, Distance, Locator, Reach};
+pub use homing_base::InvalidValue;
 pub use io::{Class, CommandId, DhtCommand, DhtInput, DhtOutput, Outcome, Report, Stats, Step};
 pub use message::{Body, Message, Verdict};
-pub use value::{InvalidValue, Item, Kind, Slot, Value};
+pub use value::{Item, Kind, Slot, Value};
 
 use churn::Estimates;
 use clustering::Roles;

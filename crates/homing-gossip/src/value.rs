@@ -7,10 +7,9 @@ use std::sync::Arc;
 
 use homing_base::limits::CERTIFIED_RECORD_BYTES_MAX;
 use homing_base::{
-    Generation, Name, NodeId, Now, Rank, Record, RecordError, Seq, UnverifiedRecord, Wall,
+    Generation, InvalidValue, Name, NodeId, Now, Rank, Record, RecordError, Seq, UnverifiedRecord,
+    Wall,
 };
-
-pub use crate::io::InvalidValue;
 
 /// The unverified identity of a value, used to detect duplicates cheaply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,8 +1,8 @@
 //! The bounded table and its horizon.
 
 use super::*;
-use crate::gossip::table::horizon;
-use crate::gossip::value::prefix;
+use crate::table::horizon;
+use crate::value::prefix;
 
 const SMALL: Capacity = Capacity { entries: 100, bytes: 1 << 20 };
 

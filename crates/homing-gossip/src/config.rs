@@ -6,7 +6,13 @@ use super::limits::{
     ENTRIES_PRIVATE_MAX, ENTRIES_PUBLIC_MAX, ENTRY_BYTES_PRIVATE_MAX, ENTRY_BYTES_PUBLIC_MAX,
     ROUND, ROUND_FAST,
 };
-use crate::io::GossipSettings;
+
+/// How this agent takes part in gossip.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct GossipSettings {
+    /// The interval of anti-entropy rounds with a random peer while nothing changes.
+    pub round: Duration,
+}
 
 /// Size limits for the record table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,7 +7,42 @@ use homing_base::NodeId;
 use super::contact::Contact;
 use super::message::Message;
 use super::value::{Slot, Value};
-pub use crate::io::{DhtStats as Stats, Step};
+
+/// One request of a lookup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Step {
+    /// The queried node.
+    pub peer: NodeId,
+    /// Hops from the local table.
+    pub depth: u8,
+    /// The time since the lookup started.
+    pub at: Duration,
+    /// Whether an answer came.
+    pub answered: bool,
+}
+
+/// Monotonic counters for metrics.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Stats {
+    /// Requests sent.
+    pub requests: u64,
+    /// Requests not answered within their RTO.
+    pub timeouts: u64,
+    /// Responses that matched no request.
+    pub unsolicited: u64,
+    /// Values that did not verify, in answers or stores.
+    pub unverified: u64,
+    /// Requests refused because of rate or quota.
+    pub shed: u64,
+    /// Contacts evicted.
+    pub evicted: u64,
+    /// Contacts replaced by faster ones.
+    pub replaced: u64,
+    /// Region queries made.
+    pub regions: u64,
+    /// Leafset exchanges begun.
+    pub exchanges: u64,
+}
 
 /// Matches a command to its [`DhtOutput::Done`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

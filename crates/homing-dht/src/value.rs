@@ -16,12 +16,74 @@ use std::sync::Arc;
 
 use homing_base::limits::{CERTIFIED_RECORD_BYTES_MAX, REFERENCE_BYTES_MAX};
 use homing_base::{
-    Generation, IpnsError, NodeId, Now, Record, RecordError, Reference, ReferenceError, Seq,
-    UnverifiedRecord, Wall,
+    Generation, InvalidValue, IpnsError, NodeId, Now, Record, RecordError, Reference,
+    ReferenceError, Seq, UnverifiedRecord, Wall,
 };
 use sha2::{Digest, Sha256};
 
-pub use crate::io::{InvalidValue, Kind, Slot};
+/// The type of value in a slot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[repr(u8)]
+pub enum Kind {
+    /// The newest record of one agent.
+    Agent = 1,
+    /// Records that claim one name.
+    Name = 2,
+    /// A mutable reference.
+    Reference = 3,
+    /// Agent records whose node ID starts with an address. Used only in queries.
+    Address = 4,
+    /// A reference by its owner and name.
+    Bound = 5,
+}
+
+impl Kind {
+    /// Returns the kind with this number.
+    #[must_use]
+    pub fn from_number(number: u8) -> Option<Self> {
+        [Self::Agent, Self::Name, Self::Reference, Self::Address, Self::Bound]
+            .into_iter()
+            .find(|k| *k as u8 == number)
+    }
+}
+
+/// The kind and key under which values are stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Slot {
+    /// The type of value.
+    pub kind: Kind,
+    /// Its position in the ID space.
+    pub key: NodeId,
+}
+
+impl Slot {
+    /// Returns the slot of an agent's record.
+    #[must_use]
+    pub fn agent(id: NodeId) -> Self {
+        Self { kind: Kind::Agent, key: id }
+    }
+
+    /// Returns the slot for querying by address.
+    #[must_use]
+    pub fn address(address: &Address) -> Self {
+        let mut key = [0; 32];
+        key[..15].copy_from_slice(&address.prefix());
+        Self { kind: Kind::Address, key: NodeId(key) }
+    }
+
+    /// Returns the slot of a name's claims.
+    #[must_use]
+    pub fn name(name: &Name) -> Self {
+        Self { kind: Kind::Name, key: NodeId::derived("homing name v1", name.as_str().as_bytes()) }
+    }
+
+    /// Returns a reference's slot: by owner and name if it is bound, otherwise by IPNS name.
+    #[must_use]
+    pub fn reference(reference: &Reference) -> Self {
+        let kind = if reference.binding.is_some() { Kind::Bound } else { Kind::Reference };
+        Self { kind, key: reference.point() }
+    }
+}
 
 impl Slot {
     /// Returns the maximum number of values in this slot.

@@ -1,4 +1,4 @@
-//! Thresholds, reports and counters of clusters; the rule is in [`crate::cluster`].
+//! Thresholds, reports and counters of clusters.
 
 /// A node's report on its cluster, sent with each exchange.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use homing_base::Mono;
 
-use crate::io::{Bounds, Changes, Leaf};
+use super::{Bounds, Changes, Leaf};
 
 /// The number of peer reports kept.
 const REPORTS_MAX: usize = 15;

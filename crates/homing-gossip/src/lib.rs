@@ -35,11 +35,12 @@ use homing_base::{Mono, NodeId, Now, Wall};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
-pub use config::{Capacity, Config};
+pub use config::{Capacity, Config, GossipSettings};
+pub use homing_base::InvalidValue;
 pub use io::{GossipInput, GossipOutput, Stats};
 pub use message::{Item, Message, Range, RangeBody, Ranges, RecordInTransit};
 pub use table::{Entry, Table};
-pub use value::{Claim, InvalidValue, Value};
+pub use value::{Claim, Value};
 
 use limits::{FAST_PERIOD, FIRST_ROUND_TIMEOUT, PEERS_MAX, SWEEP, VERIFIES, WIDEN_INTERVAL};
 use peer::Peer;
